@@ -1,11 +1,12 @@
 //! Limits of API keys, and the checks that `apply` repeats after the HTTP server (S58, S59).
 
+use crate::engine::Pool;
 use crate::model::access::{ApiKey, KEYS_MAX, REVOKED_MAX, Role};
 use crate::model::command::{Claim, Command, Entry, Holder, Launch};
 use crate::model::definitions::ServerDefinition;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::time::Stamp;
-use crate::state::Pool;
+use crate::schema::rows::RowKind;
 use alloc::boxed::Box;
 use alloc::{format, vec};
 
@@ -63,7 +64,7 @@ fn keys_and_revoked_hashes_are_bounded() {
     assert!(accepts(&mut pool, revoke(0)) && accepts(&mut pool, extra));
     assert!((0..=KEYS_MAX).all(|number| accepts(&mut pool, revoke(number))));
     assert_eq!(pool.revocations(), KEYS_MAX as u64 + 1);
-    assert_eq!(pool.revoked_keys.len() as u64, REVOKED_MAX);
+    assert_eq!(pool.count_rows(RowKind::RevokedKey) as u64, REVOKED_MAX);
 }
 
 #[test]
@@ -81,7 +82,7 @@ fn the_first_launch_owns_a_job_until_it_is_evicted() {
     assert!(!accepts(&mut pool, launch("k1")));
     let retention_s = pool.settings().retention_s;
     apply_after(&mut pool, retention_s.into(), revoke(0));
-    assert_eq!(pool.job_origins.len(), 0);
+    assert_eq!(pool.count_rows(RowKind::JobOrigin), 0);
     assert!(!accepts(&mut pool, launch("k0")));
     assert!(accepts(&mut pool, launch("k1")));
 }
@@ -119,5 +120,5 @@ fn an_online_server_keeps_its_owner_until_it_is_deleted() {
             if_revision: None
         }
     ));
-    assert_eq!(pool.server_owners.len(), 0);
+    assert_eq!(pool.count_rows(RowKind::ServerOwner), 0);
 }

@@ -1,5 +1,6 @@
 //! Attribute lists, and their equivalence to the commands and rows of format 2 (S74).
 
+use crate::engine::Pool;
 use crate::engine::restore::Restore;
 use crate::model::attribute::Attribute;
 use crate::model::command::{Claim, Command, Entry, Executor, Launch};
@@ -9,7 +10,7 @@ use crate::model::outcome::{Outcome, Refusal};
 use crate::model::quota::{Cost, Throttle};
 use crate::model::time::Stamp;
 use crate::model::trace::TraceContext;
-use crate::state::Pool;
+use crate::schema::rows::RowKind;
 use alloc::boxed::Box;
 use alloc::vec;
 
@@ -164,15 +165,16 @@ fn rows_of_both_formats_survive_a_snapshot_and_are_removed_with_their_owner() {
         accept(&mut pool, Command::RaiseFormat { to: ATTRIBUTES });
     }
     let mut pool = restored(&mut pool);
-    let rows = |pool: &Pool| {
+    let rows = |pool: &mut Pool| {
         [
-            pool.job_origins.len(),
-            pool.job_attributes.len(),
-            pool.events_without_inherited_rates.len(),
-            pool.definition_attributes.len(),
+            RowKind::JobOrigin,
+            RowKind::JobAttributes,
+            RowKind::NoInheritedRates,
+            RowKind::DefinitionAttributes,
         ]
+        .map(|kind| pool.count_rows(kind))
     };
-    assert_eq!(rows(&pool), [1; 4]);
+    assert_eq!(rows(&mut pool), [1; 4]);
     for id in ["old", "new"] {
         assert_eq!(pool.trace_context(id), Some(TRACE));
         assert!(!pool.inherits_rates(id));
@@ -182,7 +184,7 @@ fn rows_of_both_formats_survive_a_snapshot_and_are_removed_with_their_owner() {
     }
     let retention_s = pool.failed_retention_s().unwrap();
     apply_after(&mut pool, retention_s, Command::ResetStats);
-    assert_eq!(rows(&pool), [0; 4]);
+    assert_eq!(rows(&mut pool), [0; 4]);
 }
 
 #[test]

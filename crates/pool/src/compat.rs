@@ -1,5 +1,6 @@
 //! Released methods whose signatures have no room for attributes or filters.
 
+use crate::engine::Pool;
 use crate::explain::batch_dry_run::{Rehearsal, RehearsalError};
 use crate::explain::report::Why;
 use crate::model::access::ApiKey;
@@ -13,7 +14,6 @@ use crate::model::quota::LaunchOptions;
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant};
 use crate::query::{JobFilter, JobRate, JobSelector, JobsPage};
-use crate::state::Pool;
 use alloc::vec::Vec;
 
 fn attributes_of(options: &LaunchOptions) -> Vec<Attribute> {
@@ -142,7 +142,8 @@ impl Pool {
     /// [`Pool::conflicts_with_job`] for a launch without attributes.
     #[must_use]
     pub fn is_id_conflict(&self, launch: &Launch) -> bool {
-        self.conflicts_with_job(&Submission::new(launch, &[]))
+        self.jobs
+            .conflicts_with_job(&Submission::new(launch, &[]), &self.header)
     }
 }
 

@@ -16,8 +16,9 @@
 //! | `compat` | Released methods that wrap current ones |
 //! | `explain` | Predictions: why a job waits, forecasts, dry runs |
 //! | `query` | Read-only views |
-//! | `engine` | State transitions |
-//! | `state` | Tables, indexes and snapshots |
+//! | `engine` | `Pool`, its commands, snapshots and restore |
+//! | `parts` | The parts of the state, each with its own tables and indexes |
+//! | `schema` | The header and the kinds of stored row |
 //! | `model` | Data types, validation and rate windows |
 //! | `collections` | Generic containers and hashing |
 //!
@@ -59,12 +60,14 @@ mod explain;
 #[cfg(test)]
 mod memory_tests;
 mod model;
+mod parts;
 pub mod query;
+mod schema;
 #[cfg(test)]
 mod series_tests;
-pub mod state;
 
 pub use collections::{steps, violations};
+pub use engine::Pool;
 pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run as rehearsal, outlook, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
@@ -72,7 +75,15 @@ pub use model::{
     access, attribute, audit, format, id, job, job_spec as terms, limits, memory, outcome, queue,
     quota, rerun, scope, series, server, session, time, trace, window,
 };
-pub use state::Pool;
+
+/// The replicated state, its header and its stored definitions.
+pub mod state {
+    pub use crate::engine::Pool;
+    pub use crate::model::format::{FORMAT_FIRST, FORMAT_LATEST};
+    pub use crate::schema::header::{
+        Header, LastNumbers, StoredCategory, StoredEvent, StoredQuota,
+    };
+}
 
 /// Log entries, their commands, and the definitions that commands carry.
 pub mod command {
@@ -91,6 +102,6 @@ pub mod named_quota {
 /// Writes the state as rows and restores it from them.
 pub mod snapshot {
     pub use crate::engine::restore::{Restore, RestoreError};
-    pub use crate::state::snapshot::WalkUnderWay;
-    pub use crate::state::tables::Row;
+    pub use crate::engine::snapshot::WalkUnderWay;
+    pub use crate::schema::rows::Row;
 }

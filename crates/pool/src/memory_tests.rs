@@ -1,6 +1,6 @@
 //! Shared parameters and the memory budget (S56, S57).
 
-use crate::engine::params::params_key;
+use crate::engine::Pool;
 use crate::engine::restore::Restore;
 use crate::model::command::{Claim, Command, Entry, Executor, Launch};
 use crate::model::definitions::{Event, ResolveLimits};
@@ -10,17 +10,20 @@ use crate::model::memory::{
 };
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::time::Stamp;
-use crate::state::Pool;
-use crate::state::index::usage::Footprint;
-use crate::state::tables::Row;
+use crate::parts::jobs::params_key;
+use crate::schema::rows::Row;
+use crate::schema::tables::Tables;
+use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use alloc::{format, vec};
 
 const PARAMS_BYTES: usize = 16_384;
+
 const SET_BUDGET: Command = Command::SetMemoryBudget {
     bytes: BUDGET_BYTES_MIN,
 };
+
 const FULL: Outcome = Outcome::Refused(Refusal::ClusterFull);
 
 fn apply_after(pool: &mut Pool, seconds: u64, commands: Vec<Command>) -> Vec<Outcome> {
@@ -135,8 +138,9 @@ fn inherited_params_are_stored_once_and_removed_with_their_last_job() {
 fn a_hash_collision_does_not_mix_up_params() {
     let mut pool = pool_in(2);
     submit(&mut pool, inheriting(0));
-    pool.shared_params
-        .insert(params_key(&params(b'1')), Params(params(b'2')));
+    let other = Cow::Owned(Params(params(b'2')));
+    pool.jobs
+        .load(Row::SharedParams(params_key(&params(b'1')), other));
     submit(&mut pool, inheriting(1));
     assert_eq!(pool.job("j1").unwrap().params, Some(&*params(b'1')));
 }
@@ -238,12 +242,7 @@ fn an_upgrade_over_the_default_budget_loses_nothing() {
         submit(&mut pool, large(n));
     }
     // Stands for a backlog that is too large to allocate in a test.
-    pool.index.usage.add(&Footprint {
-        owner: None,
-        own_bytes: 2 * BUDGET_BYTES_DEFAULT,
-        shared: [None; 2],
-        is_finished: false,
-    });
+    pool.jobs.add_unfinished_bytes(2 * BUDGET_BYTES_DEFAULT);
     let budget = Some(pool.memory().used_bytes * 5 / 4);
     for n in [100, 101] {
         apply_after(&mut pool, 60, vec![Command::RaiseFormat { to: 2 }]);

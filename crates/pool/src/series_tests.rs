@@ -1,12 +1,12 @@
 //! The size limit of the usage history (S104), which is too large to reach through `apply`.
 
+use crate::engine::Pool;
 use crate::model::command::{Claim, Command, Entry};
 use crate::model::limits::RateLimit;
 use crate::model::named_quota::{Quota, QuotaUse};
 use crate::model::quota::Take;
 use crate::model::time::{Instant, Stamp};
 use crate::query::Resolution;
-use crate::state::Pool;
 use alloc::boxed::Box;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -50,9 +50,9 @@ fn size_limit_drops_the_oldest_points_of_the_largest_group() {
         let used = Command::UseQuota(Box::new(QuotaUse::new("q")));
         apply(&mut pool, minute(number), vec![used, take("a"), take("b")]);
     }
-    let bytes_max = pool.index.series.bytes() * 3 / 4;
-    pool.shrink_history(bytes_max);
-    assert!(pool.index.series.bytes() <= bytes_max);
+    let bytes_max = pool.usage.closed_bytes() * 3 / 4;
+    pool.usage.shrink_history(bytes_max);
+    assert!(pool.usage.closed_bytes() <= bytes_max);
     assert_eq!(pool.check_invariants(), Ok(()));
 
     let read = |scope, resolution| {

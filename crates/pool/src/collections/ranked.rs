@@ -228,6 +228,10 @@ impl<W: Weight> Ranked<W> {
         self.len == 0
     }
 
+    pub(crate) fn last(&self) -> Option<u64> {
+        self.nth(self.len().checked_sub(1)?)
+    }
+
     pub(crate) fn first(&self) -> Option<u64> {
         self.root.first()
     }

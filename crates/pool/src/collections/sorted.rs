@@ -194,3 +194,27 @@ impl<K: Ord, V> Extend<(K, V)> for SortedMap<K, V> {
         }
     }
 }
+
+/// A set of pairs serves as a timer queue: deadlines, each with the key that it belongs to.
+impl<T: Ord + Copy, K: Ord + Copy> SortedSet<(T, K)> {
+    pub(crate) fn next_deadline(&self) -> Option<T> {
+        self.first().map(|(at, _)| *at)
+    }
+
+    /// The key of the earliest deadline, if that has been reached.
+    pub(crate) fn first_due(&self, now: T) -> Option<K> {
+        self.first()
+            .filter(|(at, _)| *at <= now)
+            .map(|(_, key)| *key)
+    }
+
+    /// Adds, moves or removes the deadline of a key.
+    pub(crate) fn reschedule(&mut self, key: K, before: Option<T>, after: Option<T>) {
+        if before != after {
+            if let Some(at) = before {
+                self.remove(&(at, key));
+            }
+            self.extend(after.map(|at| (at, key)));
+        }
+    }
+}

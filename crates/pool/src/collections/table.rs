@@ -62,6 +62,15 @@ impl<K, V, S: Default> Default for Table<K, V, S> {
 }
 
 impl<K: Ord, V> Table<K, V> {
+    /// Like `get`, without an owned key.
+    pub(crate) fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
+        descend(self.rows.len());
+        self.rows.get(key).map(|slot| &slot.row)
+    }
+
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         descend(self.rows.len());
         self.rows.iter().map(|(key, slot)| {

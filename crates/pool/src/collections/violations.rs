@@ -13,8 +13,10 @@ use core::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
 const PATH_BYTES_MAX: usize = 64;
 
 static COUNT: AtomicU64 = AtomicU64::new(0);
+
 // Without `std` there is no lock, so the path is stored byte by byte, and the line publishes it.
 static FIRST_PATH: [AtomicU8; PATH_BYTES_MAX] = [const { AtomicU8::new(0) }; PATH_BYTES_MAX];
+
 static FIRST_LINE: AtomicU32 = AtomicU32::new(0);
 
 /// The number of violations in this process.
@@ -51,5 +53,22 @@ pub fn report() {
     }
     if cfg!(debug_assertions) {
         panic!("an invariant of the state machine is violated");
+    }
+}
+
+/// Marks a value whose absence an invariant rules out.
+pub(crate) trait Required {
+    /// Returns the value unchanged, and reports a violation if it is absent.
+    #[track_caller]
+    fn required(self) -> Self;
+}
+
+impl<T> Required for Option<T> {
+    #[inline]
+    fn required(self) -> Self {
+        if self.is_none() {
+            report();
+        }
+        self
     }
 }

@@ -6,6 +6,8 @@
 //! One entry evaluates at most [`MOVES_PER_ENTRY_MAX`](crate::MOVES_PER_ENTRY_MAX) heads and due
 //! jobs. If work remains, [`Pool::next_deadline`] asks for another entry immediately.
 
+use crate::collections::violations::{self, Required};
+use crate::engine::Pool;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::{Attribute, check_attributes, find_attribute};
 use crate::model::command::{Command, Entry};
@@ -14,7 +16,7 @@ use crate::model::legacy::commands::{legacy_command, upgrade};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
 use crate::model::stats::Stats;
-use crate::state::Pool;
+use crate::schema::tables::Tables;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -36,15 +38,18 @@ impl Pool {
                 self.take_over(entry, &mut context);
             }
             let outcomes = self.execute_all(&entry.commands, &mut context);
-            self.evict_finished();
+            self.jobs.evict_finished(&self.header);
             self.finish_history();
+            if !self.is_partial && !self.totals_agree() {
+                violations::report();
+            }
             Ok(outcomes)
         } else {
             Err(NotLeader {
                 claim: self.header.claim,
             })
         };
-        self.seal();
+        self.parts_mut().into_iter().for_each(Tables::seal);
         Applied {
             index,
             at: self.now(),
@@ -76,7 +81,7 @@ impl Pool {
     }
 
     fn outcome_of(&self, number: JobNumber, repeated: bool) -> Outcome {
-        match self.jobs.get(&number) {
+        match self.jobs.get(number).required() {
             Some(job) => Outcome::Job(JobOutcome {
                 job: Arc::clone(&job.id),
                 standing: self.status_of(job),
@@ -107,12 +112,19 @@ impl Pool {
         };
         check_attributes(command, attributes).map_err(Refusal::Invalid)?;
         if let Command::AuditBulk(step) = command {
-            return self.audit_bulk_step(actor, step, context.index);
+            self.access
+                .audit_bulk_step(actor, step, context.index, &mut self.header)?;
+            return Ok(PendingOutcome::Plain(Outcome::Done));
         }
         let draft = self.draft_audit_record(command, attributes);
         let outcome = self.dispatch(command, attributes, context)?;
         if let Some(draft) = draft {
-            self.store_audit_record(actor, draft, &outcome, context.index);
+            let revision = match outcome {
+                PendingOutcome::Plain(Outcome::Stored { revision }) => Some(revision),
+                _ => None,
+            };
+            self.access
+                .store_audit_record(actor, draft, revision, context.index, &mut self.header);
         }
         Ok(outcome)
     }
@@ -166,17 +178,28 @@ impl Pool {
     ) -> Result<Outcome, Refusal> {
         match command {
             Command::PutEvent { event, if_revision } => {
-                self.put_event(event, *if_revision, attributes)
+                self.definitions
+                    .put_event(event, *if_revision, attributes, &self.header)
             }
-            Command::DeleteEvent { event, if_revision } => self.delete_event(event, *if_revision),
+            Command::DeleteEvent { event, if_revision } => {
+                let outcome =
+                    self.definitions
+                        .delete_event(event, *if_revision, &mut self.header)?;
+                self.scheduler().detach_event_heads(event);
+                Ok(outcome)
+            }
             Command::PutCategory {
                 category,
                 if_revision,
-            } => self.put_category(category, *if_revision),
+            } => self
+                .definitions
+                .put_category(category, *if_revision, &self.header),
             Command::DeleteCategory {
                 category,
                 if_revision,
-            } => self.delete_category(category, *if_revision),
+            } => self
+                .definitions
+                .delete_category(category, *if_revision, &mut self.header),
             Command::PutQuota {
                 quota,
                 if_revision,
@@ -218,12 +241,14 @@ impl Pool {
                 Ok(Outcome::Done)
             }
             Command::RaiseFormat { to } => Ok(self.raise_format(*to)),
-            Command::SetFailedRetention { seconds } => self.set_failed_retention(*seconds),
-            Command::SetMemoryBudget { bytes } => self.set_memory_budget(*bytes),
-            Command::CreateKey(key) => self.create_key(key, attributes),
-            Command::RevokeKey { key } => Ok(self.revoke_key(key)),
-            Command::EndSession { key, ends_at } => Ok(self.end_session(key, *ends_at)),
-            Command::RequireKeys(required) => Ok(self.require_keys(*required)),
+            Command::SetFailedRetention { seconds } => self.jobs.set_failed_retention(*seconds),
+            Command::SetMemoryBudget { bytes } => self.jobs.set_memory_budget(*bytes),
+            Command::CreateKey(key) => self.add_key(key, attributes),
+            Command::RevokeKey { key } => Ok(self.access.revoke_key(key)),
+            Command::EndSession { key, ends_at } => {
+                Ok(self.access.end_session(key, *ends_at, self.now()))
+            }
+            Command::RequireKeys(required) => Ok(self.access.require_keys(*required)),
             Command::ClaimServer { server, key } => self.claim_server(server, key),
             Command::ServerTold {
                 worker,
@@ -231,7 +256,7 @@ impl Pool {
             } => self.acknowledge_settings(worker, *settings_revision),
             Command::DrainServer { server } => self.drain_server(server, context),
             Command::ServerDraining(holder) => {
-                let number = self.check_incarnation(holder)?;
+                let number = self.fleet.check_incarnation(holder)?;
                 Ok(self.drain(number, context))
             }
             // The takeover ran before the commands, and Raft applies membership changes.

@@ -1,17 +1,14 @@
 //! The work budget and the output of the entry being applied.
 
-use crate::model::job::{JobNumber, ServerNumber};
-use crate::model::outcome::{Move, Outcome, RateCheck};
-use crate::state::Pool;
+use crate::collections::violations::Required;
+use crate::engine::Pool;
+use crate::model::job::{Job, JobNumber, ServerNumber, State};
+use crate::model::outcome::{Move, Outcome, RateCheck, Standing};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// Maximum number of heads and due jobs evaluated per entry (S20). Part of the format.
 pub const MOVES_PER_ENTRY_MAX: usize = 10_000;
-
-/// Maximum number of expired windows, history rows or finished jobs removed per sweep. An entry
-/// sweeps a few times.
-pub(crate) const SWEPT_PER_ENTRY_MAX: usize = 10_000;
 
 /// State that lasts for one entry.
 #[derive(Debug)]
@@ -63,25 +60,49 @@ impl PendingOutcome {
 
 impl Pool {
     /// Reports a change of the job's status.
-    pub(crate) fn notify(&self, number: JobNumber, context: &mut ApplyContext) {
+    pub(super) fn notify(&self, number: JobNumber, context: &mut ApplyContext) {
         self.notify_with_server(number, None, context);
     }
 
     /// Reports a status change, including the server that the job left.
-    pub(crate) fn notify_with_server(
+    pub(super) fn notify_with_server(
         &self,
         number: JobNumber,
         server: Option<ServerNumber>,
         context: &mut ApplyContext,
     ) {
-        let Some(job) = self.jobs.get(&number) else {
+        let Some(job) = self.jobs.get(number).required() else {
             return;
         };
-        let left = server.and_then(|server| self.servers.get(&server));
+        let left = server.and_then(|server| self.fleet.get(server));
         context.moves.push(Move {
             job: Arc::clone(&job.id),
             standing: self.status_of(job),
             left: left.map(|server| Arc::clone(&server.definition.id)),
         });
+    }
+
+    pub(crate) fn status_of(&self, job: &Job) -> Standing {
+        let server_id = |number: Option<ServerNumber>| {
+            number
+                .and_then(|it| self.fleet.get(it))
+                .map(|server| Arc::clone(&server.definition.id))
+        };
+        match &job.state {
+            State::Delayed { .. } => Standing::Delayed,
+            State::Queued => Standing::Queued,
+            State::Starting(attempt) => Standing::Starting {
+                attempt: job.attempt,
+                server: server_id(attempt.server),
+            },
+            State::Active(attempt) => Standing::Active {
+                attempt: job.attempt,
+                server: server_id(attempt.server),
+            },
+            State::Ended(end) => match end.result {
+                Ok(code) => Standing::Complete { code },
+                Err(reason) => Standing::Aborted { reason },
+            },
+        }
     }
 }

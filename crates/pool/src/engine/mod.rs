@@ -1,47 +1,155 @@
-//! State transitions. Every change starts at [`Pool::apply`](crate::Pool::apply).
+//! `Pool` and its commands. Every change starts at [`Pool::apply`], and is a sequence of calls to the parts.
 
-pub(crate) mod admission;
+mod access;
 mod apply;
-mod attempts;
 mod audit;
-mod authorization;
-mod backoff;
-mod completion;
-pub(crate) mod context;
-mod dedup;
-mod definitions;
-mod derived_ids;
-pub(crate) mod gates;
-pub(crate) mod idempotency;
+pub(super) mod context;
+mod fleet;
 mod invariants;
-mod keys;
-mod launch;
-mod leases;
-pub(crate) mod listing;
-mod memory;
-mod overrides;
-pub(crate) mod params;
-mod queue_timeouts;
-mod queues;
+pub(super) mod jobs;
 mod quotas;
-mod rates;
-mod recording;
-mod refunds;
-mod reports;
-mod reruns;
-pub(crate) mod resolve;
-pub(crate) mod restore;
-mod restrictions;
-mod retention;
-mod retries;
-pub(crate) mod scheduler;
-mod scopes;
-mod server_expiry;
-mod server_groups;
-mod servers;
-mod sessions;
-mod start;
+pub(super) mod restore;
+mod settings;
+pub(super) mod snapshot;
 mod takeover;
-mod takes;
 mod timers;
-pub(crate) mod traffic;
+mod usage;
+mod windows;
+
+use crate::collections::digest::hash_of;
+use crate::collections::violations::Required;
+use crate::engine::snapshot::WalkState;
+use crate::model::format::{FORMAT_FIRST, Features};
+use crate::model::time::Instant;
+use crate::parts::access::Access;
+use crate::parts::definitions::Definitions;
+use crate::parts::fleet::Fleet;
+use crate::parts::gates::Gates;
+use crate::parts::jobs::Jobs;
+use crate::parts::usage::Usage;
+use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
+use crate::parts::windows::Windows;
+use crate::schema::header::Header;
+use crate::schema::rows::RowKind;
+use crate::schema::tables::Tables;
+
+/// The replicated state machine, which holds all pools of a cluster.
+#[derive(Debug, Default)]
+pub struct Pool {
+    pub(crate) header: Header,
+    pub(crate) access: Access,
+    pub(crate) definitions: Definitions,
+    pub(crate) fleet: Fleet,
+    pub(crate) jobs: Jobs,
+    pub(crate) usage: Usage,
+    pub(crate) waiters: Waiters,
+    pub(crate) windows: Windows,
+    walk: Option<WalkState>,
+    records_rate_checks: bool,
+    /// Set on the partial copy of a dry run, whose counts include jobs that it lacks.
+    pub(crate) is_partial: bool,
+    /// Set only by a benchmark.
+    skips_usage: bool,
+}
+
+impl Pool {
+    /// Creates an empty state.
+    #[must_use]
+    pub fn new() -> Pool {
+        let mut pool = Pool::default();
+        pool.header.format = FORMAT_FIRST;
+        pool
+    }
+
+    /// The rules of the state's format.
+    #[must_use]
+    pub fn features(&self) -> Features {
+        self.header.features()
+    }
+
+    /// A checksum that is equal on all replicas that applied the same entries (S37).
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        let digests = self.parts().map(Tables::digest);
+        digests
+            .into_iter()
+            .fold(hash_of(&self.header), u64::wrapping_add)
+    }
+
+    pub(super) fn now(&self) -> Instant {
+        self.header.now()
+    }
+
+    pub(super) fn gates(&self) -> Gates<'_> {
+        Gates {
+            header: &self.header,
+            definitions: &self.definitions,
+            fleet: &self.fleet,
+            jobs: &self.jobs,
+            windows: &self.windows,
+        }
+    }
+
+    pub(super) fn waiters_view(&self) -> WaitersView<'_> {
+        WaitersView {
+            waiters: &self.waiters,
+            gates: self.gates(),
+        }
+    }
+
+    pub(super) fn scheduler(&mut self) -> Scheduler<'_> {
+        Scheduler {
+            waiters: &mut self.waiters,
+            windows: &mut self.windows,
+            fleet: &mut self.fleet,
+            header: &mut self.header,
+            definitions: &self.definitions,
+            jobs: &self.jobs,
+        }
+    }
+
+    fn parts(&self) -> [&dyn Tables; 7] {
+        [
+            &self.jobs,
+            &self.windows,
+            &self.waiters,
+            &self.usage,
+            &self.fleet,
+            &self.definitions,
+            &self.access,
+        ]
+    }
+
+    fn parts_mut(&mut self) -> [&mut dyn Tables; 7] {
+        [
+            &mut self.jobs,
+            &mut self.windows,
+            &mut self.waiters,
+            &mut self.usage,
+            &mut self.fleet,
+            &mut self.definitions,
+            &mut self.access,
+        ]
+    }
+
+    fn part_with(&mut self, kind: RowKind) -> Option<&mut dyn Tables> {
+        self.parts_mut()
+            .into_iter()
+            .find(|part| part.stores(kind))
+            .required()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_row_belongs_to_one_part() {
+        let pool = Pool::new();
+        for kind in RowKind::ALL {
+            let owners = pool.parts().into_iter().filter(|part| part.stores(*kind));
+            assert_eq!(owners.count(), 1, "{kind:?}");
+        }
+    }
+}

@@ -1,9 +1,10 @@
 //! The first entry of a new leader (S39, S41).
 
+use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
 use crate::model::command::Entry;
-use crate::model::job::{JobNumber, PutBackCause, ServerNumber};
-use crate::state::Pool;
+use crate::model::job::PutBackCause;
+use crate::parts::jobs::Timer;
 use alloc::vec::Vec;
 
 impl Pool {
@@ -18,35 +19,12 @@ impl Pool {
         if before == 0 {
             self.header.stats.since = now;
         }
-        let starting: Vec<JobNumber> = self
-            .index
-            .starting
-            .iter()
-            .map(|(_, number)| *number)
-            .collect();
-        for number in starting {
+        let starting = self.jobs.states().deadlines(Timer::Confirmation).iter();
+        for number in Vec::from_iter(starting.map(|(_, number)| *number)) {
             self.requeue(number, PutBackCause::Takeover, context);
         }
-        let servers: Vec<ServerNumber> = self
-            .servers
-            .iter()
-            .filter(|(_, server)| server.seen_under == before)
-            .map(|(number, _)| *number)
-            .collect();
-        for number in servers {
-            self.servers.change(&number, |server| server.heard_at = now);
-        }
-        let leased: Vec<JobNumber> = self.index.leased.iter().copied().collect();
-        for number in leased {
-            let lease = self.jobs.get(&number).and_then(|job| job.lease.as_deref());
-            if lease.is_some_and(|lease| lease.seen_under == before) {
-                self.jobs.change(&number, |job| {
-                    if let Some(lease) = &mut job.lease {
-                        lease.heard_at = now;
-                    }
-                });
-            }
-        }
+        self.fleet.restart_leases(before, now);
+        self.jobs.restart_leases(before, now);
         self.schedule(context);
     }
 }

@@ -1,11 +1,12 @@
 //! Advances time and handles the deadlines that have passed (S36).
 
+use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
 use crate::model::job::{JobNumber, PutBackCause};
 use crate::model::outcome::Reason;
 use crate::model::time::{Instant, Stamp};
-use crate::state::Pool;
-use crate::state::index::managed::Contended;
+use crate::parts::fleet::ServerChange;
+use crate::parts::jobs::Timer;
 use alloc::vec::Vec;
 
 impl Pool {
@@ -15,17 +16,16 @@ impl Pool {
             self.header.stamp = stamp;
         }
         let now = self.now();
-        self.index.managed.contended = Contended::default();
+        self.waiters.begin_entry();
         self.sweep_backoffs();
         self.sweep_windows();
         self.end_overrides();
         self.sweep_windows();
-        self.evict_finished();
-        self.expire_servers();
+        self.jobs.evict_finished(&self.header);
+        self.fleet.expire_servers(&mut self.header);
         self.time_out_starts(now, context);
         self.enforce_time_limits(now, context);
-        self.offer_opened_rates();
-        self.index.managed.expire_spares(now);
+        self.scheduler().advance_time();
         self.schedule(context);
         self.consider_due(now, context);
         self.schedule(context);
@@ -33,18 +33,9 @@ impl Pool {
     }
 
     fn time_out_starts(&mut self, now: Instant, context: &mut ApplyContext) {
-        while let Some((_, number)) = self
-            .index
-            .starting
-            .first()
-            .copied()
-            .filter(|(deadline, _)| *deadline <= now)
-        {
+        for number in Vec::from_iter(self.jobs.states().due(Timer::Confirmation, now)) {
             self.avoid_server_of(number);
-            let timeouts = self.jobs.change(&number, |job| {
-                job.timeouts += 1;
-                job.timeouts
-            });
+            let timeouts = self.jobs.count_start_timeout(number);
             if timeouts.is_none_or(|it| it >= self.header.settings.max_start_attempts) {
                 self.end(number, Err(Reason::StartTimeout), "".into(), context);
             } else {
@@ -57,35 +48,23 @@ impl Pool {
     /// own deadlines, because the worker may only be slow.
     fn avoid_server_of(&mut self, number: JobNumber) {
         if self.features().avoids_server_after_missed_start()
-            && let Some(server) = self.jobs.get(&number).and_then(|job| job.current()?.server)
+            && let Some(server) = self.jobs.get(number).and_then(|job| job.current()?.server)
         {
-            self.change_server(server, |server| server.online = false);
+            self.change_server(server, ServerChange::Offline);
         }
     }
 
     /// Stops active jobs that exceeded their time limit (S50).
     fn enforce_time_limits(&mut self, now: Instant, context: &mut ApplyContext) {
-        while let Some(aged) = self
-            .index
-            .time_limits
-            .first()
-            .copied()
-            .filter(|it| it.0 <= now)
-        {
-            let (_, number) = aged;
-            self.index.time_limits.remove(&aged);
+        for number in Vec::from_iter(self.jobs.states().due(Timer::TimeLimit, now)) {
             self.stop(number, Reason::TimeLimit, context);
         }
     }
 
     /// Admits due jobs in launch order (S12).
     fn consider_due(&mut self, now: Instant, context: &mut ApplyContext) {
-        let due = self.index.delayed.iter().take_while(|(due, _)| *due <= now);
-        let due: Vec<(Instant, JobNumber)> = due.take(context.budget).copied().collect();
-        let mut numbers: Vec<JobNumber> = due.iter().map(|(_, number)| *number).collect();
-        due.iter().for_each(|it| {
-            self.index.delayed.remove(it);
-        });
+        let due = self.jobs.states().due(Timer::Delay, now);
+        let mut numbers = Vec::from_iter(due.take(context.budget));
         numbers.sort_unstable();
         context.budget -= numbers.len();
         for number in numbers {

@@ -3,17 +3,17 @@
 //! The bound holds only while those jobs must start first, and pay the same rates. So a rate counts
 //! if every job of the pool has it, and the bound ends where one of them could leave without starting.
 
+use crate::engine::Pool;
 use crate::explain::prediction::Subject;
 use crate::explain::supply::Supply;
+use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{ScopeNumber, TermsNumber};
 use crate::model::limits::Mode;
 use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::rate::Rate;
 use crate::model::time::Instant;
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
-use crate::state::index::interner::InternedSpec;
-use crate::state::quotas::JobWindow;
+use crate::parts::gates::{Applicant, JobWindow};
+use crate::parts::jobs::Timer;
 use alloc::vec::Vec;
 
 /// Bounds each scan of specs, pools, deadlines or delayed jobs.
@@ -51,15 +51,18 @@ impl Pool {
         &self,
         pool: ScopeNumber,
     ) -> impl Iterator<Item = (&InternedSpec, usize)> {
-        let groups = self.index.members.groups((pool, TermsNumber(0)));
+        let groups = self.jobs.members().groups((pool, TermsNumber(0)));
         let groups = groups.take_while(move |((of, _), _)| *of == pool);
-        groups.filter_map(|((_, terms), jobs)| Some((&**self.index.interner.get(terms)?, jobs)))
+        groups.filter_map(|((_, terms), jobs)| Some((&**self.jobs.interner().get(terms)?, jobs)))
     }
 
     /// What the jobs before `order` in a queue take from a window (S62, S81).
     pub(super) fn units_before(&self, queue: &QueueKey, window: &JobWindow, order: u64) -> Units {
-        let jobs = self.jobs_in(queue).map_or(0, |it| it.rank(order) as u64);
-        let named = |name: &str| self.index.costs.before(queue, name, order);
+        let jobs = self
+            .waiters
+            .jobs_in(queue)
+            .map_or(0, |it| it.rank(order) as u64);
+        let named = |name: &str| self.waiters.costs().before(queue, name, order);
         let (by_window, units) = named(&window.name);
         let (by_unit, unit_units) = window.unit.as_deref().map_or((0, 0), named);
         let rest = jobs.saturating_sub(by_window);
@@ -80,11 +83,12 @@ impl Pool {
         let mut specs: Vec<&InternedSpec> = ahead.take(SCANNED_MAX + 1).collect();
         let is_known = specs.len() <= SCANNED_MAX;
         specs.push(&job.interned);
-        let may_leave = |spec: &&InternedSpec| spec.may_be_skipped() || self.event_is_missing(spec);
+        let may_leave =
+            |spec: &&InternedSpec| spec.may_be_skipped() || self.definitions.event_is_missing(spec);
         if !is_known || specs.iter().any(may_leave) {
             return None;
         }
-        let windows = self.windows_of(job, it.name);
+        let windows = self.gates().windows_of(job, it.name);
         let common = windows.iter().filter(|window| {
             (shares_pool || window.name != it.name)
                 && specs.iter().all(|spec| spec.pays(window, it.name))
@@ -99,8 +103,11 @@ impl Pool {
         let from = self.backoff_until(&window.name, it.at).unwrap_or(it.at);
         let supply = Supply::new(self, window, from, it.calendar);
         // Jobs that start as an override expires can change the window (S26, S33).
-        let ends = self.override_of(&window.name).and_then(|it| it.expires_at);
-        let ends = ends.filter(|_| self.named_rate_override(&window.name).is_set());
+        let ends = self
+            .windows
+            .override_of(&window.name)
+            .and_then(|it| it.expires_at);
+        let ends = ends.filter(|_| self.windows.named_rate_override(&window.name).is_set());
         if units == 0 || !supply.is_as_declared() || self.may_be_resized(window, it.name) {
             return None;
         }
@@ -114,17 +121,22 @@ impl Pool {
             return false;
         }
         let differs = |spec: &InternedSpec| spec.resizes(&window.name, window.rate);
-        let delayed = self.index.delayed.iter().take(SCANNED_MAX);
-        let mut delayed = delayed.filter_map(|(_, number)| self.jobs.get(number));
+        let delayed = self
+            .jobs
+            .states()
+            .deadlines(Timer::Delay)
+            .iter()
+            .take(SCANNED_MAX);
+        let mut delayed = delayed.filter_map(|(_, number)| self.jobs.get(*number));
         self.bucket_users_differ(&window.name, window.rate)
             || delayed.any(|job| {
-                job.pool.is_none() || (window.name != pool && differs(&self.interned(job)))
+                job.pool.is_none() || (window.name != pool && differs(&self.jobs.interned(job)))
             })
     }
 
     /// Whether a pool that has queued jobs for a bucket has a job with other settings for it.
     fn bucket_users_differ(&self, bucket: &str, rate: Rate) -> bool {
-        let demand = self.index.demand.buckets.get(bucket);
+        let demand = self.waiters.demand().buckets.get(bucket);
         let pools = demand.into_iter().flat_map(|it| it.pools.0.iter());
         let specs = pools.flat_map(|(pool, _)| self.specs_in(*pool));
         let mut specs = specs.take(SCANNED_MAX);
@@ -137,18 +149,18 @@ impl Pool {
         let is_own = |bucket: (&str, Rate)| own.buckets().any(|it| it == bucket);
         let mut specs = self.specs_in(it.pool).take(SCANNED_MAX);
         let mut buckets = own.buckets();
-        (it.quota.is_none() && self.index.members.limits_differ(it.pool, own))
+        (it.quota.is_none() && self.jobs.members().limits_differ(it.pool, own))
             || specs.any(|(spec, _)| !spec.buckets().all(is_own))
             || buckets.any(|(name, rate)| self.bucket_users_differ(name, rate))
     }
 
     /// Lowers a bound to the first time at which a job ahead may time out (S88).
     fn before_timeouts(&self, it: &Applicant, bound: Instant) -> Instant {
-        let deadlines = self.index.queue_deadlines.iter();
+        let deadlines = self.waiters.queue_deadlines().iter();
         let mut deadlines = deadlines.take_while(|(at, _)| *at < bound).enumerate();
         let first = deadlines.find(|(seen, (_, number))| {
             let is_ahead = |other: Applicant| other.queue == it.queue && other.order < it.order;
-            *seen >= SCANNED_MAX || self.applicant(*number).is_some_and(is_ahead)
+            *seen >= SCANNED_MAX || self.gates().applicant(*number).is_some_and(is_ahead)
         });
         first.map_or(bound, |(_, (at, _))| *at)
     }

@@ -9,25 +9,26 @@
 //! buckets. After a launch that uses `random`, servers are not named and their capacity is an
 //! estimate.
 
-use crate::engine::params::params_key;
-use crate::engine::resolve::{PendingSpecs, ResolvedLaunch};
+use crate::collections::ranked::Ranked;
+use crate::engine::Pool;
+use crate::engine::jobs::resolve::{PendingSpecs, ResolvedLaunch};
 use crate::engine::restore::{Restore, RestoreError};
 use crate::explain::report::Why;
 use crate::model::access::JobOrigin;
 use crate::model::attribute::Attribute;
 use crate::model::command::{Command, Entry, Executor};
 use crate::model::definitions::Algo;
+use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
 use crate::model::job_spec::Terms;
 use crate::model::outcome::{Refusal, Standing};
+use crate::model::queue::QueueKey;
 use crate::model::queue_order::job_of;
 use crate::model::scope::{Gate, Head, Scope, Waits};
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant, Stamp};
-use crate::state::Pool;
-use crate::state::index::interner::InternedSpec;
-use crate::state::index::usage::{SharedRow, Usage};
-use crate::state::tables::Row;
+use crate::parts::jobs::Timer;
+use crate::schema::rows::Row;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -119,22 +120,26 @@ impl Pool {
 
     fn working_set(&self, batch: &[Submission<'_>]) -> Result<(WorkingSet, bool), RehearsalError> {
         let mut touched = WorkingSet::default();
-        let mut is_uncontended = self.index.delayed.is_empty();
+        let mut is_uncontended = self.jobs.states().deadlines(Timer::Delay).is_empty();
         let mut before = PendingSpecs::new();
         for submission in batch {
             let launch = submission.launch;
             touched.events.extend(launch.event.clone());
             let parent = launch.parent.as_ref().map(|parent| &*parent.job);
-            if let Some(parent) = parent.and_then(|parent| self.number_of_job(parent)) {
+            if let Some(parent) = parent.and_then(|parent| self.jobs.number_of_job(parent)) {
                 touched.jobs.insert(parent);
             }
             touched.owner = self.owner_of_sender(submission.attributes).map(Box::from);
             let twin = self.waiting_twin(submission, touched.owner.as_deref());
-            let row = self.row_with_id(&launch.id);
-            let earlier = [row, self.number_of_job(&launch.id), twin.ok().flatten()];
+            let row = self.jobs.row_with_id(&launch.id);
+            let earlier = [
+                row,
+                self.jobs.number_of_job(&launch.id),
+                twin.ok().flatten(),
+            ];
             for known in earlier.into_iter().flatten() {
                 touched.jobs.insert(known);
-                let pool = self.jobs.get(&known).and_then(|job| job.pool);
+                let pool = self.jobs.get(known).and_then(|job| job.pool);
                 touched.pools.extend(pool);
             }
             // The copy will reject this launch too. For a wrong cost, it needs the job's limits.
@@ -148,16 +153,18 @@ impl Pool {
             let interned = &resolved.interned;
             touched.terms.extend(self.stored_spec(&resolved));
             touched.events.extend(interned.terms.event.clone());
-            let pool = self.index.scope_names.get(&*resolved.pool_name).copied();
+            let pool = self.windows.number(&resolved.pool_name);
             is_uncontended &= !self.has_queued_contenders(pool.unwrap_or_default(), interned);
             touched.pools.extend(pool);
             let job = self.applicant_for(submission, &resolved);
-            touched
-                .jobs
-                .extend(self.queues.get(&job.queue).map(|it| it.head));
+            touched.jobs.extend(
+                self.waiters
+                    .managed_head_of(&job.queue)
+                    .map(|head| head.rank.job),
+            );
             touched
                 .buckets
-                .extend(self.needs_of(&job).filter_map(|need| need.scope));
+                .extend(self.gates().needs_of(&job).filter_map(|need| need.scope));
             self.touch_buckets(interned, &mut touched);
             self.touch_holders(interned, &mut touched);
             self.touch_servers(interned, &mut touched)?;
@@ -167,10 +174,10 @@ impl Pool {
         }
         self.touch_pools(&mut touched)?;
         for number in touched.jobs.clone() {
-            let Some(job) = self.jobs.get(&number) else {
+            let Some(job) = self.jobs.get(number) else {
                 continue;
             };
-            let interned = self.interned(job);
+            let interned = self.jobs.interned(job);
             touched.terms.insert(job.terms);
             touched.events.extend(interned.terms.event.clone());
             let attempt = job.current();
@@ -182,10 +189,10 @@ impl Pool {
             let pool = job.pool.filter(|pool| !touched.pools.contains(pool));
             touched.others.extend(pool);
             self.touch_buckets(&interned, &mut touched);
-            if let Some(job) = self.applicant(number) {
+            if let Some(job) = self.gates().applicant(number) {
                 touched
                     .buckets
-                    .extend(self.needs_of(&job).filter_map(|need| need.scope));
+                    .extend(self.gates().needs_of(&job).filter_map(|need| need.scope));
             }
         }
         Ok((touched, is_uncontended))
@@ -193,8 +200,8 @@ impl Pool {
 
     /// Adds the heads that hold the spec's buckets or servers (S64).
     fn touch_holders(&self, interned: &InternedSpec, touched: &mut WorkingSet) {
-        let lines = &self.index.managed.lines;
-        let holders = interned.shared.iter().filter_map(|it| lines.holder(it));
+        let managed = self.waiters.managed();
+        let holders = interned.shared.iter().filter_map(|it| managed.holder(it));
         touched.jobs.extend(holders.map(|holder| holder.job));
     }
 
@@ -204,47 +211,13 @@ impl Pool {
         if launch.is_late {
             terms.to_mut().limits.clear();
         }
-        self.index.interner.find(&terms)
-    }
-
-    /// Gives the copy the budget and memory usage of the whole state (S57).
-    fn copy_usage(&self, touched: &WorkingSet, copy: &mut Pool) {
-        let mut rows: Vec<_> = touched.terms.iter().copied().map(SharedRow::Spec).collect();
-        for (_, stored) in copy.events.iter() {
-            rows.extend(
-                stored
-                    .event
-                    .params
-                    .as_deref()
-                    .map(params_key)
-                    .map(SharedRow::Params),
-            );
-        }
-        for number in &touched.jobs {
-            if let Some(params) = self.params_of(*number) {
-                copy.index
-                    .omitted_params
-                    .insert(*number, params.len() as u64);
-            }
-            if let Some(key) = self.params_keys.get(number) {
-                copy.params_keys.insert(*number, *key);
-                rows.push(SharedRow::Params(*key));
-            }
-        }
-        copy.index.usage = Usage {
-            all: self.index.usage.all.partial(&rows),
-            unfinished: self.index.usage.unfinished.partial(&rows),
-            ..Usage::default()
-        };
-        if let Some(bytes) = self.budget_bytes() {
-            copy.memory_budget.insert((), bytes);
-        }
+        self.jobs.interner().find(&terms)
     }
 
     fn touch_buckets(&self, interned: &InternedSpec, touched: &mut WorkingSet) {
         let buckets = interned.rules.buckets.iter();
-        let numbers = buckets.filter_map(|it| self.index.scope_names.get(&*it.name));
-        touched.buckets.extend(numbers.copied());
+        let numbers = buckets.filter_map(|it| self.windows.number(&it.name));
+        touched.buckets.extend(numbers);
     }
 
     fn touch_servers(
@@ -253,10 +226,10 @@ impl Pool {
         touched: &mut WorkingSet,
     ) -> Result<(), RehearsalError> {
         if interned.terms.executor == Executor::Server {
-            let targeted = self.index.fleet.targeted(&interned.terms.targets);
+            let targeted = self.fleet.capacity().targeted(&interned.terms.targets);
             for server in targeted.take(ROWS_MAX + 1) {
                 touched.servers.insert(server);
-                let reserver = self.index.managed.reserver(server);
+                let reserver = self.waiters.managed().reserver(server);
                 touched.jobs.extend(reserver.map(|it| it.job));
             }
         }
@@ -266,26 +239,28 @@ impl Pool {
     /// Adds the running and queued jobs of the affected pools.
     fn touch_pools(&self, touched: &mut WorkingSet) -> Result<(), RehearsalError> {
         for pool in touched.pools.clone() {
-            let Some(known) = self.index.scopes.get(&pool) else {
-                continue;
-            };
-            if self.waiting_in(pool).saturating_add(known.running.len()) > ROWS_MAX {
+            let running = || self.jobs.states().running_in(pool).take(ROWS_MAX + 1);
+            if self
+                .waiters
+                .waiting_in(pool)
+                .saturating_add(running().count())
+                > ROWS_MAX
+            {
                 return Err(RehearsalError::TooLarge);
             }
-            let waiting = || {
-                known
-                    .queue
-                    .iter()
-                    .chain(known.tenant_jobs.iter())
-                    .map(job_of)
-            };
+            let waiting = || self.waiters.queued_in(pool);
             touched.jobs.extend(waiting());
-            touched.jobs.extend(known.running.iter().map(JobNumber));
-            let managed = waiting().filter(|job| self.index.managed.get(*job).is_some());
-            let heads = known.queue.first().map(job_of).into_iter().chain(managed);
-            let specs = heads.filter_map(|head| Some(self.jobs.get(&head)?.terms));
+            touched.jobs.extend(running());
+            let managed = waiting().filter(|job| self.waiters.managed().get(*job).is_some());
+            let without_tenant = self.waiters.jobs_in(&QueueKey::without_tenant(pool));
+            let heads = without_tenant
+                .and_then(Ranked::first)
+                .map(job_of)
+                .into_iter()
+                .chain(managed);
+            let specs = heads.filter_map(|head| Some(self.jobs.get(head)?.terms));
             for spec in specs.collect::<BTreeSet<_>>() {
-                if let Some(interned) = self.index.interner.get(spec) {
+                if let Some(interned) = self.jobs.interner().get(spec) {
                     self.touch_holders(interned, touched);
                     self.touch_servers(interned, touched)?;
                 }
@@ -298,7 +273,9 @@ impl Pool {
         let mut restore = Restore::default();
         restore.push(Row::Header(Box::new(self.header.clone()), 0))?;
         let events = touched.events.iter();
-        let events: Vec<_> = events.filter_map(|event| self.events.get(event)).collect();
+        let events: Vec<_> = events
+            .filter_map(|event| self.definitions.event(event))
+            .collect();
         for event in &events {
             restore.push(Row::Event(Cow::Borrowed(event)))?;
         }
@@ -306,17 +283,17 @@ impl Pool {
             .iter()
             .filter_map(|stored| stored.event.category.as_ref());
         for category in categories.collect::<BTreeSet<_>>() {
-            if let Some(category) = self.categories.get(category) {
+            if let Some(category) = self.definitions.category(category) {
                 restore.push(Row::Category(Cow::Borrowed(category)))?;
             }
         }
         for number in &touched.servers {
-            if let Some(server) = self.servers.get(number) {
+            if let Some(server) = self.fleet.get(*number) {
                 restore.push(Row::Server(*number, Cow::Borrowed(server)))?;
             }
         }
         for number in &touched.terms {
-            if let Some(terms) = self.terms.get(number) {
+            if let Some(terms) = self.jobs.spec(*number) {
                 restore.push(Row::Terms(*number, Cow::Borrowed(terms)))?;
             }
         }
@@ -324,96 +301,61 @@ impl Pool {
         let scopes: BTreeSet<ScopeNumber> = scopes.into_iter().flatten().copied().collect();
         let mut gates = Vec::new();
         for number in &scopes {
-            let Some(scope) = self.scopes.get(number) else {
+            let Some(scope) = self.windows.scope(*number) else {
                 continue;
             };
             let head = scope.head.filter(|_| touched.pools.contains(number));
-            gates.extend(head.map(|head| (*number, self.gate_of(head))));
+            gates.extend(head.map(|head| (*number, self.waiters_view().gate_of(head))));
             // Waiter classes are not copied. The head rejoins one below.
             let waits = Waits::Alone(Gate::Due);
             let head = head.map(|head| Head { waits, ..head });
             let scope = Scope {
                 head,
-                ..(**scope).clone()
+                ..scope.clone()
             };
             restore.push(Row::Scope(*number, Cow::Owned(scope)))?;
         }
-        for number in &touched.jobs {
-            if let Some(job) = self.jobs.get(number) {
-                restore.push(Row::Job(*number, Cow::Borrowed(job)))?;
-            }
-        }
-        for scope in &scopes {
-            let window = self.scopes.get(scope).and_then(|it| it.window.as_ref());
-            let Some(window) = window.map(|window| window.number) else {
-                continue;
-            };
-            let runs = (window, Instant::EPOCH)..(window + 1, Instant::EPOCH);
-            for ((window, at), starts) in self.history.runs.range(runs.clone()) {
-                restore.push(Row::Run(*window, *at, *starts))?;
-            }
-            for ((window, at), units) in self.history.large_runs.range(runs) {
-                restore.push(Row::LargeRun(*window, *at, *units))?;
-            }
-        }
-        for row in self.quota_rows(touched, &scopes) {
+        for row in self.dependent_rows(touched, &scopes) {
             restore.push(row)?;
         }
         let mut pool = restore.finish_partial();
         for event in &touched.events {
-            pool.store_event_attributes(event, self.event_attributes(event));
+            pool.definitions.store_event_attributes(
+                event,
+                self.definitions.event_attributes(event),
+                self.features(),
+            );
         }
-        self.copy_usage(touched, &mut pool);
+        let inheritable = events
+            .iter()
+            .filter_map(|stored| stored.event.params.as_deref());
+        pool.jobs.adopt_sizes(&self.jobs, inheritable);
         for (scope, gate) in gates {
-            pool.set_gate(scope, gate);
+            pool.scheduler().set_gate(scope, gate);
         }
         Ok(pool)
     }
 
-    /// The quotas, backoffs, attributes and turns that belong to the copied rows.
-    fn quota_rows(&self, touched: &WorkingSet, scopes: &BTreeSet<ScopeNumber>) -> Vec<Row<'_>> {
-        let mut rows = Vec::from_iter(self.last_turn.get(&()).copied().map(Row::LastTurn));
+    /// The jobs, and the quotas, backoffs and turns that belong to them and to the copied scopes.
+    fn dependent_rows(&self, touched: &WorkingSet, scopes: &BTreeSet<ScopeNumber>) -> Vec<Row<'_>> {
+        let mut rows = self.waiters.rows_of(&touched.pools, &touched.jobs);
         rows.extend(
-            self.calendars
-                .iter()
-                .map(|(_, it)| Row::Calendar(Cow::Borrowed(it))),
+            self.definitions
+                .calendars()
+                .map(Cow::Borrowed)
+                .map(Row::Calendar),
         );
         for &scope in scopes {
-            rows.extend(
-                self.quota_at(scope)
-                    .map(|it| Row::Quota(scope, Cow::Borrowed(&**it))),
-            );
-            let count = self.large_overrides.get(&scope);
-            rows.extend(count.map(|count| Row::LargeOverride(scope, *count)));
-            rows.extend(self.backoffs.get(&scope).map(|it| Row::Backoff(scope, *it)));
-        }
-        for &pool in &touched.pools {
-            let clocks = self.share_clocks.range((pool, i8::MIN)..=(pool, i8::MAX));
-            rows.extend(clocks.map(|((_, at), it)| Row::ShareClock(pool, *at, Cow::Borrowed(it))));
-            let accounts = self
-                .share_accounts
-                .range((pool, i8::MIN, None)..(pool, i8::MAX, None));
-            rows.extend(accounts.map(|(key, it)| Row::ShareAccount(key.clone(), *it)));
+            let quota = self.definitions.quota_at(scope);
+            rows.extend(quota.map(|stored| Row::Quota(scope, Cow::Borrowed(&**stored))));
+            rows.extend(self.windows.dependent_rows(scope));
         }
         for &job in &touched.jobs {
+            rows.extend(self.jobs.rows_of(job));
             // The sender has no owner in the copy, and must join no job of another (S101).
-            if self.job_owner(job) != touched.owner.as_deref() {
+            if self.jobs.job_owner(job) != touched.owner.as_deref() {
                 let owner = Some("".into());
                 rows.push(Row::JobOrigin(job, JobOrigin { owner, trace: None }));
-            }
-            let options = self.options_of(job).cloned();
-            rows.extend(options.map(|options| Row::JobOptions(job, options)));
-            let attributes = self.job_attributes.get(&job).cloned();
-            rows.extend(attributes.map(|list| Row::JobAttributes(job, list)));
-            let past = self.past_attempts.get(&job);
-            rows.extend(past.map(|past| Row::PastAttempts(job, Cow::Borrowed(past))));
-            if let Some(head) = self.index.managed.get(job)
-                && let Some(queue) = self.queues.get(&head.job.queue)
-            {
-                rows.push(Row::Queue(head.job.queue.clone(), Cow::Borrowed(queue)));
-                rows.extend(self.head_tags.get(&job).map(|it| Row::HeadTag(job, *it)));
-                let gates = self.head_gates.get(&job);
-                rows.extend(gates.map(|it| Row::HeadGates(job, Cow::Borrowed(it))));
             }
         }
         rows
@@ -455,7 +397,7 @@ impl Rehearsal<'_> {
     pub fn submit(&mut self, submission: &Submission<'_>) {
         let launch = submission.launch;
         let event = launch.event.as_ref();
-        let event = event.and_then(|event| self.pool.events.get(event));
+        let event = event.and_then(|event| self.pool.definitions.event(event));
         self.is_random |= event.is_some_and(|it| it.event.algo == Algo::Random);
         // The copy has no keys.
         let mut attributes = submission.attributes.to_vec();

@@ -6,21 +6,21 @@
 //! The checks are conservative. They ignore how much capacity remains, and they assume contention
 //! when a scan of delayed jobs or servers reaches its limit.
 
+use crate::engine::Pool;
 use crate::explain::forecast::Forecast;
 use crate::explain::report::SHOWN_MAX;
 use crate::model::command::Executor;
+use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::job_spec::Bucket;
 use crate::model::limits::Mode;
 use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::Gate;
-use crate::model::server::Server;
+use crate::model::server::{Server, is_targeted};
 use crate::model::time::Instant;
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
-use crate::state::index::demand::is_targeted;
-use crate::state::index::interner::InternedSpec;
-use crate::state::index::managed::ManagedHead;
+use crate::parts::gates::Applicant;
+use crate::parts::jobs::Timer;
+use crate::parts::waiters::ManagedHead;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -46,33 +46,33 @@ pub(crate) struct Contender<'a> {
 
 impl Pool {
     /// Whether queued jobs of other pools need this job's buckets or limited server capacity.
-    pub(crate) fn has_queued_contenders(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
+    pub(super) fn has_queued_contenders(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
         let mut buckets = interned.rules.buckets.iter();
         buckets.any(|bucket| self.bucket_has_contenders(pool, &bucket.name))
             || self.servers_are_contested(pool, interned)
     }
 
     fn bucket_has_contenders(&self, pool: ScopeNumber, bucket: &str) -> bool {
-        let demand = self.index.demand.buckets.get(bucket);
+        let demand = self.waiters.demand().buckets.get(bucket);
         demand.is_some_and(|demand| demand.pools.has_other(pool))
     }
 
     /// Whether another pool may use one of the job's buckets before `until`, because its job is
     /// ahead or the bucket opens earlier.
-    pub(crate) fn is_contested(
+    pub(super) fn is_contested(
         &self,
         it: Contender<'_>,
         forecast: &Forecast,
         at: Instant,
         until: Instant,
     ) -> bool {
-        if it.has_options || self.queues.len() > 0 {
+        if it.has_options || self.waiters.has_managed_heads() {
             let mut buckets = it.interned.rules.buckets.iter();
             return buckets.any(|bucket| self.bucket_has_contenders(it.pool, &bucket.name));
         }
         let buckets = it.interned.rules.buckets.iter();
         let mut demand = buckets.filter_map(|bucket| {
-            let demand = self.index.demand.buckets.get(&*bucket.name)?;
+            let demand = self.waiters.demand().buckets.get(&*bucket.name)?;
             Some((self.bucket_opens(forecast, &bucket.name, at)?, demand))
         });
         demand.any(|(opens_at, demand)| {
@@ -89,44 +89,45 @@ impl Pool {
         let limits = holder.quota.as_ref().map(|it| &it.quota.per_tenant);
         let is_limited = limits.is_some_and(|it| it.max.is_some() || !it.rates.is_empty());
         let has_other_work = holder.queue.tenant.as_ref().is_some_and(|tenant| {
-            self.waiting_of(holder.pool, tenant) > 1 || !self.index.delayed.is_empty()
+            self.waiters.waiting_of(holder.pool, tenant) > 1
+                || !self.jobs.states().deadlines(Timer::Delay).is_empty()
         });
         match is_limited && has_other_work {
             true => Some(at),
-            false => self.queue_deadline(holder.number()),
+            false => self.jobs.queue_deadline(holder.number()),
         }
     }
 
     /// Whether an earlier job may take a hold over or change what it leaves spare (S92, S93).
     pub(super) fn may_lose_hold(&self, holder: &ManagedHead, held: Gate) -> bool {
         let is_first = self
-            .index
-            .managed
+            .waiters
+            .managed()
             .first_in(holder.job.pool)
             .is_some_and(|it| it.rank == holder.rank);
         let scope = match held {
-            Gate::Rate(scope) => self.scopes.get(&scope),
+            Gate::Rate(scope) => self.windows.scope(scope),
             _ => None,
         };
         // The holder's pool and that of the job which it blocks are two.
-        let demand = scope.and_then(|scope| self.index.demand.buckets.get(&*scope.name));
+        let demand = scope.and_then(|scope| self.waiters.demand().buckets.get(&*scope.name));
         let has_third_pool = demand.is_some_and(|it| it.pools.0.iter().nth(2).is_some());
         self.features().schedules_fairly()
             && (!is_first
                 || has_third_pool
-                || self.keeps_gates(holder.rank.job)
-                || !self.index.delayed.is_empty())
+                || self.waiters.keeps_gates(holder.rank.job)
+                || !self.jobs.states().deadlines(Timer::Delay).is_empty())
     }
 
     /// Whether the job needs a server while another head has reserved one (S94).
     pub(super) fn may_meet_reservation(&self, it: &Applicant) -> bool {
-        let mut reservations = self.index.managed.reservations();
+        let mut reservations = self.waiters.managed().reservations();
         it.interned.terms.executor == Executor::Server
             && reservations.any(|(head, _)| head.job != it.number())
     }
 
     /// Whether other pools may exhaust one of the job's `skip` buckets.
-    pub(crate) fn may_be_skipped(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
+    pub(super) fn may_be_skipped(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
         let mut skips = interned.rules.buckets.iter();
         skips.any(|bucket| {
             bucket.mode == Mode::Skip && self.bucket_has_contenders(pool, &bucket.name)
@@ -134,8 +135,8 @@ impl Pool {
     }
 
     /// Whether other pools compete for the job's servers, and none of those is unlimited.
-    pub(crate) fn servers_are_contested(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
-        let waiting = &self.index.demand.servers;
+    pub(super) fn servers_are_contested(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
+        let waiting = &self.waiters.demand().servers;
         interned.terms.executor == Executor::Server
             && !waiting.is_empty()
             && self.any_server_for(&interned.terms.targets, |server| {
@@ -147,16 +148,16 @@ impl Pool {
     /// Whether a targeted server matches, assuming so beyond [`SHOWN_MAX`] servers. False if a
     /// scanned server has unlimited capacity.
     fn any_server_for(&self, targets: &[Box<str>], predicate: impl Fn(&Server) -> bool) -> bool {
-        let numbers = self.index.fleet.targeted(targets).take(SHOWN_MAX + 1);
-        let servers = numbers.filter_map(|number| self.servers.get(&number));
-        let servers: Vec<&Server> = servers.map(|server| &**server).collect();
+        let numbers = self.fleet.capacity().targeted(targets).take(SHOWN_MAX + 1);
+        let servers = numbers.filter_map(|number| self.fleet.get(number));
+        let servers: Vec<&Server> = servers.collect();
         let is_bounded = !servers.iter().any(|server| server.room() == u32::MAX);
         is_bounded && (servers.len() > SHOWN_MAX || servers.into_iter().any(predicate))
     }
 
     /// Whether a delayed job that is due by `until` competes for the job's slot, buckets or
     /// servers.
-    pub(crate) fn has_delayed_contenders(
+    pub(super) fn has_delayed_contenders(
         &self,
         it: Contender<'_>,
         forecast: &Forecast,
@@ -164,7 +165,11 @@ impl Pool {
         until: Instant,
     ) -> bool {
         let until = until.plus_us(TICK_LATE_US);
-        let due = self.index.delayed.range(..=(until, JobNumber(u64::MAX)));
+        let due = self
+            .jobs
+            .states()
+            .deadlines(Timer::Delay)
+            .range(..=(until, JobNumber(u64::MAX)));
         let others = due.filter(|(_, number)| *number != job_of(it.order));
         let mut others = others.enumerate();
         others.any(|(seen, other)| {
@@ -180,20 +185,21 @@ impl Pool {
         forecast: &Forecast,
         at: Instant,
     ) -> bool {
-        let Some(other) = self.jobs.get(&number) else {
+        let Some(other) = self.jobs.get(number) else {
             return false;
         };
         // Unresolved limits could name any resource (S8).
         let Some(pool) = other.pool else {
             return true;
         };
-        let has_options =
-            it.has_options || self.options_of(number).is_some() || self.quota_at(pool).is_some();
+        let has_options = it.has_options
+            || self.jobs.options(number).is_some()
+            || self.definitions.quota_at(pool).is_some();
         if pool == it.pool {
             // A later job never overtakes one that waits in the same queue (S17).
             return has_options || it.due.is_some() || order_of(number, other) < it.order;
         }
-        let wants = self.interned(other);
+        let wants = self.jobs.interned(other);
         let ends = !has_options && !other.put_back && wants.rules.never_waits();
         let takes = |bucket: &Bucket| {
             // A job that cannot wait is aborted if the bucket is exhausted when it is due.
@@ -215,22 +221,22 @@ impl Pool {
     }
 
     fn bucket_opens(&self, forecast: &Forecast, bucket: &str, at: Instant) -> Option<Instant> {
-        match self.index.scope_names.get(bucket) {
-            Some(number) => forecast.opens(Gate::Rate(*number)).next(at),
+        match self.windows.number(bucket) {
+            Some(number) => forecast.opens(Gate::Rate(number)).next(at),
             None => Some(at),
         }
     }
 
     /// Lists up to [`SHOWN_MAX`] heads of other pools that may use the bucket first, in S19 order.
     /// Scans at most [`SCANNED_JOBS_MAX`] jobs ahead of this one, and as many other pools.
-    pub(crate) fn ahead_at(
+    pub(super) fn ahead_at(
         &self,
         it: Contender<'_>,
         bucket: &str,
         forecast: &Forecast,
         at: Instant,
     ) -> Vec<&str> {
-        let Some(demand) = self.index.demand.buckets.get(bucket) else {
+        let Some(demand) = self.waiters.demand().buckets.get(bucket) else {
             return Vec::new();
         };
         let before = demand.orders.range(..(it.order, ScopeNumber(0)));
@@ -252,13 +258,13 @@ impl Pool {
         }
         pools.remove(&it.pool);
         let heads = pools.into_iter().filter_map(|pool| {
-            let (head, _) = self.first_head(pool)?;
-            Some(order_of(head, self.jobs.get(&head)?))
+            let (head, _) = self.waiters_view().first_head(pool)?;
+            Some(order_of(head, self.jobs.get(head)?))
         });
         let heads: BTreeSet<u64> = heads.collect();
         let heads = heads.into_iter().take(SHOWN_MAX);
         heads
-            .filter_map(|order| self.jobs.get(&job_of(order)))
+            .filter_map(|order| self.jobs.get(job_of(order)))
             .map(|job| &*job.id)
             .collect()
     }

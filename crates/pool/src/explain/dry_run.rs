@@ -1,7 +1,6 @@
 //! Predicts the result of one launch without changing the state.
 
-use crate::engine::admission::Decision;
-use crate::engine::idempotency::fingerprint;
+use crate::engine::Pool;
 use crate::explain::prediction::Subject;
 use crate::explain::report::Why;
 use crate::model::attribute::Attribute;
@@ -11,8 +10,9 @@ use crate::model::outcome::{Refusal, Standing};
 use crate::model::scope::Gate;
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant};
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
+use crate::parts::gates::Applicant;
+use crate::parts::jobs::fingerprint;
+use crate::parts::waiters::Decision;
 
 impl Pool {
     /// Predicts the result of a launch at `at`. For a duplicate launch, returns [`Pool::why`] of
@@ -30,13 +30,14 @@ impl Pool {
         let at = at.max(self.now());
         let owner = self.owner_of_sender(submission.attributes);
         let holder = self
+            .jobs
             .row_with_id(&launch.id)
-            .filter(|row| self.holds_id(*row, at));
+            .filter(|row| self.jobs.holds_id(*row, at, &self.header));
         let existing = match holder {
-            Some(row) => Some(self.repeated_job(row, fingerprint(submission))?),
+            Some(row) => Some(self.jobs.repeated_job(row, fingerprint(submission))?),
             None => self.waiting_twin(submission, owner)?,
         };
-        if let Some(job) = existing.and_then(|number| self.jobs.get(&number)) {
+        if let Some(job) = existing.and_then(|number| self.jobs.get(number)) {
             return self.why(&job.id, at, calendar).ok_or(Refusal::IdConflict);
         }
         let resolved = self.resolve_launch(submission, None)?;
@@ -88,7 +89,7 @@ impl Pool {
     /// the tick.
     fn evaluation_time(&self, it: &Subject<'_>) -> Instant {
         let is_tick_due = self.next_deadline().is_some_and(|next| next <= it.at);
-        let others_wait = self.waiting_in(it.job.pool) > 0
+        let others_wait = self.waiters.waiting_in(it.job.pool) > 0
             || self.has_queued_contenders(it.job.pool, &it.job.interned);
         if is_tick_due && others_wait {
             self.now()
@@ -104,18 +105,19 @@ impl Pool {
             Some(blocked) => Err(blocked),
             None if it.job.interned.terms.executor == Executor::Caller => Ok(None),
             None => Ok(self
+                .gates()
                 .pick(&it.job.interned, 0)
-                .or_else(|| self.reserved_server_for(&it.job))),
+                .or_else(|| self.waiters_view().reserved_server_for(&it.job))),
         };
         let head_blocker = |head: &Applicant| self.head_blocker(it, head, it.at);
-        match self.decide(&it.job, found, head_blocker) {
+        match self.waiters_view().decide(&it.job, found, head_blocker) {
             Decision::Start(server) => Standing::Starting {
                 attempt: 1,
                 // The choice of `random` depends on the future log index (S18).
                 server: server
                     .filter(|_| it.job.interned.terms.algo != Algo::Random)
                     .and_then(|server| {
-                        let server = self.servers.get(&server)?;
+                        let server = self.fleet.get(server)?;
                         Some(server.definition.id.clone())
                     }),
             },

@@ -3,6 +3,7 @@
 //! What a rate will supply is known, so that estimate needs no history. How long jobs keep their slots
 //! and servers is not, so there the pace of recent starts is extrapolated.
 
+use crate::engine::Pool;
 use crate::explain::backlog::SCANNED_MAX;
 use crate::explain::outlook::Drain;
 use crate::explain::supply::{Supply, Unused};
@@ -10,8 +11,7 @@ use crate::explain::workload::{Load, Workload};
 use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant, SECOND_US};
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
+use crate::parts::gates::Applicant;
 use alloc::vec::Vec;
 
 /// An inflow of this share of the outflow is too close to tell from a backlog that stays.
@@ -50,7 +50,7 @@ impl Pool {
                 starts_per_s: 0.0,
             };
         };
-        let traffic = self.traffic_of(head.pool);
+        let traffic = self.waiters.traffic_of(head.pool);
         let pace = traffic.and_then(|it| it.starts.pace_per_s(it.backlog_since, at));
         let (by_rates, binding) = self.estimate_by_rates(head, work, (at, from), calendar);
         let allowed = binding.filter(|(load, _)| !work.limits_differ && !load.is_tenants);
@@ -61,7 +61,7 @@ impl Pool {
             Some(traffic?.recent_starts_per_s(window_us, at))
         });
         let starts_per_s = started.map(|it| it.min(allowed.unwrap_or(it)));
-        let is_paused = self.slots_in_pool(head, head.priority()) == Some(0);
+        let is_paused = self.gates().slots_in_pool(head, head.priority()) == Some(0);
         let gate = self.gate_of_head(head);
         let needs_pace = work.loads.is_empty()
             || (!is_paused && matches!(gate, Gate::Slot | Gate::TenantSlot | Gate::Server));
@@ -94,13 +94,14 @@ impl Pool {
     }
 
     fn gate_of_head(&self, head: &Applicant) -> Gate {
-        let managed = &self.index.managed;
+        let managed = self.waiters.managed();
         match managed.get(head.number()) {
             Some(head) => managed.awaited_gate(head),
-            None => match self.head_of(&head.queue) {
+            None => match self.waiters_view().head_of(&head.queue) {
                 Some((job, gate)) if job == head.number() => gate,
                 // A dry run's job waits for the first gate that is closed.
                 _ => self
+                    .waiters_view()
                     .check_gates(head, 0, self.now())
                     .map_or_else(|blocked| blocked.gate, |_| Gate::Due),
             },
@@ -110,8 +111,8 @@ impl Pool {
     /// The part of a pool's running jobs that belongs to the job's tenant.
     fn share_of_slots(&self, it: &Applicant) -> f64 {
         let tenant = it.queue.tenant.as_ref();
-        let own = tenant.map_or(0, |tenant| self.running_of(it.pool, tenant));
-        own.max(1) as f64 / f64::from(self.running_in(it).max(1))
+        let own = tenant.map_or(0, |tenant| self.jobs.states().slots_of(it.pool, tenant));
+        own.max(1) as f64 / f64::from(self.gates().running_in(it).max(1))
     }
 
     /// When no rate, backoff or pause blocks a head any more. `None` if waiting does not help.
@@ -120,8 +121,8 @@ impl Pool {
             return None;
         }
         let mut from = at;
-        if self.slots_in_pool(head, head.priority()) == Some(0) {
-            let sizes = self.scopes.get(&head.pool)?.sizes.as_ref()?;
+        if self.gates().slots_in_pool(head, head.priority()) == Some(0) {
+            let sizes = self.windows.scope(head.pool)?.sizes.as_ref()?;
             from = from.max(sizes.expires_at?);
         }
         for (blocked, opens) in self.forecast(head, 0, at, calendar).gates {
@@ -181,9 +182,9 @@ impl Pool {
         let window = &load.window;
         let reserve = window.reserve;
         let size = count.saturating_sub(reserve);
-        let queue = self.jobs_in(&head.queue).into_iter();
+        let queue = self.waiters.jobs_in(&head.queue).into_iter();
         let costs = queue.flat_map(|jobs| jobs.iter()).map(|order| {
-            let options = self.launch_options(job_of(order));
+            let options = self.jobs.launch_options(job_of(order));
             options.cost_of_rate(&window.name, window.unit.as_deref().unwrap_or_default())
         });
         // A short queue is repeated, since other queues and new jobs fill the windows too.

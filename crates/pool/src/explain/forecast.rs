@@ -8,13 +8,13 @@
 //! later interval, so there are few steps. Other jobs are not simulated and can change the result in
 //! either direction; [`super::contention`] detects those already waiting.
 
-use crate::engine::gates::Blocked;
-use crate::engine::scheduler::last_to_open;
 use crate::model::limits::Mode;
 use crate::model::outcome::Reason;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::model::window::Opening;
+use crate::parts::gates::Blocked;
+use crate::parts::waiters::last_to_open;
 use alloc::vec::Vec;
 
 /// The times at which a gate is open.

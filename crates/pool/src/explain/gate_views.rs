@@ -1,19 +1,18 @@
 //! Describes each gate of a job: slot holders, window counts and server capacity.
 
+use crate::engine::Pool;
 use crate::explain::forecast::Forecast;
 use crate::explain::prediction::Subject;
 use crate::explain::report::{GateView, SHOWN_MAX, ServerRoom, What};
 use crate::model::command::Executor;
-use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::ScopeNumber;
 use crate::model::job_spec::Bucket;
 use crate::model::limits::Mode;
 use crate::model::rate::{RateOverride, saturate};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
-use crate::state::index::interner::InternedSpec;
-use crate::state::quotas::Need;
+use crate::parts::gates::{Applicant, Need};
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -37,7 +36,7 @@ impl Pool {
         let of_quota = |need: Need<'_>| {
             let gate = Gate::Rate(need.scope.unwrap_or_default());
             let (mode, count) = (
-                self.mode_at(&it.job, Gate::Rate(*pool)),
+                self.gates().mode_at(&it.job, Gate::Rate(*pool)),
                 saturate(need.rate.count),
             );
             let mut view = over_time(gate, self.rate_of(&need.window, mode, count, it.at));
@@ -45,13 +44,14 @@ impl Pool {
             view.is_open &= need.scope.is_some() || need.units(RateOverride::default()).is_some();
             view
         };
-        let mut gates = Vec::from_iter(self.tenant_needs_of(&it.job).map(of_quota));
+        let mut gates = Vec::from_iter(self.gates().tenant_needs_of(&it.job).map(of_quota));
         let amount = quota.map_or(rules.amount, |quota| quota.max.map_or(0, saturate));
         gates.push(over_time(Gate::Slot, self.slot_of(*pool, amount)));
         let own = Gate::Rate(*pool);
         if quota.is_some_and(|quota| !quota.rates.is_empty()) {
             gates.extend(
-                self.needs_of(&it.job)
+                self.gates()
+                    .needs_of(&it.job)
                     .filter(|need| !need.is_tenants)
                     .map(of_quota),
             );
@@ -72,7 +72,7 @@ impl Pool {
         }
         for bucket in &rules.buckets {
             // No scope has number 0, so an unused bucket looks open.
-            let number = self.index.scope_names.get(&*bucket.name).copied();
+            let number = self.windows.number(&bucket.name);
             let number = number.unwrap_or_default();
             gates.push(over_time(
                 Gate::Rate(number),
@@ -86,12 +86,10 @@ impl Pool {
     }
 
     fn slot_of(&self, pool: ScopeNumber, own_amount: u32) -> What<'_> {
-        let scope = self.scopes.get(&pool);
+        let scope = self.windows.scope(pool);
         let own = Some(own_amount).filter(|amount| *amount > 0);
-        let known = self.index.scopes.get(&pool);
-        let running = known.map(|known| known.running.iter());
-        let holders = running.into_iter().flatten().take(SHOWN_MAX);
-        let holders = holders.filter_map(|number| self.jobs.get(&JobNumber(number)));
+        let holders = self.jobs.states().running_in(pool).take(SHOWN_MAX);
+        let holders = holders.filter_map(|number| self.jobs.get(number));
         let sizes = scope.and_then(|scope| scope.sizes.as_ref());
         What::Slot {
             running: scope.map_or(0, |scope| scope.running),
@@ -103,7 +101,7 @@ impl Pool {
 
     fn rate_of(&self, name: &str, mode: Option<Mode>, own_rate: u32, at: Instant) -> What<'_> {
         let window = self.window(name, at);
-        let sizes = self.override_of(name);
+        let sizes = self.windows.override_of(name);
         let max = match &window {
             Some(window) => window.max,
             None => sizes.and_then(|sizes| sizes.count).unwrap_or(own_rate),
@@ -113,7 +111,7 @@ impl Pool {
             mode,
             window: window.map(Box::new),
             max,
-            sizes: sizes.filter(|_| self.named_rate_override(name).is_set()),
+            sizes: sizes.filter(|_| self.windows.named_rate_override(name).is_set()),
             ahead: Vec::new(),
         }
     }
@@ -129,8 +127,8 @@ impl Pool {
     fn servers_of(&self, interned: &InternedSpec) -> What<'_> {
         let weight = interned.rules.weight;
         let targeted = self
-            .index
             .fleet
+            .capacity()
             .targeted(&interned.terms.targets)
             .take(SCANNED_SERVERS_MAX);
         // Several targets may match the same server.
@@ -138,7 +136,7 @@ impl Pool {
         let servers = targeted
             .filter(|number| seen.insert(*number))
             .take(SHOWN_MAX)
-            .filter_map(|number| self.servers.get(&number))
+            .filter_map(|number| self.fleet.get(number))
             .map(|server| {
                 let room = server.room();
                 ServerRoom {

@@ -3,8 +3,10 @@
 //! The interval after an override expires comes from a copy of the window without the override. On a
 //! sliding window, that costs a scan of the starts that still count, at most the rate.
 
+use crate::engine::Pool;
 use crate::explain::forecast::{Forecast, OpenIntervals};
 use crate::model::command::Executor;
+use crate::model::id::ScopeId;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::Style;
 use crate::model::rate::RateOverride;
@@ -13,13 +15,12 @@ use crate::model::time::{Calendar, Instant, Stamp};
 use crate::model::window::Opening;
 use crate::model::window::history::History;
 use crate::model::window::meter::{Charge, Meter};
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
+use crate::parts::gates::Applicant;
 use alloc::vec::Vec;
 
 impl Pool {
     /// Forecasts a job's gates from `at`, assuming that `starts` jobs in its pool start first.
-    pub(crate) fn forecast(
+    pub(super) fn forecast(
         &self,
         it: &Applicant,
         starts: u32,
@@ -30,7 +31,7 @@ impl Pool {
     }
 
     /// [`Pool::forecast`] once `evaluated` has given its settings to the windows of takes (S89).
-    pub(crate) fn forecast_after(
+    pub(super) fn forecast_after(
         &self,
         evaluated: &Applicant,
         it: &Applicant,
@@ -38,9 +39,9 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Forecast {
-        let rates = self.shared_rates_of(it);
+        let rates = self.gates().shared_rates_of(it);
         // The pool's rate stands in for a tenant's that has no scope and is too small.
-        let of_tenant = self.tenant_needs_of(it).filter_map(|need| {
+        let of_tenant = self.gates().tenant_needs_of(it).filter_map(|need| {
             let stand_in = need.exceeds_unused_rate().then_some(it.pool);
             need.scope.or(stand_in).map(Gate::Rate)
         });
@@ -51,17 +52,18 @@ impl Pool {
             .chain([Gate::Slot]);
         let gates = gates.chain(rates.map(Gate::Rate)).chain(server);
         let opens = |job, gate, starts| self.gate_opens(evaluated, job, gate, starts, at, calendar);
-        let holder = self.blocking_hold(it, at);
+        let holder = self.waiters_view().blocking_hold(it, at);
         let hold = holder.map(|(holder, held)| {
             let ends = opens(&holder.job, holder.status.gate(), 0).next_wakeup(at);
-            (self.blocked_at(it, held), ends)
+            (self.gates().blocked_at(it, held), ends)
         });
-        let gates =
-            Vec::from_iter(gates.map(|gate| (self.blocked_at(it, gate), opens(it, gate, starts))));
+        let gates = Vec::from_iter(
+            gates.map(|gate| (self.gates().blocked_at(it, gate), opens(it, gate, starts))),
+        );
         let features = self.features();
         let backoffs = gates.iter().filter_map(|(it, _)| match it.gate {
             Gate::Rate(scope) if features.queued_jobs_outlast_backoffs() => {
-                Some((it.gate, self.backoff_of(scope, at)?))
+                Some((it.gate, self.windows.backoff_of(scope, at)?))
             }
             _ => None,
         });
@@ -79,13 +81,13 @@ impl Pool {
             }),
             awaits_last: is_managed && features.schedules_fairly(),
             meets_reservation: self.may_meet_reservation(it),
-            event_is_missing: self.event_is_missing(&it.interned),
+            event_is_missing: self.definitions.event_is_missing(&it.interned),
         }
     }
 
     /// The forecast without the windows that only takes use, if it has any. What those allow depends
     /// on when the job is next evaluated (S89), so only the rest bounds its start.
-    pub(crate) fn without_windows_of_takes(
+    pub(super) fn without_windows_of_takes(
         &self,
         forecast: &Forecast,
         at: Instant,
@@ -93,9 +95,12 @@ impl Pool {
         let mut loosened: Option<Forecast> = None;
         for (position, (blocked, _)) in forecast.gates.iter().enumerate() {
             if let Gate::Rate(number) = blocked.gate
-                && let Some(scope) = self.scopes.get(&number)
-                && scope.name.starts_with("rate:")
-                && self.window_of_takes(&scope.name).is_some()
+                && let Some(scope) = self.windows.scope(number)
+                && matches!(ScopeId::parse(&scope.name), Some(ScopeId::Rate(_)))
+                && self
+                    .windows
+                    .window_of_takes(&scope.name, &self.header)
+                    .is_some()
             {
                 let gates = &mut loosened.get_or_insert_with(|| forecast.clone()).gates;
                 gates[position].1 = self.backoff_opens(number, at);
@@ -116,12 +121,14 @@ impl Pool {
         match gate {
             Gate::Due => OpenIntervals::always(Some(at)),
             Gate::Slot => self.slot_opens(it, starts, at),
-            Gate::TenantSlot => OpenIntervals::always(self.has_tenant_slot(it).then_some(at)),
-            Gate::Rate(number) if self.is_quota_window(it, number) => {
+            Gate::TenantSlot => {
+                OpenIntervals::always(self.gates().has_tenant_slot(it).then_some(at))
+            }
+            Gate::Rate(number) if self.gates().is_quota_window(it, number) => {
                 self.quota_rate_opens(it, number, at, calendar)
             }
-            Gate::Server => OpenIntervals::always(self.has_server(it).then_some(at)),
-            Gate::Rate(number) => match self.cost_at(it, number) {
+            Gate::Server => OpenIntervals::always(self.waiters_view().has_server(it).then_some(at)),
+            Gate::Rate(number) => match self.gates().cost_at(it, number) {
                 Some(cost) => {
                     let claimed = self.claimed_rate_opens(evaluated, number, cost, at, calendar);
                     claimed.unwrap_or_else(|| self.rate_opens(number, cost, at, calendar))
@@ -133,8 +140,8 @@ impl Pool {
 
     /// When a pool's rate gate is open for a job without a rate there.
     fn backoff_opens(&self, number: ScopeNumber, at: Instant) -> OpenIntervals {
-        let first = Some(self.backoff_of(number, at).unwrap_or(at));
-        let scope = self.scopes.get(&number);
+        let first = Some(self.windows.backoff_of(number, at).unwrap_or(at));
+        let scope = self.windows.scope(number);
         let ends = scope.and_then(|scope| self.override_ends(scope, at));
         let then = ends.map(|ends| (ends, first.max(Some(ends))));
         OpenIntervals { first, then }
@@ -148,15 +155,18 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> OpenIntervals {
-        let first = self.opening_for(it, number, at).time(at);
-        let later = match self.need_at(it, number) {
+        let first = self.gates().opening_for(it, number, at).time(at);
+        let later = match self.gates().need_at(it, number) {
             None => self.backoff_opens(number, at),
             Some(need) => match need.units(RateOverride::default()) {
                 Some(units) => self.rate_opens(number, units, at, calendar),
                 None => self.backoff_opens(number, at).not_before(None),
             },
         };
-        let mut of_tenant = self.tenant_needs_of(it).filter(|_| number == it.pool);
+        let mut of_tenant = self
+            .gates()
+            .tenant_needs_of(it)
+            .filter(|_| number == it.pool);
         match of_tenant.any(|need| need.exceeds_unused_rate()) {
             true => OpenIntervals::always(None),
             false => OpenIntervals { first, ..later },
@@ -173,24 +183,27 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<OpenIntervals> {
-        let name = &*self.scopes.get(&number)?.name;
+        let name = &*self.windows.scope(number)?.name;
         let (_, settings) = it.interned.buckets().find(|(bucket, _)| *bucket == name)?;
-        let (_, old) = self.window_of_takes(name)?;
-        let sizes = self.named_rate_override(name);
-        if old.is_expired(sizes, at, &self.history) || sizes.count.is_some_and(|it| it < cost) {
+        let (_, old) = self.windows.window_of_takes(name, &self.header)?;
+        let sizes = self.windows.named_rate_override(name);
+        if old.is_expired(sizes, at, self.windows.history())
+            || sizes.count.is_some_and(|it| it < cost)
+        {
             return None;
         }
         let stamp = Stamp {
             at,
             boundaries: calendar(at),
         };
-        let opening = match old.continued(settings, (sizes, sizes), &stamp, &self.history) {
-            Some(window) => window.opening(cost, sizes, at, &self.history),
+        let opening = match old.continued(settings, (sizes, sizes), &stamp, self.windows.history())
+        {
+            Some(window) => window.opening(cost, sizes, at, self.windows.history()),
             None => {
                 let used = Charge {
                     job: None,
                     settings,
-                    cost: old.used(sizes, at, &self.history),
+                    cost: old.used(sizes, at, self.windows.history()),
                 };
                 let (mut window, mut history) =
                     (Meter::open(0, &used, sizes, &stamp), History::default());
@@ -199,13 +212,15 @@ impl Pool {
             }
         };
         Some(OpenIntervals::always(
-            opening.not_before(self.backoff_of(number, at)).time(at),
+            opening
+                .not_before(self.windows.backoff_of(number, at))
+                .time(at),
         ))
     }
 
     /// Turns a forecast into a lower bound. A job that starts during an override can change the
     /// window's settings (S26), so the gate may open as soon as the override expires.
-    pub(crate) fn optimistic(&self, forecast: &Forecast) -> Forecast {
+    pub(super) fn optimistic(&self, forecast: &Forecast) -> Forecast {
         let mut loosened = forecast.clone();
         if let Some((_, ends)) = &mut loosened.hold {
             *ends = (*ends).into_iter().chain(forecast.hold_may_end).min();
@@ -217,13 +232,13 @@ impl Pool {
             let Gate::Rate(number) = blocked.gate else {
                 continue;
             };
-            let window = self.scopes.get(&number).and_then(|it| it.window.as_ref());
+            let window = self.windows.scope(number).and_then(|it| it.window.as_ref());
             let is_fixed = window.is_some_and(|it| it.settings.style == Style::Fixed);
             if let (Some(first), Some((ends, Some(after)))) = (opens.first, &mut opens.then)
                 && first < *ends
                 && !is_fixed
             {
-                *after = self.backoff_of(number, *ends).unwrap_or(*ends);
+                *after = self.windows.backoff_of(number, *ends).unwrap_or(*ends);
             }
         }
         loosened
@@ -231,7 +246,7 @@ impl Pool {
 
     /// When the job's pool has a slot for it.
     fn slot_opens(&self, it: &Applicant, starts: u32, at: Instant) -> OpenIntervals {
-        let Some(scope) = self.scopes.get(&it.pool) else {
+        let Some(scope) = self.windows.scope(it.pool) else {
             return OpenIntervals::always(Some(at));
         };
         let running = u64::from(scope.running.saturating_add(starts));
@@ -248,25 +263,27 @@ impl Pool {
     }
 
     /// When a rate allows a start of this cost.
-    pub(crate) fn rate_opens(
+    pub(super) fn rate_opens(
         &self,
         number: ScopeNumber,
         cost: u64,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> OpenIntervals {
-        let Some(scope) = self.scopes.get(&number) else {
+        let Some(scope) = self.windows.scope(number) else {
             return OpenIntervals::always(Some(at));
         };
-        let first = self.rate_opening(number, cost, at).time(at);
+        let first = self.windows.rate_opening(number, cost, at).time(at);
         let then = self.override_ends(scope, at).map(|ends| {
             let window = self.window_without_override(number, ends, calendar);
             let opening = window.map_or(Opening::Open, |window| {
-                window.opening(cost, RateOverride::default(), ends, &self.history)
+                window.opening(cost, RateOverride::default(), ends, self.windows.history())
             });
             (
                 ends,
-                opening.not_before(self.backoff_of(number, ends)).time(ends),
+                opening
+                    .not_before(self.windows.backoff_of(number, ends))
+                    .time(ends),
             )
         });
         OpenIntervals { first, then }
@@ -289,11 +306,20 @@ impl Pool {
             at: ends,
             boundaries: calendar(ends),
         };
-        let scope = self.scopes.get(&number)?;
-        let (before, after) = (self.rate_override(number, scope), RateOverride::default());
-        let mut window = self.live_window(number, scope, ends)?;
-        let stamp = self.stamp_for(&scope.name, after, stamp);
-        window.reconfigure(window.settings, before, after, &stamp, &self.history);
-        (!window.is_expired(after, ends, &self.history)).then_some(window)
+        let scope = self.windows.scope(number)?;
+        let (before, after) = (
+            self.windows.rate_override(number, scope),
+            RateOverride::default(),
+        );
+        let mut window = self.windows.live_window(number, scope, ends)?;
+        let stamp = self.definitions.stamp_for(&scope.name, after, stamp);
+        window.reconfigure(
+            window.settings,
+            before,
+            after,
+            &stamp,
+            self.windows.history(),
+        );
+        (!window.is_expired(after, ends, self.windows.history())).then_some(window)
     }
 }

@@ -2,16 +2,17 @@
 //!
 //! Unlike a prediction, an estimate may be wrong in either direction, and may differ between nodes.
 
+use crate::collections::ranked::Ranked;
+use crate::engine::Pool;
 use crate::explain::workload::POOLS_MAX;
 use crate::model::id::is_bucket_name;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::TenantLimits;
+use crate::model::queue::queues_of;
 use crate::model::queue_order::job_of;
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant};
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
-use crate::state::quotas::queues_of;
+use crate::parts::gates::Applicant;
 use alloc::boxed::Box;
 use alloc::string::String;
 
@@ -99,21 +100,23 @@ impl Pool {
     #[must_use]
     pub fn flow(&self, name: &str, at: Instant, calendar: Calendar<'_>) -> Option<Flow> {
         let at = at.max(self.now());
-        let number = *self.index.scope_names.get(name)?;
+        let number = self.windows.number(name)?;
         if is_bucket_name(name) {
             return self.flow_of_bucket(number, name, at, calendar);
         }
         let Some(head) = self.slowest_head(number) else {
-            let traffic = self.traffic_of(number)?;
+            let traffic = self.waiters.traffic_of(number)?;
             return Some(Flow {
                 arrivals_per_s: traffic.arrivals.sustained_per_s(at),
                 starts_per_s: traffic.starts.sustained_per_s(at),
                 drain: None,
             });
         };
-        let known = self.index.scopes.get(&number)?;
-        let lasts = [&known.queue, &known.tenant_jobs].map(|it| it.nth(it.len().checked_sub(1)?));
-        let last = lasts.into_iter().flatten().max()?;
+        let last = self
+            .waiters
+            .orders_in(number)
+            .filter_map(Ranked::last)
+            .max()?;
         self.flow_behind(&head, last, at, calendar)
     }
 
@@ -140,16 +143,16 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<Flow> {
-        let head = self.applicant(self.first_waiter_at(number)?)?;
+        let head = self.gates().applicant(self.first_waiter_at(number)?)?;
         let mut flow = self.flow_behind(&head, u64::MAX, at, calendar)?;
         // A quota's window has no demand, since only its pool uses it.
-        if let Some(demand) = self.index.demand.buckets.get(name) {
+        if let Some(demand) = self.waiters.demand().buckets.get(name) {
             // Pools without a backlog, and those of single jobs, have used it too.
             let own = head.interned.buckets().find(|(bucket, _)| *bucket == name);
             let window_us = own.map_or(0, |(_, rate)| {
                 self.rate_under_override(name, rate).length_us()
             });
-            let traffic = self.traffic_of(number);
+            let traffic = self.waiters.traffic_of(number);
             flow.starts_per_s = traffic.map_or(0.0, |it| it.recent_starts_per_s(window_us, at));
             let others = demand
                 .pools
@@ -165,21 +168,28 @@ impl Pool {
 
     /// The head of the queue that empties last if tenants have limits, or else the first head.
     fn slowest_head(&self, pool: ScopeNumber) -> Option<Applicant> {
-        let limits = self.quota_at(pool).map(|it| &it.quota.per_tenant);
+        let limits = self
+            .definitions
+            .quota_at(pool)
+            .map(|it| &it.quota.per_tenant);
         let is_limited = |it: &TenantLimits| it.max.is_some() || !it.rates.is_empty();
-        let largest = self.largest_backlogs(pool, None).next();
+        let largest = self.waiters.largest_backlogs(pool, None).next();
         let largest = largest.filter(|_| limits.is_some_and(is_limited));
         let queues = largest.map(|(tenant, _)| queues_of(pool, Some(tenant)));
-        let head = queues.iter().flatten().find_map(|it| self.head_of(it));
-        self.applicant(head.or_else(|| self.first_head(pool))?.0)
+        let head = queues
+            .iter()
+            .flatten()
+            .find_map(|it| self.waiters_view().head_of(it));
+        self.gates()
+            .applicant(head.or_else(|| self.waiters_view().first_head(pool))?.0)
     }
 
     /// Whether a pool's backlog has no estimate because its jobs, or those of other pools at its
     /// buckets, disagree on their limits.
     #[must_use]
     pub fn backlog_has_mixed_limits(&self, pool: &str) -> bool {
-        let number = self.index.scope_names.get(pool);
-        let head = number.and_then(|number| self.slowest_head(*number));
+        let number = self.windows.number(pool);
+        let head = number.and_then(|number| self.slowest_head(number));
         head.is_some_and(|head| self.others_differ(&head))
     }
 
@@ -187,8 +197,8 @@ impl Pool {
     #[must_use]
     pub fn next_start(&self, pool: &str, at: Instant, calendar: Calendar<'_>) -> Option<Instant> {
         let at = at.max(self.now());
-        let (head, _) = self.first_head(*self.index.scope_names.get(pool)?)?;
-        let forecast = self.forecast(&self.applicant(head)?, 0, at, calendar);
+        let (head, _) = self.waiters_view().first_head(self.windows.number(pool)?)?;
+        let forecast = self.forecast(&self.gates().applicant(head)?, 0, at, calendar);
         forecast.all_open(at)
     }
 
@@ -200,7 +210,7 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<JobOutlook<'_>> {
-        let job = self.applicant(self.number_of_job(id)?)?;
+        let job = self.gates().applicant(self.jobs.number_of_job(id)?)?;
         let pool = self.scope_name(job.pool)?;
         Some(self.outlook_of(&job, pool, at.max(self.now()), calendar))
     }
@@ -225,8 +235,8 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> JobOutlook<'_> {
-        let head = self.first_ahead(it);
-        let head = head.and_then(|order| self.applicant(job_of(order)));
+        let head = self.waiters.first_ahead(it);
+        let head = head.and_then(|order| self.gates().applicant(job_of(order)));
         let head = head.as_ref().unwrap_or(it);
         let shortage = self.server_shortage(it);
         let work = self.workload_before(it, pool, at);
@@ -237,16 +247,16 @@ impl Pool {
                 .estimate(head, &work.without_inflow(), at, calendar)
                 .drain;
         }
-        let first = self.index.managed.first_in(it.pool);
-        let first =
-            first.filter(|first| first.job.queue != it.queue && first.rank < self.rank_of(head));
+        let first = self.waiters.managed().first_in(it.pool);
+        let first = first
+            .filter(|first| first.job.queue != it.queue && first.rank < self.waiters.rank_of(head));
         JobOutlook {
             starts_at: match drain {
                 Drain::At(time) if shortage.is_none() => Some(time),
                 _ => None,
             },
             turn: first.and_then(|first| {
-                let id = &*self.jobs.get(&first.rank.job)?.id;
+                let id = &*self.jobs.get(first.rank.job)?.id;
                 Some((id, first.job.queue.tenant.as_deref()))
             }),
             is_too_heavy: matches!(shortage, Some(Stall::TooHeavy { .. })),

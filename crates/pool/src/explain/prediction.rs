@@ -8,8 +8,7 @@
 //! Predictions assume that only time passes. A launch, completion, requeue, lease expiry, reset or
 //! override can move them in either direction.
 
-use crate::engine::admission::Decision;
-use crate::engine::gates::Blocked;
+use crate::engine::Pool;
 use crate::explain::contention::Contender;
 use crate::explain::forecast::{Forecast, Prediction};
 use crate::explain::report::Why;
@@ -18,9 +17,9 @@ use crate::model::outcome::{Reason, Standing};
 use crate::model::queue::QueueOwner;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant};
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
-use crate::state::index::managed::Status;
+use crate::parts::gates::{Applicant, Blocked};
+use crate::parts::jobs::Timer;
+use crate::parts::waiters::{Decision, Status};
 
 /// The real or hypothetical job to predict for, as of `at`.
 pub(super) struct Subject<'a> {
@@ -101,7 +100,7 @@ impl Pool {
             }
         }
         why.event_is_missing = forecast.event_is_missing();
-        let is_evaluated_now = it.due.is_none() && self.jobs.get(&it.job.number()).is_none();
+        let is_evaluated_now = it.due.is_none() && self.jobs.get(it.job.number()).is_none();
         let loosened = self
             .without_windows_of_takes(forecast, it.at)
             .filter(|_| !is_evaluated_now);
@@ -150,19 +149,24 @@ impl Pool {
     /// Whether managed heads of other queues share the job's pool, queue or gates (S64, S69).
     fn takes_turns(&self, it: &Subject<'_>) -> bool {
         let Subject { job, .. } = it;
-        let in_queue = self.jobs_in(&job.queue).map_or(0, |jobs| jobs.len());
-        let is_queued = self.jobs.get(&job.number()).is_some() && it.due.is_none();
+        let in_queue = self
+            .waiters
+            .jobs_in(&job.queue)
+            .map_or(0, |jobs| jobs.len());
+        let is_queued = self.jobs.get(job.number()).is_some() && it.due.is_none();
         let has_neighbours = match job.queue.owner {
-            QueueOwner::Pool(pool) | QueueOwner::Takes(pool) => self.waiting_in(pool) > in_queue,
+            QueueOwner::Pool(pool) | QueueOwner::Takes(pool) => {
+                self.waiters.waiting_in(pool) > in_queue
+            }
             QueueOwner::Spec(_) => in_queue > usize::from(is_queued),
         };
-        let head = self.index.managed.get(job.number());
+        let head = self.waiters.managed().get(job.number());
         // The jobs ahead may time out at any gate (S88).
         let may_move_up =
-            !self.index.queue_deadlines.is_empty() && in_queue > usize::from(is_queued);
+            !self.waiters.queue_deadlines().is_empty() && in_queue > usize::from(is_queued);
         has_neighbours
             || may_move_up
-            || self.blocking_hold(job, it.at).is_some()
+            || self.waiters_view().blocking_hold(job, it.at).is_some()
             || self.may_meet_reservation(job)
             || head.is_some_and(|head| head.status == Status::Due)
     }
@@ -194,10 +198,13 @@ impl Pool {
             });
             self.head_blocker(it, head, due)
         };
-        match self.decide(&it.job, found, head_blocker) {
+        match self.waiters_view().decide(&it.job, found, head_blocker) {
             Decision::Start(_) => Some(Prediction::Starts(due)),
             Decision::Queue(blocked) => {
-                let first = self.jobs_in(&it.job.queue).and_then(|jobs| jobs.first());
+                let first = self
+                    .waiters
+                    .jobs_in(&it.job.queue)
+                    .and_then(|jobs| jobs.first());
                 let gate = blocked.map_or(Gate::Due, |it| forecast.awaited(it.gate, due));
                 let is_first = first.is_none_or(|first| first > it.job.order);
                 is_first.then(|| forecast.predict(due, gate, it.job.put_back))
@@ -221,8 +228,8 @@ impl Pool {
     /// The earliest time that the head leaves the queue, and the slots that it takes (0 or 1).
     /// Returns `None` if there is no head or it waits indefinitely.
     fn head_leaves(&self, it: &Subject<'_>) -> Option<(Instant, u32)> {
-        let (head, gate) = self.head_of(&it.job.queue)?;
-        let job = self.applicant(head)?;
+        let (head, gate) = self.waiters_view().head_of(&it.job.queue)?;
+        let job = self.gates().applicant(head)?;
         let forecast = self.forecast(&job, 0, it.at, it.calendar);
         if self.without_windows_of_takes(&forecast, it.at).is_some() {
             return Some((it.at, 0));
@@ -246,7 +253,7 @@ impl Pool {
     /// Whether any other job is delayed.
     fn others_fall_due(&self, it: &Subject<'_>) -> bool {
         let own = it.job.number();
-        let mut first = self.index.delayed.iter().take(2);
+        let mut first = self.jobs.states().deadlines(Timer::Delay).iter().take(2);
         first.any(|(_, number)| *number != own)
     }
 

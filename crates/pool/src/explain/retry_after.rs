@@ -1,13 +1,14 @@
 //! The times behind the `Retry-After` and `RateLimit` headers.
 
+use crate::engine::Pool;
 use crate::explain::contention::Contender;
 use crate::model::attribute::find_attribute;
-use crate::model::id::bucket_name;
+use crate::model::id::{ScopeId, bucket_name};
+use crate::model::interned_spec::pool_name_of;
 use crate::model::named_quota::QuotaUse;
 use crate::model::quota::Take;
 use crate::model::rate::RateOverride;
 use crate::model::time::{Calendar, Instant};
-use crate::state::Pool;
 
 impl Pool {
     /// The first time at or after `at` when the scope's rate allows a start, if only time passes.
@@ -32,8 +33,8 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> Option<Instant> {
         let at = at.max(self.now());
-        match self.index.scope_names.get(name) {
-            Some(number) => self.rate_opens(*number, units, at, calendar).next(at),
+        match self.windows.number(name) {
+            Some(number) => self.rate_opens(number, units, at, calendar).next(at),
             None => Some(at),
         }
     }
@@ -48,12 +49,12 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> Option<Instant> {
         let at = at.max(self.now());
-        let Some(number) = self.index.scope_names.get(&*bucket_name(&take.limit.key)) else {
+        let Some(number) = self.windows.number(&bucket_name(&take.limit.key)) else {
             return Some(at);
         };
-        let holder = self.blocking_holder(*number, take.cost, at);
-        let held = holder.and_then(|holder| self.cost_at(&holder.job, *number));
-        let opens = |cost, from| self.rate_opens(*number, cost, at, calendar).next(from);
+        let holder = self.waiters_view().blocking_holder(number, take.cost, at);
+        let held = holder.and_then(|holder| self.gates().cost_at(&holder.job, number));
+        let opens = |cost, from| self.rate_opens(number, cost, at, calendar).next(from);
         opens(take.cost, held.map_or(Some(at), |held| opens(held, at))?)
     }
 
@@ -84,7 +85,9 @@ impl Pool {
         let Ok(take) = self.applicant_of_use(request) else {
             return false;
         };
-        if self.first_ahead(&take).is_none() && self.check_gates(&take, 0, at).is_ok() {
+        if self.waiters.first_ahead(&take).is_none()
+            && self.waiters_view().check_gates(&take, 0, at).is_ok()
+        {
             return false;
         }
         // Work that is due may remove what blocks the take.
@@ -102,23 +105,25 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> Option<Instant> {
         let at = at.max(self.now());
-        let number = *self.index.scope_names.get(name)?;
-        let scope = self.scopes.get(&number)?;
-        let sizes = self.rate_override(number, scope);
+        let number = self.windows.number(name)?;
+        let scope = self.windows.scope(number)?;
+        let sizes = self.windows.rate_override(number, scope);
         let closed = sizes.count == Some(0);
-        let window = self.live_window(number, scope, at);
+        let window = self.windows.live_window(number, scope, at);
         if window.is_none() && !closed {
             return None;
         }
         let whole = window.filter(|_| !closed);
-        let whole = whole.and_then(|window| window.replenished_at(sizes, &self.history));
+        let whole = whole.and_then(|window| window.replenished_at(sizes, self.windows.history()));
         let Some(ends) = self.override_ends(scope, at) else {
             return whole;
         };
         whole.filter(|whole| *whole <= ends).or_else(|| {
             match self.window_without_override(number, ends, calendar) {
                 None => Some(ends),
-                Some(window) => window.replenished_at(RateOverride::default(), &self.history),
+                Some(window) => {
+                    window.replenished_at(RateOverride::default(), self.windows.history())
+                }
             }
         })
     }
@@ -129,23 +134,24 @@ impl Pool {
     #[must_use]
     pub fn admits_at(&self, id: &str, at: Instant, calendar: Calendar<'_>) -> Option<Instant> {
         let at = at.max(self.now());
-        let number = self.number_of_job(id)?;
-        let job = self.jobs.get(&number)?;
-        let interned = self.interned(job);
-        let name = Pool::pool_name_of(job, &interned);
+        let number = self.jobs.number_of_job(id)?;
+        let job = self.jobs.get(number)?;
+        let interned = self.jobs.interned(job);
+        let name = pool_name_of(job, &interned);
         // A relaunch gets a new `job:` pool.
-        let shared = Some(&*name).filter(|name| !name.starts_with("job:"));
-        let pool = shared.and_then(|name| self.index.scope_names.get(name));
-        let pool = pool.copied().unwrap_or_default();
-        if self.waiting_in(pool) > 0 || self.has_queued_contenders(pool, &interned) {
+        let shared =
+            Some(&*name).filter(|name| !matches!(ScopeId::parse(name), Some(ScopeId::Job(_))));
+        let pool = shared.and_then(|name| self.windows.number(name));
+        let pool = pool.unwrap_or_default();
+        if self.waiters.waiting_in(pool) > 0 || self.has_queued_contenders(pool, &interned) {
             return None;
         }
-        let relaunch = self.applicant_in(pool, number, job);
+        let relaunch = self.gates().applicant_in(pool, number, job);
         let forecast = self.forecast(&relaunch, 0, at, calendar);
         let has_queue = interned.rules.queue.is_some() || interned.names_quota;
         // A job that may time out again is not helped by a place in the queue.
-        let may_time_out = find_attribute!(self.job_attributes(number), QueueTimeout).is_some();
-        let admits = match !may_time_out && !self.is_quota_queue_full(&relaunch) {
+        let may_time_out = find_attribute!(self.jobs.attributes(number), QueueTimeout).is_some();
+        let admits = match !may_time_out && !self.waiters_view().is_quota_queue_full(&relaunch) {
             true => forecast.admits_from(at, has_queue),
             false => forecast.all_open(at),
         };

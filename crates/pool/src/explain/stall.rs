@@ -1,5 +1,6 @@
 //! Names what holds up a pool or bucket (S105).
 
+use crate::engine::Pool;
 use crate::explain::outlook::Stall;
 use crate::model::command::Executor;
 use crate::model::id::is_bucket_name;
@@ -7,8 +8,7 @@ use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
+use crate::parts::gates::Applicant;
 
 /// With more matching servers than this, one of them is assumed to be usable.
 const SERVERS_MAX: usize = 256;
@@ -19,15 +19,15 @@ impl Pool {
     #[must_use]
     pub fn stall(&self, name: &str, at: Instant) -> Option<Stall> {
         let at = at.max(self.now());
-        let number = *self.index.scope_names.get(name)?;
+        let number = self.windows.number(name)?;
         if let Some(stall) = self.suspension(number, at) {
             return Some(stall);
         }
         let (head, gate) = match is_bucket_name(name) {
             true => (self.first_waiter_at(number)?, Gate::Rate(number)),
-            false => self.first_head(number)?,
+            false => self.waiters_view().first_head(number)?,
         };
-        let head = self.applicant(head)?;
+        let head = self.gates().applicant(head)?;
         match gate {
             Gate::Due => None,
             Gate::Slot => Some(Stall::Slot),
@@ -40,21 +40,26 @@ impl Pool {
     }
 
     pub(super) fn first_waiter_at(&self, scope: ScopeNumber) -> Option<JobNumber> {
-        let plain = || Some(job_of(self.first_rate_waiter(scope)?.0));
-        self.index.managed.rate_waiters(scope).next().or_else(plain)
+        let plain = || Some(job_of(self.waiters.first_rate_waiter(scope)?.0));
+        self.waiters
+            .managed()
+            .rate_waiters(scope)
+            .next()
+            .or_else(plain)
     }
 
     /// The pause or backoff of a scope.
     fn suspension(&self, number: ScopeNumber, at: Instant) -> Option<Stall> {
-        let scope = self.scopes.get(&number)?;
+        let scope = self.windows.scope(number)?;
         let name = &*scope.name;
         let is_paused = scope.sizes.as_ref().is_some_and(|sizes| {
             let has_rate = || is_bucket_name(name) || self.pool_rate(name).is_some();
-            sizes.amount == Some(0) || (self.override_count(name) == Some(0) && has_rate())
+            sizes.amount == Some(0) || (self.windows.override_count(name) == Some(0) && has_rate())
         });
         match is_paused {
             true => Some(Stall::Paused { by: name.into() }),
             false => self
+                .windows
                 .backoff_of(number, at)
                 .map(|_| Stall::BackingOff { by: name.into() }),
         }
@@ -62,7 +67,7 @@ impl Pool {
 
     fn rate_stall(&self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Stall> {
         let name = self.scope_name(scope)?;
-        let windows = self.windows_of(head, self.scope_name(head.pool)?);
+        let windows = self.gates().windows_of(head, self.scope_name(head.pool)?);
         let capacity = |window: &str, rate| self.rate_under_override(window, rate).capacity();
         // A tenant's rate that is too small may have no gate of its own.
         let oversized = windows.iter().find(|it| {
@@ -93,9 +98,9 @@ impl Pool {
         }
         let weight = it.interned.rules.weight;
         let (mut is_matched, mut fits) = (false, false);
-        let targeted = self.index.fleet.targeted(&it.interned.terms.targets);
+        let targeted = self.fleet.capacity().targeted(&it.interned.terms.targets);
         for (seen, number) in targeted.enumerate() {
-            let server = self.servers.get(&number)?;
+            let server = self.fleet.get(number)?;
             let is_large = server.definition.max_jobs.is_none_or(|max| weight <= max);
             if seen >= SERVERS_MAX || (is_large && server.is_available()) {
                 return None;

@@ -1,11 +1,11 @@
 //! When a rate will have supplied a number of units, however many windows that takes (S105).
 
+use crate::engine::Pool;
 use crate::model::limits::{Align, Style};
 use crate::model::rate::{Rate, RateOverride};
 use crate::model::time::{Calendar, Instant, Stamp};
 use crate::model::window::meter::{Charge, Meter};
-use crate::state::Pool;
-use crate::state::quotas::JobWindow;
+use crate::parts::gates::JobWindow;
 
 /// The boundaries of a fixed window that are looked up. Later ones are extrapolated.
 const BOUNDARIES_MAX: u64 = 8;
@@ -50,18 +50,20 @@ impl<'a> Supply<'a> {
             rate: window.rate,
             override_ends: None,
         };
-        let number = pool.index.scope_names.get(&*window.name).copied();
-        let Some((number, scope)) = number.and_then(|it| Some((it, pool.scopes.get(&it)?))) else {
+        let number = pool.windows.number(&window.name);
+        let Some((number, scope)) = number.and_then(|it| Some((it, pool.windows.scope(it)?)))
+        else {
             return supply;
         };
-        let sizes = pool.rate_override(number, scope);
+        let sizes = pool.windows.rate_override(number, scope);
         let ends = scope.sizes.as_ref().and_then(|it| it.expires_at);
         let ends = ends.filter(|_| sizes.is_set());
         if let Some(ends) = ends.filter(|ends| *ends <= from) {
             let meter = pool.window_without_override(number, ends.max(pool.now()), calendar);
-            supply.meter = meter.filter(|it| !it.is_expired(supply.sizes, from, &pool.history));
+            supply.meter =
+                meter.filter(|it| !it.is_expired(supply.sizes, from, pool.windows.history()));
         } else {
-            supply.meter = pool.live_window(number, scope, from);
+            supply.meter = pool.windows.live_window(number, scope, from);
             (supply.sizes, supply.override_ends) = (sizes, ends);
             supply.rate = window.rate.under(sizes);
         }
@@ -134,7 +136,7 @@ impl<'a> Supply<'a> {
     }
 
     fn opening(&self, units: u64) -> Option<Instant> {
-        let history = &self.pool.history;
+        let history = self.pool.windows.history();
         self.meter.map_or(Some(self.from), |meter| {
             let opening = meter.opening(units, self.sizes, self.from, history);
             opening.time(self.from)
@@ -156,7 +158,7 @@ impl<'a> Supply<'a> {
         unused: Unused,
         length_percent: u64,
     ) -> Option<Instant> {
-        let (sizes, history) = (self.sizes, &self.pool.history);
+        let (sizes, history) = (self.sizes, self.pool.windows.history());
         let used = self
             .meter
             .map_or(0, |it| it.used(sizes, self.from, history));
@@ -181,12 +183,16 @@ impl<'a> Supply<'a> {
     fn boundary_after(&self, at: Instant) -> Option<Instant> {
         let boundaries = (self.calendar)(at);
         let stamp = Stamp { at, boundaries };
-        let stamp = self.pool.stamp_for(&self.window.name, self.sizes, stamp);
+        let stamp = self
+            .pool
+            .definitions
+            .stamp_for(&self.window.name, self.sizes, stamp);
         let first = Charge {
             job: None,
             settings: self.window.rate,
             cost: 0,
         };
-        Meter::open(0, &first, self.sizes, &stamp).expires_at(self.sizes, &self.pool.history)
+        Meter::open(0, &first, self.sizes, &stamp)
+            .expires_at(self.sizes, self.pool.windows.history())
     }
 }

@@ -3,24 +3,25 @@
 //! The report lists all gates in S12 order, and the first closed one blocks the job. The job may be
 //! registered at a later gate if an earlier one has closed since its last evaluation (S20).
 
+use crate::engine::Pool;
 use crate::explain::prediction::Subject;
 use crate::explain::report::Why;
+use crate::model::interned_spec::pool_name_of;
 use crate::model::job::State;
 use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant};
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
+use crate::parts::gates::Applicant;
 
 impl Pool {
     /// Explains a job's status as of `at`, or the state's timestamp if that is later.
     #[must_use]
     pub fn why(&self, id: &str, at: Instant, calendar: Calendar<'_>) -> Option<Why<'_>> {
         let at = at.max(self.now());
-        let number = self.number_of_job(id)?;
-        let job = self.jobs.get(&number)?;
-        let interned = self.interned(job);
-        let name = Pool::pool_name_of(job, &interned);
+        let number = self.jobs.number_of_job(id)?;
+        let job = self.jobs.get(number)?;
+        let interned = self.jobs.interned(job);
+        let name = pool_name_of(job, &interned);
         let is_fixed = job.unresolved.is_none();
         let mut why = Why::new(
             self.status_of(job),
@@ -35,7 +36,7 @@ impl Pool {
             why.earliest = due;
             return Some(why);
         };
-        let job = self.applicant_in(pool, number, job);
+        let job = self.gates().applicant_in(pool, number, job);
         self.fill_position(&mut why, &job, due.is_none());
         let subject = Subject {
             job,
@@ -44,7 +45,7 @@ impl Pool {
             due,
             at,
             calendar,
-            deadline: self.queue_deadline(number),
+            deadline: self.jobs.queue_deadline(number),
         };
         self.fill_prediction(&mut why, &subject);
         Some(why)
@@ -52,18 +53,19 @@ impl Pool {
 
     /// Fills in the queue position and the head.
     pub(super) fn fill_position<'a>(&'a self, why: &mut Why<'a>, it: &Applicant, waits: bool) {
-        let queue = self.jobs_in(&it.queue);
+        let queue = self.waiters.jobs_in(&it.queue);
         why.position = waits.then(|| queue.map_or(0, |jobs| jobs.rank(it.order) as u64));
         let first = queue.and_then(|jobs| jobs.first());
         why.behind = first
             .filter(|first| *first < it.order)
-            .and_then(|first| self.jobs.get(&job_of(first)))
+            .and_then(|first| self.jobs.get(job_of(first)))
             .map(|job| &*job.id);
         let head = self
+            .waiters_view()
             .head_of(&it.queue)
             .filter(|(job, _)| *job == it.number());
         why.waits_for = head.map(|(job, gate)| {
-            let managed = &self.index.managed;
+            let managed = self.waiters.managed();
             managed.get(job).map_or(gate, |it| managed.awaited_gate(it))
         });
     }

@@ -3,17 +3,15 @@
 //! Only the largest tenants and the first pools of a bucket are read. The rest are assumed to be like
 //! them, so the cost does not depend on the backlog.
 
-use crate::engine::traffic::OVERTAKING_RATIO;
+use crate::engine::Pool;
 use crate::explain::backlog::SCANNED_MAX;
 use crate::model::job::{JobNumber, ScopeNumber};
-use crate::model::queue::{QueueKey, QueueOwner};
+use crate::model::queue::{QueueKey, QueueOwner, queues_of};
 use crate::model::queue_order::{job_of, order};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
-use crate::state::index::traffic::Traffic;
-use crate::state::quotas::{JobWindow, queues_of};
+use crate::parts::gates::{Applicant, JobWindow};
+use crate::parts::waiters::OVERTAKING_RATIO;
 use alloc::vec::Vec;
 
 /// The pools of a bucket that are read.
@@ -43,12 +41,8 @@ pub(super) struct Load {
 }
 
 impl Pool {
-    pub(super) fn traffic_of(&self, pool: ScopeNumber) -> Option<&Traffic> {
-        self.index.scopes.get(&pool)?.traffic.get()
-    }
-
     pub(super) fn arrivals_per_s(&self, pool: ScopeNumber, at: Instant) -> f64 {
-        let traffic = self.traffic_of(pool);
+        let traffic = self.waiters.traffic_of(pool);
         traffic.map_or(0.0, |it| it.arrivals.sustained_per_s(at))
     }
 
@@ -59,7 +53,8 @@ impl Pool {
         let before = if has_own_pool { 0 } else { it.order };
         let mut work = self.own_workload(it, pool, before, true);
         let priority = it.priority();
-        let rank = |queue: &QueueKey, order| self.jobs_in(queue).map_or(0, |it| it.rank(order));
+        let rank =
+            |queue: &QueueKey, order| self.waiters.jobs_in(queue).map_or(0, |it| it.rank(order));
         let higher = |queue: &QueueKey| rank(queue, order(priority, JobNumber(0))) as f64;
         let turns = (work.own_jobs - higher(&it.queue)).max(1.0);
         let own_share = work.share(|load| load.units / work.own_jobs);
@@ -74,9 +69,9 @@ impl Pool {
             };
             through.min(higher(queue) + turns)
         });
-        let queued = self.jobs_in(&it.queue).map_or(0, |jobs| jobs.len());
-        if queued * OVERTAKING_RATIO >= self.waiting_in(it.pool)
-            && let Some(traffic) = self.traffic_of(it.pool)
+        let queued = self.waiters.jobs_in(&it.queue).map_or(0, |jobs| jobs.len());
+        if queued * OVERTAKING_RATIO >= self.waiters.waiting_in(it.pool)
+            && let Some(traffic) = self.waiters.traffic_of(it.pool)
         {
             work.add_inflow(traffic.overtaking.sustained_per_s(at));
         }
@@ -100,7 +95,9 @@ impl Pool {
             }
         };
         self.add_other_queues(it, &mut work, |queue, _| {
-            self.jobs_in(queue).map_or(0.0, |jobs| jobs.len() as f64)
+            self.waiters
+                .jobs_in(queue)
+                .map_or(0.0, |jobs| jobs.len() as f64)
         });
         work.add_inflow(self.arrivals_per_s(it.pool, at));
         // What other pools launch later delays only what this one launches later.
@@ -111,11 +108,14 @@ impl Pool {
 
     /// The jobs before `order` in the job's queue, and perhaps the job itself.
     fn own_workload(&self, it: &Applicant, pool: &str, order: u64, with_job: bool) -> Workload {
-        let ahead = self.jobs_in(&it.queue).map_or(0, |jobs| jobs.rank(order));
+        let ahead = self
+            .waiters
+            .jobs_in(&it.queue)
+            .map_or(0, |jobs| jobs.rank(order));
         let jobs = (ahead + usize::from(with_job)).max(1) as f64;
         let specs = Vec::from_iter(self.specs_in(it.pool).take(SCANNED_MAX));
         let members: usize = specs.iter().map(|(_, jobs)| jobs).sum();
-        let of_tenant = self.tenant_needs_of(it).count();
+        let of_tenant = self.gates().tenant_needs_of(it).count();
         let load = |(position, window): (usize, JobWindow)| {
             let exempt = specs.iter().filter(|(spec, _)| {
                 let is_pools = window.name == pool && spec.pool_rate.is_some();
@@ -132,7 +132,7 @@ impl Pool {
                 window,
             }
         };
-        let windows = self.windows_of(it, pool).into_iter();
+        let windows = self.gates().windows_of(it, pool).into_iter();
         Workload {
             jobs,
             own_jobs: jobs,
@@ -143,7 +143,7 @@ impl Pool {
     }
 
     fn mean_cost(&self, queue: &QueueKey, window: &JobWindow) -> f64 {
-        let jobs = self.jobs_in(queue).map_or(0, |jobs| jobs.len());
+        let jobs = self.waiters.jobs_in(queue).map_or(0, |jobs| jobs.len());
         self.units_before(queue, window, u64::MAX).expected / jobs.max(1) as f64
     }
 
@@ -157,14 +157,17 @@ impl Pool {
         if matches!(it.queue.owner, QueueOwner::Spec(_)) {
             return;
         }
-        let len = |queue: &QueueKey| self.jobs_in(queue).map_or(0, |jobs| jobs.len());
-        let tenants = self.largest_backlogs(it.pool, None).take(SCANNED_MAX);
+        let len = |queue: &QueueKey| self.waiters.jobs_in(queue).map_or(0, |jobs| jobs.len());
+        let tenants = self
+            .waiters
+            .largest_backlogs(it.pool, None)
+            .take(SCANNED_MAX);
         let tenants = core::iter::once(None).chain(tenants.map(|(tenant, _)| Some(tenant)));
         let queues = tenants.flat_map(|tenant| queues_of(it.pool, tenant));
         let queues = Vec::from_iter(queues.filter(|queue| *queue != it.queue && len(queue) > 0));
         let read = len(&it.queue) + queues.iter().map(len).sum::<usize>();
-        let unread = self.waiting_in(it.pool).saturating_sub(read) as f64;
-        let tenants = self.index.scopes.get(&it.pool).map_or(0, |it| it.tenants);
+        let unread = self.waiters.waiting_in(it.pool).saturating_sub(read) as f64;
+        let tenants = self.waiters.tenants_in(it.pool);
         let unread_queues = tenants.saturating_sub(SCANNED_MAX as u64).max(1) as f64;
         for (position, queue) in queues.iter().enumerate() {
             let share = work.share(|load| self.mean_cost(queue, &load.window));
@@ -188,7 +191,7 @@ impl Pool {
         inflow_at: Option<Instant>,
     ) {
         for load in &mut work.loads {
-            let Some(demand) = self.index.demand.buckets.get(&*load.window.name) else {
+            let Some(demand) = self.waiters.demand().buckets.get(&*load.window.name) else {
                 continue;
             };
             let own = demand.pools.0.get(&it.pool).copied().unwrap_or(0);
@@ -197,12 +200,15 @@ impl Pool {
             let pools = demand.pools.0.iter().filter(|(pool, _)| **pool != it.pool);
             for (pool, jobs) in pools.take(POOLS_MAX) {
                 unread = unread.saturating_sub(*jobs);
-                let Some((head, known)) = self.head_at_rate(*pool).zip(self.index.scopes.get(pool))
-                else {
+                let Some(head) = self.head_at_rate(*pool) else {
                     continue;
                 };
                 (cost, last_read) = (self.mean_cost(&head.queue, &load.window), head.order);
-                let before = known.queue.rank(until) + known.tenant_jobs.rank(until);
+                let before: usize = self
+                    .waiters
+                    .orders_in(*pool)
+                    .map(|orders| orders.rank(until))
+                    .sum();
                 load.units += cost * (before as u64).min(*jobs) as f64;
                 load.inflow_per_s +=
                     inflow_at.map_or(0.0, |at| cost * self.arrivals_per_s(*pool, at));
@@ -218,10 +224,10 @@ impl Pool {
 
     /// The first head of a pool, unless it waits for a slot or server and so uses little of a rate.
     fn head_at_rate(&self, pool: ScopeNumber) -> Option<Applicant> {
-        let (head, Gate::Rate(_) | Gate::Due) = self.first_head(pool)? else {
+        let (head, Gate::Rate(_) | Gate::Due) = self.waiters_view().first_head(pool)? else {
             return None;
         };
-        self.applicant(head)
+        self.gates().applicant(head)
     }
 }
 

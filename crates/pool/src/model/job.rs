@@ -98,7 +98,39 @@ pub struct Job {
     pub meta: Vec<MetaLine>,
 }
 
+impl End {
+    /// The end of a row that is kept only to recognize a repeated request.
+    pub(crate) fn receipt(at: Instant) -> Box<End> {
+        Box::new(End {
+            at,
+            result: Ok(0),
+            description: "".into(),
+            last: None,
+        })
+    }
+}
+
 impl Job {
+    pub(crate) fn new(id: &str, spec: TermsNumber, fingerprint: u64, now: Instant) -> Job {
+        Job {
+            id: id.into(),
+            terms: spec,
+            pool: None,
+            priority: 0,
+            put_back: false,
+            attempt: 0,
+            timeouts: 0,
+            retries: 0,
+            fingerprint,
+            launched_at: now,
+            state: State::Queued,
+            parent: None,
+            lease: None,
+            unresolved: None,
+            meta: Vec::new(),
+        }
+    }
+
     /// Appends to the meta log. A full log keeps its first line and drops the next oldest.
     pub(crate) fn log(&mut self, at: Instant, note: Note) {
         if self.meta.len() >= META_LINES_MAX {
@@ -436,4 +468,12 @@ pub struct Difference {
     pub theirs: String,
     /// The other job.
     pub job: Arc<str>,
+}
+
+/// The line's time, if it records that the job entered its queue.
+pub(crate) fn queued_at(line: &MetaLine) -> Option<Instant> {
+    match line.note {
+        Note::Queued(_) | Note::QueuedBehind | Note::PutBack { .. } => Some(line.at),
+        _ => None,
+    }
 }

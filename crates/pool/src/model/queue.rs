@@ -150,3 +150,11 @@ impl Rank {
         self.place.position + u64::from(self.place.sequence > 0)
     }
 }
+
+/// A tenant's queue of jobs and queue of takes in a pool.
+pub(crate) fn queues_of(pool: ScopeNumber, tenant: Option<&Arc<str>>) -> [QueueKey; 2] {
+    [QueueOwner::Pool(pool), QueueOwner::Takes(pool)].map(|owner| QueueKey {
+        owner,
+        tenant: tenant.cloned(),
+    })
+}

@@ -84,3 +84,7 @@ impl Tier {
         }
     }
 }
+
+/// Maximum number of expired windows, history rows or finished jobs removed per sweep. An entry
+/// sweeps a few times.
+pub(crate) const SWEPT_PER_ENTRY_MAX: usize = 10_000;

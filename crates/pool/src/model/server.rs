@@ -76,3 +76,16 @@ impl Server {
 
 /// The target that matches every server.
 pub(crate) const ANY_SERVER: &str = "";
+
+/// A job's targets, or the wildcard if it has none.
+pub(crate) fn job_targets(targets: &[Box<str>]) -> impl Iterator<Item = &str> {
+    let every = targets.is_empty().then_some(ANY_SERVER);
+    every
+        .into_iter()
+        .chain(targets.iter().map(|target| &**target))
+}
+
+/// Whether a job with these targets can run on the server.
+pub(crate) fn is_targeted(server: &Server, targets: &[Box<str>]) -> bool {
+    job_targets(targets).any(|target| server.target_names().any(|name| name == target))
+}

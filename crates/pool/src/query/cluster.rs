@@ -1,9 +1,9 @@
 //! Cluster-wide values: the leader term, time, format and counters.
 
+use crate::engine::Pool;
 use crate::model::command::Claim;
 use crate::model::stats::Stats;
 use crate::model::time::{Instant, Stamp};
-use crate::state::Pool;
 
 impl Pool {
     /// The current leader term. Entries from other terms are ignored (S39).
@@ -29,28 +29,16 @@ impl Pool {
     /// expiry, awaited rate or time limit. Returns the state's current time if work is left over.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        if self.has_leftover_heads() || self.exceeds_finished_max() || self.must_free_memory() {
+        if self.waiters.has_leftover_heads() || self.jobs.needs_room(&self.header) {
             return Some(self.now());
         }
-        let index = &self.index;
-        let jobs = [
-            &index.delayed,
-            &index.starting,
-            &index.time_limits,
-            &index.queue_deadlines,
+        let deadlines = [
+            self.jobs.states().next_deadline(),
+            self.windows.override_ends().next_deadline(),
+            self.fleet.next_deadline(),
+            self.waiters.next_deadline(),
         ];
-        let scopes = [&index.override_ends, &index.openings];
-        let jobs = jobs
-            .into_iter()
-            .filter_map(|set| set.first())
-            .map(|(at, _)| *at);
-        let scopes = scopes
-            .into_iter()
-            .filter_map(|set| set.first())
-            .map(|(at, _)| *at);
-        let server = index.server_expiries.first().map(|(at, _)| *at);
-        let deadlines = jobs.chain(scopes).chain(server);
-        deadlines.chain(index.managed.next_fit()).min()
+        deadlines.into_iter().flatten().min()
     }
 
     /// The format version of the state and its rules. It starts at
@@ -58,13 +46,6 @@ impl Pool {
     #[must_use]
     pub fn format(&self) -> u32 {
         self.header.format
-    }
-
-    /// The number of heads evaluated and segments moved since creation or restore. This measures
-    /// scheduler work and is not replicated.
-    #[must_use]
-    pub fn heads_visited(&self) -> u64 {
-        self.index.visited
     }
 
     /// The counters.

@@ -1,10 +1,13 @@
 //! Views of events, categories, servers and settings.
 
+use crate::engine::Pool;
+use crate::model::attribute::Attribute;
+use crate::model::calendar::ZoneCalendar;
 use crate::model::definitions::{Category, Event, Settings};
+use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::server::Server;
-use crate::state::Pool;
+use crate::model::time::Instant;
 use alloc::boxed::Box;
-use core::ops::Bound;
 
 /// A definition and its revision.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +37,7 @@ impl Pool {
     /// An event by its id.
     #[must_use]
     pub fn event(&self, id: &str) -> Option<Stored<'_, Event>> {
-        let stored = self.events.get(&id.into())?;
+        let stored = self.definitions.event(id)?;
         Some(Stored {
             definition: &stored.event,
             revision: stored.revision,
@@ -43,8 +46,7 @@ impl Pool {
 
     /// Lists events after the cursor, in id order.
     pub fn events(&self, after: &str) -> impl Iterator<Item = Stored<'_, Event>> {
-        let from = (Bound::Excluded(Box::from(after)), Bound::Unbounded);
-        self.events.range(from).map(|(_, it)| Stored {
+        self.definitions.events_after(after).map(|it| Stored {
             definition: &it.event,
             revision: it.revision,
         })
@@ -53,7 +55,7 @@ impl Pool {
     /// A category by its id.
     #[must_use]
     pub fn category(&self, id: &str) -> Option<Stored<'_, Category>> {
-        let stored = self.categories.get(&id.into())?;
+        let stored = self.definitions.category(id)?;
         Some(Stored {
             definition: &stored.category,
             revision: stored.revision,
@@ -62,8 +64,7 @@ impl Pool {
 
     /// Lists categories after the cursor, in id order.
     pub fn categories(&self, after: &str) -> impl Iterator<Item = Stored<'_, Category>> {
-        let from = (Bound::Excluded(Box::from(after)), Bound::Unbounded);
-        self.categories.range(from).map(|(_, it)| Stored {
+        self.definitions.categories_after(after).map(|it| Stored {
             definition: &it.category,
             revision: it.revision,
         })
@@ -72,17 +73,61 @@ impl Pool {
     /// A server by its id.
     #[must_use]
     pub fn server(&self, id: &str) -> Option<&Server> {
-        self.servers
-            .get(&self.index.fleet.number(id)?)
-            .map(|server| &**server)
+        self.fleet.get(self.fleet.capacity().number(id)?)
     }
 
     /// Lists servers after the cursor, in id order.
     pub fn servers(&self, after: &str) -> impl Iterator<Item = &Server> {
-        self.index
-            .fleet
+        self.fleet
+            .capacity()
             .after(after)
-            .filter_map(|number| self.servers.get(&number))
-            .map(|it| &**it)
+            .filter_map(|number| self.fleet.get(number))
+    }
+
+    /// The attributes of an event.
+    #[must_use]
+    pub fn event_attributes(&self, event: &str) -> &[Attribute] {
+        self.definitions.event_attributes(event)
+    }
+
+    /// Whether an event keeps the `rate` limits of later places in S7 (S73).
+    #[must_use]
+    pub fn inherits_rates(&self, event: &str) -> bool {
+        self.definitions.inherits_rates(event)
+    }
+
+    /// The quota that governs a pool.
+    #[must_use]
+    pub fn quota_of_pool(&self, pool: &str) -> Option<&Quota> {
+        self.definitions.quota_of_pool(pool)
+    }
+
+    /// The rate of a quota that has this window ID.
+    #[must_use]
+    pub fn quota_rate_of(&self, window: &str) -> Option<&QuotaRate> {
+        self.definitions.quota_rate_of(window)
+    }
+
+    /// The calendars that quotas use (S83).
+    pub fn calendars(&self) -> impl Iterator<Item = &ZoneCalendar> {
+        self.definitions.calendars()
+    }
+
+    /// The owner of the key that last claimed a server.
+    #[must_use]
+    pub fn server_owner(&self, server: &str) -> Option<&str> {
+        self.fleet.server_owner(server)
+    }
+
+    /// The groups of a server, if an admin key set them.
+    #[must_use]
+    pub fn admin_groups(&self, server: &str) -> Option<&[Box<str>]> {
+        self.fleet.admin_groups(server)
+    }
+
+    /// When a server will be deleted unless its worker returns (S77).
+    #[must_use]
+    pub fn server_expires_at(&self, server: &str) -> Option<Instant> {
+        self.fleet.server_expires_at(server)
     }
 }

@@ -1,12 +1,19 @@
 //! Views of jobs and their leases.
 
+use crate::engine::Pool;
+use crate::model::attribute::Attribute;
+use crate::model::interned_spec::pool_name_of;
 use crate::model::job::{Job, JobNumber, State};
 use crate::model::job_spec::Terms;
+use crate::model::memory::MemoryUsage;
 use crate::model::outcome::Standing;
 use crate::model::queue::QueueKey;
 use crate::model::queue_order::order_of;
+use crate::model::quota::LaunchOptions;
+use crate::model::submission::Submission;
 use crate::model::time::Instant;
-use crate::state::Pool;
+use crate::model::trace::TraceContext;
+use crate::parts::jobs::Timer;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -90,25 +97,25 @@ impl Pool {
     #[must_use]
     pub fn job_counts(&self) -> JobCounts {
         let count = |jobs: usize| jobs as u64;
-        let delayed = count(self.index.delayed.len());
-        let starting = count(self.index.starting.len());
-        let running = self.index.running;
+        let delayed = count(self.jobs.states().deadlines(Timer::Delay).len());
+        let starting = count(self.jobs.states().deadlines(Timer::Confirmation).len());
+        let running = self.jobs.states().running_total();
         JobCounts {
             delayed,
             queued: self.header.unfinished.saturating_sub(delayed + running),
             starting,
             active: running.saturating_sub(starting),
-            finished: count(self.index.finished.len()),
+            finished: count(self.jobs.finished_count()),
         }
     }
 
     pub(super) fn view_of(&self, number: JobNumber) -> Option<JobView<'_>> {
-        let job = self.jobs.get(&number)?;
-        let terms = self.terms.get(&job.terms)?;
-        let params = self.params_of(number);
+        let job = self.jobs.get(number)?;
+        let terms = self.jobs.spec(job.terms)?;
+        let params = self.jobs.params_of(number);
         let server = job
             .current()
-            .and_then(|attempt| self.servers.get(&attempt.server?));
+            .and_then(|attempt| self.fleet.get(attempt.server?));
         let server = server.map(|server| &*server.definition.id);
         Some(JobView {
             number,
@@ -122,13 +129,13 @@ impl Pool {
     /// A job by its id.
     #[must_use]
     pub fn job(&self, id: &str) -> Option<JobView<'_>> {
-        self.view_of(self.number_of_job(id)?)
+        self.view_of(self.jobs.number_of_job(id)?)
     }
 
     /// The status of a job.
     #[must_use]
     pub fn standing(&self, id: &str) -> Option<Standing> {
-        let job = self.jobs.get(&self.number_of_job(id)?)?;
+        let job = self.jobs.get(self.jobs.number_of_job(id)?)?;
         Some(self.status_of(job))
     }
 
@@ -138,8 +145,8 @@ impl Pool {
         if view.job.unresolved.is_some() {
             return None;
         }
-        let interned = self.interned(view.job);
-        Some(Pool::pool_name_of(view.job, &interned).into_owned())
+        let interned = self.jobs.interned(view.job);
+        Some(pool_name_of(view.job, &interned).into_owned())
     }
 
     /// The number of jobs ahead of a queued job in its own queue (S69).
@@ -152,31 +159,33 @@ impl Pool {
     #[must_use]
     pub fn position_of(&self, view: &JobView<'_>) -> Option<u64> {
         let job = Some(view.job).filter(|job| matches!(job.state, State::Queued))?;
-        let queue = self.tenant_queue_of(view.number);
+        let queue = self.gates().tenant_queue_of(view.number);
         let queue = queue.unwrap_or(QueueKey::without_tenant(job.pool?));
-        Some(self.jobs_in(&queue)?.rank(order_of(view.number, job)) as u64)
+        Some(
+            self.waiters
+                .jobs_in(&queue)?
+                .rank(order_of(view.number, job)) as u64,
+        )
     }
 
     /// The attempts that a server holds, `starting` and `active`, in launch order.
     pub fn held_by(&self, server: &str) -> impl Iterator<Item = JobView<'_>> {
-        let number = self.index.fleet.number(server);
-        let all = number.map(|it| (it, JobNumber(0))..=(it, JobNumber(u64::MAX)));
-        let held = all
-            .map(|all| self.index.held.range(all))
+        let number = self.fleet.capacity().number(server);
+        let held = number
             .into_iter()
-            .flatten();
-        held.filter_map(|(_, number)| self.view_of(*number))
+            .flat_map(|server| self.jobs.states().on_server(server));
+        held.filter_map(|job| self.view_of(job))
     }
 
     /// All starting jobs, ordered by confirmation deadline.
     pub fn starting(&self) -> impl Iterator<Item = JobView<'_>> {
-        let starting = self.index.starting.iter();
+        let starting = self.jobs.states().deadlines(Timer::Confirmation).iter();
         starting.filter_map(|(_, number)| self.view_of(*number))
     }
 
     /// All caller leases, in launch order.
     pub fn leases(&self) -> impl Iterator<Item = LeaseView<'_>> {
-        self.index.leased.iter().filter_map(|number| {
+        self.jobs.states().leased().filter_map(|number| {
             let job = self.jobs.get(number)?;
             let lease = job.lease.as_deref()?;
             Some(LeaseView {
@@ -186,6 +195,72 @@ impl Pool {
                 seen: lease.seen_under == self.header.takeovers,
             })
         })
+    }
+
+    /// The owner of the key that launched a job.
+    #[must_use]
+    pub fn job_owner(&self, job: JobNumber) -> Option<&str> {
+        self.jobs.job_owner(job)
+    }
+
+    /// The costs and tenant that a job was launched with.
+    #[must_use]
+    pub fn launch_options(&self, job: JobNumber) -> &LaunchOptions {
+        self.jobs.launch_options(job)
+    }
+
+    /// The attributes of a job, except those in [`Pool::launch_options`].
+    #[must_use]
+    pub fn job_attributes(&self, job: JobNumber) -> &[Attribute] {
+        self.jobs.attributes(job)
+    }
+
+    /// The trace context of a job's launch (S61).
+    #[must_use]
+    pub fn trace_context(&self, job: &str) -> Option<TraceContext> {
+        self.jobs.trace_context(job)
+    }
+
+    /// When the queue timeout of a job ends, unless the job has been active (S88).
+    #[must_use]
+    pub fn queue_deadline(&self, number: JobNumber) -> Option<Instant> {
+        self.jobs.queue_deadline(number)
+    }
+
+    /// How often a job was requeued by a throttle (S67).
+    #[must_use]
+    pub fn throttles(&self, job: JobNumber) -> u32 {
+        self.jobs.throttles(job)
+    }
+
+    /// Whether a different request already used this job id (S40).
+    #[must_use]
+    pub fn conflicts_with_job(&self, submission: &Submission<'_>) -> bool {
+        self.jobs.conflicts_with_job(submission, &self.header)
+    }
+
+    /// The earlier launch or take that a request with this id would repeat or conflict with.
+    #[must_use]
+    pub fn holder_of_id(&self, id: &str) -> Option<JobNumber> {
+        self.jobs.holder_of_id(id, &self.header)
+    }
+
+    /// The memory budget and its use.
+    #[must_use]
+    pub fn memory(&self) -> MemoryUsage {
+        self.jobs.memory(self.features())
+    }
+
+    /// How long worker jobs that did not succeed are kept. Formats before 3 have no such setting.
+    #[must_use]
+    pub fn failed_retention_s(&self) -> Option<u64> {
+        self.jobs.failed_retention_s(self.features())
+    }
+
+    /// When the next finished job passes its retention. The first entry from then on evicts it.
+    #[must_use]
+    pub fn next_expiry(&self) -> Option<Instant> {
+        self.jobs.next_expiry(&self.header)
     }
 }
 

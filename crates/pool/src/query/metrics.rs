@@ -1,23 +1,21 @@
 //! Measurements for monitoring. None of them scans the backlog.
 
-use crate::model::job::Note;
+use crate::engine::Pool;
+use crate::model::id::ScopeId;
+use crate::model::job::{Note, queued_at};
 use crate::model::time::Instant;
-use crate::state::Pool;
-use crate::state::index::queue_ages::queued_at;
-use core::ops::Bound;
 
 impl Pool {
-    /// When the longest-waiting queued job entered its queue, rounded down to a second.
-    #[must_use]
-    pub fn oldest_queued_at(&self) -> Option<Instant> {
-        self.index.queue_ages.oldest()
-    }
-
     /// How long an attempt was queued before it started, in microseconds. `None` if the job's meta
     /// log does not have that start.
     #[must_use]
     pub fn queue_wait_us(&self, job: &str, attempt: u32) -> Option<i64> {
-        let mut lines = self.jobs.get(&self.number_of_job(job)?)?.meta.iter().rev();
+        let mut lines = self
+            .jobs
+            .get(self.jobs.number_of_job(job)?)?
+            .meta
+            .iter()
+            .rev();
         let started = lines.find(
             |line| matches!(line.note, Note::Started { attempt: number, .. } if number == attempt),
         )?;
@@ -27,13 +25,24 @@ impl Pool {
 
     /// The names of pools and buckets in order, except those that belong to one job or workflow.
     pub fn shared_scopes(&self) -> impl Iterator<Item = &str> {
-        ["cap:", "event:", "rate:"].into_iter().flat_map(|prefix| {
-            let from = (Bound::Included(prefix), Bound::Unbounded);
-            let names = self.index.scope_names.range::<str, _>(from);
-            names
-                .map(|(name, _)| &**name)
-                .take_while(move |name| name.starts_with(prefix))
-        })
+        let kinds = [ScopeId::Capacity(""), ScopeId::Event(""), ScopeId::Rate("")];
+        kinds
+            .into_iter()
+            .flat_map(|kind| self.windows.names_under(kind.name()))
+            .map(|(name, _)| name)
+    }
+
+    /// When the longest-waiting queued job entered its queue, rounded down to a second.
+    #[must_use]
+    pub fn oldest_queued_at(&self) -> Option<Instant> {
+        self.waiters.oldest_queued_at()
+    }
+
+    /// The number of heads evaluated and segments moved since creation or restore. This measures
+    /// scheduler work and is not replicated.
+    #[must_use]
+    pub fn heads_visited(&self) -> u64 {
+        self.waiters.heads_visited()
     }
 }
 

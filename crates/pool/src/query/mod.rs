@@ -3,6 +3,7 @@
 //! Views borrow their rows. Lists are in key order and take a cursor, so a response never needs
 //! more than one page.
 
+mod access;
 mod cluster;
 mod definitions;
 mod jobs;

@@ -1,17 +1,15 @@
 //! Views of pools, windows and overrides.
 
+use crate::engine::Pool;
 use crate::model::definitions::Override;
 use crate::model::id::is_bucket_name;
-use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::ScopeNumber;
 use crate::model::job_spec::RateSettings;
-use crate::model::queue_order::job_of;
 use crate::model::rate::saturate;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
-use crate::state::Pool;
-use crate::state::index::interner::InternedSpec;
 use alloc::sync::Arc;
-use core::ops::Bound;
 
 /// The current state of a pool.
 #[derive(Clone, Debug)]
@@ -60,67 +58,41 @@ pub struct WindowView<'a> {
     pub settings_differ: bool,
 }
 
-/// The range of names after a cursor.
-pub(super) fn beyond(name: &str) -> (Bound<&str>, Bound<&str>) {
-    (Bound::Excluded(name), Bound::Unbounded)
-}
-
-/// Merges two ascending sequences.
-fn merge<I: Iterator<Item = u64>>(one: I, other: I) -> impl Iterator<Item = u64> {
-    let (mut one, mut other) = (one.peekable(), other.peekable());
-    core::iter::from_fn(move || {
-        let is_first = |it: &u64| other.peek().is_none_or(|other| it < other);
-        one.next_if(is_first).or_else(|| other.next())
-    })
-}
-
 impl Pool {
     /// The name of a pool or bucket.
     #[must_use]
     pub fn scope_name(&self, number: ScopeNumber) -> Option<&str> {
-        self.scopes.get(&number).map(|scope| &*scope.name)
-    }
-
-    /// The first-ranked head of a pool, and the gate that it waits for.
-    pub(crate) fn first_head(&self, pool: ScopeNumber) -> Option<(JobNumber, Gate)> {
-        if let Some(head) = self.scopes.get(&pool)?.head {
-            return Some((head.job, self.gate_of(head)));
-        }
-        let managed = &self.index.managed;
-        match managed.first_in(pool) {
-            Some(head) => Some((head.rank.job, managed.awaited_gate(head))),
-            // A job with its own pool waits behind an earlier job of its tenant (S69).
-            None => Some((
-                job_of(self.index.scopes.get(&pool)?.tenant_jobs.first()?),
-                Gate::Due,
-            )),
-        }
+        self.windows.scope(number).map(|scope| &*scope.name)
     }
 
     /// The spec of the pool's first head, or else of its newest job.
     pub(super) fn shown_spec(&self, pool: ScopeNumber) -> Option<Arc<InternedSpec>> {
-        let running = &self.index.scopes.get(&pool)?.running;
-        let newest = || Some(JobNumber(running.nth(running.len().checked_sub(1)?)?));
-        match self.first_head(pool).map(|(job, _)| job).or_else(newest) {
-            Some(job) => Some(self.interned(self.jobs.get(&job)?)),
+        let newest = || self.jobs.states().newest_running(pool);
+        match self
+            .waiters_view()
+            .first_head(pool)
+            .map(|(job, _)| job)
+            .or_else(newest)
+        {
+            Some(job) => Some(self.jobs.interned(self.jobs.get(job)?)),
             None => {
-                let terms = self.index.members.newest_spec(pool)?;
-                self.index.interner.get(terms).cloned()
+                let terms = self.jobs.members().newest_spec(pool)?;
+                self.jobs.interner().get(terms).cloned()
             }
         }
     }
 
     pub(super) fn pool_view(&self, number: ScopeNumber, at: Instant) -> Option<PoolView<'_>> {
-        let scope = self.scopes.get(&number)?;
-        let known = self.index.scopes.get(&number)?;
+        let scope = self.windows.scope(number)?;
+
         if is_bucket_name(&scope.name) {
             return None;
         }
-        let head = self.first_head(number);
-        let head = head.and_then(|(job, gate)| Some((self.jobs.get(&job)?, gate)));
+        let head = self.waiters_view().first_head(number);
+        let head = head.and_then(|(job, gate)| Some((self.jobs.get(job)?, gate)));
         let rules = self.shown_spec(number);
         let rules = rules.as_ref().map(|interned| &interned.rules);
-        let (own, queue, rate) = match self.quota_at(number).map(|it| &it.quota) {
+        let (own, queue, rate) = match self.definitions.quota_at(number).map(|it| &it.quota) {
             Some(quota) => (
                 quota.max.map_or(0, saturate),
                 Some(saturate(quota.queue)),
@@ -131,8 +103,8 @@ impl Pool {
         Some(PoolView {
             name: &scope.name,
             running: scope.running,
-            waiting: self.waiting_in(number) as u64,
-            delayed: known.delayed,
+            waiting: self.waiters.waiting_in(number) as u64,
+            delayed: self.jobs.states().delayed_in(number),
             head: head.map(|(job, gate)| (&*job.id, gate)),
             amount: scope.amount_in_force(own),
             queue,
@@ -145,21 +117,21 @@ impl Pool {
     /// Looks up a pool. Returns `None` for a bucket, or a pool with no jobs, window or override.
     #[must_use]
     pub fn pool(&self, name: &str, at: Instant) -> Option<PoolView<'_>> {
-        self.pool_view(*self.index.scope_names.get(name)?, at)
+        self.pool_view(self.windows.number(name)?, at)
     }
 
     /// Lists pools after the cursor, in name order.
     pub fn pools(&self, after: &str, at: Instant) -> impl Iterator<Item = PoolView<'_>> {
-        let names = self.index.scope_names.range::<str, _>(beyond(after));
-        names.filter_map(move |(_, number)| self.pool_view(*number, at))
+        let names = self.windows.names_after(after);
+        names.filter_map(move |(_, number)| self.pool_view(number, at))
     }
 
     pub(super) fn window_view(&self, number: ScopeNumber, at: Instant) -> Option<WindowView<'_>> {
         let at = at.max(self.now());
-        let scope = self.scopes.get(&number)?;
-        let sizes = self.rate_override(number, scope);
-        let window = self.live_window(number, scope, at)?;
-        let shown = window.summary(sizes, at, &self.history)?;
+        let scope = self.windows.scope(number)?;
+        let sizes = self.windows.rate_override(number, scope);
+        let window = self.windows.live_window(number, scope, at)?;
+        let shown = window.summary(sizes, at, self.windows.history())?;
         Some(WindowView {
             name: &scope.name,
             number: window.number,
@@ -168,40 +140,40 @@ impl Pool {
             settings: window.settings.under(sizes).narrow(),
             expires_at: shown.expires_at,
             sizes: scope.sizes.as_ref(),
-            settings_differ: self.quota_at(number).is_none()
-                && self.index.members.rates_differ(number, window.settings),
+            settings_differ: self.definitions.quota_at(number).is_none()
+                && self.jobs.members().rates_differ(number, window.settings),
         })
     }
 
     /// A scope's open window as of `at`, or the state's timestamp if that is later.
     #[must_use]
     pub fn window(&self, name: &str, at: Instant) -> Option<WindowView<'_>> {
-        self.window_view(*self.index.scope_names.get(name)?, at)
+        self.window_view(self.windows.number(name)?, at)
     }
 
     /// Lists open windows after the cursor, in name order.
     pub fn windows(&self, after: &str, at: Instant) -> impl Iterator<Item = WindowView<'_>> {
-        let names = self.index.scope_names.range::<str, _>(beyond(after));
-        names.filter_map(move |(_, number)| self.window_view(*number, at))
+        let names = self.windows.names_after(after);
+        names.filter_map(move |(_, number)| self.window_view(number, at))
     }
 
     /// Lists overrides after the cursor, in name order.
     pub fn overrides(&self, after: &str) -> impl Iterator<Item = (&str, &Override)> {
-        let names = self.index.scope_names.range::<str, _>(beyond(after));
+        let names = self.windows.names_after(after);
         names.filter_map(|(_, number)| {
-            let scope = self.scopes.get(number)?;
+            let scope = self.windows.scope(number)?;
             Some((&*scope.name, scope.sizes.as_ref()?))
         })
     }
 
     /// The ids of the jobs that wait in a pool, by priority and launch order.
     pub fn queue(&self, name: &str) -> impl Iterator<Item = &str> {
-        let number = self.index.scope_names.get(name);
-        let known = number.and_then(|number| self.index.scopes.get(number));
-        let merged = known.map(|known| merge(known.queue.iter(), known.tenant_jobs.iter()));
-        let orders = merged.into_iter().flatten();
-        orders
-            .filter_map(|order| self.jobs.get(&job_of(order)))
+        let number = self.windows.number(name);
+        let queued = number
+            .into_iter()
+            .flat_map(|pool| self.waiters.queued_in(pool));
+        queued
+            .filter_map(|job| self.jobs.get(job))
             .map(|job| &*job.id)
     }
 }

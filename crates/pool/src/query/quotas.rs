@@ -1,18 +1,16 @@
 //! Views of quotas and their usage.
 
-use super::definitions::Stored;
-use super::jobs::JobView;
-use super::pools::beyond;
-use crate::model::calendar::ZoneCalendar;
+use crate::engine::Pool;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::queue::queues_of;
 use crate::model::time::Instant;
-use crate::state::Pool;
-use crate::state::quotas::{StoredQuota, queues_of};
+use crate::query::definitions::Stored;
+use crate::query::jobs::JobView;
+use crate::schema::header::StoredQuota;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 /// What a quota, or one of its tenants, uses now.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,36 +63,31 @@ impl Pool {
     /// A quota by its name.
     #[must_use]
     pub fn quota(&self, name: &str) -> Option<Stored<'_, Quota>> {
-        self.quota_named(name).ok().map(|(_, it)| stored(it))
+        self.definitions
+            .quota_named(name)
+            .ok()
+            .map(|(_, it)| stored(it))
     }
 
     /// Lists quotas after the cursor, in name order.
     pub fn quotas(&self, after: &str) -> impl Iterator<Item = Stored<'_, Quota>> {
-        let names = self.index.quota_names.range::<str, _>(beyond(after));
-        names.filter_map(|(_, pool)| Some(stored(self.quotas.get(pool)?)))
-    }
-
-    /// The quota that governs a pool.
-    #[must_use]
-    pub fn quota_of_pool(&self, pool: &str) -> Option<&Quota> {
-        let pool = self.index.quota_names.get(pool.strip_prefix("cap:")?)?;
-        Some(&self.quotas.get(pool)?.quota)
+        self.definitions.quotas_after(after).map(stored)
     }
 
     /// The usage of a quota, or that of a tenant's limits in it.
     #[must_use]
     pub fn quota_usage(&self, name: &str, tenant: Option<&str>, at: Instant) -> Option<QuotaUsage> {
-        let (pool, stored) = self.quota_named(name).ok()?;
+        let (pool, stored) = self.definitions.quota_named(name).ok()?;
         let (quota, at) = (&stored.quota, at.max(self.now()));
         let (running, queued, rates) = match tenant.map(Arc::from) {
             Some(it) => (
-                self.running_of(pool, &it),
-                self.waiting_of(pool, &it),
+                self.jobs.states().slots_of(pool, &it),
+                self.waiters.waiting_of(pool, &it),
                 &quota.per_tenant.rates,
             ),
             None => (
-                self.scopes.get(&pool)?.running.into(),
-                self.waiting_in(pool) as u64,
+                self.windows.scope(pool)?.running.into(),
+                self.waiters.waiting_in(pool) as u64,
                 &quota.rates,
             ),
         };
@@ -113,28 +106,26 @@ impl Pool {
         window: String,
         at: Instant,
     ) -> RateUsage {
-        let sizes = self.named_rate_override(&window);
-        let number = self
-            .index
-            .scope_names
-            .get(&*window)
-            .copied()
-            .unwrap_or_default();
+        let sizes = self.windows.named_rate_override(&window);
+        let number = self.windows.number(&window).unwrap_or_default();
         let meter = self
-            .scopes
-            .get(&number)
-            .and_then(|it| self.live_window(number, it, at));
-        let used = meter.map_or(0, |it| it.used(sizes, at, &self.history));
+            .windows
+            .scope(number)
+            .and_then(|it| self.windows.live_window(number, it, at));
+        let used = meter.map_or(0, |it| it.used(sizes, at, self.windows.history()));
         let limit = rate.settings().under(sizes).capacity();
-        let replenished = meter.and_then(|it| it.replenished_at(sizes, &self.history));
-        let period_end = || Some(self.period_end(rate.period()?, at));
+        let replenished = meter.and_then(|it| it.replenished_at(sizes, self.windows.history()));
+        let period_end = || Some(self.definitions.period_end(rate.period()?, at));
         RateUsage {
             window,
             used,
             limit,
             remaining: limit.saturating_sub(used),
             resets_at: replenished.filter(|it| *it > at).or_else(period_end),
-            backoff_until: self.backoff_of(number, at).max(self.backoff_of(pool, at)),
+            backoff_until: self
+                .windows
+                .backoff_of(number, at)
+                .max(self.windows.backoff_of(pool, at)),
         }
     }
 
@@ -144,7 +135,7 @@ impl Pool {
         name: &str,
         after: &str,
     ) -> impl Iterator<Item = Arc<str>> + use<'a> {
-        let quota = self.quota_named(name).ok();
+        let quota = self.definitions.quota_named(name).ok();
         let next = move |after: &Arc<str>| {
             let (pool, stored) = quota?;
             self.next_tenant(pool, &stored.quota, after)
@@ -153,22 +144,16 @@ impl Pool {
     }
 
     fn next_tenant(&self, pool: ScopeNumber, quota: &Quota, after: &Arc<str>) -> Option<Arc<str>> {
-        let from = (Bound::Excluded((pool, Arc::clone(after))), Bound::Unbounded);
-        let running = self.index.tenants_running.range(from).next();
-        let running = running
-            .filter(|((of, _), _)| *of == pool)
-            .map(|((_, it), _)| Arc::clone(it));
-        let waiting = queues_of(pool, Some(after)).into_iter().filter_map(|from| {
-            let owner = from.owner;
-            let (key, _) = self
-                .queues
-                .range((Bound::Excluded(from), Bound::Unbounded))
-                .next()?;
-            key.tenant.clone().filter(|_| key.owner == owner)
-        });
+        let running = self.jobs.states().tenant_after(pool, after);
+        let waiting = queues_of(pool, Some(after))
+            .into_iter()
+            .filter_map(|from| self.waiters.queues_after(from).next()?.tenant.clone());
         let rates = quota.per_tenant.rates.iter();
-        let charged =
-            rates.filter_map(|rate| self.tenants_with_window(&quota.name, rate, after).next());
+        let charged = rates.filter_map(|rate| {
+            self.windows
+                .tenants_with_window(&quota.name, rate, after)
+                .next()
+        });
         waiting
             .chain(running)
             .chain(charged.map(|(it, _)| it.into()))
@@ -179,12 +164,11 @@ impl Pool {
     #[must_use]
     pub fn quota_users(&self, name: &str) -> QuotaUsers<'_> {
         let pool = self
-            .index
-            .quota_names
-            .get(name)
-            .and_then(|it| self.scopes.get(it));
+            .definitions
+            .pool_of_quota(name)
+            .and_then(|pool| self.windows.scope(pool));
         QuotaUsers {
-            events: self.events_naming(name).collect(),
+            events: self.definitions.events_naming(name).collect(),
             jobs: pool.map_or(0, |pool| pool.members.into()),
         }
     }
@@ -192,9 +176,11 @@ impl Pool {
     /// A tenant's running jobs and their limit, if the pool's quota sets one (S84).
     #[must_use]
     pub fn tenant_slots(&self, pool: &str, tenant: &str) -> Option<(u64, u64)> {
-        let max = self.quota_of_pool(pool)?.per_tenant.max?;
+        let max = self.definitions.quota_of_pool(pool)?.per_tenant.max?;
         Some((
-            self.running_of(*self.index.scope_names.get(pool)?, &tenant.into()),
+            self.jobs
+                .states()
+                .slots_of(self.windows.number(pool)?, &tenant.into()),
             max,
         ))
     }
@@ -202,11 +188,6 @@ impl Pool {
     /// Whether a job stands for a take or charge (S86).
     #[must_use]
     pub fn is_take(&self, view: &JobView<'_>) -> bool {
-        self.interned(view.job).is_take
-    }
-
-    /// The calendars that quotas use (S83).
-    pub fn calendars(&self) -> impl Iterator<Item = &ZoneCalendar> {
-        self.calendars.iter().map(|(_, calendar)| calendar)
+        self.jobs.interned(view.job).is_take
     }
 }

@@ -1,15 +1,15 @@
 //! Views of rates in 64 bits, with costs, holds and backoffs.
 
-use super::jobs::JobView;
-use super::pools::beyond;
+use crate::engine::Pool;
+use crate::model::definitions::Override;
+use crate::model::interned_spec::pool_name_of;
 use crate::model::limits::Style;
 use crate::model::named_quota::{QuotaRate, QuotaUse, pool_of};
 use crate::model::rate::Rate;
 use crate::model::submission::Submission;
 use crate::model::time::Instant;
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
-use crate::state::quotas::JobWindow;
+use crate::parts::gates::{Applicant, JobWindow};
+use crate::query::jobs::JobView;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -56,11 +56,11 @@ impl Pool {
     #[must_use]
     pub fn window_usage(&self, name: &str, at: Instant) -> Option<WindowUsage> {
         let at = at.max(self.now());
-        let number = *self.index.scope_names.get(name)?;
-        let scope = self.scopes.get(&number)?;
-        let sizes = self.rate_override(number, scope);
-        let window = self.live_window(number, scope, at)?;
-        let shown = window.summary(sizes, at, &self.history)?;
+        let number = self.windows.number(name)?;
+        let scope = self.windows.scope(number)?;
+        let sizes = self.windows.rate_override(number, scope);
+        let window = self.windows.live_window(number, scope, at)?;
+        let shown = window.summary(sizes, at, self.windows.history())?;
         Some(WindowUsage {
             count: shown.count,
             max: shown.max,
@@ -75,43 +75,43 @@ impl Pool {
     /// [`PoolView::rate`](super::PoolView::rate) in 64 bits.
     #[must_use]
     pub fn pool_rate(&self, name: &str) -> Option<Rate> {
-        match self.quota_of_pool(name) {
+        match self.definitions.quota_of_pool(name) {
             Some(quota) => quota.rates.first().map(QuotaRate::settings),
-            None => {
-                self.shown_spec(*self.index.scope_names.get(name)?)?
-                    .pool_rate
-            }
+            None => self.shown_spec(self.windows.number(name)?)?.pool_rate,
         }
     }
 
     /// Applies the override of a pool or bucket, if it has one (S33).
     #[must_use]
     pub fn rate_under_override(&self, name: &str, declared: Rate) -> Rate {
-        declared.under(self.named_rate_override(name))
+        declared.under(self.windows.named_rate_override(name))
     }
 
     /// Lists the backoffs that last beyond `at` after the cursor, in name order.
     pub fn backoffs(&self, after: &str, at: Instant) -> impl Iterator<Item = (&str, Instant)> {
-        let at = at.max(self.now());
-        let names = self.index.backoff_names.range::<str, _>(beyond(after));
-        names.filter_map(move |(name, number)| Some((&**name, self.backoff_of(*number, at)?)))
+        self.windows.backoffs_after(after, at.max(self.now()))
     }
 
     /// The windows of a job in S12 order. Empty until its limits are resolved.
     #[must_use]
     pub fn job_rates(&self, view: &JobView<'_>, at: Instant) -> Vec<JobRate> {
-        let interned = self.interned(view.job);
-        let name = Pool::pool_name_of(view.job, &interned);
+        let interned = self.jobs.interned(view.job);
+        let name = pool_name_of(view.job, &interned);
         let quota = self
+            .definitions
             .quota_of_pool(&name)
             .filter(|_| view.job.unresolved.is_none());
         if interned.pool_rate.is_none() && interned.rules.buckets.is_empty() && quota.is_none() {
             return Vec::new();
         }
         // A finished job has left its pool.
-        let governed = quota.and_then(|_| self.index.scope_names.get(&*name).copied());
+        let governed = quota.and_then(|_| self.windows.number(&name));
         let pool = view.job.pool.or(governed).unwrap_or_default();
-        self.rates_of(&self.applicant_in(pool, view.number, view.job), &name, at)
+        self.rates_of(
+            &self.gates().applicant_in(pool, view.number, view.job),
+            &name,
+            at,
+        )
     }
 
     /// The windows that a launch's job has or would have. Empty if the launch would be rejected.
@@ -139,10 +139,13 @@ impl Pool {
 
     fn rates_of(&self, it: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
         let reserved_by = |name: &str, cost| {
-            let holder =
-                self.blocking_holder(*self.index.scope_names.get(name)?, cost, at.max(self.now()));
-            let holder = holder.filter(|holder| holder.rank < self.rank_of(it))?;
-            Some(Arc::clone(&self.jobs.get(&holder.rank.job)?.id))
+            let holder = self.waiters_view().blocking_holder(
+                self.windows.number(name)?,
+                cost,
+                at.max(self.now()),
+            );
+            let holder = holder.filter(|holder| holder.rank < self.waiters.rank_of(it))?;
+            Some(Arc::clone(&self.jobs.get(holder.rank.job)?.id))
         };
         let describe = |window: JobWindow| {
             let (name, declared) = (&*window.name, window.rate);
@@ -159,9 +162,22 @@ impl Pool {
                 reserve: window.reserve,
             }
         };
-        self.windows_of(it, pool)
+        self.gates()
+            .windows_of(it, pool)
             .into_iter()
             .map(describe)
             .collect()
+    }
+
+    /// The override of a pool or bucket.
+    #[must_use]
+    pub fn override_of(&self, name: &str) -> Option<&Override> {
+        self.windows.override_of(name)
+    }
+
+    /// The count of a pool's or bucket's override, which [`Override::count`] may not hold (S68).
+    #[must_use]
+    pub fn override_count(&self, name: &str) -> Option<u64> {
+        self.windows.override_count(name)
     }
 }

@@ -1,13 +1,15 @@
 //! One view of both pools and buckets, for monitoring. No view reads more than a queue's head.
 
-use super::jobs::JobView;
-use super::pools::{PoolView, beyond};
-use crate::model::job::{Difference, JobNumber, ScopeNumber, TermsNumber};
+use crate::engine::Pool;
+use crate::model::id::ScopeId;
+use crate::model::interned_spec::pool_name_of;
+use crate::model::job::{Difference, ScopeNumber, TermsNumber};
 use crate::model::limits::Style;
 use crate::model::rate::saturate;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
-use crate::state::Pool;
+use crate::query::jobs::JobView;
+use crate::query::pools::PoolView;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
@@ -44,29 +46,24 @@ impl Pool {
     /// Looks up a pool or bucket.
     #[must_use]
     pub fn scope_view(&self, name: &str, at: Instant) -> Option<ScopeView<'_>> {
-        self.view_of_scope(*self.index.scope_names.get(name)?, at)
+        self.view_of_scope(self.windows.number(name)?, at)
     }
 
     /// Lists pools and buckets after the cursor, in name order. Idle ones that await removal are
     /// included, so each item takes bounded time.
     pub fn scope_views(&self, after: &str, at: Instant) -> impl Iterator<Item = ScopeView<'_>> {
-        let names = self.index.scope_names.range::<str, _>(beyond(after));
-        names.filter_map(move |(_, number)| self.view_of_scope(*number, at))
+        let names = self.windows.names_after(after);
+        names.filter_map(move |(_, number)| self.view_of_scope(number, at))
     }
 
     /// Up to `events_max` events of a pool's unfinished jobs by name, and whether there may be more.
     #[must_use]
     pub fn events_in(&self, pool: &str, events_max: usize) -> (Vec<&str>, bool) {
-        let pool = self
-            .index
-            .scope_names
-            .get(pool)
-            .copied()
-            .unwrap_or_default();
-        let groups = self.index.members.groups((pool, TermsNumber(0)));
+        let pool = self.windows.number(pool).unwrap_or_default();
+        let groups = self.jobs.members().groups((pool, TermsNumber(0)));
         let mut groups = groups.take_while(|((of, _), _)| *of == pool);
         let specs = groups.by_ref().take(SPECS_MAX);
-        let specs = specs.filter_map(|((_, terms), _)| self.index.interner.get(terms));
+        let specs = specs.filter_map(|((_, terms), _)| self.jobs.interner().get(terms));
         let events: BTreeSet<&str> = specs.filter_map(|it| it.terms.event.as_deref()).collect();
         let has_more = events.len() > events_max || groups.next().is_some();
         (events.into_iter().take(events_max).collect(), has_more)
@@ -74,23 +71,25 @@ impl Pool {
 
     /// The starting and active jobs of a pool, in launch order.
     pub fn running_jobs(&self, name: &str) -> impl Iterator<Item = JobView<'_>> {
-        let number = self.index.scope_names.get(name);
-        let known = number.and_then(|number| self.index.scopes.get(number));
-        let numbers = known.into_iter().flat_map(|known| known.running.iter());
-        numbers.filter_map(|number| self.view_of(JobNumber(number)))
+        let number = self.windows.number(name);
+        let running = number
+            .into_iter()
+            .flat_map(|pool| self.jobs.states().running_in(pool));
+        running.filter_map(|job| self.view_of(job))
     }
 
     /// Visits the names of the pool and the buckets that a job's starts count against.
     pub fn visit_scopes_of(&self, id: &str, mut visit: impl FnMut(&str)) {
-        let Some(job) = self.number_of_job(id).and_then(|it| self.jobs.get(&it)) else {
+        let Some(job) = self.jobs.number_of_job(id).and_then(|it| self.jobs.get(it)) else {
             return;
         };
-        let spec = self.interned(job);
-        let pool = Pool::pool_name_of(job, &spec);
+        let spec = self.jobs.interned(job);
+        let pool = pool_name_of(job, &spec);
         visit(&pool);
         let quota = self
+            .definitions
             .quota_of_pool(&pool)
-            .and_then(|it| self.quota_named(&it.name).ok());
+            .and_then(|it| self.definitions.quota_named(&it.name).ok());
         for (_, window) in quota.iter().flat_map(|(_, it)| it.windows.iter().skip(1)) {
             visit(window);
         }
@@ -100,7 +99,7 @@ impl Pool {
     }
 
     fn view_of_scope(&self, number: ScopeNumber, at: Instant) -> Option<ScopeView<'_>> {
-        let scope = self.scopes.get(&number)?;
+        let scope = self.windows.scope(number)?;
         let pool = self.pool_view(number, at).unwrap_or_else(|| PoolView {
             name: &scope.name,
             running: 0,
@@ -115,19 +114,19 @@ impl Pool {
         });
         let mut view = ScopeView {
             pool,
-            event: scope.name.strip_prefix("event:"),
+            event: ScopeId::parse(&scope.name).and_then(ScopeId::event),
             differences: Vec::new(),
             allowance_after_reset: None,
         };
-        let members = &self.index.members;
-        let head = self.first_head(number);
-        let head = head.and_then(|(job, _)| self.jobs.get(&job));
+        let members = self.jobs.members();
+        let head = self.waiters_view().first_head(number);
+        let head = head.and_then(|(job, _)| self.jobs.get(job));
         let terms = head.map(|job| job.terms);
         if let Some(terms) = terms.or_else(|| members.newest_spec(number))
-            && let Some(spec) = self.index.interner.get(terms)
+            && let Some(spec) = self.jobs.interner().get(terms)
         {
             view.event = view.event.or(spec.terms.event.as_deref());
-            if self.quota_at(number).is_none() {
+            if self.definitions.quota_at(number).is_none() {
                 let differences = members.differences(number, terms, spec);
                 view.differences = differences.into_iter().map(|(_, it)| it).collect();
             }
@@ -139,20 +138,24 @@ impl Pool {
     /// [`ScopeView::allowance_after_reset`] in 64 bits.
     #[must_use]
     pub fn allowance_after_reset(&self, pool: &str) -> Option<u64> {
-        self.new_window_allowance(*self.index.scope_names.get(pool)?)
+        self.new_window_allowance(self.windows.number(pool)?)
     }
 
     /// The capacity of the window that the pool's head would open at the rate it waits for (S26).
     fn new_window_allowance(&self, pool: ScopeNumber) -> Option<u64> {
-        let (head, Gate::Rate(number)) = self.first_head(pool)? else {
+        let (head, Gate::Rate(number)) = self.waiters_view().first_head(pool)? else {
             return None;
         };
-        let scope = self.scopes.get(&number)?;
+        let scope = self.windows.scope(number)?;
         let window = self
+            .gates()
             .windows_of_job(head)
             .into_iter()
             .find(|it| *it.name == *scope.name);
         let rate = window?.rate;
-        Some(rate.under(self.rate_override(number, scope)).capacity())
+        Some(
+            rate.under(self.windows.rate_override(number, scope))
+                .capacity(),
+        )
     }
 }

@@ -1,15 +1,17 @@
 //! Pages of filtered jobs, and the counts of recent failures (S99).
 
-use super::jobs::{JobView, JobsPage, StateKind};
-use crate::engine::listing::listed_time;
+use crate::engine::Pool;
 use crate::model::attribute::find_attribute;
+use crate::model::id::ScopeId;
 use crate::model::job::{JobNumber, State};
 use crate::model::outcome::Reason;
 use crate::model::retention::{JobResult, RECENT_FAILURES_S};
 use crate::model::time::{INSTANT_US_MAX, Instant, SECOND_US};
-use crate::state::Pool;
-use crate::state::index::listing::{ABORTED, COMPLETE, Class, Labels, failures_since, reason_bit};
-use crate::state::index::postings::{Direction, Postings, Summary};
+use crate::parts::jobs::{
+    ABORTED, COMPLETE, Class, Direction, Labels, Postings, Summary, failures_since, listed_time,
+    reason_bit,
+};
+use crate::query::jobs::{JobView, JobsPage, StateKind};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
@@ -160,17 +162,13 @@ impl Pool {
             return page;
         };
         // Such a pool has one job, and so no list.
-        if let Some(id) = selector
-            .pool
-            .as_deref()
-            .and_then(|it| it.strip_prefix("job:"))
-        {
+        if let Some(ScopeId::Job(id)) = selector.pool.as_deref().and_then(ScopeId::parse) {
             let is_ahead = |number: &JobNumber| match direction {
                 Direction::Ascending => number.0 >= from,
                 Direction::Descending => number.0 <= from,
             };
             page.jobs
-                .extend(self.number_of_job(id).filter(is_ahead).and_then(view));
+                .extend(self.jobs.number_of_job(id).filter(is_ahead).and_then(view));
             return page;
         }
         let names = [
@@ -182,8 +180,8 @@ impl Pool {
         let labels = Labels::new(names.map(|it| it.as_deref()));
         let wanted = selector.summary(&labels);
         let lists = self
-            .index
-            .listing
+            .jobs
+            .listing()
             .narrowest(&labels, |it| selector.wants(it));
         let lists = lists
             .into_iter()
@@ -217,7 +215,7 @@ impl Pool {
         };
         let class = Class {
             result: JobResult::of(view.job),
-            is_retried: find_attribute!(self.job_attributes(view.number), RetriedAs).is_some(),
+            is_retried: find_attribute!(self.jobs.attributes(view.number), RetriedAs).is_some(),
         };
         let at = listed_time(view.job);
         selector.wants(class)
@@ -231,16 +229,17 @@ impl Pool {
             && asked(&selector.server, server)
             && asked(
                 &selector.tenant,
-                self.launch_options(view.number).tenant.as_deref(),
+                self.jobs.launch_options(view.number).tenant.as_deref(),
             )
-            && (selector.owner.is_none() || asked(&selector.owner, self.job_owner(view.number)))
+            && (selector.owner.is_none()
+                || asked(&selector.owner, self.jobs.job_owner(view.number)))
             && (selector.pool.is_none() || asked(&selector.pool, self.pool_name(view).as_deref()))
     }
 
     /// How many of a shared pool's worker jobs failed in the day before `at`, and were not rerun.
     #[must_use]
     pub fn recent_failures(&self, pool: &str, at: Instant) -> u64 {
-        let failures = self.index.open_failures.pools.get(pool);
+        let failures = self.jobs.open_failures().pools.get(pool);
         failures.map_or(0, |it| failures_since(it, recent_since(at)))
     }
 
@@ -250,7 +249,7 @@ impl Pool {
         after: &str,
         at: Instant,
     ) -> impl Iterator<Item = (&str, u64)> + use<'_> {
-        let pools = self.index.open_failures.pools_after(after);
+        let pools = self.jobs.open_failures().pools_after(after);
         let counts = pools.map(move |(pool, it)| (pool, failures_since(it, recent_since(at))));
         counts.filter(|(_, count)| *count > 0)
     }
@@ -258,6 +257,6 @@ impl Pool {
     /// The recent failures of all pools, including those of a single job.
     #[must_use]
     pub fn recent_failures_total(&self, at: Instant) -> u64 {
-        failures_since(&self.index.open_failures.all, recent_since(at))
+        failures_since(&self.jobs.open_failures().all, recent_since(at))
     }
 }

@@ -1,13 +1,14 @@
 //! Reads the usage history, and projects when a calendar rate runs out (S102–S104).
 
+use crate::engine::Pool;
 use crate::model::calendar::Period;
 use crate::model::named_quota::pool_of;
 use crate::model::series::{
     Counts, Peaks, Point, PointKey, Series, SeriesNumber, Step, Totals, round_down,
 };
 use crate::model::time::{Instant, SECOND_US};
+use crate::parts::usage::Usage;
 use crate::query::quotas::RateUsage;
-use crate::state::Pool;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -82,7 +83,7 @@ pub struct UsageHistory {
 
 /// One series at one step.
 struct Reader<'a> {
-    pool: &'a Pool,
+    usage: &'a Usage,
     number: SeriesNumber,
     series: &'a Series,
     step: Step,
@@ -109,7 +110,7 @@ impl<'a> Reader<'a> {
                 at,
                 series: self.number,
             };
-            self.pool.series_points.get(&key).map(|it| &**it)
+            self.usage.closed_point(&key)
         };
         let open = self.series.open_at(self.step, at).map(|it| &it.point);
         open.or_else(|| closed(true)).or_else(|| closed(false))
@@ -142,7 +143,7 @@ impl<'a> Reader<'a> {
         let mut sums: BTreeMap<&Arc<str>, Counts> = BTreeMap::new();
         for at in self.periods(range) {
             if self.series.open_at(self.step, at).is_some() {
-                for (name, tracked) in self.pool.tracked_tenants(self.number, self.step) {
+                for (name, tracked) in self.usage.tracked_tenants(self.number, self.step) {
                     sums.entry(name).or_default().merge(&tracked.counts);
                 }
             }
@@ -159,11 +160,11 @@ impl<'a> Reader<'a> {
 
 impl Pool {
     fn reader(&self, scope: &str, step: Step) -> Option<Reader<'_>> {
-        let number = *self.index.series.names.get(scope)?;
+        let (number, series) = self.usage.series_named(scope)?;
         Some(Reader {
-            pool: self,
+            usage: &self.usage,
             number,
-            series: self.series.get(&number)?,
+            series,
             step,
         })
     }
@@ -214,7 +215,7 @@ impl Pool {
 
     /// The pools and buckets that have a history, in name order.
     pub fn recorded_scopes(&self) -> impl Iterator<Item = &str> {
-        self.index.series.names.iter().map(|(name, _)| &**name)
+        self.usage.recorded_names()
     }
 
     /// The counters of a pool or bucket, if it has a history.
@@ -227,7 +228,10 @@ impl Pool {
     /// (S103). `usage` is one of the quota's own rates, as of `now`.
     #[must_use]
     pub fn runs_out_at(&self, quota: &str, usage: &RateUsage, now: Instant) -> Option<Instant> {
-        let (rate, now) = (self.quota_rate_of(&usage.window)?, now.max(self.now()));
+        let (rate, now) = (
+            self.definitions.quota_rate_of(&usage.window)?,
+            now.max(self.now()),
+        );
         let hours = match rate.period()? {
             (_, Period::Day) => 1,
             (_, Period::Week | Period::Month) => 24,

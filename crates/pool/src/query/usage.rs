@@ -1,11 +1,10 @@
 //! Finds the events and jobs that use a pool or bucket.
 
+use crate::engine::Pool;
 use crate::model::definitions::Event;
-use crate::model::id::parse_quota_bucket;
+use crate::model::id::{QuotaWindow, ScopeId};
 use crate::model::job::{ScopeNumber, TermsNumber};
 use crate::model::job_spec::Rules;
-use crate::state::Pool;
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -18,21 +17,35 @@ impl Pool {
     /// own pool is first. Inherited limits and those of its workflow nodes count too.
     #[must_use]
     pub fn scopes_of_event(&self, event: &Event) -> Vec<(String, bool)> {
-        let own = Rules::of(&self.resolve(&[], Some(event), &[]));
+        let own = Rules::of(
+            &self
+                .definitions
+                .resolve(&[], Some(event), &[], &self.header),
+        );
         let mut scopes = Vec::new();
         if own.cap_key.is_none() {
-            scopes.push((format!("event:{}", event.id), own.rate.is_some()));
+            scopes.push((ScopeId::Event(&event.id).name(), own.rate.is_some()));
         }
         let nodes = event.nodes.iter();
-        let nodes = nodes.map(|node| Rules::of(&self.resolve(&[], None, &node.limits)));
+        let nodes = nodes.map(|node| {
+            Rules::of(
+                &self
+                    .definitions
+                    .resolve(&[], None, &node.limits, &self.header),
+            )
+        });
         for rules in core::iter::once(own).chain(nodes) {
             let quota = rules
                 .cap_key
                 .as_deref()
-                .and_then(|key| self.quota_named(key).ok());
+                .and_then(|key| self.definitions.quota_named(key).ok());
             let windows = quota.map(|(_, it)| &it.windows);
             let has_rate = windows.map_or(rules.rate.is_some(), |it| !it.is_empty());
-            scopes.extend(rules.cap_key.map(|key| (format!("cap:{key}"), has_rate)));
+            scopes.extend(
+                rules
+                    .cap_key
+                    .map(|key| (ScopeId::Capacity(&key).name(), has_rate)),
+            );
             let of_quota = windows.into_iter().flatten().skip(1);
             scopes.extend(of_quota.map(|(_, window)| (String::from(&**window), true)));
             scopes.extend(rules.buckets.into_iter().map(|it| (it.name.into(), true)));
@@ -50,11 +63,12 @@ impl Pool {
         groups_max: usize,
     ) -> (u64, Option<UsageCursor>) {
         let from = from.map_or((ScopeNumber(0), TermsNumber(0)), |it| it.0);
-        let mut groups = self.index.members.groups(from);
+        let mut groups = self.jobs.members().groups(from);
         let mut count = 0;
-        let quota = parse_quota_bucket(bucket).and_then(|(name, ..)| self.quota_named(&name).ok());
+        let quota = QuotaWindow::parse(bucket)
+            .and_then(|window| self.definitions.quota_named(&window.quota).ok());
         for ((pool, terms), jobs) in groups.by_ref().take(groups_max) {
-            if let Some(spec) = self.index.interner.get(terms)
+            if let Some(spec) = self.jobs.interner().get(terms)
                 && (spec.rules.buckets.iter().any(|it| &*it.name == bucket)
                     || quota.is_some_and(|(of, _)| of == pool))
             {

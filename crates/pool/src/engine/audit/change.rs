@@ -10,7 +10,9 @@ use crate::model::time::Instant;
 use alloc::sync::Arc;
 
 pub(super) type CountedOverride<'a> = (&'a Override, Option<u64>);
+
 pub(super) type KeyVersion<'a> = (&'a ApiKey, Option<&'a Arc<Restrictions>>);
+
 pub(super) type EventVersion<'a> = (&'a Event, &'a [Attribute]);
 
 /// The affected object before and after the command. `None` means that it does not exist.

@@ -1,6 +1,6 @@
 //! Computes the before and after values of a change (S53).
 
-use super::change::{Change, CountedOverride, EventVersion, KeyVersion};
+use crate::engine::audit::change::{Change, CountedOverride, EventVersion, KeyVersion};
 use crate::model::access::Restrictions;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::audit::{AuditValues, Field, FieldChange, VALUES_BYTES_MAX, Value};

@@ -1,6 +1,6 @@
 //! The audit text that format 1 stores. It enters the digest, so no output here may change.
 
-use super::change::Change;
+use crate::engine::audit::change::Change;
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::legacy::quote::quote;

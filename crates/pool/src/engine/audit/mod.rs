@@ -5,37 +5,23 @@
 //!
 //! Redefining a server without a change leaves no record, because workers do that at every start.
 
-mod bulk;
 mod change;
 mod diff;
 mod legacy;
-mod retention;
 
-use crate::engine::context::PendingOutcome;
+use crate::engine::Pool;
+use crate::engine::audit::change::{Change, CountedOverride, EventVersion};
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::audit::{
-    ACTOR_BYTES_MAX, Action, AuditRecord, AuditValues, CHANGE_BYTES_MAX, Field,
-};
+use crate::model::audit::{Action, Field};
 use crate::model::command::{Command, MemberChange};
 use crate::model::legacy::commands::legacy_command;
 use crate::model::named_quota::Quota;
-use crate::model::outcome::Outcome;
-use crate::model::validation::truncate;
-use crate::state::Pool;
+use crate::parts::access::AuditDraft;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
-use change::{Change, CountedOverride, EventVersion};
 
 /// The action, target and change of an audited command.
 type Audited<'a> = (Action, Box<str>, Change<'a>);
-
-/// A record prepared before its command runs, while the old values still exist.
-pub(super) struct Draft {
-    action: Action,
-    target: Box<str>,
-    text: String,
-    values: Option<AuditValues>,
-}
 
 impl Pool {
     /// Returns `None` unless the command is administrative.
@@ -43,14 +29,14 @@ impl Pool {
         &self,
         command: &Command,
         attributes: &[Attribute],
-    ) -> Option<Draft> {
+    ) -> Option<AuditDraft> {
         let (action, target, change) = self.change_of(command, attributes)?;
         let (text, values) = if self.features().audits_values() {
             (String::new(), Some(diff::values(&change)))
         } else {
             (legacy::describe(&change), None)
         };
-        Some(Draft {
+        Some(AuditDraft {
             action,
             target,
             text,
@@ -60,20 +46,24 @@ impl Pool {
 
     fn audited_event(&self, id: &str) -> Option<EventVersion<'_>> {
         Some((
-            &self.events.get(&id.into())?.event,
-            self.event_attributes(id),
+            &self.definitions.event(id)?.event,
+            self.definitions.event_attributes(id),
         ))
     }
 
     fn override_change<'a>(&'a self, scope: &str, new: Option<CountedOverride<'a>>) -> Audited<'a> {
-        let old = self.override_of(scope);
-        let old = old.map(|sizes| (sizes, self.override_count(scope)));
+        let old = self.windows.override_of(scope);
+        let old = old.map(|sizes| (sizes, self.windows.override_count(scope)));
         let action = new.map_or(Action::DeleteOverride, |_| Action::PutOverride);
         (action, scope.into(), Change::Override(old, new))
     }
 
     fn quota_change<'a>(&'a self, name: &str, new: Option<&'a Quota>) -> Audited<'a> {
-        let old = self.quota_named(name).ok().map(|(_, stored)| &stored.quota);
+        let old = self
+            .definitions
+            .quota_named(name)
+            .ok()
+            .map(|(_, stored)| &stored.quota);
         let action = new.map_or(Action::DeleteQuota, |_| Action::PutQuota);
         (action, name.into(), Change::Quota(old, new))
     }
@@ -88,8 +78,8 @@ impl Pool {
         command: &'a Command,
         attributes: &'a [Attribute],
     ) -> Option<Audited<'a>> {
-        let category_of = |id| self.categories.get(id).map(|stored| &stored.category);
-        let server_of = |id: &str| Some(&self.server_named(id).ok()?.1.definition);
+        let category_of = |id| self.definitions.category(id).map(|stored| &stored.category);
+        let server_of = |id: &str| Some(&self.fleet.server_named(id).ok()?.1.definition);
         Some(match command {
             Command::PutEvent { event, .. } => {
                 let old = self.audited_event(&event.id);
@@ -178,13 +168,16 @@ impl Pool {
     /// What a command changes that sets one number outside the settings.
     fn setting_change(&self, command: &Command) -> Option<Audited<'_>> {
         let (target, field, old, new) = match *command {
-            Command::SetMemoryBudget { bytes } => {
-                ("memory", Field::MemoryBudget, self.budget_bytes(), bytes)
-            }
+            Command::SetMemoryBudget { bytes } => (
+                "memory",
+                Field::MemoryBudget,
+                self.jobs.budget_bytes(self.features()),
+                bytes,
+            ),
             Command::SetFailedRetention { seconds } => (
                 "retention",
                 Field::FailedRetention,
-                self.failed_retention_s(),
+                self.jobs.failed_retention_s(self.features()),
                 seconds,
             ),
             _ => return None,
@@ -203,62 +196,22 @@ impl Pool {
         attributes: &'a [Attribute],
     ) -> Option<Audited<'a>> {
         Some(match command {
-            Command::CreateKey(key) if self.key(&key.id).is_none() => (
+            Command::CreateKey(key) if self.access.key(&key.id).is_none() => (
                 Action::CreateKey,
                 Box::from(&*key.id),
                 Change::Key(None, Some((key, find_attribute!(attributes, Restrictions)))),
             ),
             Command::RevokeKey { key } => {
-                let old = &*self.key(key)?.key;
-                let change = Change::Key(Some((old, self.restrictions(old))), None);
+                let old = &*self.access.key(key)?.key;
+                let change = Change::Key(Some((old, self.access.restrictions(old))), None);
                 (Action::RevokeKey, key.clone(), change)
             }
-            Command::RequireKeys(required) if *required != self.requires_keys() => {
-                let change = Change::KeysRequired(self.requires_keys(), *required);
+            Command::RequireKeys(required) if *required != self.access.requires_keys() => {
+                let change = Change::KeysRequired(self.access.requires_keys(), *required);
                 (Action::PutSettings, "auth".into(), change)
             }
             _ => return None,
         })
-    }
-
-    pub(super) fn store_audit_record(
-        &mut self,
-        actor: &str,
-        draft: Draft,
-        outcome: &PendingOutcome,
-        index: u64,
-    ) {
-        self.header.last.audit += 1;
-        let record = AuditRecord {
-            at: self.now(),
-            index,
-            actor: truncate(actor, ACTOR_BYTES_MAX).into(),
-            action: draft.action,
-            target: draft.target,
-            revision: match outcome {
-                PendingOutcome::Plain(Outcome::Stored { revision }) => Some(*revision),
-                _ => None,
-            },
-            change: truncate(&draft.text, CHANGE_BYTES_MAX).into(),
-        };
-        let number = self.header.last.audit;
-        self.audit.insert(number, Box::new(record));
-        if let Some(values) = draft.values {
-            self.audit_values.insert(number, values);
-        }
-        self.retain_audit_record(number, actor);
-    }
-
-    /// The records numbered below `before`, or all of them, newest first.
-    pub fn audit(&self, before: Option<u64>) -> impl Iterator<Item = (u64, &AuditRecord)> {
-        let records = self.audit.range(..before.unwrap_or(u64::MAX));
-        records.rev().map(|(number, record)| (*number, &**record))
-    }
-
-    /// The before and after values of a record. Records written in format 1 have none.
-    #[must_use]
-    pub fn audit_values(&self, number: u64) -> Option<&AuditValues> {
-        self.audit_values.get(&number)
     }
 }
 

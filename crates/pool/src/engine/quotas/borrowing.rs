@@ -3,14 +3,14 @@
 //! A borrower waits with the takes, pays its rates, and does not count as running. The holder of the
 //! lender decides how many borrow at once, just as it decides what runs in its own slot.
 
-use crate::engine::resolve::ResolvedLaunch;
+use crate::collections::violations::Required;
+use crate::engine::Pool;
+use crate::engine::jobs::resolve::ResolvedLaunch;
 use crate::model::attribute::find_attribute;
 use crate::model::command::Executor;
 use crate::model::job::{JobNumber, State};
 use crate::model::limits::InvalidField;
-use crate::model::queue_order::job_of;
 use crate::model::submission::Submission;
-use crate::state::Pool;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
@@ -19,21 +19,18 @@ impl Pool {
     /// A job and the queued and running jobs that use its slot, directly or not, in launch order.
     pub(crate) fn lender_and_borrowers(&self, lender: JobNumber) -> Vec<JobNumber> {
         let mut found = Vec::from([lender]);
-        let job = self.jobs.get(&lender);
-        let Some((job, pool)) = job.and_then(|job| Some((job, self.index.scopes.get(&job.pool?)?)))
-        else {
+        let job = self.jobs.get(lender);
+        let Some((job, pool)) = job.and_then(|job| Some((job, job.pool?))).required() else {
             return found;
         };
-        let (running, queued) = (
-            pool.running.iter().map(JobNumber),
-            pool.tenant_jobs.iter().map(job_of),
-        );
+        let running = self.jobs.states().running_in(pool);
+        let queued = self.waiters.queued_in(pool);
         let mut lenders = BTreeSet::from([&job.id]);
         // A borrower is launched after its lender, so one pass finds all.
         for number in BTreeSet::from_iter(running.chain(queued).filter(|number| *number > lender)) {
-            let lender_id = find_attribute!(self.job_attributes(number), Borrows);
+            let lender_id = find_attribute!(self.jobs.attributes(number), Borrows);
             if lender_id.is_some_and(|id| lenders.contains(id)) {
-                lenders.extend(self.jobs.get(&number).map(|job| &job.id));
+                lenders.extend(self.jobs.get(number).map(|job| &job.id));
                 found.push(number);
             }
         }
@@ -52,18 +49,19 @@ impl Pool {
             return Ok(());
         };
         let is_permit = resolved.interned.terms.executor == Executor::Caller && !resolved.is_late;
-        let pool = self.index.scope_names.get(&*resolved.pool_name).copied();
-        let quota_pool = pool.filter(|pool| is_permit && self.quota_at(*pool).is_some());
+        let pool = self.windows.number(&resolved.pool_name);
+        let quota_pool =
+            pool.filter(|pool| is_permit && self.definitions.quota_at(*pool).is_some());
         let owner = self.owner_of_sender(submission.attributes);
         let can_lend = |number: JobNumber| {
-            self.jobs.get(&number).is_some_and(|job| {
+            self.jobs.get(number).is_some_and(|job| {
                 matches!(job.state, State::Active(_))
                     && job.lease.is_some()
                     && job.pool == quota_pool
-                    && self.job_owner(number) == owner
+                    && self.jobs.job_owner(number) == owner
             })
         };
-        if self.number_of_job(id).is_some_and(can_lend) {
+        if self.jobs.number_of_job(id).is_some_and(can_lend) {
             return Ok(());
         }
         // One message for all causes, so that it reveals nothing about another owner's job.

@@ -1,11 +1,11 @@
 //! Stores the period boundaries that the leader supplies (S83).
 
+use crate::engine::Pool;
 use crate::model::calendar::ZoneCalendar;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::outcome::{Outcome, Refusal};
-use crate::state::Pool;
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -33,7 +33,7 @@ impl Pool {
 
     pub(crate) fn set_calendar(&mut self, calendar: &ZoneCalendar) -> Result<Outcome, Refusal> {
         calendar.check(self.now()).map_err(Refusal::Invalid)?;
-        if self.calendars.get(&calendar.key()).is_some() {
+        if self.definitions.has_calendar(calendar) {
             self.store_calendar(calendar);
         }
         Ok(Outcome::Done)
@@ -42,16 +42,12 @@ impl Pool {
     /// Stores a calendar. If that moves the next boundary, open windows move with it.
     pub(super) fn store_calendar(&mut self, calendar: &ZoneCalendar) {
         let (now, period) = (self.now(), (&*calendar.time_zone, calendar.period));
-        let is_known = self.calendars.get(&calendar.key()).is_some();
-        let before = self.period_end(period, now);
-        self.calendars.insert(calendar.key(), calendar.clone());
-        let ends_at = self.period_end(period, now);
-        if !is_known || ends_at == before {
+        let Some(ends_at) = self.definitions.put_calendar(calendar, now) else {
             return;
-        }
+        };
         let has_period = |rate: &QuotaRate| rate.period() == Some(period);
         let mut scopes: Vec<ScopeNumber> = Vec::new();
-        for (_, stored) in self.quotas.iter() {
+        for (_, stored) in self.definitions.quotas_by_pool() {
             let rates = stored.quota.rates.iter().zip(&stored.windows);
             scopes.extend(
                 rates
@@ -65,18 +61,19 @@ impl Pool {
                 .iter()
                 .filter(|it| has_period(it))
             {
-                let tenants = self.tenants_with_window(&stored.quota.name, rate, "");
+                let tenants = self
+                    .windows
+                    .tenants_with_window(&stored.quota.name, rate, "");
                 scopes.extend(tenants.map(|(_, scope)| scope));
             }
         }
         for number in scopes {
-            let scope = self.scopes.get(&number);
-            let sizes = scope.map(|it| self.rate_override(number, it));
-            if let Some(mut window) = scope.and_then(|it| self.live_window(number, it, now))
+            let scope = self.windows.scope(number);
+            let sizes = scope.map(|it| self.windows.rate_override(number, it));
+            if let Some(window) = scope.and_then(|it| self.windows.live_window(number, it, now))
                 && sizes.is_some_and(|it| !it.changes_length_of(&window.settings))
             {
-                window.end_at(ends_at);
-                self.store_window(number, window);
+                self.end_window_at(number, ends_at);
             }
         }
     }

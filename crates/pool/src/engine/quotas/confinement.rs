@@ -3,13 +3,12 @@
 //! Takes and permits wait for the tenant's rates. Charges and overruns wait for nothing, so they
 //! count in full against the tenant, and against the shared rates only as far as the tenant has room.
 
+use crate::engine::Pool;
 use crate::model::access::ApiKey;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::quota::{Cost, LaunchOptions};
-use crate::state::Pool;
-use crate::state::applicant::Applicant;
-use crate::state::quotas::Need;
+use crate::parts::gates::{Applicant, Need};
 use alloc::borrow::Cow;
 use alloc::format;
 use alloc::sync::Arc;
@@ -20,13 +19,13 @@ const BUDGET_S_MIN: u32 = 86_400;
 
 impl Pool {
     fn is_confined(&self, key: &ApiKey) -> bool {
-        let restrictions = self.restrictions(key);
+        let restrictions = self.access.restrictions(key);
         self.features().confines_costs()
             && restrictions.is_some_and(|it| it.tenants.is_some() || it.groups.is_some())
     }
 
     fn is_confined_id(&self, key: Option<&Arc<str>>) -> bool {
-        let stored = key.and_then(|id| self.key(id));
+        let stored = key.and_then(|id| self.access.key(id));
         stored.is_some_and(|stored| self.is_confined(&stored.key))
     }
 
@@ -53,7 +52,7 @@ impl Pool {
 
     /// The unit that a confined key must name instead of this window, so that its tenant pays too.
     fn required_unit(&self, cost: &Cost) -> Option<&str> {
-        let (quota, rate, is_tenants) = self.quota_window(&cost.window)?;
+        let (quota, rate, is_tenants) = self.definitions.quota_window(&cost.window)?;
         let is_budget = rate.settings().window_s >= BUDGET_S_MIN;
         ((is_tenants || is_budget) && limits_tenants(quota, rate)).then_some(&rate.unit)
     }
@@ -104,12 +103,18 @@ impl Pool {
     fn tenant_room(&self, job: &Applicant, shared: &QuotaRate) -> Option<u64> {
         let now = self.now();
         let room = |need: Need<'_>| {
-            let (rate, sizes) = (need.rate.settings(), self.named_rate_override(&need.window));
-            let live = |number| self.live_window(number, self.scopes.get(&number)?, now);
+            let (rate, sizes) = (
+                need.rate.settings(),
+                self.windows.named_rate_override(&need.window),
+            );
+            let live = |number| {
+                self.windows
+                    .live_window(number, self.windows.scope(number)?, now)
+            };
             let used = need
                 .scope
                 .and_then(live)
-                .map_or(0, |meter| meter.used(sizes, now, &self.history));
+                .map_or(0, |meter| meter.used(sizes, now, self.windows.history()));
             // An honest overrun of a short rate must still reach a longer one, which tracks the bill.
             let limits = if rate.window_s < shared.settings().window_s {
                 2
@@ -118,7 +123,7 @@ impl Pool {
             };
             (limits * rate.under(sizes).capacity()).saturating_sub(used)
         };
-        let needs = self.tenant_needs_of(job);
+        let needs = self.gates().tenant_needs_of(job);
         needs
             .filter(|need| need.rate.unit == shared.unit)
             .map(room)

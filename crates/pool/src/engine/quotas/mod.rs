@@ -6,9 +6,7 @@
 mod borrowing;
 mod calendars;
 mod confinement;
-mod costs;
 mod definitions;
-mod gates;
 mod overrides;
 mod uses;
 mod windows;

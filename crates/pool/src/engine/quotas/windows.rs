@@ -1,16 +1,15 @@
 //! Carries a quota's windows over an edit, and resets them (S78, S82).
 
+use crate::engine::Pool;
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::Style;
 use crate::model::named_quota::{Length, Quota, QuotaRate, UNIT_DEFAULT, pool_of};
 use crate::model::rate::RateOverride;
 use crate::model::window::meter::{Charge, Meter};
-use crate::state::Pool;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 /// A window that was taken out of its scope.
 #[derive(Clone, Copy)]
@@ -39,7 +38,7 @@ impl Pool {
             return;
         }
         let rates = before.iter().chain(after);
-        let tenants = rates.flat_map(|rate| self.tenants_with_window(&new.name, rate, ""));
+        let tenants = rates.flat_map(|rate| self.windows.tenants_with_window(&new.name, rate, ""));
         let tenants: BTreeSet<String> = tenants.map(|(tenant, _)| tenant.into()).collect();
         for tenant in &tenants {
             self.move_windows_of((&old, before), (new, after), Some(tenant));
@@ -48,7 +47,11 @@ impl Pool {
 
     /// The rate that stands for a window that the pool's jobs opened with their own limits.
     fn rate_of_pool_window(&self, new: &Quota) -> Option<QuotaRate> {
-        let settings = self.named_window(&pool_of(&new.name))?.1.settings;
+        let settings = self
+            .windows
+            .named_window(&pool_of(&new.name), self.now())?
+            .1
+            .settings;
         let requests = new.rates.iter().find(|rate| *rate.unit == *UNIT_DEFAULT);
         let length = Length::Seconds {
             per_seconds: settings.window_s.into(),
@@ -66,16 +69,21 @@ impl Pool {
     fn merge_into_pool_window(&mut self, new: &Quota, rate: &QuotaRate) {
         let bucket = rate.bucket_id(&new.name, None);
         let Some(((scope, left), (pool, window))) =
-            (self.named_window(&bucket)).zip(self.named_window(&pool_of(&new.name)))
+            (self.windows.named_window(&bucket, self.now()))
+                .zip(self.windows.named_window(&pool_of(&new.name), self.now()))
         else {
             return;
         };
         let charge = Charge {
             job: None,
             settings: window.settings,
-            cost: left.used(self.named_rate_override(&bucket), self.now(), &self.history),
+            cost: left.used(
+                self.windows.named_rate_override(&bucket),
+                self.now(),
+                self.windows.history(),
+            ),
         };
-        self.close_window(scope);
+        self.windows.close_window(scope);
         if charge.cost > 0 {
             self.charge(pool, &charge);
         }
@@ -130,9 +138,9 @@ impl Pool {
                 old.window_id(rate, tenant),
                 rate.bucket_id(&new.name, tenant),
             ] {
-                if let Some(scope) = self.index.scope_names.get(&*name).copied() {
-                    self.refresh_rate(scope);
-                    self.drop_unused_scope(scope);
+                if let Some(scope) = self.windows.number(&name) {
+                    self.scheduler().refresh_rate(scope);
+                    self.scheduler().drop_unused_scope(scope);
                 }
             }
         }
@@ -145,16 +153,16 @@ impl Pool {
         let windows = of_unit.filter_map(|(_, window)| *window);
         let used = windows.map(|it| {
             it.meter
-                .used_within(length_us, it.sizes, now, &self.history)
+                .used_within(length_us, it.sizes, now, self.windows.history())
         });
         used.max().unwrap_or(0)
     }
 
     fn detach_window(&mut self, name: &str) -> Option<Detached> {
-        let (scope, meter) = self.named_window(name)?;
-        self.scopes.change(&scope, |scope| scope.window = None);
-        let sizes = self.named_rate_override(name);
-        let used = meter.used(sizes, self.now(), &self.history);
+        let (scope, meter) = self.windows.named_window(name, self.now())?;
+        self.windows.detach(scope);
+        let sizes = self.windows.named_rate_override(name);
+        let used = meter.used(sizes, self.now(), self.windows.history());
         Some(Detached { meter, sizes, used })
     }
 
@@ -167,18 +175,17 @@ impl Pool {
         used_min: u64,
     ) {
         let (now, settings) = (self.now(), rate.settings());
-        let sizes = self.named_rate_override(name);
+        let sizes = self.windows.named_rate_override(name);
         if let Some(own) = own {
-            let scope = self.scope_of(name);
+            let scope = self.windows.ensure_scope(name, &mut self.header);
             self.convert_window(scope, (own.meter, own.sizes), settings, None);
         }
         if let Some(period) = rate
             .period()
             .filter(|_| !sizes.changes_length_of(&settings))
-            && let Some((scope, mut window)) = self.named_window(name)
+            && let Some(scope) = self.windows.number(name)
         {
-            window.end_at(self.period_end(period, now));
-            self.store_window(scope, window);
+            self.end_window_at(scope, self.definitions.period_end(period, now));
         }
         let used_min = match settings.style {
             // A month's usage would leave a small bucket in debt for weeks.
@@ -186,10 +193,14 @@ impl Pool {
             Style::Fixed | Style::Sliding => used_min,
         };
         let used = self
-            .named_window(name)
-            .map_or(0, |(_, it)| it.used(sizes, now, &self.history));
+            .windows
+            .named_window(name, self.now())
+            .map_or(0, |(_, it)| it.used(sizes, now, self.windows.history()));
         if used_min > used {
-            let (scope, cost) = (self.scope_of(name), used_min - used);
+            let (scope, cost) = (
+                self.windows.ensure_scope(name, &mut self.header),
+                used_min - used,
+            );
             self.charge(
                 scope,
                 &Charge {
@@ -203,19 +214,19 @@ impl Pool {
 
     /// Keeps the window of a removed rate until it expires.
     fn park_window(&mut self, name: &str, Detached { meter, sizes, .. }: Detached) {
-        let scope = self.scope_of(name);
+        let scope = self.windows.ensure_scope(name, &mut self.header);
         self.convert_window(scope, (meter, sizes), meter.settings, None);
     }
 
     /// The buckets of the quota of a pool, including those of its tenants.
     pub(crate) fn quota_buckets(&self, pool: ScopeNumber) -> Vec<ScopeNumber> {
-        let Some(stored) = self.quota_at(pool) else {
+        let Some(stored) = self.definitions.quota_at(pool) else {
             return Vec::new();
         };
         let prefix = QuotaWindow::prefix(&stored.quota.name);
-        let from = (Bound::Included(&*prefix), Bound::Unbounded);
-        let names = self.index.scope_names.range::<str, _>(from);
-        let names = names.take_while(|(name, _)| name.starts_with(&prefix));
-        names.map(|(_, scope)| *scope).collect()
+        self.windows
+            .names_under(prefix)
+            .map(|(_, scope)| scope)
+            .collect()
     }
 }

@@ -1,0 +1,161 @@
+//! Decides which jobs and servers an API key may use (S58, S59).
+//!
+//! The HTTP server calls these checks before it proposes. Launches and claims are checked again
+//! when they are applied, because a concurrent command may have taken the id or the server.
+
+use crate::engine::Pool;
+use crate::engine::jobs::resolve::PendingSpecs;
+use crate::model::access::{ApiKey, Role};
+use crate::model::attribute::find_attribute;
+use crate::model::limits::{InvalidField, Limit};
+use crate::model::named_quota::QuotaUse;
+use crate::model::outcome::Refusal;
+use crate::model::submission::Submission;
+use crate::parts::access::leaves_limits;
+use alloc::format;
+use alloc::sync::Arc;
+
+impl Pool {
+    /// Checks that a submitter key may make these launches, in order.
+    ///
+    /// # Errors
+    /// The position and field of the first launch that it may not make.
+    pub fn authorize_submissions(
+        &self,
+        key: &ApiKey,
+        submissions: &[(usize, Submission<'_>)],
+    ) -> Result<(), (usize, InvalidField)> {
+        let has_children = submissions.iter().any(|(_, it)| it.launch.parent.is_some());
+        let mut pending = PendingSpecs::new();
+        for (position, submission) in submissions {
+            self.authorize_launch(key, submission, Some(&pending))
+                .and_then(|()| self.authorize_isolation(key, submission, Some(&pending)))
+                .and_then(|()| self.authorize_lease(key, submission.launch))
+                .map_err(|field| (*position, field))?;
+            if has_children {
+                self.add_pending(submission, &mut pending);
+            }
+        }
+        Ok(())
+    }
+
+    fn authorize_launch(
+        &self,
+        key: &ApiKey,
+        submission: &Submission<'_>,
+        pending: Option<&PendingSpecs>,
+    ) -> Result<(), InvalidField> {
+        if key.role == Role::Admin {
+            return Ok(());
+        }
+        let Submission {
+            launch, options, ..
+        } = submission;
+        key.authorize_limits(&launch.limits)?;
+        if options.drops_inherited_rates && !key.limits {
+            let allowed = "true, because the key lacks the `limits` right";
+            return Err(InvalidField::new("inherit_rates", false, allowed));
+        }
+        if key.is_bound()
+            && !key.limits
+            && launch.targets.as_ref().is_some_and(|it| !it.is_empty())
+            && self
+                .access
+                .restrictions(key)
+                .is_none_or(|it| it.targets.is_none())
+        {
+            let allowed = "none, because the key is bound and lacks the `limits` right";
+            return Err(InvalidField::new("targets", "targets", allowed));
+        }
+        // A retry creates nothing, and must succeed even if the event has changed since.
+        if self.is_own_job(key, "id", &launch.id)? {
+            return Ok(());
+        }
+        self.authorize_id(key, &launch.id)?;
+        if let Some(parent) = &launch.parent {
+            self.is_own_job(key, "workflow.job", &parent.job)?;
+        }
+        // The launch itself fails with the same error.
+        let Ok(definition) = self.definition_of(launch, pending) else {
+            return Ok(());
+        };
+        let Some(event) = definition.event else {
+            let is_covered = !key.is_bound()
+                || definition.node.is_some()
+                || launch.limits.iter().any(|limit| key.has_key_of(limit));
+            let allowed = "an event or capacity key that the key is bound to";
+            return is_covered
+                .then_some(())
+                .ok_or_else(|| InvalidField::new("event", "no event", allowed));
+        };
+        let deny = |allowed| {
+            Err(InvalidField::new(
+                "event",
+                format!("event \"{}\"", event.id),
+                allowed,
+            ))
+        };
+        let own_node = definition
+            .node
+            .filter(|node| node.event.as_ref() == Some(&event.id));
+        // A node has its own pool and limits, so it would take any event out of that event's pool.
+        if !key.limits && definition.node.is_some() && own_node.is_none() {
+            return deny("the workflow node's own event, unless the key has the `limits` right");
+        }
+        // The launch's own limits do not count, or naming a bound key would unlock every event.
+        let node_limits = own_node.map_or(&[][..], |node| &node.limits);
+        let inherited = || {
+            self.definitions
+                .resolve(&[], Some(event), node_limits, &self.header)
+        };
+        if key.is_bound() && !key.events.contains(&event.id) && !key.has_pool_of(&inherited()) {
+            return deny("an event that the key is bound to, directly or by its capacity key");
+        }
+        if let Some(quota) = launch.limits.iter().find_map(Limit::quota_name)
+            && !key.limits
+            && leaves_limits(quota, &inherited())
+        {
+            let allowed = "none or the event's own, because the key lacks the `limits` right";
+            return Err(InvalidField::new("quota", format!("{quota:?}"), allowed));
+        }
+        Ok(())
+    }
+
+    /// Checks the key that sent a launch, if any, and returns its owner.
+    pub(crate) fn authorize_sender(
+        &self,
+        submission: &Submission<'_>,
+    ) -> Result<Option<Arc<str>>, Refusal> {
+        let check = |key: &ApiKey| {
+            self.authorize_launch(key, submission, None)?;
+            match self.features().isolates_keys() {
+                true => self.authorize_isolation(key, submission, None),
+                false => Ok(()),
+            }
+        };
+        let key = find_attribute!(submission.attributes, Key);
+        key.map(|id| self.access.authorized_owner(id, check))
+            .transpose()
+    }
+
+    /// Checks the key that sent a take or charge, if any, and returns its owner (S86).
+    pub(crate) fn authorize_use(
+        &self,
+        request: &QuotaUse,
+        key: Option<&Arc<str>>,
+    ) -> Result<Option<Arc<str>>, Refusal> {
+        let check = |key: &ApiKey| {
+            key.authorize_quota(&request.quota)?;
+            if let Some(restrictions) = self.access.restrictions(key) {
+                restrictions.authorize_work(request.tenant.as_deref(), request.priority)?;
+                self.authorize_costs(key, &request.costs)?;
+            }
+            request
+                .id
+                .iter()
+                .try_for_each(|id| self.is_own_job(key, "id", id).map(|_| ()))
+        };
+        key.map(|id| self.access.authorized_owner(id, check))
+            .transpose()
+    }
+}

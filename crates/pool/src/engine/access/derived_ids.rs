@@ -1,0 +1,95 @@
+//! Keeps the idempotency keys of different owners apart (S111).
+//!
+//! A key yields the same id for everybody, `key-HASH`. If another owner has that job, the request
+//! uses the *owner's form* of the id, `key-HASH-OWNER`. A retry looks for both, so it also finds a
+//! job that was launched on an older format or without an API key.
+
+use crate::collections::digest::hash_of;
+use crate::engine::Pool;
+use crate::model::access::{ApiKey, BOOTSTRAP};
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::job::JobNumber;
+use crate::model::limits::InvalidField;
+use alloc::boxed::Box;
+use alloc::format;
+
+const PREFIX: &str = "key-";
+
+const HASH_DIGITS: usize = 32;
+
+const OWNER_DIGITS: usize = 16;
+
+impl Pool {
+    /// The id that a request of this API key must use in place of a derived one, if it differs.
+    #[must_use]
+    pub fn scoped_id(&self, key: &str, id: &str) -> Option<Box<str>> {
+        if !self.features().scopes_idempotency_keys() {
+            return None;
+        }
+        let (shared, _) = split(id)?;
+        let key = match key {
+            BOOTSTRAP => None,
+            id => Some(&*self.access.key(id)?.key),
+        };
+        let owner = key.map_or(BOOTSTRAP, |key| &key.owner);
+        let is_own = |job: JobNumber| match self.jobs.job_owner(job) {
+            Some(other) => other == owner,
+            None => key.is_none_or(|key| self.owns_job(key, job)),
+        };
+        let own_form = format!("{shared}-{:016x}", hash_of(owner));
+        let chosen = match self.jobs.holder_of_id(&own_form, &self.header) {
+            Some(_) => own_form.as_str(),
+            None if is_own(self.jobs.holder_of_id(shared, &self.header)?) => shared,
+            None => own_form.as_str(),
+        };
+        (chosen != id).then(|| chosen.into())
+    }
+
+    /// Whether a job exists and was launched without an API key.
+    #[must_use]
+    pub fn is_anonymous_job(&self, id: &str) -> bool {
+        let job = self.jobs.holder_of_id(id, &self.header);
+        job.is_some_and(|job| self.jobs.job_owner(job).is_none())
+    }
+
+    /// Rejects the form of an id that is reserved for another owner.
+    pub(super) fn authorize_id(&self, key: &ApiKey, id: &str) -> Result<(), InvalidField> {
+        match split(id) {
+            Some((_, Some(owner)))
+                if owner != hash_of(&*key.owner) && self.features().scopes_idempotency_keys() =>
+            {
+                let allowed = "an id that is not reserved for another owner's idempotency keys";
+                Err(InvalidField::new("id", format!("\"{id}\""), allowed))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The HTTP server has chosen the id already, but commands in flight may have taken it.
+    pub(crate) fn rescoped_id(&self, id: &str, attributes: &[Attribute]) -> Option<Box<str>> {
+        if !attributes.contains(&Attribute::DerivedId) {
+            return None;
+        }
+        self.scoped_id(find_attribute!(attributes, Key)?, id)
+    }
+}
+
+/// Splits a derived id into its shared form and the hash of its owner, if it has one.
+fn split(id: &str) -> Option<(&str, Option<u64>)> {
+    let is_hex = |text: &str| {
+        text.bytes()
+            .all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+    };
+    let (hash, rest) = id.strip_prefix(PREFIX)?.split_at_checked(HASH_DIGITS)?;
+    if !is_hex(hash) {
+        return None;
+    }
+    let shared = &id[..PREFIX.len() + HASH_DIGITS];
+    if rest.is_empty() {
+        return Some((shared, None));
+    }
+    let owner = rest
+        .strip_prefix('-')
+        .filter(|it| it.len() == OWNER_DIGITS && is_hex(it))?;
+    Some((shared, Some(u64::from_str_radix(owner, 16).ok()?)))
+}

@@ -1,0 +1,272 @@
+//! Keeps launches within the restrictions and pools of their key (S106, S107).
+//!
+//! The HTTP server fills in what a launch omits, so that a dry run sees the same launch. `apply`
+//! only checks.
+
+use crate::engine::Pool;
+use crate::engine::jobs::resolve::{Definition, PendingSpecs};
+use crate::model::access::ApiKey;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::{Launch, Parent};
+use crate::model::interned_spec::{InternedSpec, pool_name};
+use crate::model::job_spec::{SourcedLimit, Terms};
+use crate::model::limits::InvalidField;
+use crate::model::outcome::Refusal;
+use crate::model::restrictions::{check_listed, one_of};
+use crate::model::submission::Submission;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// The longest lease that a key with `unfinished_max` may choose (S117).
+const LEASE_S_MAX: u64 = 3_600;
+
+impl Pool {
+    /// Gives launches, in order, the tenant, priority and targets that their key implies.
+    pub fn restrict_launches(
+        &self,
+        key: &ApiKey,
+        batch: &mut [(&mut Launch, &mut Vec<Attribute>)],
+    ) {
+        let has_children = batch.iter().any(|(launch, _)| launch.parent.is_some());
+        let mut pending = PendingSpecs::new();
+        for (launch, attributes) in batch {
+            self.restrict_launch(key, launch, attributes, Some(&pending));
+            if has_children {
+                self.add_pending(&Submission::new(launch, attributes), &mut pending);
+            }
+        }
+    }
+
+    fn restrict_launch(
+        &self,
+        key: &ApiKey,
+        launch: &mut Launch,
+        attributes: &mut Vec<Attribute>,
+        pending: Option<&PendingSpecs>,
+    ) {
+        let Some(restrictions) = self.access.restrictions(key) else {
+            return;
+        };
+        if find_attribute!(attributes, Tenant).is_none() {
+            attributes.extend(restrictions.default_tenant().map(Attribute::Tenant));
+        }
+        // The launch itself fails with the same error.
+        let Ok(definition) = self.definition_of(launch, pending) else {
+            return;
+        };
+        let inherited = definition.priority(launch);
+        if launch.priority.is_none() && restrictions.cap_priority(inherited) != inherited {
+            launch.priority = restrictions.priority_max;
+        }
+        if definition.is_callers(launch) {
+            return;
+        }
+        // Another key reports the throttles of a worker's job.
+        if let Some(max_s) = restrictions.backoff_max_s {
+            attributes.retain(|it| !matches!(it, Attribute::BackoffMax(_)));
+            attributes.push(Attribute::BackoffMax(max_s));
+        }
+        if let Some(allowed) = &restrictions.targets
+            && launch.targets.as_ref().is_none_or(Vec::is_empty)
+        {
+            let inherited = definition.targets(launch);
+            let mut narrowed = if inherited.is_empty() {
+                allowed.clone()
+            } else {
+                inherited.to_vec()
+            };
+            narrowed.retain(|it| allowed.contains(it));
+            if narrowed != inherited {
+                launch.targets = Some(narrowed);
+            }
+        }
+    }
+
+    /// The checks that format 3 adds to a launch. A retry creates nothing, and so passes.
+    pub(super) fn authorize_isolation(
+        &self,
+        key: &ApiKey,
+        submission: &Submission<'_>,
+        pending: Option<&PendingSpecs>,
+    ) -> Result<(), InvalidField> {
+        let (launch, restrictions) = (submission.launch, self.access.restrictions(key));
+        if (restrictions.is_none() && !key.limits)
+            || self.jobs.holder_of_id(&launch.id, &self.header).is_some()
+        {
+            return Ok(());
+        }
+        let Ok(definition) = self.definition_of(launch, pending) else {
+            return Ok(());
+        };
+        if let Some(restrictions) = restrictions {
+            let tenant = submission.options.tenant.as_deref();
+            restrictions.authorize_work(tenant, definition.priority(launch))?;
+            self.authorize_costs(key, &submission.options.costs)?;
+            if let Some(allowed) = &restrictions.targets {
+                authorize_targets(allowed, launch, &definition)?;
+            }
+        }
+        match key.limits {
+            true => self.authorize_departure(key, submission, &definition),
+            false => Ok(()),
+        }
+    }
+
+    /// Bounds how long a key with `unfinished_max` can hold a slot after it is revoked. `apply` does
+    /// not repeat this check, because it does not depend on other commands.
+    pub(super) fn authorize_lease(
+        &self,
+        key: &ApiKey,
+        launch: &Launch,
+    ) -> Result<(), InvalidField> {
+        let is_limited = || {
+            self.access
+                .restrictions(key)
+                .is_some_and(|it| it.unfinished_max.is_some())
+        };
+        match launch.lease_s.filter(|lease_s| *lease_s > LEASE_S_MAX) {
+            Some(lease_s)
+                if is_limited() && self.jobs.holder_of_id(&launch.id, &self.header).is_none() =>
+            {
+                let allowed =
+                    format!("at most {LEASE_S_MAX}, because the key has `unfinished_max`");
+                Err(InvalidField::new(
+                    "lease_s",
+                    format!("a lease of {lease_s} s"),
+                    allowed,
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks a launch whose own limits may take it out of the pool or buckets that it inherits.
+    fn authorize_departure(
+        &self,
+        key: &ApiKey,
+        submission: &Submission<'_>,
+        definition: &Definition<'_>,
+    ) -> Result<(), InvalidField> {
+        let Submission {
+            launch, options, ..
+        } = submission;
+        let (event, node) = (definition.event, definition.node);
+        let is_plain = launch.limits.is_empty() && node.is_none() && !options.drops_inherited_rates;
+        if is_plain || (event.is_none() && node.is_none()) {
+            return Ok(());
+        }
+        let event_id = event.map(|event| event.id.clone());
+        let place = |limits: Vec<SourcedLimit>, parent: Option<&Parent>| {
+            let event = event_id.clone();
+            let spec = InternedSpec::of(Arc::new(Terms {
+                event,
+                limits,
+                ..Terms::default()
+            }));
+            (
+                pool_name(&spec, parent, &launch.id).into_owned(),
+                spec.rules,
+            )
+        };
+        let own_node = node.filter(|node| node.event == event_id);
+        let (home, inherited) = place(
+            self.definitions.resolve(
+                &[],
+                event,
+                own_node.map_or(&[][..], |node| &node.limits),
+                &self.header,
+            ),
+            own_node.and(launch.parent.as_ref()),
+        );
+        let node_limits = node.map_or(&[][..], |node| &node.limits);
+        let (pool, rules) = place(
+            self.definitions
+                .resolve_for(options, &launch.limits, event, node_limits, &self.header),
+            launch.parent.as_ref(),
+        );
+        let is_listed = rules.cap_key.as_deref().is_some_and(|it| key.lists_key(it));
+        let is_unbinding = key.is_bound() && inherited.cap_key.is_some() && !is_listed;
+        if pool != home && (is_unbinding || self.windows.override_of(&home).is_some()) {
+            let given = format!("limits that move the job to pool \"{pool}\"");
+            let allowed = match is_unbinding {
+                true => {
+                    format!("a `cap_key` that the key is bound to, or the limits of \"{home}\"")
+                }
+                false => format!("limits that keep it in \"{home}\", which has an override"),
+            };
+            return Err(InvalidField::new("limits", given, allowed));
+        }
+        let mut buckets = inherited.buckets.iter().map(|it| &it.name);
+        let is_dropped = |name: &str| rules.buckets.iter().all(|it| *it.name != *name);
+        match buckets.find(|name| is_dropped(name) && self.windows.override_of(name).is_some()) {
+            Some(name) => {
+                let allowed = format!("true, because \"{name}\" has an override");
+                Err(InvalidField::new("inherit_rates", false, allowed))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that a key may add a job after `earlier` others that are not in the state.
+    ///
+    /// # Errors
+    /// Its owner has reached the key's `unfinished_max`.
+    pub fn check_owner_room(&self, key: &ApiKey, earlier: u64) -> Result<(), Refusal> {
+        let unfinished = || self.jobs.unfinished_of(&key.owner);
+        match self
+            .access
+            .restrictions(key)
+            .and_then(|it| it.unfinished_max)
+        {
+            Some(most) if unfinished() + earlier >= most => {
+                let owner = Box::from(&*key.owner);
+                Err(Refusal::OwnerFull { owner, most })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`Pool::check_owner_room`], for the key that a command names.
+    pub(crate) fn check_sender_room(&self, attributes: &[Attribute]) -> Result<(), Refusal> {
+        let id = find_attribute!(attributes, Key)
+            .filter(|id| self.access.restrictions_by_id(id).is_some());
+        let stored = id.and_then(|id| self.access.key(id));
+        stored.map_or(Ok(()), |stored| self.check_owner_room(&stored.key, 0))
+    }
+}
+
+fn authorize_targets(
+    allowed: &[Box<str>],
+    launch: &Launch,
+    definition: &Definition<'_>,
+) -> Result<(), InvalidField> {
+    let targets = match definition.is_callers(launch) {
+        true => launch.targets.as_deref().unwrap_or_default(),
+        false if allowed.is_empty() => {
+            let allowed = "a permit (executor `caller`), because the key's `targets` are empty";
+            return Err(InvalidField::new("executor", "a job for a worker", allowed));
+        }
+        false => match definition.targets(launch) {
+            [] => return Err(InvalidField::new("targets", "any server", one_of(allowed))),
+            targets => targets,
+        },
+    };
+    let is_inherited = launch.targets.as_ref().is_none_or(Vec::is_empty);
+    let check = |target: &str| {
+        check_listed("targets", target, allowed).map_err(|error| {
+            if !is_inherited {
+                return error;
+            }
+            let source = match definition.event {
+                Some(event) if !event.targets.is_empty() => "event",
+                _ => "workflow",
+            };
+            let given = format!("the {source}'s target {target:?}");
+            let remedy = format!("an admin must change the {source}'s targets or replace the key");
+            InvalidField::new("targets", given, format!("{}; {remedy}", one_of(allowed)))
+        })
+    };
+    targets.iter().try_for_each(|target| check(target))
+}

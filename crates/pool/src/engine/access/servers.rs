@@ -1,0 +1,256 @@
+//! Decides which groups a worker key may give its server (S108).
+//!
+//! Server ids and groups are both targets, so a worker that chose either freely could receive the
+//! jobs of another server.
+
+use crate::engine::Pool;
+use crate::model::access::{ApiKey, GroupSource, Role};
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::definitions::ServerDefinition;
+use crate::model::limits::InvalidField;
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::restrictions::check_listed;
+use crate::parts::fleet::ServerChange;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::sync::Arc;
+
+impl Pool {
+    /// Checks that a worker key may store this definition.
+    ///
+    /// # Errors
+    /// The key may not join one of the groups, or use the id.
+    pub fn authorize_definition(
+        &self,
+        key: &ApiKey,
+        definition: &ServerDefinition,
+    ) -> Result<(), InvalidField> {
+        let ServerDefinition { id, groups, .. } = definition;
+        if let Some(kept) = self.fleet.admin_groups(id) {
+            let error = || InvalidField::new("groups", "other groups", "those that an admin set");
+            return (kept == &groups[..]).then_some(()).ok_or_else(error);
+        }
+        if key.server.is_none() && self.fleet.takes_name(definition) && self.is_group_name(key, id)
+        {
+            let allowed = "an id that is not the name of a group, or a key that is bound to it";
+            return Err(InvalidField::new("id", format!("server \"{id}\""), allowed));
+        }
+        if let Some(allowed) = self.access.allowed_groups(key) {
+            self.check_id_unlisted(key, id)?;
+            return groups
+                .iter()
+                .try_for_each(|it| check_listed("groups", it, allowed));
+        }
+        let before = self.fleet.groups_of(id).unwrap_or_default();
+        let mut joined = groups
+            .iter()
+            .filter(|it| ***it != **id && !before.contains(it));
+        match joined.find(|group| self.is_server_name(group)) {
+            Some(group) => {
+                let allowed = "a group that is not the id of another server";
+                Err(InvalidField::new(
+                    "groups",
+                    format!("group \"{group}\""),
+                    allowed,
+                ))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that a worker key may receive the jobs of a server's id and current groups.
+    ///
+    /// # Errors
+    /// Another key has put the server in a group that this one may not join, or lists its id.
+    pub fn authorize_membership(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+        match self.fleet.admin_groups(server) {
+            Some(_) => Ok(()),
+            None => self
+                .check_groups_listed(key, server)
+                .and_then(|()| self.check_id_unlisted(key, server)),
+        }
+    }
+
+    /// Keeps an unbound key with `groups` from serving under a name that another owner uses.
+    fn check_id_unlisted(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+        let Some(groups) = self.access.allowed_groups(key) else {
+            return Ok(());
+        };
+        let is_approved = key.server.is_some() || groups.iter().any(|it| **it == *server);
+        let mut listers = self.access.keys_listing(server);
+        if is_approved || listers.all(|other| other.owner == key.owner) {
+            return Ok(());
+        }
+        let allowed = "an id that is not a target or group of another owner, \
+                       or a key that is bound to it";
+        Err(InvalidField::new(
+            "id",
+            format!("server \"{server}\""),
+            allowed,
+        ))
+    }
+
+    fn check_groups_listed(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+        let Some(allowed) = self.access.allowed_groups(key) else {
+            return Ok(());
+        };
+        let mut groups = self.fleet.groups_of(server).unwrap_or_default().iter();
+        if groups.all(|group| allowed.contains(group)) {
+            return Ok(());
+        }
+        let allowed = "a server in no groups but those that the key lists";
+        Err(InvalidField::new(
+            "id",
+            format!("server \"{server}\""),
+            allowed,
+        ))
+    }
+
+    /// A server that is in a group of its own name shares that name with the group.
+    fn is_server_name(&self, name: &str) -> bool {
+        match self.fleet.groups_of(name) {
+            Some(groups) => groups.iter().all(|it| **it != *name),
+            None => self
+                .access
+                .keys("")
+                .any(|it| it.key.server.as_deref() == Some(name)),
+        }
+    }
+
+    /// A group whose workers are all gone is still known from the keys that list it.
+    fn is_group_name(&self, key: &ApiKey, name: &str) -> bool {
+        let lists = |groups: &[Box<str>]| groups.iter().any(|it| **it == *name);
+        let mut all = self
+            .access
+            .keys_listing(name)
+            .filter_map(|other| self.access.allowed_groups(other));
+        !self.access.allowed_groups(key).is_some_and(lists)
+            && (!self.fleet.other_members(name).is_empty() || all.any(lists))
+    }
+
+    /// Checks the key that stores a server, if any, and returns who will have chosen its groups.
+    pub(crate) fn authorize_groups(
+        &self,
+        definition: &ServerDefinition,
+        attributes: &[Attribute],
+    ) -> Result<Option<GroupSource>, Refusal> {
+        let number = self.fleet.capacity().number(&definition.id);
+        let before = number.and_then(|number| self.fleet.group_source(number));
+        let is_same =
+            self.fleet.groups_of(&definition.id).unwrap_or_default() == &definition.groups[..];
+        let Some(id) = find_attribute!(attributes, Key) else {
+            return Ok(before.filter(|_| is_same));
+        };
+        let Some(key) = self
+            .access
+            .sender(id)?
+            .filter(|key| key.role != Role::Admin)
+        else {
+            let is_edit = !attributes.contains(&Attribute::SelfRegistered);
+            return Ok(if is_same {
+                before
+            } else {
+                is_edit.then_some(GroupSource::Admin)
+            });
+        };
+        self.authorize_server(key, &definition.id)
+            .and_then(|()| self.authorize_definition(key, definition))
+            .map_err(Refusal::Invalid)?;
+        let is_unapproved =
+            self.access.allowed_groups(key).is_none() && !definition.groups.is_empty();
+        Ok(before
+            .filter(|it| *it == GroupSource::Admin)
+            .or(is_unapproved.then_some(GroupSource::Worker)))
+    }
+
+    /// Takes servers out of a group that their own workers joined, once it names a server.
+    pub(crate) fn reserve_server_name(&mut self, name: &str) {
+        let members = self.fleet.unapproved_members(name);
+        if !members.is_empty() && self.is_server_name(name) {
+            for number in members {
+                self.change_server(number, ServerChange::LeaveGroup(name));
+            }
+        }
+    }
+
+    /// Checks that a worker key may act for a server, which need not exist.
+    ///
+    /// # Errors
+    /// The key is bound to another server, or another owner's worker uses this one.
+    pub fn authorize_server(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+        if key.role == Role::Admin {
+            return Ok(());
+        }
+        if let Some(bound) = key.server.as_deref().filter(|bound| *bound != server) {
+            let allowed = format!("\"{bound}\", which the key is bound to");
+            return Err(InvalidField::new(
+                "id",
+                format!("server \"{server}\""),
+                allowed,
+            ));
+        }
+        if self.fleet.server_owner(server) == Some(&key.owner) {
+            return Ok(());
+        }
+        if key.server.is_none() && self.access.allowed_groups(key).is_some() {
+            if self.fleet.server_owner(server).is_some() {
+                let given = format!("server \"{server}\" of another owner");
+                return Err(InvalidField::new(
+                    "id",
+                    given,
+                    "a new server or the owner's",
+                ));
+            }
+            self.check_groups_listed(key, server)?;
+        }
+        if key.server.is_none() && self.access.is_reserved_from(key, server) {
+            let allowed = "a server to which no key of another owner is bound";
+            return Err(InvalidField::new(
+                "id",
+                format!("server \"{server}\""),
+                allowed,
+            ));
+        }
+        let is_in_use = self
+            .fleet
+            .server_named(server)
+            .is_ok_and(|(_, it)| it.online || it.jobs > 0);
+        match self.fleet.server_owner(server) {
+            Some(owner) if is_in_use => Err(InvalidField::new(
+                "id",
+                match self.access.restrictions(key).is_some_and(|it| it.reads_own) {
+                    true => format!("server \"{server}\" of another owner"),
+                    false => format!("server \"{server}\" of owner \"{owner}\""),
+                },
+                "a server of the key's owner, or one that is offline and has no jobs",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn claim_server(
+        &mut self,
+        server: &str,
+        key: &Arc<str>,
+    ) -> Result<Outcome, Refusal> {
+        let (number, _) = self.fleet.server_named(server)?;
+        let owner = self
+            .access
+            .authorized_owner(key, |key| self.authorize_server(key, server))?;
+        self.fleet.set_owner(number, owner);
+        Ok(Outcome::Done)
+    }
+
+    /// Creates a key. One that is bound to a server also takes that name from any group.
+    pub(crate) fn add_key(
+        &mut self,
+        key: &Arc<ApiKey>,
+        attributes: &[Attribute],
+    ) -> Result<Outcome, Refusal> {
+        let is_new = self.access.insert_key(key, attributes, self.now())?;
+        if let Some(server) = key.server.as_ref().filter(|_| is_new) {
+            self.reserve_server_name(server);
+        }
+        Ok(Outcome::Done)
+    }
+}

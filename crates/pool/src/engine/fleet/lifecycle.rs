@@ -1,0 +1,183 @@
+//! Server lifecycle: online, offline, lost, draining and deleted (S42).
+
+use crate::engine::Pool;
+use crate::engine::context::ApplyContext;
+use crate::model::attribute::Attribute;
+use crate::model::command::Holder;
+use crate::model::definitions::ServerDefinition;
+use crate::model::id::check_id;
+use crate::model::job::{JobNumber, PutBackCause, ServerNumber, State};
+use crate::model::outcome::{Outcome, Reason, Refusal};
+use crate::model::preconditions::check_revision;
+use crate::parts::fleet::ServerChange;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+impl Pool {
+    /// Drains a server and disables it until it is enabled again.
+    pub(crate) fn drain_server(
+        &mut self,
+        server: &str,
+        context: &mut ApplyContext,
+    ) -> Result<Outcome, Refusal> {
+        let (number, _) = self.fleet.server_named(server)?;
+        self.fleet.pin_server(number);
+        self.change_server(number, ServerChange::Disable);
+        Ok(self.drain(number, context))
+    }
+
+    /// Stops new assignments and requeues unconfirmed jobs.
+    pub(crate) fn drain(&mut self, number: ServerNumber, context: &mut ApplyContext) -> Outcome {
+        self.change_server(number, ServerChange::Drain);
+        self.requeue_starting(number, PutBackCause::ServerDraining, context);
+        Outcome::Done
+    }
+
+    fn requeue_starting(
+        &mut self,
+        server: ServerNumber,
+        cause: PutBackCause,
+        context: &mut ApplyContext,
+    ) {
+        for number in Vec::from_iter(self.jobs.states().on_server(server)) {
+            if self
+                .jobs
+                .get(number)
+                .is_some_and(|job| matches!(job.state, State::Starting(_)))
+            {
+                self.requeue(number, cause, context);
+            }
+        }
+    }
+
+    /// The server's active jobs, in launch order.
+    fn active_at(&self, server: ServerNumber) -> impl Iterator<Item = JobNumber> {
+        let is_active = |number: &JobNumber| {
+            let job = self.jobs.get(*number);
+            job.is_some_and(|job| matches!(job.state, State::Active(_)))
+        };
+        self.jobs.states().on_server(server).filter(is_active)
+    }
+
+    fn abort_active(&mut self, server: ServerNumber, context: &mut ApplyContext) {
+        let active: Vec<JobNumber> = self.active_at(server).collect();
+        for number in active {
+            self.end(number, Err(Reason::ServerLost), "".into(), context);
+        }
+    }
+
+    pub(crate) fn server_seen(
+        &mut self,
+        holder: &Holder,
+        context: &mut ApplyContext,
+    ) -> Result<Outcome, Refusal> {
+        check_id("incarnation", &holder.incarnation).map_err(Refusal::Invalid)?;
+        let (number, server) = self.fleet.server_named(&holder.server)?;
+        if server.superseded.contains(&holder.incarnation) {
+            return Err(Refusal::Superseded);
+        }
+        if server.incarnation.as_ref() != Some(&holder.incarnation) {
+            // Go offline first, so that requeued jobs are not assigned to the old incarnation.
+            self.change_server(number, ServerChange::Offline);
+            self.requeue_starting(number, PutBackCause::ServerOffline, context);
+            self.abort_active(number, context);
+        }
+        let incarnation = &holder.incarnation;
+        self.change_server(number, ServerChange::Seen { incarnation });
+        self.scheduler().offer_server(number);
+        Ok(Outcome::Done)
+    }
+
+    pub(crate) fn server_offline(
+        &mut self,
+        holder: &Holder,
+        context: &mut ApplyContext,
+    ) -> Result<Outcome, Refusal> {
+        let number = self.fleet.check_incarnation(holder)?;
+        self.change_server(number, ServerChange::Offline);
+        self.requeue_starting(number, PutBackCause::ServerOffline, context);
+        Ok(Outcome::Done)
+    }
+
+    pub(crate) fn server_lost(
+        &mut self,
+        holder: &Holder,
+        context: &mut ApplyContext,
+    ) -> Result<Outcome, Refusal> {
+        self.server_offline(holder, context)?;
+        let number = self.fleet.check_incarnation(holder)?;
+        self.abort_active(number, context);
+        Ok(Outcome::Done)
+    }
+
+    /// Deletes a server unless it has active jobs. Its worker may be unreachable, so those jobs
+    /// keep their slots until the lease expires (S42).
+    pub(crate) fn delete_server(
+        &mut self,
+        server: &str,
+        if_revision: Option<u64>,
+        context: &mut ApplyContext,
+    ) -> Result<Outcome, Refusal> {
+        let (number, stored) = self.fleet.server_named(server)?;
+        check_revision(if_revision, stored.revision)?;
+        if let Some(job) = self.active_at(number).next() {
+            let job = self.jobs.get(job).map(|job| Box::from(&*job.id));
+            return Err(Refusal::InUse {
+                by: job.unwrap_or_default(),
+            });
+        }
+        self.change_server(number, ServerChange::Offline);
+        self.requeue_starting(number, PutBackCause::ServerOffline, context);
+        self.fleet.remove_server(number, &mut self.header);
+        Ok(Outcome::Done)
+    }
+
+    pub(crate) fn put_server(
+        &mut self,
+        definition: &ServerDefinition,
+        if_revision: Option<u64>,
+        attributes: &[Attribute],
+    ) -> Result<Outcome, Refusal> {
+        definition.check().map_err(Refusal::Invalid)?;
+        let known = self.fleet.capacity().number(&definition.id);
+        let before = known.and_then(|number| self.fleet.get(number));
+        let revision = self
+            .header
+            .next_revision(before.map(|server| server.revision), if_revision)?;
+        let source = self.authorize_groups(definition, attributes)?;
+        let takes_name = self.fleet.takes_name(definition);
+        let may_expire = attributes.contains(&Attribute::SelfRegistered);
+        let number = match known {
+            Some(number) => number,
+            None => self.fleet.add_server(may_expire, &mut self.header)?,
+        };
+        self.change_server(
+            number,
+            ServerChange::Define {
+                definition,
+                revision,
+            },
+        );
+        self.fleet.set_group_source(number, source);
+        if takes_name {
+            self.reserve_server_name(&definition.id);
+        }
+        if !may_expire {
+            self.fleet.pin_server(number);
+        }
+        self.scheduler().offer_server(number);
+        Ok(Outcome::Stored { revision })
+    }
+
+    /// Records that a worker now uses the lease of this settings revision.
+    pub(crate) fn acknowledge_settings(
+        &mut self,
+        worker: &Holder,
+        settings_revision: u64,
+    ) -> Result<Outcome, Refusal> {
+        let number = self.fleet.check_incarnation(worker)?;
+        check_revision(Some(settings_revision), self.header.settings_revision)?;
+        self.change_server(number, ServerChange::SettingsAcknowledged);
+        Ok(Outcome::Done)
+    }
+}

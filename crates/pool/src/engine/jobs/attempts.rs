@@ -1,0 +1,235 @@
+//! Commands that confirm, complete or cancel an attempt (S14, S48).
+
+use crate::engine::Pool;
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::{CODE_NOT_BEGUN, DESCRIPTION_BYTES_MAX, Holder};
+use crate::model::job::{CODE_INTERRUPTED, JobNumber, PutBackCause, State};
+use crate::model::outcome::{Reason, Refusal};
+use crate::model::quota::Report;
+use crate::model::validation::truncate;
+
+/// The description of a job that a forced cancellation ended (S117).
+const FORCED: &str = "cancelled by force; the work may still be running";
+
+impl Pool {
+    /// Asks the executor to stop an active job, and clears its deadline. A cancellation replaces a
+    /// time limit as the reason.
+    pub(crate) fn stop(&mut self, number: JobNumber, reason: Reason, context: &mut ApplyContext) {
+        self.jobs.request_stop(number, reason, self.now());
+        self.notify(number, context);
+    }
+
+    /// Looks up a job, and checks that the attempt is current and belongs to the sender (S14).
+    fn attempt_of(
+        &self,
+        job: &str,
+        attempt: u32,
+        from: Option<&Holder>,
+    ) -> Result<JobNumber, Refusal> {
+        let number = self.jobs.number_of_job(job).ok_or(Refusal::UnknownJob)?;
+        let sender = from
+            .map(|holder| self.fleet.check_incarnation(holder))
+            .transpose()?;
+        let job = self.jobs.get(number).ok_or(Refusal::UnknownJob)?;
+        if job.attempt != attempt || matches!(job.state, State::Queued | State::Delayed { .. }) {
+            return Err(Refusal::StaleAttempt);
+        }
+        match (sender, job.current()) {
+            (Some(server), Some(current)) if current.server != Some(server) => {
+                Err(Refusal::StaleAttempt)
+            }
+            _ => Ok(number),
+        }
+    }
+
+    pub(crate) fn started(
+        &mut self,
+        job: &str,
+        attempt: u32,
+        from: Option<&Holder>,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.attempt_of(job, attempt, from)?;
+        let outcome = match self.jobs.get(number).ok_or(Refusal::UnknownJob)?.state {
+            State::Ended(_) => return Err(Refusal::Final),
+            State::Queued | State::Delayed { .. } => return Err(Refusal::StaleAttempt),
+            State::Active(_) => PendingOutcome::repeated(number),
+            State::Starting(_) => {
+                self.confirm(number, context);
+                PendingOutcome::first(number)
+            }
+        };
+        self.jobs.renew_caller_lease(number, &self.header);
+        Ok(outcome)
+    }
+
+    /// Makes a starting job active (S13, S87).
+    pub(super) fn confirm(&mut self, number: JobNumber, context: &mut ApplyContext) {
+        self.record_confirmation(number);
+        self.jobs.confirm(number, self.now());
+        self.header.stats.confirmed += 1;
+        self.notify(number, context);
+    }
+
+    fn completed(
+        &mut self,
+        job: &str,
+        attempt: u32,
+        code: i32,
+        description: &str,
+        from: Option<&Holder>,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.attempt_of(job, attempt, from)?;
+        let Some(job) = self.jobs.get(number) else {
+            return Err(Refusal::UnknownJob);
+        };
+        match &job.state {
+            State::Ended(_) => Ok(PendingOutcome::repeated(number)),
+            State::Active(_) => {
+                self.end(
+                    number,
+                    Ok(code),
+                    truncate(description, DESCRIPTION_BYTES_MAX).into(),
+                    context,
+                );
+                Ok(PendingOutcome::first(number))
+            }
+            State::Starting(_) => Err(Refusal::NotActive),
+            State::Queued | State::Delayed { .. } => Err(Refusal::StaleAttempt),
+        }
+    }
+
+    pub(crate) fn cancel(
+        &mut self,
+        job: &str,
+        is_forced: bool,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.jobs.number_of_job(job).ok_or(Refusal::UnknownJob)?;
+        let Some(job) = self.jobs.get(number) else {
+            return Err(Refusal::UnknownJob);
+        };
+        match &job.state {
+            State::Ended(_) => return Err(Refusal::Final),
+            State::Active(_) if is_forced => {
+                // Its borrowers would otherwise go on in a slot that another job has taken.
+                for number in self.lender_and_borrowers(number) {
+                    self.force_cancel(number, context);
+                }
+            }
+            State::Active(attempt) if attempt.stop == Some(Reason::Cancelled) => {
+                return Ok(PendingOutcome::repeated(number));
+            }
+            State::Active(_) => self.stop(number, Reason::Cancelled, context),
+            State::Delayed { .. } | State::Queued | State::Starting(_) => {
+                self.end(number, Err(Reason::Cancelled), "".into(), context);
+            }
+        }
+        Ok(PendingOutcome::first(number))
+    }
+
+    fn force_cancel(&mut self, number: JobNumber, context: &mut ApplyContext) {
+        let state = self.jobs.get(number).map(|job| &job.state);
+        // Otherwise an earlier stop for a time limit would be the reason, and be retried.
+        if matches!(state, Some(State::Active(attempt)) if attempt.stop != Some(Reason::Cancelled))
+        {
+            self.stop(number, Reason::Cancelled, context);
+        }
+        self.end(number, Err(Reason::Cancelled), FORCED.into(), context);
+    }
+
+    pub(crate) fn attempt_missing(
+        &mut self,
+        job: &str,
+        attempt: u32,
+        from: &Holder,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.attempt_of(job, attempt, Some(from))?;
+        match self.jobs.get(number).map(|job| &job.state) {
+            Some(State::Active(_)) => {
+                self.end(number, Err(Reason::ServerLost), "".into(), context);
+                Ok(PendingOutcome::first(number))
+            }
+            Some(State::Ended(_)) => Err(Refusal::Final),
+            _ => Err(Refusal::NotActive),
+        }
+    }
+
+    /// Fails an undelivered attempt. It never became active, so its rates are refunded (S31).
+    pub(crate) fn start_action_failed(
+        &mut self,
+        job: &str,
+        attempt: u32,
+        description: &str,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.attempt_of(job, attempt, None)?;
+        match self.jobs.get(number).map(|job| &job.state) {
+            Some(State::Starting(_)) => {
+                self.end(
+                    number,
+                    Ok(CODE_NOT_BEGUN),
+                    truncate(description, DESCRIPTION_BYTES_MAX).into(),
+                    context,
+                );
+                Ok(PendingOutcome::first(number))
+            }
+            Some(State::Ended(_)) => Err(Refusal::Final),
+            _ => Err(Refusal::StaleAttempt),
+        }
+    }
+
+    /// Applies a completion with all its attributes.
+    pub(crate) fn complete_attempt(
+        &mut self,
+        (job, attempt, from): (&str, u32, Option<&Holder>),
+        (mut code, description): (i32, &str),
+        attributes: &[Attribute],
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let report = Report::from_attributes(attributes);
+        let is_interrupted = attributes.contains(&Attribute::Interrupted);
+        if !report.is_empty() || is_interrupted {
+            report.check().map_err(Refusal::Invalid)?;
+            let number = self.attempt_of(job, attempt, from)?;
+            let key = find_attribute!(attributes, Key);
+            if self.apply_report(number, &report, key, &mut code, context)
+                || (is_interrupted && self.requeue_interrupted(number, context))
+            {
+                return Ok(PendingOutcome::first(number));
+            }
+        }
+        if is_interrupted && code == 0 {
+            code = CODE_INTERRUPTED;
+        }
+        self.completed(job, attempt, code, description, from, context)
+    }
+
+    pub(crate) fn caller_seen(&mut self, job: &str) -> Result<PendingOutcome, Refusal> {
+        let number = self.jobs.leased_job(job)?;
+        self.jobs.renew_caller_lease(number, &self.header);
+        Ok(PendingOutcome::first(number))
+    }
+
+    pub(crate) fn lease_expired(
+        &mut self,
+        job: &str,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.jobs.leased_job(job)?;
+        self.end(number, Err(Reason::LeaseExpired), "".into(), context);
+        Ok(PendingOutcome::first(number))
+    }
+
+    /// Requeues a job without using a retry, unless it has been interrupted too often (S75).
+    fn requeue_interrupted(&mut self, number: JobNumber, context: &mut ApplyContext) -> bool {
+        let may_requeue = self.jobs.count_interruption(number);
+        if may_requeue {
+            self.requeue(number, PutBackCause::Interrupted, context);
+        }
+        may_requeue
+    }
+}

@@ -1,0 +1,113 @@
+//! Completes, aborts and retries jobs (S46–S49).
+
+use crate::collections::violations::{self, Required};
+use crate::engine::Pool;
+use crate::engine::context::ApplyContext;
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::{Attempt, End, Failure, JobNumber, LastAttempt, Note, State};
+use crate::model::job_spec::next_retry;
+use crate::model::outcome::Reason;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+impl Pool {
+    /// Finishes a job in any state, or schedules its retry (S49).
+    pub(crate) fn end(
+        &mut self,
+        number: JobNumber,
+        result: Result<i32, Reason>,
+        description: Box<str>,
+        context: &mut ApplyContext,
+    ) {
+        let Some(job) = self.jobs.get(number).required() else {
+            return;
+        };
+        let interned = self.jobs.interned(job);
+        let pool = job.pool;
+        match (&job.state, pool) {
+            (State::Ended(_), _) => return violations::report(),
+            (State::Queued, Some(pool)) => self.dequeue(number, pool),
+            _ => {}
+        }
+        let attempt = self.release(number).map(|released| released.attempt);
+        let stop = attempt.as_ref().and_then(|attempt| attempt.stop);
+        if let (Some(_), Ok(code)) = (stop, result)
+            && self.features().keeps_stopped_exit_code()
+        {
+            self.jobs.log(number, Note::Exited { code }, self.now());
+        }
+        let result = stop.map_or(result, Err);
+        let retry = interned.rules.retry.and_then(|retry| {
+            let job = self.jobs.get(number)?;
+            let retry = next_retry(job.retries, retry, result)?;
+            let made = attempt.is_some().then_some(job.attempt);
+            Some((retry, Failure::new(made, result, &description)))
+        });
+        if let Some((retry, failure)) = retry {
+            self.record_failed_server(number, attempt.as_deref());
+            let server = attempt.and_then(|attempt| attempt.server);
+            self.jobs.delay_retry(number, retry, failure, self.now());
+            self.notify_with_server(number, server, context);
+        } else {
+            self.finish(number, &interned, result, description, attempt, context);
+        }
+    }
+
+    pub(super) fn finish(
+        &mut self,
+        number: JobNumber,
+        interned: &InternedSpec,
+        result: Result<i32, Reason>,
+        description: Box<str>,
+        attempt: Option<Box<Attempt>>,
+        context: &mut ApplyContext,
+    ) {
+        let now = self.now();
+        let server = attempt.as_ref().and_then(|attempt| attempt.server);
+        let last = attempt.map(|attempt| LastAttempt {
+            at: attempt.at,
+            index: attempt.index,
+            ordinal: attempt.ordinal,
+            server: attempt
+                .server
+                .and_then(|server| self.fleet.get(server))
+                .map(|server| Arc::clone(&server.definition.id)),
+            confirmed_at: attempt.confirmed_at,
+        });
+        let end = End {
+            at: now,
+            result,
+            description,
+            last,
+        };
+        if let Some(pool) = self.jobs.finish(number, interned, end, &mut self.header) {
+            self.record_end(number, pool, interned);
+            self.windows.count_members(pool, -1);
+            self.scheduler().drop_unused_scope(pool);
+        }
+        let stats = &mut self.header.stats;
+        match result {
+            _ if interned.is_take => {}
+            Ok(0) => stats.succeeded += 1,
+            Ok(_) => stats.failed += 1,
+            Err(reason) => {
+                let place = Reason::ALL.iter().position(|it| *it == reason);
+                if let Some(count) = place.and_then(|place| stats.aborted.get_mut(place)) {
+                    *count += 1;
+                }
+            }
+        }
+        self.notify_with_server(number, server, context);
+    }
+
+    /// Remembers the server of an attempt that ran and will be retried (S76).
+    fn record_failed_server(&mut self, number: JobNumber, attempt: Option<&Attempt>) {
+        if !self.features().retries_on_another_server() {
+            return;
+        }
+        let confirmed = attempt.filter(|it| it.confirmed_at.is_some());
+        if let Some(server) = confirmed.and_then(|attempt| self.fleet.get(attempt.server?)) {
+            self.jobs.add_failed_server(number, &server.definition.id);
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Creates jobs, and admits them now or after their delay.
+
+use crate::collections::violations::Required;
+use crate::engine::Pool;
+use crate::engine::context::ApplyContext;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::{Executor, Launch};
+use crate::model::definitions::{Event, ResolveLimits};
+use crate::model::interned_spec::{InternedSpec, pool_name_of};
+use crate::model::job::{Job, JobNumber, Lease, Note, ScopeNumber, TermsNumber};
+use crate::model::job_spec::Terms;
+use crate::model::outcome::{Reason, Refusal};
+use crate::model::queue_order::order;
+use crate::model::rate::saturate;
+use crate::model::submission::Submission;
+use crate::parts::definitions::Definitions;
+use crate::parts::jobs::{NewJob, NewParams};
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+impl Pool {
+    /// Creates and admits the job of an authorized launch whose id is free.
+    pub(super) fn create_job(
+        &mut self,
+        submission: &Submission<'_>,
+        fingerprint: u64,
+        owner: Option<Arc<str>>,
+        context: &mut ApplyContext,
+    ) -> Result<JobNumber, Refusal> {
+        let Submission {
+            launch, options, ..
+        } = submission;
+        let definition = self.check_launch(submission, None)?;
+        self.check_sender_room(submission.attributes)?;
+        let borrows = find_attribute!(submission.attributes, Borrows).is_some();
+        if borrows || !options.costs.is_empty() {
+            // Checks the costs and the lender against the limits before anything is stored.
+            self.resolve_launch(submission, None)?;
+        }
+        let priority = definition.priority(launch);
+        let timeout_s = self.queue_timeout_of(submission, definition.event);
+        let unresolved = definition.unresolved(launch);
+        let inherits_all = definition
+            .event
+            .filter(|event| inherits_everything(submission, event));
+        let cached = inherits_all.and_then(|event| self.definitions.inherited_spec(&event.id));
+        let spec = match cached.filter(|spec| self.jobs.interner().get(*spec).is_some()) {
+            Some(cached) => cached,
+            None => {
+                let mut spec = self.resolve_spec(submission, &definition)?;
+                if unresolved.is_some() {
+                    spec.limits.clear();
+                }
+                let event = inherits_all.map(|event| event.id.clone());
+                let spec = self.jobs.intern(Cow::Owned(spec), &mut self.header);
+                if let Some(event) = event {
+                    self.definitions.cache_inherited_spec(event, spec);
+                }
+                spec
+            }
+        };
+        self.header.stats.launched += 1;
+        let mut job = Job::new(&launch.id, spec, fingerprint, self.now());
+        (job.priority, job.unresolved) = (priority, unresolved);
+        job.parent = launch.parent.clone().map(Box::new);
+        let interned = self.jobs.interned(&job);
+        if interned.terms.executor == Executor::Caller && !interned.is_take {
+            job.lease = Some(
+                self.new_lease(
+                    launch
+                        .lease_s
+                        .map_or(self.header.settings.lease_s, saturate),
+                ),
+            );
+        }
+        let pool = job
+            .unresolved
+            .is_none()
+            .then(|| self.assign_pool(&mut job, &interned));
+        // Only a job with options can be in a queue other than its pool's.
+        let options = (borrows || !options.is_default()).then(|| Arc::new(options.clone()));
+        let delay_s = launch.delay_s.unwrap_or(0);
+        let mut attributes = Cow::Borrowed(submission.attributes);
+        if timeout_s.is_some() {
+            let list = attributes.to_mut();
+            list.retain(|attribute| !matches!(attribute, Attribute::QueueTimeout(_)));
+            list.extend(self.timeout_attributes(timeout_s, delay_s));
+        }
+        let params = params_for(launch, &interned.terms, &self.definitions);
+        let new = NewJob {
+            job,
+            owner,
+            options: options.clone(),
+            params,
+            attributes: &attributes,
+        };
+        let number = self.jobs.insert(new, &mut self.header);
+        if let Some(pool) = pool.filter(|_| delay_s == 0) {
+            let own_pool_spec = interned
+                .has_own_pool(launch.parent.as_ref())
+                .then_some(spec);
+            let order = order(priority, number);
+            let mut arrival =
+                self.gates()
+                    .new_applicant(pool, interned, options, own_pool_spec, order);
+            arrival.may_wait = timeout_s != Some(0);
+            self.consider_now(&arrival.with_attributes(submission.attributes), context);
+        } else {
+            self.jobs
+                .delay(number, self.now().plus_s(delay_s), self.now());
+            self.notify(number, context);
+        }
+        Ok(number)
+    }
+
+    pub(crate) fn new_lease(&self, lease_s: u32) -> Box<Lease> {
+        Box::new(Lease {
+            lease_s,
+            seen_under: self.header.takeovers,
+            heard_at: self.now(),
+        })
+    }
+
+    /// Puts a job that is about to be inserted in its pool.
+    pub(crate) fn assign_pool(&mut self, job: &mut Job, interned: &InternedSpec) -> ScopeNumber {
+        let (pool, warnings) = self.join_pool(&pool_name_of(job, interned), job.terms, interned);
+        job.assign_pool(pool, self.now(), warnings);
+        pool
+    }
+
+    /// Counts one more job in a pool, and warns of each limit on which they disagree (S35, S80).
+    fn join_pool(
+        &mut self,
+        name: &str,
+        spec: TermsNumber,
+        interned: &InternedSpec,
+    ) -> (ScopeNumber, Vec<Note>) {
+        let pool = self.windows.ensure_scope(name, &mut self.header);
+        self.windows.count_members(pool, 1);
+        let warnings = match self.definitions.quota_at(pool) {
+            Some(stored) => stored.quota.differences(interned),
+            None => self.jobs.mismatches(pool, spec, interned),
+        };
+        (pool, warnings)
+    }
+
+    /// Admits a delayed job. A retry keeps its original queue position (S12, S49).
+    pub(crate) fn fall_due(&mut self, number: JobNumber, context: &mut ApplyContext) {
+        self.jobs.end_delay(number);
+        let Some(job) = self.jobs.get(number).required() else {
+            return;
+        };
+        if self.definitions.event_is_missing(&self.jobs.interned(job)) {
+            self.end(number, Err(Reason::EventMissing), "".into(), context);
+            return;
+        }
+        if let Some(spec) = self.late_spec(number, job) {
+            let interned = self.jobs.interner().describe(spec);
+            let name = pool_name_of(job, &interned);
+            let spec = self
+                .jobs
+                .intern(Cow::Borrowed(&interned.terms), &mut self.header);
+            let joined = self.join_pool(&name, spec, &interned);
+            self.jobs.assign_spec(number, spec, joined, self.now());
+            if !self.fits_its_limits(number) {
+                self.end(number, Err(Reason::RateLimited), "".into(), context);
+                return;
+            }
+        }
+        self.consider(number, context);
+    }
+
+    /// Whether the job's quota exists, and no cost exceeds the declared capacity (S62, S79).
+    fn fits_its_limits(&self, number: JobNumber) -> bool {
+        self.gates().applicant(number).is_none_or(|it| {
+            let pool = self.windows.scope(it.pool).map_or("", |scope| &scope.name);
+            (it.quota.is_some() || !it.interned.names_quota)
+                && self.gates().check_capacities(&it, pool).is_ok()
+        })
+    }
+
+    /// The spec of a job whose limits are resolved only now that it is due (S8). It is too late to
+    /// reject too many limits, so all are kept. The five source lists bound their number.
+    fn late_spec(&self, number: JobNumber, job: &Job) -> Option<Terms> {
+        let unresolved = job.unresolved.as_ref()?;
+        let mut spec = Terms::clone(&self.jobs.interned(job).terms);
+        let event = spec
+            .event
+            .as_ref()
+            .and_then(|id| Some(&self.definitions.event(id)?.event));
+        let options = self.jobs.launch_options(number);
+        spec.limits = self.definitions.resolve_for(
+            options,
+            &unresolved.launch,
+            event,
+            &unresolved.node,
+            &self.header,
+        );
+        Some(spec)
+    }
+}
+
+fn params_for<'a>(
+    launch: &'a Launch,
+    spec: &Terms,
+    definitions: &'a Definitions,
+) -> Option<NewParams<'a>> {
+    if let Some(own) = &launch.params {
+        return Some(NewParams::Own(own));
+    }
+    let stored = definitions.event(spec.event.as_ref()?)?;
+    stored.event.params.as_deref().map(NewParams::Inherited)
+}
+
+/// Whether a launch inherits its whole spec from the event.
+fn inherits_everything(submission: &Submission<'_>, event: &Event) -> bool {
+    let Submission {
+        launch, options, ..
+    } = submission;
+    launch.limits.is_empty()
+        && !options.drops_inherited_rates
+        && launch.targets.is_none()
+        && launch.parent.is_none()
+        && launch.executor.is_none()
+        && event.resolve == ResolveLimits::Launch
+}

@@ -1,0 +1,110 @@
+//! Lets a launch join a waiting job that has the same `dedup_key` (S101).
+//!
+//! The launch leaves a finished row under its own id, so that a retry or a read by that id finds the
+//! job that it joined, even after that has started.
+
+use crate::collections::violations::Required;
+use crate::engine::Pool;
+use crate::engine::context::ApplyContext;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::Launch;
+use crate::model::job::{End, Job, JobNumber, State};
+use crate::model::outcome::Refusal;
+use crate::model::submission::Submission;
+use crate::parts::jobs::NewJob;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+impl Pool {
+    /// The oldest waiting job that this owner's launch would join.
+    pub(crate) fn waiting_twin(
+        &self,
+        submission: &Submission<'_>,
+        owner: Option<&str>,
+    ) -> Result<Option<JobNumber>, Refusal> {
+        let Some(key) = find_attribute!(submission.attributes, DedupKey) else {
+            return Ok(None);
+        };
+        let launch = submission.launch;
+        launch
+            .check(self.header.settings.params_bytes_max)
+            .and_then(|()| submission.check_attributes())
+            .map_err(Refusal::Invalid)?;
+        self.definition_of(launch, None)?;
+        let identity = (owner, launch.event.as_deref().unwrap_or_default(), &**key);
+        Ok(self.jobs.waiting_with(identity))
+    }
+
+    /// The id of the job that a launch has joined or would join, instead of creating one (S101).
+    #[must_use]
+    pub fn duplicate_of(&self, submission: &Submission<'_>) -> Option<&str> {
+        find_attribute!(submission.attributes, DedupKey)?;
+        let owner = self.owner_of_sender(submission.attributes);
+        let twin = match self.jobs.holder_of_id(&submission.launch.id, &self.header) {
+            Some(known) => *find_attribute!(self.jobs.attributes(known), DuplicateOf)?,
+            None => self.waiting_twin(submission, owner).ok()??,
+        };
+        Some(&*self.jobs.get(twin)?.id)
+    }
+
+    /// Gives a waiting job the time and priority of a launch that joined it, where those are more
+    /// urgent.
+    pub(super) fn expedite(
+        &mut self,
+        twin: JobNumber,
+        launch: &Launch,
+        context: &mut ApplyContext,
+    ) {
+        if !self.features().expedites_for_duplicates() {
+            return;
+        }
+        let definition = self.definition_of(launch, None).ok();
+        let priority = definition.map(|definition| definition.priority(launch));
+        let Some((job, priority)) = self.jobs.get(twin).zip(priority).required() else {
+            return;
+        };
+        let wanted = self.now().plus_s(launch.delay_s.unwrap_or(0));
+        let is_due_later = matches!(job.state, State::Delayed { due } if due > wanted);
+        if priority > job.priority {
+            let queued_in = job.pool.filter(|_| job.state == State::Queued);
+            queued_in.inspect(|pool| self.dequeue(twin, *pool));
+            self.jobs.set_priority(twin, priority);
+            if let Some(pool) = queued_in {
+                self.enqueue(twin, pool);
+            }
+        }
+        if !is_due_later {
+            return;
+        }
+        self.jobs.bring_forward(twin, wanted);
+        if wanted == self.now() {
+            self.fall_due(twin, context);
+        } else {
+            self.notify(twin, context);
+        }
+    }
+
+    /// Records that a launch joined `twin`.
+    pub(super) fn store_duplicate(
+        &mut self,
+        submission: &Submission<'_>,
+        fingerprint: u64,
+        owner: Option<Arc<str>>,
+        twin: JobNumber,
+    ) {
+        let Some(terms) = self.jobs.get(twin).map(|job| job.terms).required() else {
+            return;
+        };
+        let mut job = Job::new(&submission.launch.id, terms, fingerprint, self.now());
+        job.parent = submission.launch.parent.clone().map(Box::new);
+        job.state = State::Ended(End::receipt(self.now()));
+        let new = NewJob {
+            job,
+            owner,
+            options: None,
+            params: None,
+            attributes: &[Attribute::DuplicateOf(twin)],
+        };
+        self.jobs.insert(new, &mut self.header);
+    }
+}

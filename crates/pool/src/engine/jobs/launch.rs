@@ -1,0 +1,52 @@
+//! Decides whether a launch repeats a request, reruns a job, joins one or creates one.
+
+use crate::engine::Pool;
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::Launch;
+use crate::model::outcome::Refusal;
+use crate::model::submission::Submission;
+use crate::parts::jobs::fingerprint;
+
+impl Pool {
+    fn launch(
+        &mut self,
+        submission: &Submission<'_>,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let owner = self.authorize_sender(submission)?;
+        let fingerprint = fingerprint(submission);
+        if let Some(row) = self.jobs.holder_of_id(&submission.launch.id, &self.header) {
+            return self
+                .jobs
+                .repeated_job(row, fingerprint)
+                .map(PendingOutcome::repeated);
+        }
+        if let Some(original) = find_attribute!(submission.attributes, RetryOf) {
+            return self.rerun(submission, original.number, (fingerprint, owner), context);
+        }
+        if let Some(twin) = self.waiting_twin(submission, owner.as_deref())? {
+            self.store_duplicate(submission, fingerprint, owner, twin);
+            self.expedite(twin, submission.launch, context);
+            return Ok(PendingOutcome::first(twin));
+        }
+        self.create_job(submission, fingerprint, owner, context)
+            .map(PendingOutcome::first)
+    }
+
+    pub(crate) fn launch_scoped(
+        &mut self,
+        launch: &Launch,
+        attributes: &[Attribute],
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let Some(id) = self.rescoped_id(&launch.id, attributes) else {
+            return self.launch(&Submission::new(launch, attributes), context);
+        };
+        let launch = Launch {
+            id,
+            ..launch.clone()
+        };
+        self.launch(&Submission::new(&launch, attributes), context)
+    }
+}

@@ -1,0 +1,16 @@
+//! The commands of a job's life, from its launch to its end.
+
+mod admission;
+mod attempts;
+mod completion;
+mod creation;
+mod dedup;
+mod launch;
+mod queue_timeouts;
+mod queueing;
+mod release;
+mod reports;
+mod reruns;
+pub(crate) mod resolve;
+mod scheduling;
+mod start;

@@ -1,0 +1,18 @@
+//! Moves jobs in and out of their queues, and tells the usage history.
+
+use crate::engine::Pool;
+use crate::model::job::{JobNumber, ScopeNumber};
+
+impl Pool {
+    /// Returns whether the job became the first of its queue.
+    pub(super) fn enqueue(&mut self, number: JobNumber, pool: ScopeNumber) -> bool {
+        self.touch_history(pool);
+        self.scheduler().enqueue(number, pool)
+    }
+
+    pub(super) fn dequeue(&mut self, number: JobNumber, pool: ScopeNumber) {
+        if self.scheduler().dequeue(number, pool) {
+            self.touch_history(pool);
+        }
+    }
+}

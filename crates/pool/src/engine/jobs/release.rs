@@ -1,0 +1,56 @@
+//! Releases what an attempt holds, refunds unconfirmed starts and requeues jobs (S15, S31).
+//!
+//! Every transition out of `starting` or `active` goes through [`Pool::release`], which offers the
+//! freed capacity to waiting jobs.
+
+use crate::collections::violations::Required;
+use crate::engine::Pool;
+use crate::engine::context::ApplyContext;
+use crate::model::job::{JobNumber, PutBackCause};
+use crate::parts::fleet::ServerChange;
+use crate::parts::jobs::Released;
+
+impl Pool {
+    /// Frees a running job's slot and server. Refunds its rates if it never became active (S31).
+    pub(super) fn release(&mut self, number: JobNumber) -> Option<Released> {
+        let Released { attempt, pool } = self.jobs.release(number)?;
+        let was_active = attempt.confirmed_at.is_some();
+        if was_active {
+            self.touch_history(pool);
+        } else {
+            self.touch_rates(pool);
+        }
+        if !self.jobs.borrows_slot(number) {
+            self.windows.count_running(pool, -1);
+        }
+        let tenant = self.jobs.slot_tenant(number);
+        self.scheduler().offer_slot(pool, tenant);
+        if let Some(server) = attempt.server {
+            let weight = attempt.weight;
+            self.change_server(server, ServerChange::AttemptEnded { weight });
+            self.scheduler().offer_server(server);
+        }
+        if !was_active {
+            for window in self.gates().windows_of_job(number) {
+                self.refund(&window.name, &attempt, window.cost);
+            }
+        }
+        Some(Released { attempt, pool })
+    }
+
+    /// Ends the current attempt and returns the job to its original queue position.
+    pub(crate) fn requeue(
+        &mut self,
+        number: JobNumber,
+        cause: PutBackCause,
+        context: &mut ApplyContext,
+    ) {
+        let Some(Released { attempt, pool }) = self.release(number).required() else {
+            return;
+        };
+        self.header.stats.put_back += 1;
+        self.jobs.mark_requeued(number, cause, self.now());
+        self.notify_with_server(number, attempt.server, context);
+        self.enqueue(number, pool);
+    }
+}

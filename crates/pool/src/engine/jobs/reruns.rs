@@ -1,0 +1,156 @@
+//! Reruns finished jobs (S100).
+//!
+//! A rerun is an ordinary launch that names the original job. The original then links to it, which
+//! makes a repeated request harmless for as long as the original is retained.
+
+use crate::engine::Pool;
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::model::access::Role;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::{Executor, Launch};
+use crate::model::definitions::ResolveLimits;
+use crate::model::job::{Job, JobNumber, Note};
+use crate::model::job_spec::Source;
+use crate::model::limits::InvalidField;
+use crate::model::outcome::Refusal;
+use crate::model::rerun::JobLink;
+use crate::model::retention::JobResult;
+use crate::model::submission::Submission;
+use crate::parts::waiters::Decision;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+fn not_retryable(given: &str, allowed: &str) -> Refusal {
+    Refusal::Invalid(InvalidField::new("retry_of", given, allowed))
+}
+
+impl Pool {
+    /// The current id of a linked job, or the one that it had if it is no longer retained.
+    #[must_use]
+    pub fn linked_id<'a>(&'a self, link: &'a JobLink) -> &'a str {
+        self.jobs.get(link.number).map_or(&link.id, |job| &job.id)
+    }
+
+    fn retryable(&self, number: JobNumber) -> Result<&Job, Refusal> {
+        let job = self.jobs.get(number).ok_or(Refusal::UnknownJob)?;
+        let allowed = "a job that failed or was aborted";
+        match JobResult::of(job) {
+            None => Err(not_retryable("an unfinished job", allowed)),
+            Some(JobResult::Succeeded) => Err(not_retryable("a job that succeeded", allowed)),
+            _ if self.jobs.interned(job).terms.executor == Executor::Caller => {
+                Err(not_retryable("a permit", "a worker's job"))
+            }
+            _ => Ok(job),
+        }
+    }
+
+    /// The launch that reruns a job as `id`. It has the job's own limits, and inherits today's.
+    ///
+    /// # Errors
+    /// The job cannot be rerun, or its event or workflow does not accept launches.
+    pub fn rerun_of(
+        &self,
+        number: JobNumber,
+        id: &str,
+    ) -> Result<(Launch, Vec<Attribute>), Refusal> {
+        let job = self.retryable(number)?;
+        let terms = &self.jobs.interned(job).terms;
+        let own = terms.limits.iter().filter(|it| it.source == Source::Launch);
+        let mut launch = Launch {
+            id: id.into(),
+            event: terms.event.clone(),
+            limits: own.map(|it| it.limit.clone()).collect(),
+            parent: job.parent.as_deref().cloned(),
+            ..Launch::default()
+        };
+        let definition = self.definition_of(&launch, None)?;
+        let event = definition.event;
+        if event.is_some_and(|it| it.resolve == ResolveLimits::FirstStart)
+            && terms.limits.is_empty()
+            && matches!(&job.meta[..], [first, _] if first.note == Note::Delayed)
+        {
+            let given = "a job that ended before its limits were resolved";
+            return Err(not_retryable(given, "a job whose limits are known"));
+        }
+        // A value that would be inherited anyway is left out, since a key may not be allowed to set it.
+        let priority = Some(job.priority).filter(|it| *it != definition.priority(&launch));
+        let has_own_targets =
+            !terms.targets.is_empty() && *terms.targets != *definition.targets(&launch);
+        let inherited = event.and_then(|it| it.params.as_deref());
+        let params = self
+            .jobs
+            .params_of(number)
+            .filter(|it| Some(*it) != inherited);
+        launch.priority = priority;
+        launch.targets = has_own_targets.then(|| terms.targets.clone());
+        launch.params = params.map(Box::from);
+
+        let is_kept = |it: &&Attribute| {
+            matches!(
+                it,
+                Attribute::QueueTimeout(_) | Attribute::BackoffMax(_) | Attribute::DedupKey(_)
+            )
+        };
+        let mut attributes =
+            Vec::from_iter(self.jobs.attributes(number).iter().filter(is_kept).cloned());
+        let options = self.jobs.launch_options(number);
+        attributes
+            .extend((!options.costs.is_empty()).then(|| Attribute::Costs(options.costs.clone())));
+        attributes.extend(options.tenant.clone().map(Attribute::Tenant));
+        attributes.extend(
+            options
+                .drops_inherited_rates
+                .then_some(Attribute::NoInheritedRates),
+        );
+        attributes.push(Attribute::RetryOf(JobLink::new(
+            number,
+            Arc::clone(&job.id),
+        )));
+        Ok((launch, attributes))
+    }
+
+    pub(super) fn rerun(
+        &mut self,
+        submission: &Submission<'_>,
+        original: JobNumber,
+        (fingerprint, sender): (u64, Option<Arc<str>>),
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let key = find_attribute!(submission.attributes, Key).and_then(|id| self.access.key(id));
+        let submitter = key.map(|it| &it.key).filter(|key| key.role != Role::Admin);
+        if submitter.is_some_and(|key| !self.owns_job(key, original)) {
+            return Err(Refusal::UnknownJob);
+        }
+        let owner = self.jobs.owner(original).cloned();
+        let owner = owner.or(sender.filter(|_| submitter.is_some()));
+        self.retryable(original)?;
+        if let Some(earlier) = find_attribute!(self.jobs.attributes(original), RetriedAs) {
+            let retained = self.jobs.get(earlier.number).ok_or(Refusal::Final);
+            return retained.map(|_| PendingOutcome::repeated(earlier.number));
+        }
+        // It joins no job with its dedup key, since that one may have other params or another tenant.
+        self.check_admission(submission, context)?;
+        let number = self.create_job(submission, fingerprint, owner, context)?;
+        self.jobs.link_to_rerun(original, number);
+        Ok(PendingOutcome::first(number))
+    }
+
+    /// Rejects a launch that admission would abort, so that it leaves no job behind.
+    fn check_admission(
+        &self,
+        submission: &Submission<'_>,
+        context: &ApplyContext,
+    ) -> Result<(), Refusal> {
+        let resolved = self.resolve_launch(submission, None)?;
+        match self
+            .waiters_view()
+            .decide_now(&self.applicant_for(submission, &resolved), context.place())
+        {
+            Decision::Abort(reason) | Decision::TimeOut(reason) => {
+                Err(Refusal::NotAdmitted { reason })
+            }
+            Decision::Start(_) | Decision::Queue(_) => Ok(()),
+        }
+    }
+}

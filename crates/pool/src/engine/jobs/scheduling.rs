@@ -1,0 +1,50 @@
+//! Starts or aborts the heads that the scheduler hands out (S20).
+
+use crate::engine::Pool;
+use crate::engine::context::ApplyContext;
+use crate::model::outcome::{RateOutcome, Reason};
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::{Pass, Verdict};
+
+impl Pool {
+    /// Evaluates due heads until none remain or the entry's budget is spent.
+    pub(crate) fn schedule(&mut self, context: &mut ApplyContext) {
+        let mut pass = Pass::default();
+        while let Some(head) = self.scheduler().next_head(&mut pass, &mut context.budget) {
+            let verdict = self.evaluate_head(&head.job, context);
+            self.scheduler()
+                .conclude(&head, verdict, &mut pass, &mut context.budget);
+        }
+    }
+
+    /// Starts or aborts a head, or returns the gate that blocks it.
+    fn evaluate_head(&mut self, it: &Applicant, context: &mut ApplyContext) -> Verdict {
+        let number = it.number();
+        if self.definitions.event_is_missing(&it.interned) {
+            self.end(number, Err(Reason::EventMissing), "".into(), context);
+            return Verdict::Aborted;
+        }
+        self.claim_take_windows(it);
+        match self
+            .waiters_view()
+            .check_gates(it, context.place(), self.now())
+        {
+            Ok(server) => {
+                self.waiters.account_for_start(it);
+                self.dequeue(number, it.pool);
+                self.start(it, server, context);
+                Verdict::Started
+            }
+            Err(blocked) if self.gates().skips_head(it, blocked) => {
+                self.header.stats.skipped += 1;
+                self.record_blocked(blocked, &it.interned, RateOutcome::Skipped, context);
+                self.end(number, Err(Reason::RateLimited), "".into(), context);
+                Verdict::Aborted
+            }
+            Err(blocked) => {
+                self.record_blocked(blocked, &it.interned, RateOutcome::Throttled, context);
+                Verdict::Blocked(blocked.gate)
+            }
+        }
+    }
+}

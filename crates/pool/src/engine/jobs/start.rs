@@ -1,0 +1,102 @@
+//! Starts a job by acquiring its slot, rates and server atomically (S12, S13).
+
+use crate::engine::Pool;
+use crate::engine::context::ApplyContext;
+use crate::model::attribute::Attribute;
+use crate::model::job::{Attempt, ServerNumber, Tickets};
+use crate::model::outcome::RateOutcome;
+use crate::model::window::meter::Charge;
+use crate::parts::fleet::ServerChange;
+use crate::parts::gates::Applicant;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+impl Pool {
+    /// Charges the job's costs to its quota's rates or its pool's window, and then its buckets.
+    pub(crate) fn charge_start(&mut self, it: &Applicant, context: &mut ApplyContext) -> Tickets {
+        let charge = |settings, cost| Charge {
+            job: Some(it.number()),
+            settings,
+            cost,
+        };
+        let mut taken = Tickets::default();
+        if it.quota.is_some() {
+            let needs = self.gates().needs_of(it).filter(|need| need.cost > 0);
+            let charges =
+                needs.map(|it| (it.window.into_owned(), charge(it.rate.settings(), it.cost)));
+            for (window, charge) in Vec::from_iter(charges) {
+                let scope = self.windows.ensure_scope(&window, &mut self.header);
+                taken.push(self.charge(scope, &charge));
+            }
+            if let Some(tenant) = &it.queue.tenant {
+                self.waiters.recheck_tenant(it.pool, tenant);
+            }
+        } else if let Some((rate, cost)) =
+            it.interned.pool_rate.zip(self.gates().cost_at(it, it.pool))
+        {
+            taken.push(self.charge(it.pool, &charge(rate, cost)));
+        }
+        for (name, rate) in it.interned.buckets() {
+            let scope = self.windows.ensure_scope(name, &mut self.header);
+            taken.push(self.charge(scope, &charge(rate, it.cost_of(name))));
+            self.waiters.count_start(scope, it, self.now());
+        }
+        self.record_charge(it);
+        self.header.stats.acquired += taken.as_slice().len() as u64 * u64::from(it.count);
+        for ticket in taken.as_slice() {
+            let declared = |name: &str| it.interned.rate_at(name);
+            self.record_rate_check(ticket.scope, declared, RateOutcome::Acquired, context);
+        }
+        taken
+    }
+
+    /// Starts a job whose gates are all open (S12, S13).
+    pub(super) fn start(
+        &mut self,
+        job: &Applicant,
+        server: Option<ServerNumber>,
+        context: &mut ApplyContext,
+    ) {
+        let (number, pool, interned) = (job.number(), job.pool, &*job.interned);
+        let (now, weight, ordinal) = (self.now(), interned.rules.weight, context.starts);
+        self.waiters.count_start(pool, job, self.now());
+        let server = server.map(|usual| {
+            self.gates()
+                .server_for_retry(job, context.place())
+                .unwrap_or(usual)
+        });
+        let taken = self.charge_start(job, context);
+        context.starts += 1;
+        if job.is_take() {
+            return self.finish(number, interned, Ok(0), "".into(), None, context);
+        }
+        self.windows.count_running(pool, job.needs_slot().into());
+        let server_id = server.and_then(|server| {
+            self.change_server(server, ServerChange::AttemptStarted { weight });
+            let id = &self.fleet.get(server)?.definition.id;
+            self.definitions
+                .record_pick(&interned.terms, id, &mut self.header);
+            Some(Arc::clone(id))
+        });
+        let attempt = Attempt {
+            at: now,
+            index: context.index,
+            ordinal,
+            server,
+            weight,
+            deadline: Some(now.plus_s(self.header.settings.start_timeout_s.into())),
+            confirmed_at: None,
+            stop: None,
+            taken,
+        };
+        self.header.stats.started += 1;
+        context
+            .moves
+            .extend(self.jobs.start(number, attempt, server_id));
+        if self.jobs.attributes(number).contains(&Attribute::Confirm) {
+            self.confirm(number, context);
+        }
+        // A job that overtook the head may have used its slot or rate.
+        self.scheduler().recheck_plain_head(pool);
+    }
+}

@@ -1,0 +1,43 @@
+//! Changes the settings and the format, which affect every part.
+
+use crate::engine::Pool;
+use crate::model::definitions::Settings;
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::preconditions::check_revision;
+
+impl Pool {
+    pub(super) fn put_settings(
+        &mut self,
+        settings: &Settings,
+        if_revision: Option<u64>,
+    ) -> Result<Outcome, Refusal> {
+        settings.check().map_err(Refusal::Invalid)?;
+        check_revision(if_revision, self.header.settings_revision)?;
+        let told_s = self.header.settings.server_lease_s();
+        if settings.server_lease_s() < told_s {
+            self.fleet
+                .preserve_granted_leases(self.now().plus_s(told_s));
+        }
+        let revision = self.definitions.store_settings(settings, &mut self.header);
+        self.jobs.evict_finished(&self.header);
+        Ok(Outcome::Stored { revision })
+    }
+
+    /// Raises the format. Each part that gains a feature is prepared for it.
+    pub(super) fn raise_format(&mut self, to: u32) -> Outcome {
+        let had_budget = self.features().has_memory_budget();
+        let was_fair = self.features().schedules_fairly();
+        let had_history = self.features().records_usage();
+        self.header.format = self.header.format.max(to);
+        if !had_history && self.features().records_usage() {
+            self.begin_history();
+        }
+        if !was_fair && self.features().schedules_fairly() {
+            self.scheduler().reindex_heads();
+        }
+        if !had_budget && self.features().has_memory_budget() {
+            self.jobs.set_first_budget();
+        }
+        Outcome::Done
+    }
+}

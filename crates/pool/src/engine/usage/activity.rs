@@ -1,0 +1,236 @@
+//! Turns starts, reports, failures and throttles into the activity of a series (S102).
+
+use crate::engine::Pool;
+use crate::model::format::Features;
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::{JobNumber, ScopeNumber, queued_at};
+use crate::model::named_quota::{RATES_MAX, UNIT_DEFAULT};
+use crate::model::quota::{Cost, LaunchOptions, Report, Take};
+use crate::model::retention::JobResult;
+use crate::model::scope::Gate;
+use crate::model::series::{Activity, UNIT_UNNAMED};
+use crate::model::time::Instant;
+use crate::parts::gates::Applicant;
+use crate::schema::header::StoredQuota;
+use alloc::sync::Arc;
+
+/// The rates of a quota and of its tenants, and the default unit.
+const UNITS_MAX: usize = 2 * RATES_MAX + 1;
+
+/// The units to count for one window, given the estimate and what a report says.
+type Amount<'a> = &'a dyn Fn(u64, Option<u64>) -> i64;
+
+impl Pool {
+    /// Counts an attempt that is being confirmed. Counting no earlier leaves nothing to undo when
+    /// a start is refunded.
+    pub(crate) fn record_confirmation(&mut self, number: JobNumber) {
+        if self.records_history()
+            && let Some(job) = self.jobs.get(number)
+            && let Some((pool, attempt)) = job.pool.zip(job.current())
+        {
+            // The last line is the start.
+            let queued = job.meta.iter().nth_back(1).and_then(queued_at);
+            let wait_us = queued.map_or(0, |at| attempt.at.since_us(at));
+            let it = self.gates().applicant_in(pool, number, job);
+            self.record_start(&it, wait_us);
+        }
+    }
+
+    /// Notes that a job was charged. A take or charge needs no confirmation, so it counts at once.
+    pub(crate) fn record_charge(&mut self, it: &Applicant) {
+        if it.quota.is_some() {
+            self.touch_rates(it.pool);
+        } else {
+            self.touch_history(it.pool);
+        }
+        if !it.is_take() {
+            return;
+        }
+        // It is a job only if it has an id.
+        let line = self.jobs.get(it.number()).and_then(|job| job.meta.last());
+        let queued = line.and_then(queued_at);
+        self.record_start(it, queued.map_or(0, |at| self.now().since_us(at)));
+    }
+
+    fn record_start(&mut self, it: &Applicant, wait_us: i64) {
+        let start = Activity {
+            starts: it.count.into(),
+            wait_us: wait_us.cast_unsigned(),
+            ..Activity::default()
+        };
+        let amount = |estimate: u64, _| estimate.cast_signed();
+        self.record_costs(it, (self.now(), start), &[], &amount);
+    }
+
+    /// Counts a take from a bucket.
+    pub(crate) fn record_take(&mut self, bucket: ScopeNumber, take: &Take) {
+        let activity = Activity {
+            starts: 1,
+            units: &[(UNIT_UNNAMED, take.cost.cast_signed())],
+            ..Activity::default()
+        };
+        self.record(bucket, (self.now(), None), &activity);
+    }
+
+    /// Replaces the estimates of an active attempt with its actual costs, and counts its throttle.
+    pub(crate) fn record_report(&mut self, it: &Applicant, report: &Report) {
+        let attempt = self.jobs.get(it.number()).and_then(|job| job.current());
+        let confirmed_at = attempt.and_then(|attempt| attempt.confirmed_at);
+        if let Some(at) = confirmed_at.filter(|_| !report.costs.is_empty()) {
+            let amount = |estimate: u64, actual: Option<u64>| {
+                actual.map_or(0, |actual| actual.cast_signed() - estimate.cast_signed())
+            };
+            self.record_costs(it, (at, Activity::default()), &report.costs, &amount);
+            self.touch_rates(it.pool);
+        }
+        if let Some(throttle) = &report.throttle {
+            let activity = Activity {
+                backoffs: 1,
+                ..Activity::default()
+            };
+            let when = (self.now(), it.queue.tenant.as_ref());
+            self.record(it.pool, when, &activity);
+            for (name, _) in it.interned.buckets() {
+                if throttle.window.as_deref().is_none_or(|named| named == name) {
+                    self.record_in_bucket(name, when, &activity);
+                }
+            }
+        }
+    }
+
+    /// Counts a job of this pool that has just finished, if it failed.
+    pub(crate) fn record_end(&mut self, number: JobNumber, pool: ScopeNumber, spec: &InternedSpec) {
+        if !spec.is_take && self.jobs.get(number).and_then(JobResult::of) == Some(JobResult::Failed)
+        {
+            let activity = Activity {
+                failures: 1,
+                ..Activity::default()
+            };
+            let tenant = self.jobs.launch_options(number).tenant.clone();
+            self.record(pool, (self.now(), tenant.as_ref()), &activity);
+        }
+    }
+
+    /// Counts an arrival that a rate queues or aborts, in its pool and in the bucket to blame.
+    pub(crate) fn record_throttle(&mut self, it: &Applicant) {
+        let activity = Activity {
+            throttles: 1,
+            ..Activity::default()
+        };
+        let when = (self.now(), it.queue.tenant.as_ref());
+        self.record(it.pool, when, &activity);
+        if self.records_history()
+            && !it.interned.rules.buckets.is_empty()
+            && let Err(blocked) = self.waiters_view().check_gates(it, 0, self.now())
+            && let Gate::Rate(bucket) = blocked.gate
+            && bucket != it.pool
+        {
+            self.record(bucket, when, &activity);
+        }
+    }
+
+    /// Adds an activity with its units to a job's pool and to each of its buckets.
+    fn record_costs(
+        &mut self,
+        it: &Applicant,
+        (at, activity): (Instant, Activity<'_>),
+        actual: &[Cost],
+        amount: Amount<'_>,
+    ) {
+        let when = (at, it.queue.tenant.as_ref());
+        let of_window = |name: &str| {
+            let actual = actual.iter().find(|cost| *cost.window == *name);
+            [(
+                UNIT_UNNAMED,
+                amount(it.cost_of(name), actual.map(|it| it.amount)),
+            )]
+        };
+        if let Some(stored) = &it.quota {
+            let (units, count) = quota_units(it, stored, self.features(), actual, amount);
+            let units = &units[..count];
+            self.record(it.pool, when, &Activity { units, ..activity });
+        } else {
+            // Only a pool with a rate has costs (S62).
+            let name = it.interned.pool_rate.and(it.interned.pool_name.as_deref());
+            let units = &of_window(name.unwrap_or_default());
+            self.record(it.pool, when, &Activity { units, ..activity });
+        }
+        for (name, _) in it.interned.buckets() {
+            let units = &of_window(name);
+            self.record_in_bucket(name, when, &Activity { units, ..activity });
+        }
+    }
+
+    fn record(
+        &mut self,
+        scope: ScopeNumber,
+        when: (Instant, Option<&Arc<str>>),
+        activity: &Activity<'_>,
+    ) {
+        if let Some(series) = self.touch_history(scope) {
+            self.usage.add_activity(series, when, activity);
+        }
+    }
+
+    fn record_in_bucket(
+        &mut self,
+        name: &str,
+        when: (Instant, Option<&Arc<str>>),
+        activity: &Activity<'_>,
+    ) {
+        if !self.records_history() {
+            return;
+        }
+        match self.windows.number(name) {
+            Some(scope) => self.record(scope, when, activity),
+            // A bucket has no scope once its window has expired.
+            None => {
+                if let Some((series, _)) = self.usage.series_named(name) {
+                    self.usage.open_periods(series, self.now());
+                    self.usage.add_activity(series, when, activity);
+                }
+            }
+        }
+    }
+}
+
+/// The amount of each unit of a quota, and their number.
+///
+/// A cost by window ID can be a reservation that mirrors a vendor's limiter, so it counts only if the
+/// unit itself has no cost, and only for the unit's first rate. Format 3 prefers it.
+fn quota_units<'a>(
+    it: &Applicant,
+    stored: &'a StoredQuota,
+    features: Features,
+    actual: &[Cost],
+    amount: Amount<'_>,
+) -> ([(&'a str, i64); UNITS_MAX], usize) {
+    let (mut units, mut count) = ([("", 0); UNITS_MAX], 0);
+    let mut add = |unit: &'a str, window: &str| {
+        if count < UNITS_MAX && units[..count].iter().all(|(known, _)| *known != unit) {
+            let (preferred, fallback) = if features.records_usage_by_unit() {
+                (unit, window)
+            } else {
+                (window, unit)
+            };
+            let cost_in = |costs: &[Cost]| LaunchOptions::named_cost(costs, preferred, fallback);
+            let estimate = cost_in(&it.options().costs).unwrap_or(1) * u64::from(it.count);
+            let actual = cost_in(actual);
+            units[count] = (unit, amount(estimate, actual));
+            count += 1;
+        }
+    };
+    let quota = &stored.quota;
+    for (rate, (_, window)) in quota.rates.iter().zip(&stored.windows) {
+        add(&rate.unit, window);
+    }
+    let mut costs = it.options().costs.iter().chain(actual);
+    let names_window = costs.any(|cost| cost.window.contains(':'));
+    let tenant = it.queue.tenant.as_deref().filter(|_| names_window);
+    for rate in &quota.per_tenant.rates {
+        let window = tenant.map(|tenant| rate.bucket_id(&quota.name, Some(tenant)));
+        add(&rate.unit, window.as_deref().unwrap_or_default());
+    }
+    add(UNIT_DEFAULT, "");
+    (units, count)
+}

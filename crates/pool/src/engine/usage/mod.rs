@@ -1,0 +1,4 @@
+//! Turns what commands do into facts for the usage history.
+
+mod activity;
+mod levels;

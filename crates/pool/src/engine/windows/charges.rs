@@ -1,0 +1,67 @@
+//! Each change to a window, together with the notifications that must follow it.
+
+use crate::engine::Pool;
+use crate::model::job::{Attempt, JobNumber, ScopeNumber, Ticket};
+use crate::model::rate::{Rate, RateOverride};
+use crate::model::retention::SWEPT_PER_ENTRY_MAX;
+use crate::model::time::Instant;
+use crate::model::window::meter::{Charge, Meter};
+
+impl Pool {
+    pub(crate) fn charge(&mut self, scope: ScopeNumber, charge: &Charge) -> Ticket {
+        let ticket = self
+            .windows
+            .charge(scope, charge, &mut self.header, &self.definitions);
+        self.window_changed(scope);
+        ticket
+    }
+
+    pub(crate) fn refund(&mut self, name: &str, attempt: &Attempt, units: u64) {
+        if let Some(scope) = self.windows.refund(name, attempt, units, self.now()) {
+            self.window_changed(scope);
+        }
+    }
+
+    pub(crate) fn end_window_at(&mut self, scope: ScopeNumber, ends_at: Instant) {
+        if self.windows.end_window_at(scope, ends_at, self.now()) {
+            self.window_changed(scope);
+        }
+    }
+
+    pub(crate) fn convert_window(
+        &mut self,
+        scope: ScopeNumber,
+        old: (Meter, RateOverride),
+        settings: Rate,
+        job: Option<JobNumber>,
+    ) {
+        if self.windows.convert_window(
+            scope,
+            old,
+            settings,
+            job,
+            &mut self.header,
+            &self.definitions,
+        ) {
+            self.touch_rates(scope);
+        }
+        self.scheduler().refresh_rate(scope);
+    }
+
+    fn window_changed(&mut self, scope: ScopeNumber) {
+        self.touch_rates(scope);
+        self.scheduler().refresh_rate(scope);
+    }
+
+    /// Removes a bounded number of expired windows and leftover history rows.
+    pub(crate) fn sweep_windows(&mut self) {
+        for _ in 0..SWEPT_PER_ENTRY_MAX {
+            let Some(scope) = self.windows.close_expired(self.now()) else {
+                break;
+            };
+            self.scheduler().refresh_rate(scope);
+            self.scheduler().drop_unused_scope(scope);
+        }
+        self.windows.sweep_closed();
+    }
+}

@@ -1,0 +1,114 @@
+//! Overrides and window resets (S32, S33).
+
+use crate::engine::Pool;
+use crate::model::definitions::Override;
+use crate::model::id::check_scope_name;
+use crate::model::job::ScopeNumber;
+use crate::model::limits::{COUNT_MAX, InvalidField, within};
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::rate::saturate;
+use alloc::format;
+use alloc::vec::Vec;
+
+impl Pool {
+    /// `large_count` replaces the override's own count (S68).
+    pub(crate) fn put_override(
+        &mut self,
+        name: &str,
+        sizes: &Override,
+        large_count: Option<u64>,
+    ) -> Result<Outcome, Refusal> {
+        let mut sizes = sizes.clone();
+        sizes.count = large_count.map(|_| 0).or(sizes.count);
+        sizes.check(name).map_err(Refusal::Invalid)?;
+        self.definitions.check_window_id(name)?;
+        self.definitions.check_override_length(name, &sizes)?;
+        if let Some(count) = large_count {
+            within("count", count, 0, COUNT_MAX).map_err(Refusal::Invalid)?;
+            sizes.count = Some(saturate(count));
+        }
+        if let Some(expires_at) = sizes.expires_at
+            && expires_at <= self.now()
+        {
+            let allowed = format!("a time later than now ({})", self.now());
+            let error = InvalidField::new("expires_at", expires_at, allowed);
+            return Err(Refusal::Invalid(error));
+        }
+        self.windows.check_override_room(name)?;
+        let scope = self.windows.ensure_scope(name, &mut self.header);
+        self.change_override(scope, Some(sizes), large_count);
+        Ok(Outcome::Done)
+    }
+
+    /// Succeeds even if there is no override.
+    pub(crate) fn delete_override(&mut self, name: &str) -> Outcome {
+        let scope = self.windows.number(name);
+        if let Some(scope) = scope.filter(|_| self.windows.override_of(name).is_some()) {
+            self.change_override(scope, None, None);
+            self.scheduler().drop_unused_scope(scope);
+        }
+        Outcome::Done
+    }
+
+    /// Discards the scope's window, if it has one, and all windows of its quota (S32, S78).
+    pub(crate) fn reset(&mut self, name: &str) -> Result<Outcome, Refusal> {
+        check_scope_name("id", name).map_err(Refusal::Invalid)?;
+        self.definitions.check_window_id(name)?;
+        if let Some(scope) = self.windows.number(name) {
+            for bucket in self.quota_buckets(scope) {
+                self.reset_scope(bucket);
+            }
+            self.reset_scope(scope);
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Discards all windows, including those that an override keeps alive (S32).
+    pub(crate) fn reset_all(&mut self) -> Outcome {
+        let open: Vec<_> = self
+            .windows
+            .iter()
+            .filter(|(_, scope)| scope.window.is_some())
+            .map(|(number, _)| number)
+            .collect();
+        for scope in open {
+            self.reset_scope(scope);
+        }
+        Outcome::Done
+    }
+
+    fn reset_scope(&mut self, scope: ScopeNumber) {
+        let (now, row) = (self.now(), self.windows.scope(scope));
+        let was_open = row.is_some_and(|row| self.windows.live_window(scope, row, now).is_some());
+        self.windows.close_window(scope);
+        self.touch_window(scope);
+        self.scheduler().refresh_rate(scope);
+        if was_open {
+            self.scheduler().wake_rate_waiters(scope);
+        }
+        self.scheduler().drop_unused_scope(scope);
+    }
+
+    /// Removes expired overrides (S36).
+    pub(crate) fn end_overrides(&mut self) {
+        while let Some(scope) = self.windows.override_ends().first_due(self.now()) {
+            self.change_override(scope, None, None);
+            self.scheduler().drop_unused_scope(scope);
+        }
+    }
+
+    /// Sets or removes an override, and wakes everything that waits in the scope (S33).
+    fn change_override(
+        &mut self,
+        scope: ScopeNumber,
+        sizes: Option<Override>,
+        large_count: Option<u64>,
+    ) {
+        self.windows
+            .set_override(scope, sizes, large_count, &self.header, &self.definitions);
+        self.touch_window(scope);
+        self.scheduler().refresh_rate(scope);
+        self.scheduler().recheck_own_gates(scope);
+        self.scheduler().wake_all_waiters(scope);
+    }
+}

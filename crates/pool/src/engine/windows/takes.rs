@@ -1,0 +1,48 @@
+//! Charges a bucket without a job (S72, S89).
+
+use crate::engine::Pool;
+use crate::engine::context::ApplyContext;
+use crate::model::id::bucket_name;
+use crate::model::outcome::{Outcome, RateOutcome, Refusal};
+use crate::model::quota::Take;
+use crate::model::window::meter::Charge;
+use crate::parts::gates::Applicant;
+
+impl Pool {
+    pub(crate) fn take(
+        &mut self,
+        take: &Take,
+        context: &mut ApplyContext,
+    ) -> Result<Outcome, Refusal> {
+        take.check().map_err(Refusal::Invalid)?;
+        let name = bucket_name(&take.limit.key);
+        let known = self.windows.number(&name);
+        if known.is_some_and(|scope| !self.waiters_view().admits_take(scope, take.cost)) {
+            return Err(Refusal::RateLimited);
+        }
+        self.windows.check_room(known, take.rate().style)?;
+        let scope = self.windows.ensure_scope(&name, &mut self.header);
+        let charge = Charge {
+            job: None,
+            settings: take.rate(),
+            cost: take.cost,
+        };
+        self.charge(scope, &charge);
+        self.record_take(scope, take);
+        self.header.stats.acquired += 1;
+        self.record_rate_check(scope, |_| None, RateOutcome::Acquired, context);
+        Ok(Outcome::Done)
+    }
+
+    /// Gives a job's settings to those of its buckets' windows that only takes use (S89).
+    pub(crate) fn claim_take_windows(&mut self, it: &Applicant) {
+        for (name, settings) in it.interned.buckets() {
+            if let Some((scope, window)) = self.windows.window_of_takes(name, &self.header) {
+                let sizes = self.windows.named_rate_override(name);
+                self.windows.detach(scope);
+                self.convert_window(scope, (window, sizes), settings, Some(it.number()));
+                self.scheduler().drop_unused_scope(scope);
+            }
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! A job spec with the values derived from it, such as its pool's name and its rates.
+
+use crate::model::command::{Executor, Parent};
+use crate::model::id::ScopeId;
+use crate::model::job::Job;
+use crate::model::job_spec::{Rules, Terms};
+use crate::model::limits::LimitKind;
+use crate::model::memory::spec_bytes;
+use crate::model::rate::Rate;
+use crate::model::resource::Resource;
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// A job spec with the values derived from it.
+#[derive(Debug)]
+pub(crate) struct InternedSpec {
+    pub(crate) terms: Arc<Terms>,
+    pub(crate) rules: Rules,
+    /// The pool's rate in full, since `rules` saturates.
+    pub(crate) pool_rate: Option<Rate>,
+    /// The full rate of each bucket in `rules`.
+    bucket_rates: Vec<Rate>,
+    /// The buckets, then the servers unless the caller executes the job.
+    pub(crate) shared: Vec<Resource>,
+    /// `cap:KEY` or `event:ID`, or `None` if each job has its own pool. A workflow child without a
+    /// key uses its node's pool instead (S9).
+    pub(crate) pool_name: Option<Box<str>>,
+    /// The size that counts toward the memory budget.
+    pub(crate) bytes: u64,
+    /// Whether the job names its quota, and so always waits for it (S80).
+    pub(crate) names_quota: bool,
+    /// Whether this is the spec of a take or charge (S86).
+    pub(crate) is_take: bool,
+}
+
+impl InternedSpec {
+    pub(crate) fn of(terms: Arc<Terms>) -> InternedSpec {
+        let rules = Rules::of(&terms.limits);
+        let pool_name = match (&rules.cap_key, &terms.event) {
+            (Some(key), _) => Some(ScopeId::Capacity(key).name().into_boxed_str()),
+            (None, Some(event)) => Some(ScopeId::Event(event).name().into_boxed_str()),
+            (None, None) => None,
+        };
+        let (mut pool_rate, mut bucket_rates) = (None, Vec::new());
+        let (mut names_quota, mut is_take) = (false, false);
+        for sourced in &terms.limits {
+            match &sourced.limit.kind {
+                LimitKind::Job(job) => pool_rate = Rate::of_pool(job),
+                LimitKind::Rate(rate) => bucket_rates.push(Rate::of_bucket(rate)),
+                LimitKind::Quota(quota) => (names_quota, is_take) = (true, quota.is_take),
+                LimitKind::Queue(_) | LimitKind::Time(_) | LimitKind::Retry(_) => {}
+            }
+        }
+        let buckets = rules.buckets.iter();
+        let buckets = buckets.map(|bucket| Resource::Bucket(Arc::from(&*bucket.name)));
+        let servers = (terms.executor == Executor::Server)
+            .then(|| Resource::Servers(Arc::from(&*terms.targets), rules.weight));
+        InternedSpec {
+            bytes: spec_bytes(&terms),
+            shared: buckets.chain(servers).collect(),
+            terms,
+            rules,
+            pool_rate,
+            bucket_rates,
+            pool_name,
+            names_quota,
+            is_take,
+        }
+    }
+
+    /// Whether a job with this parent is in a `job:ID` pool (S9).
+    pub(crate) fn has_own_pool(&self, parent: Option<&Parent>) -> bool {
+        self.pool_name.is_none() && parent.is_none()
+    }
+
+    /// The name and rate of each bucket, in the job's order.
+    pub(crate) fn buckets(&self) -> impl Iterator<Item = (&str, Rate)> {
+        let names = self.rules.buckets.iter().map(|bucket| &*bucket.name);
+        names.zip(self.bucket_rates.iter().copied())
+    }
+
+    /// The declared rate of a bucket that the job uses, or else of its pool.
+    pub(crate) fn rate_at(&self, scope: &str) -> Option<Rate> {
+        let bucket = self.buckets().find(|(name, _)| *name == scope);
+        bucket.map(|(_, rate)| rate).or(self.pool_rate)
+    }
+}
+
+/// The name of the pool of a job with this parent and id (S9).
+pub(crate) fn pool_name<'a>(
+    interned: &'a InternedSpec,
+    parent: Option<&Parent>,
+    id: &str,
+) -> Cow<'a, str> {
+    match (parent, &interned.pool_name) {
+        (Some(parent), _) if interned.rules.cap_key.is_none() => Cow::Owned(
+            ScopeId::Node {
+                node: &parent.node,
+                job: &parent.job,
+            }
+            .name(),
+        ),
+        (_, Some(shared)) => Cow::Borrowed(shared),
+        (_, None) => Cow::Owned(ScopeId::Job(id).name()),
+    }
+}
+
+/// The name of a job's pool (S9).
+pub(crate) fn pool_name_of<'a>(job: &Job, interned: &'a InternedSpec) -> Cow<'a, str> {
+    pool_name(interned, job.parent.as_deref(), &job.id)
+}

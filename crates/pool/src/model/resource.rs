@@ -1,0 +1,22 @@
+//! The things that jobs compete for, named independently of any one job.
+
+use crate::model::job::ScopeNumber;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+/// A gate that at most one head holds at a time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Resource {
+    /// A pool's slots. On format 2, its window too.
+    Slots(ScopeNumber),
+    /// The window of a pool, or of a rate that all tenants of a quota share.
+    Window(ScopeNumber),
+    /// A `rate` bucket or a tenant's rate. It is named, since it may have no scope yet.
+    Bucket(Arc<str>),
+    /// The servers of these targets that have this much free capacity.
+    Servers(Arc<[Box<str>]>, u32),
+    /// What takes have in place of a quota's slots: only a hold closes it (S86).
+    Takes(ScopeNumber),
+    /// A tenant's slots in the quota of a pool.
+    TenantSlots(ScopeNumber, Arc<str>),
+}

@@ -1,0 +1,90 @@
+//! Stores audit records. Only an admin's record can displace another admin's (S53, S110).
+
+use crate::model::access::Role;
+use crate::model::audit::{
+    ACTOR_BYTES_MAX, AUDIT_RECORDS_MAX, Action, AuditRecord, AuditValues, CHANGE_BYTES_MAX,
+};
+use crate::model::format::Features;
+use crate::model::validation::truncate;
+use crate::parts::access::Access;
+use crate::schema::header::Header;
+use alloc::boxed::Box;
+use alloc::string::String;
+
+/// A record prepared before its command runs, while the old values still exist.
+pub(crate) struct AuditDraft {
+    pub(crate) action: Action,
+    pub(crate) target: Box<str>,
+    pub(crate) text: String,
+    pub(crate) values: Option<AuditValues>,
+}
+
+impl Access {
+    /// The records numbered below `before`, or all of them, newest first.
+    pub(crate) fn audit(&self, before: Option<u64>) -> impl Iterator<Item = (u64, &AuditRecord)> {
+        let records = self.tables.audit.range(..before.unwrap_or(u64::MAX));
+        records.rev().map(|(number, record)| (*number, &**record))
+    }
+
+    /// The before and after values of a record. Records written in format 1 have none.
+    pub(crate) fn audit_values(&self, number: u64) -> Option<&AuditValues> {
+        self.tables.audit_values.get(&number)
+    }
+
+    /// `revision` is that of the definition which the command stored, and `index` is its log index.
+    pub(crate) fn store_audit_record(
+        &mut self,
+        actor: &str,
+        draft: AuditDraft,
+        revision: Option<u64>,
+        index: u64,
+        header: &mut Header,
+    ) {
+        header.last.audit += 1;
+        let record = AuditRecord {
+            at: header.now(),
+            index,
+            actor: truncate(actor, ACTOR_BYTES_MAX).into(),
+            action: draft.action,
+            target: draft.target,
+            revision,
+            change: truncate(&draft.text, CHANGE_BYTES_MAX).into(),
+        };
+        let number = header.last.audit;
+        self.tables.audit.insert(number, Box::new(record));
+        if let Some(values) = draft.values {
+            self.tables.audit_values.insert(number, values);
+        }
+        self.retain_audit_record(number, actor, header.features());
+    }
+
+    /// Drops the oldest record of the same kind as the new one, if there are too many.
+    fn retain_audit_record(&mut self, number: u64, actor: &str, features: Features) {
+        let oldest = if features.protects_admin_records() && self.is_non_admin(actor) {
+            self.tables.non_admin_audit.insert(number, ());
+            let oldest = self
+                .tables
+                .non_admin_audit
+                .iter()
+                .next()
+                .map(|(it, ())| *it);
+            oldest.filter(|_| self.tables.non_admin_audit.len() > AUDIT_RECORDS_MAX)
+        } else if self.tables.audit.len() - self.tables.non_admin_audit.len() > AUDIT_RECORDS_MAX {
+            let mut numbers = self.tables.audit.iter().map(|(it, _)| *it);
+            numbers.find(|it| self.tables.non_admin_audit.get(it).is_none())
+        } else {
+            None
+        };
+        if let Some(oldest) = oldest {
+            self.tables.audit.remove(&oldest);
+            self.tables.audit_values.remove(&oldest);
+            self.tables.non_admin_audit.remove(&oldest);
+        }
+    }
+
+    /// An actor is `KEY@ADDRESS`. The bootstrap key and anonymous senders are admins.
+    fn is_non_admin(&self, actor: &str) -> bool {
+        let key = actor.split_once('@').map_or(actor, |(key, _)| key);
+        self.key(key).is_some_and(|it| it.key.role != Role::Admin)
+    }
+}

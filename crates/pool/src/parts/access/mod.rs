@@ -1,0 +1,44 @@
+//! API keys, ended browser sessions and the audit log.
+//!
+//! This part knows who a key is. What a key may do also depends on jobs, servers and definitions, so
+//! `engine/access` decides that.
+
+mod audit_log;
+mod bindings;
+mod bulk_audit;
+mod keys;
+mod sessions;
+mod tables;
+
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::access::{ApiKey, KeyHash};
+use crate::parts::access::tables::AccessTables;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+pub(crate) use audit_log::AuditDraft;
+pub(crate) use bindings::leaves_limits;
+
+/// Invariants:
+/// - No two keys have the same secret, and none has that of a recently revoked key.
+/// - A key's restrictions and ended sessions are removed with the key.
+/// - Admins and other senders each have at most `AUDIT_RECORDS_MAX` audit records.
+#[derive(Debug, Default)]
+pub(crate) struct Access {
+    tables: AccessTables,
+    key_hashes: SortedMap<KeyHash, Arc<ApiKey>>,
+    /// The ids of the keys that list a name in `targets` or `groups`.
+    target_keys: SortedMap<Box<str>, SortedSet<Arc<str>>>,
+}
+
+impl Access {
+    pub(crate) fn rebuild_indexes(&mut self) {
+        for key in Vec::from_iter(self.keys("").map(|stored| Arc::clone(&stored.key))) {
+            self.index_key(&key);
+            if let Some(restrictions) = self.restrictions(&key).cloned() {
+                self.index_targets(&key.id, &restrictions);
+            }
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The boundaries of days, weeks and months. The leader supplies them through the log, because the
+//! nodes' time zone databases may differ (S83).
+
+use crate::model::calendar::{Period, ZoneCalendar};
+use crate::model::rate::RateOverride;
+use crate::model::time::{Instant, Stamp};
+use crate::parts::definitions::Definitions;
+
+impl Definitions {
+    /// The calendars that quotas use (S83).
+    pub(crate) fn calendars(&self) -> impl Iterator<Item = &ZoneCalendar> {
+        self.tables.calendars.iter().map(|(_, calendar)| calendar)
+    }
+
+    pub(crate) fn has_calendar(&self, calendar: &ZoneCalendar) -> bool {
+        self.tables.calendars.get(&calendar.key()).is_some()
+    }
+
+    /// Stores a calendar. Returns the new end of the current period, if it has moved.
+    pub(crate) fn put_calendar(
+        &mut self,
+        calendar: &ZoneCalendar,
+        now: Instant,
+    ) -> Option<Instant> {
+        let period = (&*calendar.time_zone, calendar.period);
+        let before = self
+            .has_calendar(calendar)
+            .then(|| self.period_end(period, now));
+        self.tables
+            .calendars
+            .insert(calendar.key(), calendar.clone());
+        let after = self.period_end(period, now);
+        (before? != after).then_some(after)
+    }
+
+    /// The end of the period that contains `at` (S83).
+    pub(crate) fn period_end(&self, (zone, period): (&str, Period), at: Instant) -> Instant {
+        let calendar = self.tables.calendars.get(&(zone.into(), period));
+        let known = calendar.and_then(|calendar| calendar.after(at).first().copied());
+        known.unwrap_or(at.plus_s(u64::from(period.nominal_s()) + 86_400))
+    }
+
+    /// The timestamp from which a window takes its boundary: with the end of its period in place
+    /// of the next day, if it has a period that no override replaces.
+    pub(crate) fn stamp_for(&self, window: &str, sizes: RateOverride, mut stamp: Stamp) -> Stamp {
+        if self.tables.calendars.len() > 0
+            && let Some(rate) = self.quota_rate_of(window)
+            && !sizes.changes_length_of(&rate.settings())
+            && let Some(period) = rate.period()
+        {
+            stamp.boundaries.day = self.period_end(period, stamp.at);
+        }
+        stamp
+    }
+}

@@ -1,0 +1,54 @@
+//! What admins define: events, categories, quotas and the calendars of their periods.
+//!
+//! The settings are edited here too, although the header stores them. A job copies its event's limits
+//! when it is launched, but reads its quota's at every check, so only a quota's edit reaches queued jobs.
+
+mod calendars;
+mod events;
+mod precedence;
+mod quotas;
+mod tables;
+
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::job::{ScopeNumber, TermsNumber};
+use crate::parts::definitions::tables::DefinitionsTables;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+
+/// Invariants:
+/// - An event's category exists, and so does every quota that it names.
+/// - A calendar is stored exactly while a quota has a rate with its period.
+/// - A definition that is deleted and created again has a higher revision than before.
+#[derive(Debug, Default)]
+pub(crate) struct Definitions {
+    tables: DefinitionsTables,
+    /// The pool of each quota.
+    quota_names: SortedMap<Box<str>, ScopeNumber>,
+    /// The pools and buckets of quotas, which exist even while they are idle.
+    quota_scopes: SortedSet<ScopeNumber>,
+    /// By event, the spec of a launch that inherits everything. An edit that could change one clears it.
+    inherited_specs: SortedMap<Box<str>, TermsNumber>,
+}
+
+impl Definitions {
+    pub(crate) fn rebuild_indexes(&mut self) {
+        for (pool, stored) in self.tables.quotas.iter() {
+            self.quota_names.insert(stored.quota.name.clone(), *pool);
+            self.quota_scopes.extend(stored.scopes(*pool));
+        }
+    }
+
+    pub(crate) fn check_invariants(&self) -> Result<(), String> {
+        let scopes = self
+            .quotas_by_pool()
+            .flat_map(|(pool, stored)| stored.scopes(pool));
+        if !BTreeSet::from_iter(scopes)
+            .iter()
+            .eq(self.quota_scopes.iter())
+        {
+            return Err("the scopes of the quotas are indexed wrongly".into());
+        }
+        Ok(())
+    }
+}

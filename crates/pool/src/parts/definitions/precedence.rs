@@ -1,0 +1,73 @@
+//! Combines the limits of a launch with those that it inherits (S7).
+
+use crate::model::definitions::{Event, EventKind};
+use crate::model::job::TermsNumber;
+use crate::model::job_spec::{Source, SourcedLimit, by_precedence};
+use crate::model::limits::{Limit, LimitKind};
+use crate::model::quota::LaunchOptions;
+use crate::parts::definitions::Definitions;
+use crate::schema::header::Header;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+impl Definitions {
+    /// The first limit of each type from the launch, event, workflow node, category and settings.
+    pub(crate) fn resolve(
+        &self,
+        launch: &[Limit],
+        event: Option<&Event>,
+        node: &[Limit],
+        header: &Header,
+    ) -> Vec<SourcedLimit> {
+        let settings = &header.settings;
+        let category = event
+            .and_then(|event| event.category.as_ref())
+            .and_then(|category| self.category(category))
+            .map_or(&[][..], |stored| &stored.category.limits);
+        let universal = match event.map(|event| event.kind) {
+            Some(EventKind::Workflow) => &settings.universal_workflow_limits,
+            _ => &settings.universal_event_limits,
+        };
+        let mut limits = by_precedence(&[
+            (Source::Launch, launch),
+            (Source::Event, event.map_or(&[][..], |event| &event.limits)),
+            (Source::Node, node),
+            (Source::Category, category),
+            (Source::Universal, universal),
+        ]);
+        if event.is_some_and(|event| !self.inherits_rates(&event.id)) {
+            drop_rates_after(Source::Event, &mut limits);
+        }
+        limits
+    }
+
+    /// Like `resolve`, for a launch that may drop inherited rates.
+    pub(crate) fn resolve_for(
+        &self,
+        options: &LaunchOptions,
+        launch: &[Limit],
+        event: Option<&Event>,
+        node: &[Limit],
+        header: &Header,
+    ) -> Vec<SourcedLimit> {
+        let mut limits = self.resolve(launch, event, node, header);
+        if options.drops_inherited_rates {
+            drop_rates_after(Source::Launch, &mut limits);
+        }
+        limits
+    }
+
+    /// The cached spec of a launch that inherits everything. Its last job may have been evicted since.
+    pub(crate) fn inherited_spec(&self, event: &str) -> Option<TermsNumber> {
+        self.inherited_specs.get(event).copied()
+    }
+
+    pub(crate) fn cache_inherited_spec(&mut self, event: Box<str>, spec: TermsNumber) {
+        self.inherited_specs.insert(event, spec);
+    }
+}
+
+/// Drops the `rate` limits of all places after `last` (S73).
+fn drop_rates_after(last: Source, limits: &mut Vec<SourcedLimit>) {
+    limits.retain(|it| it.source <= last || !matches!(it.limit.kind, LimitKind::Rate(_)));
+}

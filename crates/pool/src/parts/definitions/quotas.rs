@@ -1,0 +1,190 @@
+//! Stores quotas, and finds the quota and rate behind a window ID (S78).
+//!
+//! An edit has three steps, between which the caller moves windows and heads: `pin_scopes` for the new
+//! version, `store_quota` or `remove_quota`, and `release_quota` for the old version.
+
+use crate::collections::violations::Required;
+use crate::model::definitions::{Event, Override};
+use crate::model::id::{QuotaWindow, ScopeId};
+use crate::model::job::ScopeNumber;
+use crate::model::limits::{InvalidField, Limit, Style};
+use crate::model::named_quota::{Quota, QuotaRate, pool_of};
+use crate::model::outcome::Refusal;
+use crate::parts::definitions::Definitions;
+use crate::schema::header::{Header, StoredQuota};
+use alloc::format;
+use alloc::sync::Arc;
+use core::ops::Bound;
+
+impl Definitions {
+    pub(crate) fn quota_count(&self) -> usize {
+        self.tables.quotas.len()
+    }
+
+    pub(crate) fn pool_of_quota(&self, name: &str) -> Option<ScopeNumber> {
+        self.quota_names.get(name).copied()
+    }
+
+    pub(crate) fn quota_at(&self, pool: ScopeNumber) -> Option<&Arc<StoredQuota>> {
+        let is_used = self.tables.quotas.len() > 0;
+        is_used.then(|| self.tables.quotas.get(&pool))?
+    }
+
+    pub(crate) fn quota_named(
+        &self,
+        name: &str,
+    ) -> Result<(ScopeNumber, &Arc<StoredQuota>), Refusal> {
+        let pool = self.quota_names.get(name);
+        let found = pool.and_then(|pool| Some((*pool, self.tables.quotas.get(pool)?)));
+        found.ok_or_else(|| Refusal::UnknownQuota { quota: name.into() })
+    }
+
+    /// The quota that governs a pool.
+    pub(crate) fn quota_of_pool(&self, pool: &str) -> Option<&Quota> {
+        let pool = self
+            .quota_names
+            .get(ScopeId::parse(pool)?.capacity_key()?)?;
+        Some(&self.tables.quotas.get(pool)?.quota)
+    }
+
+    pub(crate) fn quotas_by_pool(&self) -> impl Iterator<Item = (ScopeNumber, &StoredQuota)> {
+        self.tables
+            .quotas
+            .iter()
+            .map(|(pool, stored)| (*pool, &**stored))
+    }
+
+    pub(crate) fn quotas_after(&self, name: &str) -> impl Iterator<Item = &StoredQuota> + use<'_> {
+        let names = self
+            .quota_names
+            .range::<str, _>((Bound::Excluded(name), Bound::Unbounded));
+        names.filter_map(|(_, pool)| Some(&**self.quota_at(*pool).required()?))
+    }
+
+    /// The rate of a quota that has this window ID.
+    pub(crate) fn quota_rate_of(&self, window: &str) -> Option<&QuotaRate> {
+        self.quota_window(window).map(|(_, rate, _)| rate)
+    }
+
+    /// The quota and rate that have this window ID, and whether the window is a tenant's.
+    pub(crate) fn quota_window(&self, window: &str) -> Option<(&Quota, &QuotaRate, bool)> {
+        let id = ScopeId::parse(window)?;
+        if let ScopeId::Capacity(name) = id {
+            let quota = &self.quota_named(name).ok()?.1.quota;
+            return Some((quota, quota.rates.first()?, false));
+        }
+        let QuotaWindow {
+            quota: name,
+            tenant,
+            ..
+        } = id.quota_window()?;
+        let quota = &self.quota_named(&name).ok()?.1.quota;
+        let rates = if tenant.is_some() {
+            &quota.per_tenant.rates
+        } else {
+            &quota.rates
+        };
+        let mut rates = rates.iter();
+        let rate = rates.find(|rate| quota.window_id(rate, tenant) == window)?;
+        Some((quota, rate, tenant.is_some()))
+    }
+
+    /// The events that name a quota, themselves or in a workflow node.
+    pub(crate) fn events_naming<'a>(&'a self, quota: &str) -> impl Iterator<Item = &'a str> {
+        let users = self.tables.events.iter();
+        let users = users.filter(move |(_, it)| quotas_of(&it.event).any(|name| name == quota));
+        users.map(|(id, _)| &**id)
+    }
+
+    /// Checks that the quotas which an event names exist (S79).
+    pub(super) fn check_quotas_of(&self, event: &Event) -> Result<(), Refusal> {
+        quotas_of(event).try_for_each(|name| self.quota_named(name).map(|_| ()))
+    }
+
+    /// Rejects the `quota:` ID of a quota's first rate, whose window is the pool's.
+    pub(crate) fn check_window_id(&self, id: &str) -> Result<(), Refusal> {
+        let quota = QuotaWindow::parse(id).and_then(|window| self.quota_named(&window.quota).ok());
+        let Some(quota) = quota.map(|(_, stored)| &stored.quota) else {
+            return Ok(());
+        };
+        let first = quota.rates.first();
+        if first.is_none_or(|rate| rate.bucket_id(&quota.name, None) != id) {
+            return Ok(());
+        }
+        let pool = pool_of(&quota.name);
+        let allowed = format!("{pool:?}, which is the window of the quota's first rate");
+        Err(Refusal::Invalid(InvalidField::new(
+            "id",
+            format!("{id:?}"),
+            allowed,
+        )))
+    }
+
+    /// Rejects another length for a quota's fixed window.
+    pub(crate) fn check_override_length(&self, id: &str, sizes: &Override) -> Result<(), Refusal> {
+        let settings = self.quota_rate_of(id).map(|rate| rate.settings());
+        match settings.zip(sizes.window_s) {
+            Some((rate, window_s)) if rate.style == Style::Fixed && window_s != rate.window_s => {
+                let allowed = "no value, because that would end the rate's window early; \
+                               add a rate to the quota instead";
+                Err(Refusal::Invalid(InvalidField::new(
+                    "window_s", window_s, allowed,
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a quota needs the scope to exist.
+    pub(crate) fn pins(&self, scope: ScopeNumber) -> bool {
+        self.quota_scopes.contains(&scope)
+    }
+
+    pub(crate) fn pin_scopes(&mut self, pool: ScopeNumber, stored: &StoredQuota) {
+        self.quota_scopes.extend(stored.scopes(pool));
+    }
+
+    pub(crate) fn store_quota(&mut self, pool: ScopeNumber, stored: Arc<StoredQuota>) {
+        self.quota_names.insert(stored.quota.name.clone(), pool);
+        self.tables.quotas.insert(pool, stored);
+    }
+
+    pub(crate) fn remove_quota(&mut self, pool: ScopeNumber, header: &mut Header) {
+        if let Some(old) = self.tables.quotas.remove(&pool).required() {
+            self.quota_names.remove(&old.quota.name);
+            header.retire_revision(old.revision);
+        }
+    }
+
+    /// Unpins the scopes and drops the calendars that only a replaced or deleted quota needed.
+    pub(crate) fn release_quota(&mut self, pool: ScopeNumber, old: &StoredQuota) {
+        let new = self.quota_at(pool).cloned();
+        for scope in old.scopes(pool) {
+            if new
+                .as_ref()
+                .is_none_or(|new| new.scopes(pool).all(|it| it != scope))
+            {
+                self.quota_scopes.remove(&scope);
+            }
+        }
+        for period in old.quota.periods() {
+            let is_user = |stored: &Arc<StoredQuota>| stored.quota.periods().any(|it| it == period);
+            let mut quotas = new
+                .iter()
+                .chain(self.tables.quotas.iter().map(|(_, it)| it));
+            if !quotas.any(is_user) {
+                drop(quotas);
+                self.tables.calendars.remove(&(period.0.into(), period.1));
+            }
+        }
+    }
+}
+
+fn quotas_of(event: &Event) -> impl Iterator<Item = &str> {
+    let of_nodes = event.nodes.iter().flat_map(|node| &node.limits);
+    event
+        .limits
+        .iter()
+        .chain(of_nodes)
+        .filter_map(Limit::quota_name)
+}

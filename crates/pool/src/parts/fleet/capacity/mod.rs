@@ -1,0 +1,304 @@
+//! Indexes servers with free capacity by target (S18).
+//!
+//! A target is a server id, a group name, or the empty string for any server. Within a target,
+//! servers are sorted by size class (log₂ of free capacity), job count and id. An integer [`Label`]
+//! replaces the id to make comparisons cheap. The least loaded server for a weight is either the
+//! first of a higher class or the first that fits in the weight's own class.
+
+pub(super) mod selection;
+
+use crate::collections::ranked::Ranked;
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::collections::violations::Required;
+use crate::model::job::ServerNumber;
+use crate::model::server::{ANY_SERVER, Server};
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Unbounded};
+
+/// An integer that sorts like the server's id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Label(u64);
+
+/// The middle of the range, so that labels can grow in both directions.
+const LABEL_FIRST: u64 = 1 << 63;
+
+/// The gap before a new first or last label. It leaves space for insertions, and still fits the
+/// maximum number of servers on either side.
+const LABEL_STEP: u64 = 1 << 44;
+
+/// A server's sort key: size class, job count, label.
+type Place = (u32, u32, Label);
+
+#[derive(Debug, Default)]
+pub(crate) struct CapacityIndex {
+    numbers: SortedMap<Arc<str>, (ServerNumber, Label)>,
+    labels: SortedMap<Label, ServerNumber>,
+    /// Group membership of all servers, including full ones.
+    in_group: SortedSet<(Box<str>, ServerNumber)>,
+    /// The indexed values of each server with free capacity.
+    placed: SortedMap<ServerNumber, Placed>,
+    /// Servers with free capacity, by group and under [`ANY_SERVER`].
+    groups: SortedMap<Arc<str>, Group>,
+    /// The weight that a head has set aside on a server (S94).
+    reserved: SortedMap<ServerNumber, u32>,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    by_load: SortedSet<Place>,
+    /// Free capacity by server.
+    by_id: SortedMap<Label, u32>,
+    /// The same servers, for selection by rank in `random`.
+    ranked: Ranked,
+}
+
+#[derive(Debug)]
+struct Placed {
+    label: Label,
+    class: u32,
+    jobs: u32,
+    room: u32,
+    groups: Vec<Arc<str>>,
+}
+
+impl CapacityIndex {
+    pub(crate) fn number(&self, id: &str) -> Option<ServerNumber> {
+        self.numbers.get(id).map(|(number, _)| *number)
+    }
+
+    /// Servers with a greater id, in id order.
+    pub(crate) fn after(&self, id: &str) -> impl Iterator<Item = ServerNumber> {
+        let after = (Excluded(id), Unbounded);
+        self.numbers
+            .range::<str, _>(after)
+            .map(|(_, (number, _))| *number)
+    }
+
+    /// Replaces a server's group memberships.
+    pub(crate) fn define(&mut self, number: ServerNumber, old: &[Box<str>], new: &[Box<str>]) {
+        for group in old {
+            self.in_group.remove(&(group.clone(), number));
+        }
+        self.in_group
+            .extend(new.iter().map(|group| (group.clone(), number)));
+    }
+
+    /// All servers that match the targets, including full ones.
+    pub(crate) fn targeted<'a>(
+        &'a self,
+        targets: &'a [Box<str>],
+    ) -> impl Iterator<Item = ServerNumber> + 'a {
+        let every = targets.is_empty().then(|| self.numbers.values());
+        let every = every.into_iter().flatten().map(|(number, _)| *number);
+        let named = targets.iter().flat_map(|target| {
+            let first = (target.clone(), ServerNumber(0));
+            let last = (target.clone(), ServerNumber(u32::MAX));
+            let members = self.in_group.range(first..=last).map(|(_, number)| *number);
+            self.number(target).into_iter().chain(members)
+        });
+        every.chain(named)
+    }
+
+    /// A server's free capacity, less any reservation.
+    pub(crate) fn room(&self, number: ServerNumber, server: &Server) -> u32 {
+        let reserved = (!self.reserved.is_empty()).then(|| self.reserved.get(&number));
+        server
+            .room()
+            .saturating_sub(reserved.flatten().copied().unwrap_or(0))
+    }
+
+    /// Sets or ends the reservation of a server, which may be gone.
+    pub(crate) fn reserve(
+        &mut self,
+        number: ServerNumber,
+        weight: Option<u32>,
+        server: Option<&Server>,
+    ) {
+        match weight {
+            Some(weight) => self.reserved.insert(number, weight),
+            None => self.reserved.remove(&number),
+        };
+        if let Some(server) = server {
+            self.place(&server.definition.id, number, Some(server));
+        }
+    }
+
+    /// Reindexes a server, or removes it if `server` is `None`.
+    pub(crate) fn place(&mut self, id: &str, number: ServerNumber, server: Option<&Server>) {
+        if server.is_some_and(|server| self.move_within_groups(number, server)) {
+            return;
+        }
+        if let Some(old) = self.placed.remove(&number) {
+            for name in &old.groups {
+                self.leave(name, &old);
+            }
+        }
+        let Some(server) = server else {
+            if let Some((_, label)) = self.numbers.remove(id) {
+                self.labels.remove(&label);
+            }
+            return;
+        };
+        let label = match self.numbers.get(id) {
+            Some((_, label)) => *label,
+            None => self.assign_label(id, number),
+        };
+        let room = self.room(number, server);
+        if room == 0 {
+            return;
+        }
+        let named = server.definition.groups.iter().map(|group| &**group);
+        let groups: Vec<Arc<str>> = core::iter::once(ANY_SERVER)
+            .chain(named)
+            .map(|name| self.group_name(name))
+            .collect();
+        let placed = Placed {
+            label,
+            class: room.ilog2(),
+            jobs: server.jobs,
+            room,
+            groups,
+        };
+        self.enter(&placed);
+        self.placed.insert(number, placed);
+    }
+
+    fn assign_label(&mut self, id: &str, number: ServerNumber) -> Label {
+        let label = match self.free_label(id) {
+            Some(label) => label,
+            None => {
+                self.relabel();
+                self.free_label(id).unwrap_or(Label(LABEL_FIRST))
+            }
+        };
+        self.numbers.insert(Arc::from(id), (number, label));
+        self.labels.insert(label, number);
+        label
+    }
+
+    /// An unused label between those of the neighbouring ids.
+    fn free_label(&self, id: &str) -> Option<Label> {
+        let label = |(_, (_, label)): (&Arc<str>, &(ServerNumber, Label))| label.0;
+        let until = (Unbounded, Excluded(id));
+        let before = self.numbers.range::<str, _>(until).next_back().map(label);
+        let from = (Excluded(id), Unbounded);
+        let after = self.numbers.range::<str, _>(from).next().map(label);
+        let free = match (before, after) {
+            (None, None) => LABEL_FIRST,
+            (Some(before), None) => before.checked_add(LABEL_STEP)?,
+            (None, Some(after)) => after.checked_sub(LABEL_STEP)?,
+            (Some(before), Some(after)) => before + (after - before) / 2,
+        };
+        Some(Label(free)).filter(|free| before != Some(free.0))
+    }
+
+    /// Spreads all labels evenly. This is rare, since a gap can be halved over forty times.
+    fn relabel(&mut self) {
+        let mut placed = core::mem::take(&mut self.placed);
+        (self.groups, self.labels) = (SortedMap::default(), SortedMap::default());
+        let mut numbers = core::mem::take(&mut self.numbers);
+        let count = numbers.values().count() as u64;
+        let mut next = LABEL_FIRST - count / 2 * LABEL_STEP;
+        for (number, label) in numbers.values_mut() {
+            *label = Label(next);
+            next += LABEL_STEP;
+            self.labels.insert(*label, *number);
+            if let Some(mut placed) = placed.remove(number) {
+                placed.label = *label;
+                self.enter(&placed);
+                self.placed.insert(*number, placed);
+            }
+        }
+        self.numbers = numbers;
+    }
+
+    fn enter(&mut self, placed: &Placed) {
+        for name in &placed.groups {
+            let group = self.groups.entry(Arc::clone(name)).or_default();
+            group
+                .by_load
+                .insert((placed.class, placed.jobs, placed.label));
+            group.by_id.insert(placed.label, placed.room);
+            group.ranked.insert(placed.label.0);
+        }
+    }
+
+    /// Fast path for a server whose load changed but whose groups did not. Returns whether it
+    /// applied.
+    fn move_within_groups(&mut self, number: ServerNumber, server: &Server) -> bool {
+        let room = self.room(number, server);
+        let Some(placed) = self.placed.get_mut(&number).filter(|_| room > 0) else {
+            return false;
+        };
+        let same = placed.groups.iter().skip(1).map(|name| &**name);
+        if !same.eq(server.definition.groups.iter().map(|name| &**name)) {
+            return false;
+        }
+        let class = room.ilog2();
+        for name in &placed.groups {
+            let Some(group) = self.groups.get_mut(name).required() else {
+                continue;
+            };
+            group
+                .by_load
+                .remove(&(placed.class, placed.jobs, placed.label));
+            group.by_load.insert((class, server.jobs, placed.label));
+            if placed.room != room
+                && let Some(known) = group.by_id.get_mut(&placed.label)
+            {
+                *known = room;
+            }
+        }
+        (placed.class, placed.jobs, placed.room) = (class, server.jobs, room);
+        true
+    }
+
+    fn group_name(&self, name: &str) -> Arc<str> {
+        self.groups
+            .get_key_value(name)
+            .map_or_else(|| Arc::from(name), |(it, _)| Arc::clone(it))
+    }
+
+    fn leave(&mut self, name: &Arc<str>, old: &Placed) {
+        let Some(group) = self.groups.get_mut(name).required() else {
+            return;
+        };
+        group.by_load.remove(&(old.class, old.jobs, old.label));
+        group.by_id.remove(&old.label);
+        group.ranked.remove(old.label.0);
+        if group.by_id.is_empty() {
+            self.groups.remove(name);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::format;
+
+    #[test]
+    fn relabelling_preserves_id_order() {
+        let mut fleet = CapacityIndex::default();
+        let mut server = Server {
+            online: true,
+            ..Server::default()
+        };
+        server.definition.enabled = true;
+        server.definition.groups = Vec::from(["g".into()]);
+        // Each id sorts between the previous one and "b", which halves the gap.
+        let ids = (0..300).map(|step| format!("a{step:04}"));
+        for (number, id) in ["b".into()].into_iter().chain(ids).enumerate() {
+            let number = ServerNumber(u32::try_from(number).unwrap_or(u32::MAX));
+            fleet.place(&id, number, Some(&server));
+            let labels: Vec<Label> = fleet.numbers.values().map(|(_, label)| *label).collect();
+            assert!(labels.is_sorted_by(|one, two| one < two), "after {id}");
+        }
+        let group = fleet.groups.get("g").map(|group| group.by_load.iter());
+        let found = group.into_iter().flatten().map(|(_, _, label)| label);
+        assert!(found.eq(fleet.numbers.values().map(|(_, label)| label)));
+        assert_eq!(fleet.labels.values().count(), 301);
+    }
+}

@@ -1,0 +1,157 @@
+//! The servers that run jobs: their groups, liveness and load, and the choice among them.
+//!
+//! This part knows how much weight a server carries, but not which jobs make it up.
+
+mod capacity;
+mod changes;
+mod expiry;
+mod tables;
+
+use crate::collections::sorted::SortedSet;
+use crate::model::access::GroupSource;
+use crate::model::command::Holder;
+use crate::model::definitions::{Algo, ServerDefinition};
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::ServerNumber;
+use crate::model::outcome::Refusal;
+use crate::model::server::Server;
+use crate::model::time::Instant;
+use crate::parts::fleet::capacity::CapacityIndex;
+use crate::parts::fleet::tables::FleetTables;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+pub(crate) use capacity::selection::Request;
+pub(crate) use changes::ServerChange;
+
+/// Invariants:
+/// - `capacity` reflects every server's row, because load, liveness and groups change only in
+///   [`Fleet::apply`].
+/// - A server that registered itself has an expiry row, which has a time exactly while it is idle.
+/// - Reserved weight counts as load. Waiters stores the reservations, and repeats them after a restore.
+#[derive(Debug, Default)]
+pub(crate) struct Fleet {
+    tables: FleetTables,
+    capacity: CapacityIndex,
+    server_expiries: SortedSet<(Instant, ServerNumber)>,
+}
+
+impl Fleet {
+    pub(crate) fn len(&self) -> usize {
+        self.tables.servers.len()
+    }
+
+    pub(crate) fn get(&self, number: ServerNumber) -> Option<&Server> {
+        self.tables.servers.get(&number).map(|server| &**server)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ServerNumber, &Server)> {
+        self.tables
+            .servers
+            .iter()
+            .map(|(number, server)| (*number, &**server))
+    }
+
+    /// Finds servers by id, group and free capacity.
+    pub(crate) fn capacity(&self) -> &CapacityIndex {
+        &self.capacity
+    }
+
+    pub(crate) fn server_named(&self, id: &str) -> Result<(ServerNumber, &Server), Refusal> {
+        let number = self.capacity.number(id);
+        let found = number.and_then(|number| Some((number, self.get(number)?)));
+        found.ok_or_else(|| Refusal::unknown_server(id))
+    }
+
+    /// Looks up a server, and checks that the incarnation is current (S42).
+    pub(crate) fn check_incarnation(&self, holder: &Holder) -> Result<ServerNumber, Refusal> {
+        let (number, server) = self.server_named(&holder.server)?;
+        if server.incarnation.as_ref() == Some(&holder.incarnation) {
+            Ok(number)
+        } else {
+            Err(Refusal::Superseded)
+        }
+    }
+
+    /// The owner of the key that last claimed a server.
+    pub(crate) fn server_owner(&self, server: &str) -> Option<&str> {
+        let (number, _) = self.server_named(server).ok()?;
+        self.tables.server_owners.get(&number).map(|owner| &**owner)
+    }
+
+    /// The groups of a server, if an admin key set them.
+    pub(crate) fn admin_groups(&self, server: &str) -> Option<&[Box<str>]> {
+        let (number, stored) = self.server_named(server).ok()?;
+        let is_admins = self.tables.group_sources.get(&number) == Some(&GroupSource::Admin);
+        is_admins.then_some(&stored.definition.groups)
+    }
+
+    pub(crate) fn groups_of(&self, server: &str) -> Option<&[Box<str>]> {
+        Some(&self.server_named(server).ok()?.1.definition.groups)
+    }
+
+    /// Whether the definition makes its id the name of this server alone.
+    pub(crate) fn takes_name(&self, definition: &ServerDefinition) -> bool {
+        let lists = |groups: &[Box<str>]| groups.iter().any(|it| **it == *definition.id);
+        !lists(&definition.groups) && self.groups_of(&definition.id).is_none_or(lists)
+    }
+
+    /// The members of a group, except a server of that name.
+    pub(crate) fn other_members(&self, group: &str) -> Vec<ServerNumber> {
+        let (target, own) = ([Box::from(group)], self.capacity.number(group));
+        let members = self.capacity.targeted(&target);
+        members.filter(|it| Some(*it) != own).collect()
+    }
+
+    /// Who chose the groups of a server.
+    pub(crate) fn group_source(&self, number: ServerNumber) -> Option<GroupSource> {
+        self.tables.group_sources.get(&number).copied()
+    }
+
+    /// The other servers whose own workers put them in this group.
+    pub(crate) fn unapproved_members(&self, group: &str) -> Vec<ServerNumber> {
+        let mut members = self.other_members(group);
+        members.retain(|number| self.group_source(*number) == Some(GroupSource::Worker));
+        members
+    }
+
+    /// Returns any server with enough capacity.
+    pub(crate) fn server_for(&self, interned: &InternedSpec) -> Option<ServerNumber> {
+        self.capacity.pick(&Request {
+            targets: &interned.terms.targets,
+            weight: interned.rules.weight,
+            algo: Algo::FewestJobs,
+            last_pick: None,
+            place: 0,
+        })
+    }
+
+    pub(crate) fn rebuild_indexes(&mut self) {
+        for (number, server) in self.tables.servers.iter() {
+            self.capacity
+                .place(&server.definition.id, *number, Some(server));
+            self.capacity
+                .define(*number, &[], &server.definition.groups);
+        }
+        for (number, at) in self.tables.server_expiries.iter() {
+            self.server_expiries.reschedule(*number, None, *at);
+        }
+    }
+
+    pub(crate) fn check_invariants(&self) -> Result<(), String> {
+        let mut expiries = BTreeSet::new();
+        for (number, at) in self.tables.server_expiries.iter() {
+            if self.get(*number).map(|it| it.is_idle()) != Some(at.is_some()) {
+                return Err(format!("{number:?} must expire if and only if it is idle"));
+            }
+            expiries.extend(at.map(|at| (at, *number)));
+        }
+        if !self.server_expiries.iter().eq(&expiries) {
+            return Err("the server expiries do not match their index".into());
+        }
+        Ok(())
+    }
+}

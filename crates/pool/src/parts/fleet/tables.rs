@@ -1,0 +1,36 @@
+//! The stored rows of this part. Everything else in it is derived from them.
+
+use crate::collections::table::Table;
+use crate::model::access::GroupSource;
+use crate::model::job::ServerNumber;
+use crate::model::server::Server;
+use crate::model::time::Instant;
+use crate::parts::fleet::Fleet;
+use crate::schema::tables::tables;
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+tables! {
+    struct FleetTables of Fleet {}
+
+    /// A server.
+    servers: Table<ServerNumber, Box<Server>> as Server(number, server),
+        write |number, row| (*number, Cow::Borrowed(row)),
+        read (number, Box::new(server.into_owned()));
+
+    /// The owner of a server.
+    server_owners: Table<ServerNumber, Arc<str>> as ServerOwner(server, owner),
+        write |server, owner| (*server, Arc::clone(owner)),
+        read (server, owner);
+
+    /// A server that no admin configured, and when it expires if it is idle (S77).
+    server_expiries: Table<ServerNumber, Option<Instant>> as ServerExpiry(server, at),
+        write |server, at| (*server, *at),
+        read (server, at);
+
+    /// Who chose the groups of a server (S108).
+    group_sources: Table<ServerNumber, GroupSource> as GroupSource(server, source),
+        write |server, source| (*server, *source),
+        read (server, source);
+}

@@ -1,0 +1,148 @@
+//! Everything that gates need to know about one job, and the queue that it belongs to.
+
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::{Job, JobNumber, ScopeNumber, TermsNumber};
+use crate::model::queue::{QueueKey, QueueOwner};
+use crate::model::queue_order::{job_of, order_of, priority_of};
+use crate::model::quota::LaunchOptions;
+use crate::model::resource::Resource;
+use crate::parts::gates::Gates;
+use crate::schema::header::StoredQuota;
+use alloc::sync::Arc;
+
+/// A real or hypothetical job whose limits are resolved.
+#[derive(Clone, Debug)]
+pub(crate) struct Applicant {
+    /// A pool that does not exist yet has number 0.
+    pub(crate) pool: ScopeNumber,
+    pub(crate) interned: Arc<InternedSpec>,
+    pub(crate) options: Option<Arc<LaunchOptions>>,
+    pub(crate) queue: QueueKey,
+    /// The job's sort key in its queue.
+    pub(crate) order: u64,
+    /// Whether the job was requeued (S15).
+    pub(crate) put_back: bool,
+    /// The quota that governs the job (S80).
+    pub(crate) quota: Option<Arc<StoredQuota>>,
+    /// False if its queue timeout is 0 (S88).
+    pub(crate) may_wait: bool,
+    /// How many identical takes it stands for, which multiplies its costs (S114).
+    pub(crate) count: u32,
+}
+
+impl Applicant {
+    pub(crate) fn number(&self) -> JobNumber {
+        job_of(self.order)
+    }
+
+    pub(crate) fn is_take(&self) -> bool {
+        self.interned.is_take
+    }
+
+    /// False for a take and for a permit that borrows its slot, which share the queue of takes.
+    pub(crate) fn needs_slot(&self) -> bool {
+        !matches!(self.queue.owner, QueueOwner::Takes(_))
+    }
+
+    /// Moves the job to the queue of takes if its attributes name a lender (S115).
+    pub(crate) fn with_attributes(mut self, attributes: &[Attribute]) -> Self {
+        if find_attribute!(attributes, Borrows).is_some() {
+            // Behind jobs that wait for a slot, it would wait for its own lender.
+            self.queue.owner = QueueOwner::Takes(self.pool);
+        }
+        self
+    }
+
+    /// Whether the job may be a managed head whatever else waits (S64, S80).
+    pub(crate) fn is_ranked(&self) -> bool {
+        self.options.is_some() || self.quota.is_some()
+    }
+
+    pub(crate) fn options(&self) -> &LaunchOptions {
+        static NONE: LaunchOptions = LaunchOptions::NONE;
+        self.options.as_deref().unwrap_or(&NONE)
+    }
+
+    pub(crate) fn priority(&self) -> i8 {
+        priority_of(self.order)
+    }
+
+    /// The resource behind its slot gate.
+    pub(crate) fn slot_resource(&self) -> Resource {
+        if self.needs_slot() {
+            Resource::Slots(self.pool)
+        } else {
+            Resource::Takes(self.pool)
+        }
+    }
+
+    /// The units that a start takes from a rate of its quota (S81).
+    pub(crate) fn cost_of_rate(&self, window: &str, unit: &str) -> u64 {
+        self.options().cost_of_rate(window, unit) * u64::from(self.count)
+    }
+
+    /// The units that a start takes from a pool's or bucket's window, unless it is a quota's (S62).
+    pub(crate) fn cost_of(&self, window: &str) -> u64 {
+        self.options.as_ref().map_or(1, |it| it.cost_of(window))
+    }
+}
+
+impl Gates<'_> {
+    /// Describes a job that was never requeued. `own_pool_spec` is set if its pool is `job:ID`.
+    pub(crate) fn new_applicant(
+        self,
+        pool: ScopeNumber,
+        interned: Arc<InternedSpec>,
+        options: Option<Arc<LaunchOptions>>,
+        own_pool_spec: Option<TermsNumber>,
+        order: u64,
+    ) -> Applicant {
+        let tenant = options.as_ref().and_then(|it| it.tenant.clone());
+        let owner = match own_pool_spec.filter(|_| tenant.is_some()) {
+            Some(spec) => QueueOwner::Spec(spec),
+            None if interned.is_take => QueueOwner::Takes(pool),
+            None => QueueOwner::Pool(pool),
+        };
+        Applicant {
+            pool,
+            interned,
+            options,
+            queue: QueueKey { owner, tenant },
+            order,
+            put_back: false,
+            quota: self.definitions.quota_at(pool).cloned(),
+            may_wait: true,
+            count: 1,
+        }
+    }
+
+    /// Returns `None` for a job without a pool: it is unresolved or has ended.
+    pub(crate) fn applicant(self, number: JobNumber) -> Option<Applicant> {
+        let job = self.jobs.get(number)?;
+        Some(self.applicant_in(job.pool?, number, job))
+    }
+
+    pub(crate) fn applicant_in(self, pool: ScopeNumber, number: JobNumber, job: &Job) -> Applicant {
+        let interned = self.jobs.interned(job);
+        let options = self.jobs.options(number).cloned();
+        let spec = interned
+            .has_own_pool(job.parent.as_deref())
+            .then_some(job.terms);
+        let attributes = self.jobs.attributes(number);
+        Applicant {
+            put_back: job.put_back,
+            may_wait: !attributes.contains(&Attribute::QueueTimeout(0)),
+            ..self.new_applicant(pool, interned, options, spec, order_of(number, job))
+        }
+        .with_attributes(attributes)
+    }
+
+    /// The queue of a job that needs no slot, or that has a tenant and a pool.
+    pub(crate) fn tenant_queue_of(self, number: JobNumber) -> Option<QueueKey> {
+        // Takes and borrowers always have options.
+        self.jobs.options(number)?;
+        let it = self.applicant(number)?;
+        (!it.needs_slot() || it.queue.tenant.is_some()).then_some(it.queue)
+    }
+}

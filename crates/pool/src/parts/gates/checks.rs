@@ -1,0 +1,217 @@
+//! Checks a job's gates in their fixed order (S12).
+
+use crate::model::command::Executor;
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::{ScopeNumber, ServerNumber};
+use crate::model::limits::Mode;
+use crate::model::outcome::Reason;
+use crate::model::quota::LaunchOptions;
+use crate::model::scope::Gate;
+use crate::model::time::Instant;
+use crate::model::window::Opening;
+use crate::parts::gates::Gates;
+use crate::parts::gates::applicant::Applicant;
+use crate::parts::gates::needs::Need;
+
+/// The first gate that blocks a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Blocked {
+    pub(crate) gate: Gate,
+    /// The limit's mode, if the gate is a rate.
+    pub(crate) mode: Option<Mode>,
+}
+
+impl Blocked {
+    /// The abort reason for this gate (S16).
+    pub(crate) fn reason(self) -> Reason {
+        match self.gate {
+            Gate::Due | Gate::Slot | Gate::TenantSlot => Reason::ConcurrencyLimited,
+            Gate::Rate(_) => Reason::RateLimited,
+            Gate::Server => Reason::NoServer,
+        }
+    }
+}
+
+impl Applicant {
+    /// At this priority, the job may start while fewer jobs than this run in its pool, given the amount
+    /// of the pool's override. `None` means unlimited.
+    pub(crate) fn slots(&self, overridden: Option<u32>, priority: i8) -> Option<u64> {
+        let overridden = overridden.map(u64::from);
+        match &self.quota {
+            None => overridden.or(Some(self.interned.rules.amount.into()).filter(|it| *it > 0)),
+            // A pause stops even work that needs no slot (S86).
+            Some(_) if !self.needs_slot() => overridden.filter(|amount| *amount == 0),
+            Some(stored) => {
+                let max = overridden.or(stored.quota.max)?;
+                Some(max - stored.quota.reserve(max, priority))
+            }
+        }
+    }
+}
+
+impl<'a> Gates<'a> {
+    /// Checks the pool's slot and window, and the other gates of its quota (S80).
+    pub(crate) fn check_own_gates(self, it: &Applicant, at: Instant) -> Result<(), Blocked> {
+        self.check_tenant_gates(it, at)?;
+        if !self.has_slot(it) {
+            return Err(self.blocked_at(it, Gate::Slot));
+        }
+        if !self.is_open_for(it, it.pool, at) {
+            return Err(self.blocked_at(it, Gate::Rate(it.pool)));
+        }
+        self.check_quota_buckets(it, at)
+    }
+
+    /// Checks the buckets, then picks a server unless the caller executes the job.
+    pub(crate) fn check_shared_gates(
+        self,
+        interned: &InternedSpec,
+        options: Option<&LaunchOptions>,
+        place: u64,
+        at: Instant,
+    ) -> Result<Option<ServerNumber>, Blocked> {
+        for bucket in &interned.rules.buckets {
+            let cost = options.map_or(1, |options| options.cost_of(&bucket.name));
+            if let Some(number) = self.windows.number(&bucket.name)
+                && !self.windows.is_rate_open(number, cost, at)
+            {
+                return Err(Blocked {
+                    gate: Gate::Rate(number),
+                    mode: Some(bucket.mode),
+                });
+            }
+        }
+        if interned.terms.executor == Executor::Caller {
+            return Ok(None);
+        }
+        match self.pick(interned, place) {
+            Some(server) => Ok(Some(server)),
+            None => Err(Blocked {
+                gate: Gate::Server,
+                mode: None,
+            }),
+        }
+    }
+
+    /// Checks the slot and rates of a governed job's tenant. They come first, so that a tenant at
+    /// its own limit holds no shared gate (S84).
+    fn check_tenant_gates(self, it: &Applicant, at: Instant) -> Result<(), Blocked> {
+        if !self.has_tenant_slot(it) {
+            return Err(self.blocked_at(it, Gate::TenantSlot));
+        }
+        let closed = self.closed_tenant_rates(it, at).next();
+        // The pool's rate stands in for one without a scope.
+        let gate = closed.map(|need| Gate::Rate(need.scope.unwrap_or(it.pool)));
+        gate.map_or(Ok(()), |gate| Err(self.blocked_at(it, gate)))
+    }
+
+    pub(crate) fn closed_tenant_rates(
+        self,
+        it: &'a Applicant,
+        at: Instant,
+    ) -> impl Iterator<Item = Need<'a>> {
+        self.tenant_needs_of(it)
+            .filter(move |need| match need.scope {
+                Some(scope) => !self.is_open_for(it, scope, at),
+                None => need.exceeds_unused_rate(),
+            })
+    }
+
+    /// Checks the rates of a job's quota after the first, which is its pool's window.
+    fn check_quota_buckets(self, it: &Applicant, at: Instant) -> Result<(), Blocked> {
+        let stored = it.quota.iter();
+        let mut scopes = stored.flat_map(|stored| stored.scopes(it.pool).skip(1));
+        let closed = scopes.find(|scope| !self.is_open_for(it, *scope, at));
+        closed.map_or(Ok(()), |scope| Err(self.blocked_at(it, Gate::Rate(scope))))
+    }
+
+    pub(crate) fn blocked_at(self, it: &Applicant, gate: Gate) -> Blocked {
+        let mode = self.mode_at(it, gate);
+        Blocked { gate, mode }
+    }
+
+    /// Whether the job's pool has a slot for it.
+    pub(crate) fn has_slot(self, it: &Applicant) -> bool {
+        let slots = self.slots_in_pool(it, it.priority());
+        slots.is_none_or(|slots| u64::from(self.running_in(it)) < slots)
+    }
+
+    pub(crate) fn has_tenant_slot(self, it: &Applicant) -> bool {
+        let max = it
+            .quota
+            .as_ref()
+            .and_then(|stored| stored.quota.per_tenant.max);
+        let limited = max
+            .zip(it.queue.tenant.as_ref())
+            .filter(|_| it.needs_slot());
+        limited.is_none_or(|(max, tenant)| self.jobs.states().slots_of(it.pool, tenant) < max)
+    }
+
+    /// The concurrency limit in effect for the job, if it had this priority.
+    pub(crate) fn slots_in_pool(self, it: &Applicant, priority: i8) -> Option<u64> {
+        let sizes = self.windows.scope(it.pool)?.sizes.as_ref();
+        it.slots(sizes.and_then(|sizes| sizes.amount), priority)
+    }
+
+    pub(crate) fn running_in(self, it: &Applicant) -> u32 {
+        self.windows.scope(it.pool).map_or(0, |scope| scope.running)
+    }
+
+    /// When the job's pool or one of its buckets next allows it to start.
+    pub(crate) fn opening_for(self, it: &Applicant, scope: ScopeNumber, at: Instant) -> Opening {
+        match self.cost_at(it, scope) {
+            _ if self.exceeds_quota_at(it, scope) => Opening::Never,
+            Some(cost) => self.windows.rate_opening(scope, cost, at),
+            None => Opening::Open.not_before(self.windows.backoff_of(scope, at)),
+        }
+    }
+
+    /// Whether `opening_for` is `at`.
+    pub(crate) fn is_open_for(self, it: &Applicant, scope: ScopeNumber, at: Instant) -> bool {
+        match self.cost_at(it, scope) {
+            _ if self.exceeds_quota_at(it, scope) => false,
+            Some(cost) => self.windows.is_rate_open(scope, cost, at),
+            None => self.windows.backoff_of(scope, at).is_none(),
+        }
+    }
+
+    /// Whether a shared gate admits the job now.
+    pub(crate) fn is_open_to(self, gate: Gate, interned: &InternedSpec) -> bool {
+        match gate {
+            Gate::Due | Gate::Slot | Gate::TenantSlot => true,
+            Gate::Rate(scope) => self.windows.is_rate_open(scope, 1, self.header.now()),
+            Gate::Server => self.fleet.server_for(interned).is_some(),
+        }
+    }
+
+    pub(crate) fn backs_off(self, gate: Gate) -> bool {
+        matches!(gate, Gate::Rate(scope) if self.windows.backoff_of(scope, self.header.now()).is_some())
+    }
+
+    /// Whether a backoff or an override of 0 closes the gate, which may last for days.
+    pub(crate) fn is_stopped(self, it: &Applicant, gate: Gate) -> bool {
+        match gate {
+            Gate::Rate(scope) => {
+                self.backs_off(gate) || self.windows.override_count_at(scope) == Some(0)
+            }
+            _ => self.slots_in_pool(it, it.priority()) == Some(0),
+        }
+    }
+
+    /// A count of 0 blocks every job, so the first one may as well hold the gate.
+    pub(crate) fn is_oversized_at(self, it: &Applicant, number: ScopeNumber) -> bool {
+        if self.is_quota_window(it, number) {
+            return self.exceeds_quota_at(it, number);
+        }
+        let count = self.windows.override_count_at(number);
+        count.is_some_and(|count| count > 0 && self.cost_at(it, number) > Some(count))
+    }
+
+    /// Whether a queued job is aborted at this gate (S15, S20, S96).
+    pub(crate) fn skips_head(self, it: &Applicant, blocked: Blocked) -> bool {
+        blocked.mode == Some(Mode::Skip)
+            && !it.put_back
+            && !(self.header.features().queued_jobs_outlast_backoffs()
+                && self.backs_off(blocked.gate))
+    }
+}

@@ -1,0 +1,158 @@
+//! Rejects costs that name none of a job's windows, or can never fit one (S62, S81).
+
+use crate::model::id::is_unit;
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::{Difference, Note};
+use crate::model::limits::{Align, InvalidField};
+use crate::model::mismatch;
+use crate::model::named_quota::{Quota, QuotaRate, UNIT_DEFAULT};
+use crate::model::quota::Cost;
+use crate::model::rate::{Rate, RateOverride};
+use crate::parts::gates::Gates;
+use crate::parts::gates::applicant::Applicant;
+use crate::parts::gates::needs::JobWindow;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+impl Gates<'_> {
+    /// Rejects a cost of the job for a window or unit that it does not use (S62, S81).
+    pub(crate) fn check_cost_names(self, it: &Applicant, pool: &str) -> Result<(), InvalidField> {
+        let windows = self.windows_of(it, pool);
+        check_names(it, (pool, &windows), it.options().costs.iter())
+    }
+
+    /// Rejects a cost above the declared capacity of its window (S62, S81).
+    pub(crate) fn check_capacities(self, it: &Applicant, pool: &str) -> Result<(), InvalidField> {
+        self.check_quota_capacities(it)?;
+        for window in self.windows_of(it, pool) {
+            let capacity = window.rate.capacity();
+            if window.cost > capacity {
+                let allowed = format!("1 to {capacity}, the capacity of that window");
+                return Err(InvalidField::new(window.name, window.cost, allowed).under("cost"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Rejects a cost that can never fit a rate of the job's quota.
+    pub(crate) fn check_quota_capacities(self, it: &Applicant) -> Result<(), InvalidField> {
+        let declared = RateOverride::default();
+        let Some(need) = self
+            .needs_of(it)
+            .find(|need| need.units(declared).is_none())
+        else {
+            return Ok(());
+        };
+        let reserve = need.reserve(declared);
+        let most = need.rate.settings().capacity() - reserve;
+        let less = if reserve > 0 { " less its reserve" } else { "" };
+        let allowed = format!("at most {most}, the capacity of {:?}{less}", need.window);
+        let is_by_id = it
+            .options()
+            .costs
+            .iter()
+            .any(|it| *it.window == *need.window);
+        let field = if is_by_id {
+            &*need.window
+        } else {
+            &need.rate.unit
+        };
+        Err(InvalidField::new(field, need.cost, allowed).under("cost"))
+    }
+}
+
+/// The error for a window that is not among a job's `windows`.
+pub(crate) fn unknown_window<'a>(
+    field: &str,
+    given: &str,
+    windows: impl Iterator<Item = &'a str>,
+) -> InvalidField {
+    let names: Vec<String> = windows.map(|name| format!("\"{name}\"")).collect();
+    let allowed = match names.is_empty() {
+        true => "no window, because the job has no rate limit".into(),
+        false => format!("one of the job's windows: {}", names.join(", ")),
+    };
+    InvalidField::new(field, format!("\"{given}\""), allowed)
+}
+
+/// Checks that each cost names a window of the job, or its quota's pool or one of its units.
+pub(crate) fn check_names<'a>(
+    it: &Applicant,
+    (pool, windows): (&str, &[JobWindow]),
+    mut costs: impl Iterator<Item = &'a Cost>,
+) -> Result<(), InvalidField> {
+    let units = it.quota.as_ref().map(|stored| stored.quota.units());
+    let names = || windows.iter().map(|window| &*window.name);
+    let is_known = |name: &str| {
+        names().any(|window| window == name)
+            || units
+                .as_ref()
+                .is_some_and(|units| units.contains(name) || name == pool)
+    };
+    let Some(Cost { window, .. }) = costs.find(|cost| !is_known(&cost.window)) else {
+        return Ok(());
+    };
+    Err(match units.filter(|_| is_unit(window)) {
+        Some(units) => {
+            let allowed = format!(
+                "one of the quota's units: {}",
+                Vec::from_iter(units).join(", ")
+            );
+            InvalidField::new("cost", format!("\"{window}\""), allowed)
+        }
+        None => unknown_window("cost", window, names()),
+    })
+}
+
+impl Quota {
+    /// The units that a cost may name.
+    pub(crate) fn units(&self) -> BTreeSet<&str> {
+        let counted = self.all_rates().map(|rate| &*rate.unit);
+        counted.chain([UNIT_DEFAULT]).collect()
+    }
+
+    /// A warning for each number of a job's own limits that the quota does not have.
+    pub(crate) fn differences(&self, spec: &InternedSpec) -> Vec<Note> {
+        let mut notes = Vec::new();
+        let mut warn = |what: &str, ours: String, theirs: String| {
+            notes.push(Note::DiffersFromQuota(Box::new(Difference {
+                what: what.into(),
+                ours,
+                theirs,
+                job: (*self.name).into(),
+            })));
+        };
+        let amount = u64::from(spec.rules.amount);
+        if amount > 0 && self.max != Some(amount) {
+            let theirs = self.max.map_or("none".into(), |max| max.to_string());
+            warn(mismatch::AMOUNT, amount.to_string(), theirs);
+        }
+        let unaligned = |rate| Rate {
+            align: Align::Utc,
+            ..rate
+        };
+        let mut rates = self.rates.iter().map(QuotaRate::settings);
+        if let Some(rate) = spec.pool_rate
+            && rates.all(|it| unaligned(it) != unaligned(rate))
+        {
+            let requests = self.rates.iter().find(|it| *it.unit == *UNIT_DEFAULT);
+            let first = requests.or(self.rates.first()).map(QuotaRate::settings);
+            warn(
+                mismatch::RATE,
+                mismatch::rate(Some(rate)),
+                mismatch::rate(first),
+            );
+        }
+        if let Some(queue) = spec.rules.queue.filter(|it| u64::from(*it) != self.queue) {
+            warn(
+                mismatch::QUEUE_AMOUNT,
+                queue.to_string(),
+                self.queue.to_string(),
+            );
+        }
+        notes
+    }
+}

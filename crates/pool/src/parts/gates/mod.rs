@@ -1,0 +1,32 @@
+//! Whether one job could start, if no other job were waiting (S12).
+//!
+//! A *gate* is a condition for starting. A job's *own* gates are its tenant's slot and rates, its pool's
+//! slot, and the rates of its pool or quota. Its *shared* gates are its buckets and then a server. They
+//! are checked in that order.
+
+mod applicant;
+mod checks;
+mod costs;
+mod needs;
+mod servers;
+
+use crate::parts::definitions::Definitions;
+use crate::parts::fleet::Fleet;
+use crate::parts::jobs::Jobs;
+use crate::parts::windows::Windows;
+use crate::schema::header::Header;
+
+pub(crate) use applicant::Applicant;
+pub(crate) use checks::Blocked;
+pub(crate) use costs::{check_names, unknown_window};
+pub(crate) use needs::{JobWindow, Need};
+
+/// A read-only view of the parts that decide a gate. It has no state of its own.
+#[derive(Clone, Copy)]
+pub(crate) struct Gates<'a> {
+    pub(crate) header: &'a Header,
+    pub(crate) definitions: &'a Definitions,
+    pub(crate) fleet: &'a Fleet,
+    pub(crate) jobs: &'a Jobs,
+    pub(crate) windows: &'a Windows,
+}

@@ -1,0 +1,235 @@
+//! The windows that a job draws on, and how much it needs from each.
+
+use crate::model::id::{QuotaWindow, is_quota_bucket};
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::limits::Mode;
+use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::rate::{Rate, RateOverride};
+use crate::model::scope::Gate;
+use crate::parts::gates::Gates;
+use crate::parts::gates::applicant::Applicant;
+use crate::schema::header::StoredQuota;
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// What a job or take needs from one rate of its quota.
+#[derive(Clone, Debug)]
+pub(crate) struct Need<'a> {
+    pub(crate) window: Cow<'a, str>,
+    /// `None` for a tenant's rate that is unused.
+    pub(crate) scope: Option<ScopeNumber>,
+    pub(crate) rate: &'a QuotaRate,
+    pub(crate) cost: u64,
+    pub(crate) is_tenants: bool,
+    quota: &'a Quota,
+    priority: i8,
+}
+
+impl Need<'_> {
+    /// Whether this exceeds a tenant's rate that has no scope, and so no gate of its own.
+    pub(crate) fn exceeds_unused_rate(&self) -> bool {
+        self.scope.is_none() && self.units(RateOverride::default()).is_none()
+    }
+
+    pub(crate) fn at_priority(self, priority: i8) -> Self {
+        Need { priority, ..self }
+    }
+
+    /// The units that must stay unused (S85).
+    pub(crate) fn reserve(&self, sizes: RateOverride) -> u64 {
+        let capacity = self.rate.settings().under(sizes).capacity();
+        let reserve = self.quota.reserve(capacity, self.priority);
+        if self.is_tenants { 0 } else { reserve }
+    }
+
+    /// The units that must be left in the window, or `None` if it never has that many (S81).
+    pub(crate) fn units(&self, sizes: RateOverride) -> Option<u64> {
+        let capacity = self.rate.settings().under(sizes).capacity();
+        Some(self.cost + self.reserve(sizes)).filter(|units| *units <= capacity)
+    }
+}
+
+/// One window of a job, with or without a quota.
+#[derive(Clone, Debug)]
+pub(crate) struct JobWindow {
+    pub(crate) name: String,
+    /// The declared settings.
+    pub(crate) rate: Rate,
+    pub(crate) cost: u64,
+    /// Set for the rates of a quota.
+    pub(crate) unit: Option<Box<str>>,
+    pub(crate) reserve: u64,
+}
+
+impl Applicant {
+    /// What the job needs from the rates that all tenants of its quota share.
+    pub(crate) fn quota_needs(&self) -> impl Iterator<Item = Need<'_>> {
+        let stored = self.quota.as_deref().into_iter();
+        stored.flat_map(move |StoredQuota { quota, windows, .. }| {
+            quota
+                .rates
+                .iter()
+                .zip(windows)
+                .map(move |(rate, (scope, window))| Need {
+                    window: Cow::Borrowed(window),
+                    scope: Some(*scope),
+                    rate,
+                    cost: self.cost_of_rate(window, &rate.unit),
+                    is_tenants: false,
+                    quota,
+                    priority: self.priority(),
+                })
+        })
+    }
+}
+
+impl<'a> Gates<'a> {
+    /// What a job needs from its quota in gate order: its tenant's rates, then the quota's (S80).
+    pub(crate) fn needs_of(self, it: &'a Applicant) -> impl Iterator<Item = Need<'a>> {
+        self.tenant_needs_of(it).chain(it.quota_needs())
+    }
+
+    pub(crate) fn tenant_needs_of(self, it: &'a Applicant) -> impl Iterator<Item = Need<'a>> {
+        let limited = it.quota.as_deref().zip(it.queue.tenant.as_deref());
+        limited
+            .into_iter()
+            .flat_map(move |(StoredQuota { quota, .. }, tenant)| {
+                quota.per_tenant.rates.iter().map(move |rate| {
+                    let window = rate.bucket_id(&quota.name, Some(tenant));
+                    Need {
+                        scope: self.windows.number(&window),
+                        cost: it.cost_of_rate(&window, &rate.unit),
+                        window: Cow::Owned(window),
+                        rate,
+                        is_tenants: true,
+                        quota,
+                        priority: it.priority(),
+                    }
+                })
+            })
+    }
+
+    /// The scopes of a job's pool, its quota's other rates and its buckets, in gate order. An unused
+    /// bucket has none.
+    pub(crate) fn shared_rates_of(self, it: &Applicant) -> impl Iterator<Item = ScopeNumber> {
+        let of_quota = it
+            .quota
+            .iter()
+            .flat_map(|stored| stored.scopes(it.pool).skip(1));
+        let buckets = it.interned.rules.buckets.iter();
+        let buckets = buckets.filter_map(move |bucket| self.windows.number(&bucket.name));
+        core::iter::once(it.pool).chain(of_quota).chain(buckets)
+    }
+
+    /// What a job needs from one window, if that is a rate of its quota.
+    pub(crate) fn need_at(self, it: &'a Applicant, scope: ScopeNumber) -> Option<Need<'a>> {
+        let needs = it.quota_needs().chain(self.tenant_needs_of(it));
+        needs.into_iter().find(|need| need.scope == Some(scope))
+    }
+
+    /// Whether one of a job's rate gates is its quota's, and not a bucket of its own.
+    pub(crate) fn is_quota_window(self, it: &Applicant, scope: ScopeNumber) -> bool {
+        let is_bucket = || {
+            self.windows
+                .scope(scope)
+                .is_some_and(|it| is_quota_bucket(&it.name))
+        };
+        it.quota.is_some() && (scope == it.pool || is_bucket())
+    }
+
+    /// Whether a governed job can never pass this gate as things stand (S81).
+    pub(super) fn exceeds_quota_at(self, it: &Applicant, scope: ScopeNumber) -> bool {
+        let need = it.quota.as_ref().and_then(|_| self.need_at(it, scope));
+        need.is_some_and(|need| {
+            let sizes = self.windows.named_rate_override(&need.window);
+            // A count of 0 blocks every job, so the first one may as well hold the gate.
+            need.units(sizes).is_none() && sizes.count != Some(0)
+        })
+    }
+
+    /// All windows of a job whose pool has this name, in gate order (S12, S80).
+    pub(crate) fn windows_of(self, it: &Applicant, pool: &str) -> Vec<JobWindow> {
+        let of_quota = self.needs_of(it).map(|need| JobWindow {
+            rate: need.rate.settings(),
+            cost: need.cost,
+            unit: Some(need.rate.unit.clone()),
+            reserve: need.reserve(self.windows.named_rate_override(&need.window)),
+            name: need.window.into_owned(),
+        });
+        let own = it.interned.pool_rate.filter(|_| it.quota.is_none());
+        let declared = own
+            .map(|rate| (pool, rate))
+            .into_iter()
+            .chain(it.interned.buckets());
+        let declared = declared.map(|(name, rate)| JobWindow {
+            name: name.into(),
+            rate,
+            cost: it.cost_of(name),
+            unit: None,
+            reserve: 0,
+        });
+        of_quota.chain(declared).collect()
+    }
+
+    /// `windows_of` a job. Empty unless it has a pool.
+    pub(crate) fn windows_of_job(self, number: JobNumber) -> Vec<JobWindow> {
+        let windows =
+            |it: Applicant| Some(self.windows_of(&it, &self.windows.scope(it.pool)?.name));
+        self.applicant(number).and_then(windows).unwrap_or_default()
+    }
+
+    /// The units that the job needs left in its pool's window or one of its buckets: its cost, and
+    /// any reserve (S85). `None` if it has no rate there (S34).
+    pub(crate) fn cost_at(self, it: &Applicant, scope: ScopeNumber) -> Option<u64> {
+        if self.is_quota_window(it, scope) {
+            let need = self.need_at(it, scope)?;
+            return Some(need.cost + need.reserve(self.windows.named_rate_override(&need.window)));
+        }
+        if scope == it.pool && it.interned.pool_rate.is_none() {
+            return None;
+        }
+        let cost = || {
+            Some(
+                it.options
+                    .as_ref()?
+                    .cost_of(&self.windows.scope(scope)?.name),
+            )
+        };
+        Some(cost().unwrap_or(1))
+    }
+
+    /// The reserve that work of this priority leaves in one of the job's windows (S85).
+    pub(crate) fn reserve_at(self, it: &Applicant, scope: ScopeNumber, priority: i8) -> u64 {
+        self.need_at(it, scope).map_or(0, |need| {
+            let sizes = self.windows.named_rate_override(&need.window);
+            need.at_priority(priority).reserve(sizes)
+        })
+    }
+
+    /// The mode of the job's limit at this gate, if it is a rate.
+    pub(crate) fn mode_at(self, it: &Applicant, gate: Gate) -> Option<Mode> {
+        let rules = &it.interned.rules;
+        match gate {
+            Gate::Rate(scope) if self.is_quota_window(it, scope) => {
+                rules.mode.filter(|_| !it.interned.names_quota)
+            }
+            Gate::Rate(scope) if scope == it.pool => rules.rate.and(rules.mode),
+            Gate::Rate(scope) => {
+                let name = &self.windows.scope(scope)?.name;
+                let bucket = rules.buckets.iter().find(|bucket| bucket.name == *name);
+                bucket.map(|bucket| bucket.mode)
+            }
+            Gate::Due | Gate::Slot | Gate::TenantSlot | Gate::Server => None,
+        }
+    }
+
+    /// The pool and tenant of a per-tenant window.
+    pub(crate) fn tenant_at(self, scope: ScopeNumber) -> Option<(ScopeNumber, Arc<str>)> {
+        let QuotaWindow { quota, tenant, .. } =
+            QuotaWindow::parse(&self.windows.scope(scope)?.name)?;
+        Some((self.definitions.quota_named(&quota).ok()?.0, tenant?.into()))
+    }
+}

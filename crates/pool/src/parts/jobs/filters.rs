@@ -1,0 +1,122 @@
+//! Keeps the indexes of job filters up to date (S99).
+
+use crate::model::attribute::find_attribute;
+use crate::model::command::Executor;
+use crate::model::interned_spec::pool_name_of;
+use crate::model::job::{Job, JobNumber, State};
+use crate::model::retention::JobResult;
+use crate::model::time::Instant;
+use crate::parts::jobs::Jobs;
+use crate::parts::jobs::index::listing::{
+    ABORTED, COMPLETE, Class, Labels, Listing, OpenFailures, reason_bit,
+};
+use crate::parts::jobs::index::postings::Summary;
+use alloc::boxed::Box;
+use alloc::string::String;
+
+/// What the indexes know of a job.
+struct Listed {
+    labels: Labels,
+    class: Class,
+    summary: Summary,
+    /// Set for a failed worker job that was not rerun, with its pool if that is shared.
+    open_failure: Option<Option<Box<str>>>,
+}
+
+/// The time by which a job is filtered: its end, or its launch while it is unfinished.
+pub(crate) fn listed_time(job: &Job) -> Instant {
+    match &job.state {
+        State::Ended(end) => end.at,
+        _ => job.launched_at,
+    }
+}
+
+impl Jobs {
+    pub(crate) fn listing(&self) -> &Listing {
+        &self.listing
+    }
+
+    pub(crate) fn open_failures(&self) -> &OpenFailures {
+        &self.open_failures
+    }
+
+    fn listed(&self, number: JobNumber) -> Option<Listed> {
+        let job = self.get(number)?;
+        let spec = self.interner.get(job.terms)?;
+        let (result, attributes) = (JobResult::of(job), self.attributes(number));
+        // Finished takes and duplicates are kept only for their idempotency (S86, S101).
+        if result.is_some() && (spec.is_take || find_attribute!(attributes, DuplicateOf).is_some())
+        {
+            return None;
+        }
+        let is_shared = job.unresolved.is_none() && !spec.has_own_pool(job.parent.as_deref());
+        let pool = is_shared.then(|| pool_name_of(job, spec));
+        let labels = Labels::new([
+            spec.terms.event.as_deref(),
+            pool.as_deref(),
+            self.launch_options(number).tenant.as_deref(),
+            self.job_owner(number),
+        ]);
+        let end = match &job.state {
+            State::Ended(end) => end
+                .result
+                .err()
+                .map_or(COMPLETE, |it| ABORTED | reason_bit(it)),
+            _ => 0,
+        };
+        let is_retried = find_attribute!(attributes, RetriedAs).is_some();
+        let is_open = result == Some(JobResult::Failed)
+            && !is_retried
+            && spec.terms.executor == Executor::Server;
+        let at = listed_time(job);
+        Some(Listed {
+            labels,
+            class: Class { result, is_retried },
+            summary: Summary {
+                earliest: at,
+                latest: at,
+                bits: labels.bits(end),
+            },
+            open_failure: is_open.then(|| pool.map(Box::from)),
+        })
+    }
+
+    pub(super) fn list_job(&mut self, number: JobNumber) {
+        let Some(it) = self.listed(number) else {
+            return;
+        };
+
+        self.listing
+            .insert(number, &it.labels, it.class, &it.summary);
+        if let Some(pool) = it.open_failure {
+            self.open_failures
+                .insert(pool.as_deref(), it.summary.latest, number);
+        }
+    }
+
+    pub(super) fn unlist_job(&mut self, number: JobNumber) {
+        let Some(it) = self.listed(number) else {
+            return;
+        };
+
+        self.listing.remove(number, &it.labels, it.class);
+        if let Some(pool) = it.open_failure {
+            self.open_failures
+                .remove(pool.as_deref(), it.summary.latest, number);
+        }
+    }
+
+    pub(super) fn check_listing(&self) -> Result<(), String> {
+        let (mut listing, mut failures) = (Listing::default(), 0);
+        for (number, _) in self.tables.jobs.iter() {
+            if let Some(it) = self.listed(number) {
+                listing.insert(number, &it.labels, it.class, &it.summary);
+                failures += usize::from(it.open_failure.is_some());
+            }
+        }
+        if listing.sizes() != self.listing.sizes() || failures != self.open_failures.all.len() {
+            return Err("the filter indexes do not match the jobs".into());
+        }
+        Ok(())
+    }
+}

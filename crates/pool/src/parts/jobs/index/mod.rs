@@ -1,0 +1,10 @@
+//! Indexes derived from the jobs' rows. Snapshots omit them.
+
+pub(super) mod finished;
+pub(super) mod interner;
+pub(super) mod job_ids;
+pub(super) mod listing;
+pub(super) mod members;
+pub(super) mod postings;
+pub(super) mod sizes;
+pub(super) mod states;

@@ -1,0 +1,102 @@
+//! Running totals of the memory that jobs use (S57).
+
+use crate::model::job::TermsNumber;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+
+/// A row that counts once, however many jobs refer to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SharedRow {
+    Spec(TermsNumber),
+    Params(u64),
+}
+
+/// The bytes that one job owns, and the rows that it shares with their sizes.
+#[derive(Clone, Debug)]
+pub(crate) struct Footprint {
+    pub(crate) own_bytes: u64,
+    pub(crate) shared: [Option<(SharedRow, u64)>; 2],
+    pub(crate) is_finished: bool,
+    pub(crate) owner: Option<Arc<str>>,
+}
+
+/// The size of a set of jobs.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Total {
+    pub(crate) bytes: u64,
+    references: BTreeMap<SharedRow, u64>,
+}
+
+impl Total {
+    fn add(&mut self, job: &Footprint) {
+        self.bytes += job.own_bytes;
+        for (row, bytes) in job.shared.into_iter().flatten() {
+            let references = self.references.entry(row).or_default();
+            *references += 1;
+            if *references == 1 {
+                self.bytes += bytes;
+            }
+        }
+    }
+
+    fn remove(&mut self, job: &Footprint) {
+        self.bytes = self.bytes.saturating_sub(job.own_bytes);
+        for (row, bytes) in job.shared.into_iter().flatten() {
+            match self.references.get_mut(&row) {
+                Some(references) if *references > 1 => *references -= 1,
+                _ => {
+                    self.references.remove(&row);
+                    self.bytes = self.bytes.saturating_sub(bytes);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn refers_to(&self, row: SharedRow) -> bool {
+        self.references.contains_key(&row)
+    }
+
+    /// The same total with the reference counts of only these rows, for a dry run.
+    pub(crate) fn partial(&self, rows: &[SharedRow]) -> Total {
+        let counted = |row: &SharedRow| Some((*row, *self.references.get(row)?));
+        Total {
+            bytes: self.bytes,
+            references: rows.iter().filter_map(counted).collect(),
+        }
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Sizes {
+    pub(crate) all: Total,
+    pub(crate) unfinished: Total,
+    /// The number of unfinished jobs of each owner that has any (S106).
+    pub(crate) owners: BTreeMap<Arc<str>, u64>,
+}
+
+impl Sizes {
+    pub(crate) fn add(&mut self, job: &Footprint) {
+        self.all.add(job);
+        if !job.is_finished {
+            self.unfinished.add(job);
+            if let Some(owner) = &job.owner {
+                *self.owners.entry(Arc::clone(owner)).or_default() += 1;
+            }
+        }
+    }
+
+    pub(crate) fn remove(&mut self, job: &Footprint) {
+        self.all.remove(job);
+        if !job.is_finished {
+            self.unfinished.remove(job);
+            if let Some(owner) = &job.owner {
+                match self.owners.get_mut(owner) {
+                    Some(count) if *count > 1 => *count -= 1,
+                    _ => {
+                        self.owners.remove(owner);
+                    }
+                }
+            }
+        }
+    }
+}

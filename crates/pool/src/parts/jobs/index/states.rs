@@ -1,0 +1,216 @@
+//! Unfinished jobs by state, deadline, server and tenant.
+
+use crate::collections::ranked::Ranked;
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::collections::violations::Required;
+use crate::model::job::{Job, JobNumber, ScopeNumber, ServerNumber, State};
+use crate::model::time::Instant;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+/// What a job's deadline is for. Its state decides which one it has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Timer {
+    /// A delayed job becomes due.
+    Delay,
+    /// A starting job must be confirmed.
+    Confirmation,
+    /// An active job is told to stop.
+    TimeLimit,
+}
+
+/// Everything about a job that decides its entries in the index. The default has none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Placement {
+    deadline: Option<(Timer, Instant)>,
+    delayed_in: Option<ScopeNumber>,
+    running_in: Option<(ScopeNumber, Option<ServerNumber>)>,
+    is_leased: bool,
+}
+
+impl Placement {
+    pub(crate) fn of(job: &Job) -> Placement {
+        Placement {
+            deadline: match &job.state {
+                State::Delayed { due } => Some((Timer::Delay, *due)),
+                State::Starting(attempt) => attempt.deadline.map(|at| (Timer::Confirmation, at)),
+                State::Active(attempt) => attempt.deadline.map(|at| (Timer::TimeLimit, at)),
+                State::Queued | State::Ended(_) => None,
+            },
+            delayed_in: job
+                .pool
+                .filter(|_| matches!(job.state, State::Delayed { .. })),
+            running_in: job.pool.zip(job.current().map(|attempt| attempt.server)),
+            is_leased: job.lease.is_some(),
+        }
+    }
+
+    pub(crate) fn is_running(self) -> bool {
+        self.running_in.is_some()
+    }
+}
+
+/// *Running* means starting or active.
+#[derive(Debug, Default)]
+pub(crate) struct StateIndex {
+    deadlines: [SortedSet<(Instant, JobNumber)>; 3],
+    delayed: SortedMap<ScopeNumber, u64>,
+    running: SortedMap<ScopeNumber, Ranked>,
+    running_total: u64,
+    on_servers: SortedSet<(ServerNumber, JobNumber)>,
+    tenant_slots: SortedMap<(ScopeNumber, Arc<str>), u64>,
+    leased: SortedSet<JobNumber>,
+}
+
+impl StateIndex {
+    pub(crate) fn deadlines(&self, timer: Timer) -> &SortedSet<(Instant, JobNumber)> {
+        &self.deadlines[timer as usize]
+    }
+
+    /// The jobs whose deadline has been reached, earliest first.
+    pub(crate) fn due(&self, timer: Timer, now: Instant) -> impl Iterator<Item = JobNumber> {
+        self.deadlines(timer)
+            .iter()
+            .map_while(move |(at, job)| (*at <= now).then_some(*job))
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.deadlines
+            .iter()
+            .filter_map(SortedSet::next_deadline)
+            .min()
+    }
+
+    pub(crate) fn delayed_in(&self, pool: ScopeNumber) -> u64 {
+        self.delayed.get(&pool).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn running_total(&self) -> u64 {
+        self.running_total
+    }
+
+    /// The running jobs of a pool, borrowers included, in launch order.
+    pub(crate) fn running_in(&self, pool: ScopeNumber) -> impl Iterator<Item = JobNumber> {
+        self.running
+            .get(&pool)
+            .into_iter()
+            .flat_map(Ranked::iter)
+            .map(JobNumber)
+    }
+
+    pub(crate) fn newest_running(&self, pool: ScopeNumber) -> Option<JobNumber> {
+        self.running.get(&pool)?.last().map(JobNumber)
+    }
+
+    /// The running jobs of a server, in launch order.
+    pub(crate) fn on_server(&self, server: ServerNumber) -> impl Iterator<Item = JobNumber> {
+        let all = (server, JobNumber(0))..=(server, JobNumber(u64::MAX));
+        self.on_servers.range(all).map(|(_, job)| *job)
+    }
+
+    /// The number of a pool's slots that a tenant uses.
+    pub(crate) fn slots_of(&self, pool: ScopeNumber, tenant: &Arc<str>) -> u64 {
+        self.tenant_slots
+            .get(&(pool, Arc::clone(tenant)))
+            .copied()
+            .unwrap_or(0)
+    }
+
+    /// The next tenant by name that uses a slot of the pool.
+    pub(crate) fn tenant_after(&self, pool: ScopeNumber, tenant: &Arc<str>) -> Option<Arc<str>> {
+        let later = (
+            Bound::Excluded((pool, Arc::clone(tenant))),
+            Bound::Unbounded,
+        );
+        let ((of, next), _) = self.tenant_slots.range(later).next()?;
+        (*of == pool).then(|| Arc::clone(next))
+    }
+
+    /// The jobs with a caller's lease, in launch order.
+    pub(crate) fn leased(&self) -> impl Iterator<Item = JobNumber> {
+        self.leased.iter().copied()
+    }
+
+    /// Moves a job. `tenant` is needed only if the job begins or ceases to run.
+    pub(crate) fn update(
+        &mut self,
+        job: JobNumber,
+        before: Placement,
+        after: Placement,
+        tenant: Option<Arc<str>>,
+    ) {
+        if before.deadline != after.deadline {
+            if let Some((timer, at)) = before.deadline {
+                self.deadlines[timer as usize].remove(&(at, job));
+            }
+            if let Some((timer, at)) = after.deadline {
+                self.deadlines[timer as usize].insert((at, job));
+            }
+        }
+        if let Some(pool) = after.delayed_in {
+            *self.delayed.entry(pool).or_default() += 1;
+        }
+        if let Some(pool) = before.delayed_in {
+            decrement(&mut self.delayed, &pool);
+        }
+        if after.is_leased && !before.is_leased {
+            self.leased.insert(job);
+        } else if before.is_leased && !after.is_leased {
+            self.leased.remove(&job);
+        }
+        match (before.running_in, after.running_in) {
+            (None, Some((pool, server))) => {
+                self.running_total += 1;
+                self.running.entry(pool).or_default().insert(job.0);
+                self.on_servers.extend(server.map(|server| (server, job)));
+                if let Some(tenant) = tenant {
+                    *self.tenant_slots.entry((pool, tenant)).or_default() += 1;
+                }
+            }
+            (Some((pool, server)), None) => {
+                if let Some(jobs) = self.running.get_mut(&pool).required() {
+                    self.running_total -= u64::from(jobs.remove(job.0));
+                    if jobs.is_empty() {
+                        self.running.remove(&pool);
+                    }
+                }
+                if let Some(server) = server {
+                    self.on_servers.remove(&(server, job));
+                }
+                if let Some(tenant) = tenant {
+                    decrement(&mut self.tenant_slots, &(pool, tenant));
+                }
+            }
+            (Some(_), Some(_)) | (None, None) => {}
+        }
+    }
+
+    /// Compares the contents. The shape of a `Ranked` depends on its history.
+    pub(crate) fn matches(&self, other: &StateIndex) -> bool {
+        let running = |index: &StateIndex| {
+            Vec::from_iter(
+                index
+                    .running
+                    .iter()
+                    .map(|(pool, jobs)| (*pool, Vec::from_iter(jobs.iter()))),
+            )
+        };
+        running(self) == running(other)
+            && self.running_total == other.running_total
+            && self.deadlines == other.deadlines
+            && self.delayed == other.delayed
+            && self.on_servers == other.on_servers
+            && self.tenant_slots == other.tenant_slots
+            && self.leased == other.leased
+    }
+}
+
+fn decrement<K: Ord>(counts: &mut SortedMap<K, u64>, key: &K) {
+    match counts.get_mut(key).required() {
+        Some(count) if *count > 1 => *count -= 1,
+        _ => {
+            counts.remove(key);
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Stores a new job with everything that belongs to it.
+
+use crate::collections::digest::hash_of;
+use crate::collections::violations::Required;
+use crate::model::access::JobOrigin;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::format::Features;
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::{Difference, Job, JobNumber, Note, ScopeNumber, State, TermsNumber};
+use crate::model::job_spec::Terms;
+use crate::model::quota::LaunchOptions;
+use crate::parts::jobs::Jobs;
+use crate::parts::jobs::index::states::Placement;
+use crate::parts::jobs::params::NewParams;
+use crate::schema::header::Header;
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+pub(crate) struct NewJob<'a> {
+    pub(crate) job: Job,
+    pub(crate) owner: Option<Arc<str>>,
+    pub(crate) options: Option<Arc<LaunchOptions>>,
+    pub(crate) params: Option<NewParams<'a>>,
+    pub(crate) attributes: &'a [Attribute],
+}
+
+impl Jobs {
+    /// Finds or stores a spec. A new one must be given to a job in the same command.
+    pub(crate) fn intern(&mut self, spec: Cow<'_, Terms>, header: &mut Header) -> TermsNumber {
+        if let Some(number) = self.interner.find(&spec) {
+            return number;
+        }
+        header.last.terms += 1;
+        let (number, spec) = (TermsNumber(header.last.terms), Arc::new(spec.into_owned()));
+        self.tables.terms.insert(number, Arc::clone(&spec));
+        self.interner.insert(number, spec);
+        number
+    }
+
+    /// Stores a job under the next number. An old row that has its id is renamed or evicted.
+    pub(crate) fn insert(&mut self, new: NewJob<'_>, header: &mut Header) -> JobNumber {
+        header.last.job += 1;
+        header.unfinished += u64::from(!matches!(new.job.state, State::Ended(_)));
+        let (number, features) = (JobNumber(header.last.job), header.features());
+        // First, because the old row may be the only other user of the spec.
+        self.interner.acquire_spec(new.job.terms).required();
+        self.free_id(&new.job.id);
+        self.tables.jobs.insert(number, new.job);
+        if let Some(params) = new.params {
+            self.store_params(number, params, features);
+        }
+        if let Some(options) = new.options {
+            self.tables.job_options.insert(number, options);
+        }
+        self.store_attributes(number, new.owner, new.attributes, features);
+        self.index_job(number);
+        number
+    }
+
+    /// Format 2 has no attribute lists, and keeps a trace context with the owner.
+    fn store_attributes(
+        &mut self,
+        job: JobNumber,
+        owner: Option<Arc<str>>,
+        attributes: &[Attribute],
+        features: Features,
+    ) {
+        let mut origin = JobOrigin { owner, trace: None };
+        if features.has_attributes() {
+            let listed = attributes.iter().filter(|it| it.is_listed_on_job());
+            let listed: Vec<_> = listed.cloned().collect();
+            if !listed.is_empty() {
+                self.tables.job_attributes.insert(job, listed.into());
+            }
+        } else {
+            origin.trace = find_attribute!(attributes, Trace).copied();
+        }
+        if origin.owner.is_some() || origin.trace.is_some() {
+            self.tables.job_origins.insert(job, origin);
+        }
+    }
+
+    /// Adds a new or restored job to every index.
+    pub(super) fn index_job(&mut self, number: JobNumber) {
+        let Some(job) = self.tables.jobs.get(&number).required() else {
+            return;
+        };
+        self.job_ids.insert(hash_of(&*job.id), number);
+        let tenant = job.current().and_then(|_| self.slot_tenant(number));
+        self.states
+            .update(number, Placement::default(), Placement::of(job), tenant);
+        if let State::Ended(end) = &job.state {
+            self.finished.insert(self.tier_of(job), (end.at, number));
+        }
+        if let Some(pool) = job.pool
+            && let Some(spec) = self.interner.get(job.terms).required()
+        {
+            self.members.join(pool, job.terms, spec, number);
+        }
+        self.count_and_list(number);
+    }
+
+    /// A warning for each limit on which a job with this spec would disagree with its pool (S35).
+    pub(crate) fn mismatches(
+        &self,
+        pool: ScopeNumber,
+        spec: TermsNumber,
+        interned: &InternedSpec,
+    ) -> Vec<Note> {
+        let named = |(other, mut difference): (JobNumber, Difference)| {
+            if let Some(other) = self.get(other).required() {
+                difference.job = Arc::clone(&other.id);
+            }
+            Note::Differs(Box::new(difference))
+        };
+        let differences = self.members.differences(pool, spec, interned);
+        differences.into_iter().map(named).collect()
+    }
+}

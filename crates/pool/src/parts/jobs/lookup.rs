@@ -1,0 +1,141 @@
+//! Reads jobs and the rows that belong to them.
+
+use crate::collections::digest::hash_of;
+use crate::collections::violations::Required;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::{Job, JobNumber, Note, TermsNumber};
+use crate::model::job_spec::Terms;
+use crate::model::quota::LaunchOptions;
+use crate::model::retention::Tier;
+use crate::model::time::Instant;
+use crate::model::trace::TraceContext;
+use crate::parts::jobs::Jobs;
+use crate::parts::jobs::index::interner::Interner;
+use crate::parts::jobs::index::members::Members;
+use crate::parts::jobs::index::states::StateIndex;
+use alloc::sync::Arc;
+
+impl Jobs {
+    pub(crate) fn len(&self) -> usize {
+        self.tables.jobs.len()
+    }
+
+    pub(crate) fn get(&self, number: JobNumber) -> Option<&Job> {
+        self.tables.jobs.get(&number)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (JobNumber, &Job)> {
+        self.tables.jobs.iter()
+    }
+
+    pub(crate) fn spec(&self, number: TermsNumber) -> Option<&Arc<Terms>> {
+        self.tables.terms.get(&number)
+    }
+
+    pub(crate) fn interner(&self) -> &Interner {
+        &self.interner
+    }
+
+    /// Unfinished jobs by state, deadline and server.
+    pub(crate) fn states(&self) -> &StateIndex {
+        &self.states
+    }
+
+    /// Unfinished jobs by pool and spec.
+    pub(crate) fn members(&self) -> &Members {
+        &self.members
+    }
+
+    pub(crate) fn owner(&self, job: JobNumber) -> Option<&Arc<str>> {
+        self.tables.job_origins.get(&job)?.owner.as_ref()
+    }
+
+    /// The owner of the key that launched a job.
+    pub(crate) fn job_owner(&self, job: JobNumber) -> Option<&str> {
+        self.tables.job_origins.get(&job)?.owner.as_deref()
+    }
+
+    /// The job with this id, or the one that the launch with this id joined (S101).
+    pub(crate) fn number_of_job(&self, id: &str) -> Option<JobNumber> {
+        self.job_behind(self.row_with_id(id)?)
+    }
+
+    /// The job that a row stands for, if it is retained.
+    pub(crate) fn job_behind(&self, row: JobNumber) -> Option<JobNumber> {
+        match find_attribute!(self.attributes(row), DuplicateOf) {
+            Some(joined) => self.get(*joined).map(|_| *joined),
+            None => Some(row),
+        }
+    }
+
+    pub(crate) fn row_with_id(&self, id: &str) -> Option<JobNumber> {
+        let predicate = |number| self.get(number).is_some_and(|job| &*job.id == id);
+        self.job_ids.find(hash_of(id), predicate)
+    }
+
+    pub(crate) fn interned(&self, job: &Job) -> Arc<InternedSpec> {
+        match self.interner.get(job.terms) {
+            Some(interned) => Arc::clone(interned),
+            // Every job holds a reference to its spec; see `check_invariants`.
+            None => unreachable!("a job's spec is missing"),
+        }
+    }
+
+    pub(super) fn tier_of(&self, job: &Job) -> Tier {
+        let spec = self.interner.get(job.terms);
+        spec.required()
+            .map_or(Tier::Ordinary, |spec| Tier::of(job, &spec.terms))
+    }
+
+    /// The costs and tenant that a job was launched with.
+    pub(crate) fn launch_options(&self, job: JobNumber) -> &LaunchOptions {
+        static NONE: LaunchOptions = LaunchOptions::NONE;
+        self.options(job).map_or(&NONE, |options| options)
+    }
+
+    pub(crate) fn options(&self, job: JobNumber) -> Option<&Arc<LaunchOptions>> {
+        let is_used = self.tables.job_options.len() > 0;
+        is_used.then(|| self.tables.job_options.get(&job))?
+    }
+
+    /// The attributes of a job, except those in `launch_options`.
+    pub(crate) fn attributes(&self, job: JobNumber) -> &[Attribute] {
+        if self.tables.job_attributes.len() == 0 {
+            return &[];
+        }
+        self.tables
+            .job_attributes
+            .get(&job)
+            .map_or(&[], |list| list)
+    }
+
+    /// The trace context of a job's launch (S61).
+    pub(crate) fn trace_context(&self, job: &str) -> Option<TraceContext> {
+        let job = self.number_of_job(job)?;
+        let listed = find_attribute!(self.attributes(job), Trace).copied();
+        listed.or_else(|| self.tables.job_origins.get(&job)?.trace)
+    }
+
+    /// When the queue timeout of a job ends, unless the job has been active (S88).
+    pub(crate) fn queue_deadline(&self, number: JobNumber) -> Option<Instant> {
+        let deadline = *find_attribute!(self.attributes(number), QueueDeadline)?;
+        let mut meta = self.get(number)?.meta.iter();
+        // The log drops lines only after many attempts.
+        let has_run = meta.any(|it| matches!(it.note, Note::Confirmed { .. } | Note::LinesLeftOut));
+        (!has_run).then_some(deadline)
+    }
+
+    /// Whether a job runs in the slot of another, and so does not count as running (S115).
+    pub(crate) fn borrows_slot(&self, number: JobNumber) -> bool {
+        find_attribute!(self.attributes(number), Borrows).is_some()
+    }
+
+    /// The tenant whose slot a job uses while it runs. A borrower uses none.
+    pub(crate) fn slot_tenant(&self, number: JobNumber) -> Option<Arc<str>> {
+        self.options(number)?
+            .tenant
+            .clone()
+            .filter(|_| !self.borrows_slot(number))
+    }
+}

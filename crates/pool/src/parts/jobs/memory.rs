@@ -1,0 +1,191 @@
+//! Tracks the size of jobs and enforces the memory budget (S57).
+
+use crate::collections::sorted::SortedMap;
+use crate::model::format::Features;
+use crate::model::job::{JobNumber, State};
+use crate::model::limits::within;
+use crate::model::memory::{
+    BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, MemoryUsage, attributes_bytes,
+    job_bytes, options_bytes,
+};
+use crate::model::outcome::{Outcome, Refusal};
+use crate::parts::jobs::Jobs;
+use crate::parts::jobs::index::sizes::{Footprint, SharedRow, Sizes};
+use crate::parts::jobs::params::params_key;
+use crate::schema::header::Header;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+impl Jobs {
+    /// The memory budget and its use.
+    pub(crate) fn memory(&self, features: Features) -> MemoryUsage {
+        MemoryUsage {
+            budget_bytes: self.budget_bytes(features),
+            used_bytes: self.sizes.all.bytes,
+            unfinished_bytes: self.sizes.unfinished.bytes,
+        }
+    }
+
+    pub(crate) fn budget_bytes(&self, features: Features) -> Option<u64> {
+        let stored = || self.tables.memory_budget.get(&()).copied();
+        features
+            .has_memory_budget()
+            .then(|| stored().unwrap_or(BUDGET_BYTES_DEFAULT))
+    }
+
+    pub(crate) fn set_memory_budget(&mut self, bytes: u64) -> Result<Outcome, Refusal> {
+        within("budget_bytes", bytes, BUDGET_BYTES_MIN, BUDGET_BYTES_MAX)
+            .map_err(Refusal::Invalid)?;
+        self.tables.memory_budget.insert((), bytes);
+        Ok(Outcome::Done)
+    }
+
+    /// Gives an upgraded cluster a budget with room above its jobs, so that none is evicted or rejected.
+    pub(crate) fn set_first_budget(&mut self) {
+        let needed = self.sizes.all.bytes + self.sizes.all.bytes / 4;
+        if needed > BUDGET_BYTES_DEFAULT {
+            self.tables.memory_budget.insert((), needed);
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn add_unfinished_bytes(&mut self, bytes: u64) {
+        self.sizes.all.bytes += bytes;
+        self.sizes.unfinished.bytes += bytes;
+    }
+
+    pub(crate) fn unfinished_of(&self, owner: &str) -> u64 {
+        self.sizes.owners.get(owner).copied().unwrap_or(0)
+    }
+
+    /// Rejects new jobs at the limit on their number or size (S47, S57).
+    pub(crate) fn check_cluster_room(&self, header: &Header) -> Result<(), Refusal> {
+        let unfinished_max = u64::from(header.settings.unfinished_max);
+        let is_full = header.unfinished >= unfinished_max || self.is_memory_full(header.features());
+        if is_full {
+            Err(Refusal::ClusterFull)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether launches must be rejected, because eviction cannot make room.
+    fn is_memory_full(&self, features: Features) -> bool {
+        self.budget_bytes(features)
+            .is_some_and(|budget| self.sizes.unfinished.bytes >= budget)
+    }
+
+    /// Counts and indexes a job. Call after creating it, or changing its size, pool or result.
+    pub(super) fn count_and_list(&mut self, number: JobNumber) {
+        if let Some(footprint) = self.footprint(number) {
+            self.sizes.add(&footprint);
+        }
+        self.list_job(number);
+        self.track_dedup_key(number, true);
+    }
+
+    /// Undoes `count_and_list`. Call before removing a job or making such a change.
+    pub(super) fn uncount_and_unlist(&mut self, number: JobNumber) {
+        if let Some(footprint) = self.footprint(number) {
+            self.sizes.remove(&footprint);
+        }
+        self.unlist_job(number);
+        self.track_dedup_key(number, false);
+    }
+
+    /// Gives the partial copy of a dry run the budget and memory use of the whole state. `inheritable` are
+    /// the parameters of the copied events.
+    pub(crate) fn adopt_sizes<'a>(
+        &mut self,
+        whole: &Jobs,
+        inheritable: impl Iterator<Item = &'a [u8]>,
+    ) {
+        let mut rows = Vec::from_iter(inheritable.map(params_key).map(SharedRow::Params));
+        rows.extend(
+            self.tables
+                .terms
+                .iter()
+                .map(|(spec, _)| SharedRow::Spec(*spec)),
+        );
+        let omitted = self.omitted_params.insert(SortedMap::default());
+        for (number, _) in self.tables.jobs.iter() {
+            omitted.extend(
+                whole
+                    .params_of(number)
+                    .map(|params| (number, params.len() as u64)),
+            );
+            if let Some(key) = whole.tables.params_keys.get(&number) {
+                self.tables.params_keys.insert(number, *key);
+                rows.push(SharedRow::Params(*key));
+            }
+        }
+        self.sizes = Sizes {
+            all: whole.sizes.all.partial(&rows),
+            unfinished: whole.sizes.unfinished.partial(&rows),
+            ..Sizes::default()
+        };
+        if let Some(bytes) = whole.tables.memory_budget.get(&()) {
+            self.tables.memory_budget.insert((), *bytes);
+        }
+    }
+
+    pub(super) fn check_sizes(&self) -> Result<(), String> {
+        let usage = self.recount_sizes();
+        if usage != self.sizes {
+            return Err(format!("{usage:?} in use, {:?} counted", self.sizes));
+        }
+        let mut shared = self.tables.shared_params.iter();
+        if shared.any(|(key, _)| !usage.all.refers_to(SharedRow::Params(*key))) {
+            return Err("shared parameters are unused".into());
+        }
+        Ok(())
+    }
+
+    /// Computes the usage from the tables.
+    fn recount_sizes(&self) -> Sizes {
+        let mut usage = Sizes::default();
+        for footprint in self
+            .tables
+            .jobs
+            .iter()
+            .filter_map(|(number, _)| self.footprint(number))
+        {
+            usage.add(&footprint);
+        }
+        usage
+    }
+
+    fn footprint(&self, number: JobNumber) -> Option<Footprint> {
+        let job = self.get(number)?;
+        let spec = self.interner.get(job.terms)?;
+        let params_bytes = match self.params_of(number) {
+            Some(params) => params.len() as u64,
+            None => {
+                let omitted = self.omitted_params.as_ref();
+                omitted
+                    .and_then(|sizes| sizes.get(&number).copied())
+                    .unwrap_or(0)
+            }
+        };
+        let (own_params, shared_params) = match self.tables.params_keys.get(&number) {
+            Some(key) => (0, Some((SharedRow::Params(*key), params_bytes))),
+            None => (params_bytes, None),
+        };
+        let options = self.options(number).map_or(0, |it| options_bytes(job, it))
+            + attributes_bytes(self.attributes(number));
+        Some(Footprint {
+            own_bytes: job_bytes(job, &spec.terms, &spec.rules) + own_params + options,
+            shared: [
+                Some((SharedRow::Spec(job.terms), spec.bytes)),
+                shared_params,
+            ],
+            is_finished: matches!(job.state, State::Ended(_)),
+            owner: self
+                .tables
+                .job_origins
+                .get(&number)
+                .and_then(|it| it.owner.clone()),
+        })
+    }
+}

@@ -1,0 +1,146 @@
+//! The jobs: their rows, ids, states, listings and retention.
+//!
+//! ```text
+//! insert ─► queued ─start─► starting ─confirm─► active
+//!            │ ▲ ▲             │                  │
+//!      delay ▼ │ └─────────────┴──── release ─────┘
+//!          delayed         queued or delayed ─finish─► ended ─evict─► gone
+//! ```
+//!
+//! This part records each step, and decides none but eviction. `queued` is also the state of a job
+//! between two steps of one command. Waiters knows whether it is really in a queue.
+
+mod dedup_keys;
+mod filters;
+mod idempotency;
+mod index;
+mod insertion;
+mod leases;
+mod lookup;
+mod memory;
+mod params;
+mod past_attempts;
+mod retention;
+mod tables;
+mod transitions;
+
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::collections::violations::Required;
+use crate::model::job::{JobNumber, State};
+use crate::parts::jobs::index::finished::Finished;
+use crate::parts::jobs::index::interner::Interner;
+use crate::parts::jobs::index::job_ids::JobIds;
+use crate::parts::jobs::index::listing::{Listing, OpenFailures};
+use crate::parts::jobs::index::sizes::Sizes;
+use crate::parts::jobs::index::states::{Placement, StateIndex};
+use crate::parts::jobs::tables::JobsTables;
+use crate::schema::rows::Row;
+use alloc::borrow::Cow;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+pub(crate) use filters::listed_time;
+pub(crate) use idempotency::fingerprint;
+pub(crate) use index::listing::{ABORTED, COMPLETE, Class, Labels, failures_since, reason_bit};
+pub(crate) use index::members::Members;
+pub(crate) use index::postings::{Direction, Postings, Summary};
+pub(crate) use index::states::Timer;
+pub(crate) use insertion::NewJob;
+pub(crate) use params::NewParams;
+#[cfg(test)]
+pub(crate) use params::params_key;
+pub(crate) use transitions::Released;
+
+/// Invariants:
+/// - Job numbers rise in launch order and are never reused. An id names at most one row.
+/// - A spec or shared parameters are stored exactly while a job refers to them.
+/// - A job has a pool from when its limits are resolved until it ends.
+/// - Every index follows from the rows. A state changes only in `transition`, which updates `states`.
+#[derive(Debug, Default)]
+pub(crate) struct Jobs {
+    tables: JobsTables,
+    job_ids: JobIds,
+    interner: Interner,
+    states: StateIndex,
+    members: Members,
+    finished: Finished,
+    listing: Listing,
+    open_failures: OpenFailures,
+    /// Waiting jobs by the hash of their owner, event and `dedup_key`.
+    dedup_keys: SortedSet<(u64, JobNumber)>,
+    sizes: Sizes,
+    /// Set in the partial copy of a dry run: the sizes of the parameters that were not copied.
+    omitted_params: Option<SortedMap<JobNumber, u64>>,
+}
+
+impl Jobs {
+    pub(crate) fn rebuild_indexes(&mut self) {
+        for (number, spec) in self.tables.terms.iter() {
+            self.interner.insert(*number, Arc::clone(spec));
+        }
+        for (number, spec) in Vec::from_iter(self.iter().map(|(number, job)| (number, job.terms))) {
+            self.interner.acquire_spec(spec).required();
+            self.index_job(number);
+        }
+    }
+
+    /// Checks that the rows which a snapshot row refers to have been loaded.
+    pub(crate) fn check_references(&self, row: &Row<'_>) -> Result<(), &'static str> {
+        match row {
+            Row::Job(_, job) if self.spec(job.terms).is_none() => Err("a job's spec is missing"),
+            Row::ParamsKey(_, key) if self.tables.shared_params.get(key).is_none() => {
+                Err("a job's parameters are missing")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The rows of a job, without its parameters and owner, for the partial copy of a dry run.
+    pub(crate) fn rows_of(&self, number: JobNumber) -> impl Iterator<Item = Row<'_>> {
+        let attributes = self.tables.job_attributes.get(&number);
+        let past = self.tables.past_attempts.get(&number);
+        let rows = [
+            self.get(number)
+                .map(|job| Row::Job(number, Cow::Borrowed(job))),
+            self.options(number)
+                .map(|options| Row::JobOptions(number, Arc::clone(options))),
+            attributes.map(|list| Row::JobAttributes(number, Arc::clone(list))),
+            past.map(|past| Row::PastAttempts(number, Cow::Borrowed(past))),
+        ];
+        rows.into_iter().flatten()
+    }
+
+    pub(crate) fn check_invariants(&self) -> Result<(), String> {
+        let mut states = StateIndex::default();
+        for (number, job) in self.iter() {
+            if self.spec(job.terms).is_none() || self.interner.get(job.terms).is_none() {
+                return Err(format!("{} has no job spec", job.id));
+            }
+            if self.row_with_id(&job.id) != Some(number) {
+                return Err(format!("{} is not found by its id", job.id));
+            }
+            if let State::Ended(end) = &job.state {
+                let is_listed = self
+                    .finished
+                    .tier(self.tier_of(job))
+                    .contains(&(end.at, number));
+                if !is_listed || job.pool.is_some() {
+                    return Err(format!("{} is not indexed as finished", job.id));
+                }
+            }
+            states.update(
+                number,
+                Placement::default(),
+                Placement::of(job),
+                self.slot_tenant(number),
+            );
+        }
+        if !states.matches(&self.states) {
+            return Err("the index of states does not match the jobs".into());
+        }
+        self.check_sizes()?;
+        self.check_listing()
+    }
+}

@@ -1,0 +1,82 @@
+//! What earlier attempts mean for a job's next ones, and the link from a job to its rerun.
+
+use crate::model::attribute::Attribute;
+use crate::model::job::{FAILED_SERVERS_MAX, INTERRUPTIONS_MAX, JobNumber, PastAttempts, State};
+use crate::model::quota::THROTTLES_MAX;
+use crate::model::rerun::JobLink;
+use crate::parts::jobs::Jobs;
+use alloc::sync::Arc;
+
+impl Jobs {
+    /// How often a job was requeued by a throttle (S67).
+    pub(crate) fn throttles(&self, job: JobNumber) -> u32 {
+        self.tables.throttles.get(&job).copied().unwrap_or(0)
+    }
+
+    /// Counts a requeue after a refusal by the vendor. Returns false if the job has had its last.
+    pub(crate) fn count_throttle(&mut self, number: JobNumber) -> bool {
+        let throttles = self.throttles(number);
+        if throttles < THROTTLES_MAX {
+            self.tables.throttles.insert(number, throttles + 1);
+        }
+        throttles < THROTTLES_MAX
+    }
+
+    /// Counts an interruption of an active job that was not told to stop. Returns whether it may be requeued.
+    pub(crate) fn count_interruption(&mut self, number: JobNumber) -> bool {
+        let state = self.get(number).map(|job| &job.state);
+        let mut past = self
+            .tables
+            .past_attempts
+            .get(&number)
+            .cloned()
+            .unwrap_or_default();
+        let may_requeue = matches!(state, Some(State::Active(it)) if it.stop.is_none())
+            && past.interruptions < INTERRUPTIONS_MAX;
+        if may_requeue {
+            past.interruptions += 1;
+            self.tables.past_attempts.insert(number, past);
+        }
+        may_requeue
+    }
+
+    /// Remembers a server on which the job failed, so that its retry can prefer another.
+    pub(crate) fn add_failed_server(&mut self, number: JobNumber, server: &Arc<str>) {
+        let mut past = self.past_attempts_of(number).cloned().unwrap_or_default();
+        past.failed_on.retain(|other| other != server);
+        if past.failed_on.len() == FAILED_SERVERS_MAX {
+            past.failed_on.remove(0);
+        }
+        past.failed_on.push(Arc::clone(server));
+        self.tables.past_attempts.insert(number, past);
+    }
+
+    pub(crate) fn past_attempts_of(&self, number: JobNumber) -> Option<&PastAttempts> {
+        let is_used = self.tables.past_attempts.len() > 0;
+        is_used.then(|| self.tables.past_attempts.get(&number))?
+    }
+
+    /// Drops the row of a job that has ended.
+    pub(super) fn forget_past_attempts(&mut self, number: JobNumber) {
+        if self.past_attempts_of(number).is_some() {
+            self.tables.past_attempts.remove(&number);
+        }
+    }
+
+    pub(crate) fn link_to_rerun(&mut self, original: JobNumber, rerun: JobNumber) {
+        // Admission may still abort a job whose window only takes had used (S89).
+        let admitted = self
+            .get(rerun)
+            .filter(|job| !matches!(job.state, State::Ended(_)));
+        let Some(link) = admitted.map(|job| JobLink::new(rerun, Arc::clone(&job.id))) else {
+            return;
+        };
+        let mut attributes = self.attributes(original).to_vec();
+        attributes.push(Attribute::RetriedAs(link));
+        self.uncount_and_unlist(original);
+        self.tables
+            .job_attributes
+            .insert(original, attributes.into());
+        self.count_and_list(original);
+    }
+}

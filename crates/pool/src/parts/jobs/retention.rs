@@ -1,0 +1,153 @@
+//! Evicts finished jobs (S47, S98).
+
+use crate::collections::digest::hash_of;
+use crate::collections::violations::Required;
+use crate::model::format::Features;
+use crate::model::job::{JobNumber, State, TermsNumber};
+use crate::model::limits::{DURATION_S_MAX, within};
+use crate::model::memory::{GRACE_BYTES_MAX, GRACE_S};
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::retention::{FAILED_RETENTION_S_DEFAULT, SWEPT_PER_ENTRY_MAX, Tier};
+use crate::model::time::Instant;
+use crate::parts::jobs::Jobs;
+use crate::parts::jobs::index::finished::Ending;
+use crate::parts::jobs::index::sizes::Sizes;
+use crate::schema::header::Header;
+
+/// Dropped jobs displace failures until they are one in this many finished jobs (S98).
+const DROPPED_SHARE: usize = 10;
+
+impl Jobs {
+    pub(crate) fn finished_count(&self) -> usize {
+        self.finished.len()
+    }
+
+    /// Whether the finished jobs are too many or too large.
+    pub(crate) fn needs_room(&self, header: &Header) -> bool {
+        self.exceeds_finished_max(header) || self.must_free_memory(header)
+    }
+
+    /// How long worker jobs that did not succeed are kept. Formats before 3 have no such setting.
+    pub(crate) fn failed_retention_s(&self, features: Features) -> Option<u64> {
+        let stored = || self.tables.failed_retention.get(&()).copied();
+        features
+            .retains_failures()
+            .then(|| stored().unwrap_or(FAILED_RETENTION_S_DEFAULT))
+    }
+
+    pub(crate) fn set_failed_retention(&mut self, seconds: u64) -> Result<Outcome, Refusal> {
+        within("failed_retention_s", seconds, 0, DURATION_S_MAX).map_err(Refusal::Invalid)?;
+        self.tables.failed_retention.insert((), seconds);
+        Ok(Outcome::Done)
+    }
+
+    /// When the next finished job passes its retention. The first entry from then on evicts it.
+    pub(crate) fn next_expiry(&self, header: &Header) -> Option<Instant> {
+        self.first_to_expire(header).map(|(at, _)| at)
+    }
+
+    fn first_to_expire(&self, header: &Header) -> Option<(Instant, JobNumber)> {
+        let ordinary_s = u64::from(header.settings.retention_s);
+        let expiry = |tier: Tier| {
+            let (ended, number) = self.finished.oldest(&[tier])?;
+            let kept_s = match tier {
+                Tier::Ordinary => ordinary_s,
+                _ => ordinary_s.max(self.failed_retention_s(header.features()).unwrap_or(0)),
+            };
+            Some((ended, ended.plus_s(kept_s), number))
+        };
+        let expiries = Tier::ALL.into_iter().filter_map(expiry);
+        let (ended, at, number) = expiries.min_by_key(|(_, at, number)| (*at, *number))?;
+        (ended > Instant::EPOCH).then_some((at, number))
+    }
+
+    /// The finished job to evict if there are too many, or they are too large (S98).
+    fn next_victim(&self, header: &Header) -> Option<Ending> {
+        let finished = &self.finished;
+        let failure = finished.oldest(&[Tier::Failure]);
+        let Some(failure) = failure.filter(|_| header.features().retains_failures()) else {
+            return finished.oldest(&Tier::ALL);
+        };
+        let other = finished.oldest(&[Tier::Ordinary, Tier::Dropped]);
+        let count = |tier: Tier| finished.tier(tier).len();
+        if other.is_some_and(|it| is_past_grace(it, header)) {
+            other
+        } else if count(Tier::Dropped) > finished.len() / DROPPED_SHARE + 1 {
+            finished.oldest(&[Tier::Dropped])
+        } else if is_past_grace(failure, header) || count(Tier::Failure) * 2 > finished.len() {
+            Some(failure)
+        } else {
+            other
+        }
+    }
+
+    /// Evicts finished jobs that exceed the age, count or size limit (S47, S57). The work is
+    /// bounded, so a large reduction of a limit takes several entries.
+    pub(crate) fn evict_finished(&mut self, header: &Header) {
+        for _ in 0..SWEPT_PER_ENTRY_MAX {
+            let expired = self
+                .first_to_expire(header)
+                .filter(|(at, _)| *at <= header.now());
+            let next =
+                expired.or_else(|| self.needs_room(header).then(|| self.next_victim(header))?);
+            let Some((_, number)) = next else {
+                break;
+            };
+            self.evict(number);
+        }
+    }
+
+    /// Removes a finished job.
+    pub(crate) fn evict(&mut self, number: JobNumber) {
+        self.uncount_and_unlist(number);
+        self.remove_params(number);
+        self.tables.job_origins.remove(&number);
+        self.tables.job_options.remove(&number);
+        self.tables.job_attributes.remove(&number);
+        self.tables.throttles.remove(&number);
+        let Some(job) = self.tables.jobs.remove(&number).required() else {
+            return;
+        };
+        if let State::Ended(end) = &job.state {
+            let tier = self.tier_of(&job);
+            self.finished.remove(tier, (end.at, number));
+        }
+        self.job_ids.remove(hash_of(&*job.id), number);
+        self.release_spec(job.terms);
+    }
+
+    fn exceeds_finished_max(&self, header: &Header) -> bool {
+        let finished_max = usize::try_from(header.settings.finished_max);
+        finished_max.is_ok_and(|finished_max| self.finished.len() > finished_max)
+    }
+
+    /// Whether the budget requires evicting a finished job.
+    fn must_free_memory(&self, header: &Header) -> bool {
+        let Sizes {
+            all, unfinished, ..
+        } = &self.sizes;
+        // A partial copy does not know which job is the oldest.
+        if self.omitted_params.is_some()
+            || self
+                .budget_bytes(header.features())
+                .is_none_or(|budget| all.bytes <= budget)
+        {
+            return false;
+        }
+        self.next_victim(header).is_some_and(|victim| {
+            is_past_grace(victim, header) || all.bytes > unfinished.bytes + GRACE_BYTES_MAX
+        })
+    }
+
+    /// Drops a reference to a job spec, and deletes the spec if it was the last.
+    pub(super) fn release_spec(&mut self, terms: TermsNumber) {
+        if self.interner.release(terms) {
+            self.tables.terms.remove(&terms);
+        }
+    }
+}
+
+/// Whether a job ended long enough ago that its launcher has read the result.
+fn is_past_grace((ended, _): Ending, header: &Header) -> bool {
+    ended.plus_s(GRACE_S) <= header.now()
+}

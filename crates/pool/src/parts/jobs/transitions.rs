@@ -1,0 +1,243 @@
+//! Moves a job from one state to the next, and writes its meta log.
+
+use crate::collections::violations::{self, Required};
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::{
+    Attempt, End, Failure, Job, JobNumber, Note, PutBackCause, ScopeNumber, State, TermsNumber,
+};
+use crate::model::outcome::{Move, Reason, Standing};
+use crate::model::retention::Tier;
+use crate::model::time::Instant;
+use crate::parts::jobs::Jobs;
+use crate::parts::jobs::index::states::Placement;
+use crate::schema::header::Header;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// What a job held when it ceased to run.
+pub(crate) struct Released {
+    pub(crate) attempt: Box<Attempt>,
+    pub(crate) pool: ScopeNumber,
+}
+
+impl Jobs {
+    /// Changes a job's row, and moves the job in the index of states.
+    #[track_caller]
+    fn transition<R>(
+        &mut self,
+        number: JobNumber,
+        change: impl FnOnce(&mut Job) -> R,
+    ) -> Option<R> {
+        let changed = self.tables.jobs.change(&number, |job| {
+            (Placement::of(job), change(job), Placement::of(job))
+        });
+        let (before, result, after) = changed.required()?;
+        let mut tenant = None;
+        if before.is_running() != after.is_running() {
+            tenant = self.slot_tenant(number);
+            self.track_dedup_key(number, !after.is_running());
+        }
+        self.states.update(number, before, after, tenant);
+        Some(result)
+    }
+
+    pub(crate) fn log(&mut self, number: JobNumber, note: Note, now: Instant) {
+        self.tables
+            .jobs
+            .change(&number, |job| job.log(now, note))
+            .required();
+    }
+
+    /// The job must not be in a queue, since queues are sorted by priority.
+    pub(crate) fn set_priority(&mut self, number: JobNumber, priority: i8) {
+        self.transition(number, |job| job.priority = priority);
+    }
+
+    pub(crate) fn delay(&mut self, number: JobNumber, due: Instant, now: Instant) {
+        self.transition(number, |job| {
+            job.state = State::Delayed { due };
+            job.log(now, Note::Delayed);
+        });
+    }
+
+    /// Gives a delayed job an earlier time.
+    pub(crate) fn bring_forward(&mut self, number: JobNumber, due: Instant) {
+        self.transition(number, |job| {
+            job.state = State::Delayed { due };
+            // An abort at the earlier time would lose the run that was due later, so it waits.
+            job.put_back = true;
+        });
+    }
+
+    pub(crate) fn delay_retry(
+        &mut self,
+        number: JobNumber,
+
+        (retry, delay_s): (u32, u64),
+        failure: Failure,
+        now: Instant,
+    ) {
+        let due = now.plus_s(delay_s);
+        self.transition(number, |job| {
+            job.retries = retry;
+            job.timeouts = 0;
+            job.put_back = true;
+            job.state = State::Delayed { due };
+            job.log(now, Note::Failed(Box::new(failure)));
+            job.log(now, Note::Retry { retry, due });
+        });
+    }
+
+    pub(crate) fn end_delay(&mut self, number: JobNumber) {
+        self.transition(number, |job| job.state = State::Queued);
+    }
+
+    /// Gives a job that was launched without resolved limits its final spec and its pool (S8).
+    pub(crate) fn assign_spec(
+        &mut self,
+        number: JobNumber,
+        spec: TermsNumber,
+        (pool, warnings): (ScopeNumber, Vec<Note>),
+        now: Instant,
+    ) {
+        self.uncount_and_unlist(number);
+        if let Some(interned) = self.interner.acquire_spec(spec).required() {
+            self.members.join(pool, spec, &interned, number);
+        }
+        let old = self.transition(number, |job| {
+            job.unresolved = None;
+            job.assign_pool(pool, now, warnings);
+            core::mem::replace(&mut job.terms, spec)
+        });
+        if let Some(old) = old {
+            self.release_spec(old);
+        }
+        self.count_and_list(number);
+    }
+
+    /// `server` is the id of the attempt's server. Returns the change of status.
+    pub(crate) fn start(
+        &mut self,
+        number: JobNumber,
+        attempt: Attempt,
+        server: Option<Arc<str>>,
+    ) -> Option<Move> {
+        self.transition(number, |job| {
+            let now = attempt.at;
+            job.state = State::Starting(Box::new(attempt));
+            job.attempt += 1;
+            let attempt = job.attempt;
+            job.log(
+                now,
+                Note::Started {
+                    attempt,
+                    server: server.clone(),
+                },
+            );
+            Move {
+                job: Arc::clone(&job.id),
+                standing: Standing::Starting { attempt, server },
+                left: None,
+            }
+        })
+    }
+
+    /// Makes a starting job active, which starts its time limit.
+    pub(crate) fn confirm(&mut self, number: JobNumber, now: Instant) {
+        let time_s = self
+            .get(number)
+            .and_then(|job| self.interner.get(job.terms)?.rules.time_s);
+        self.transition(number, |job| {
+            if let Some(mut attempt) = take_attempt(job).required() {
+                attempt.confirmed_at = Some(now);
+                attempt.deadline = time_s.map(|time_s| now.plus_s(time_s.into()));
+                job.state = State::Active(attempt);
+                job.log(
+                    now,
+                    Note::Confirmed {
+                        attempt: job.attempt,
+                    },
+                );
+            }
+        });
+    }
+
+    /// Notes why an active job must stop, and clears its time limit.
+    pub(crate) fn request_stop(&mut self, number: JobNumber, reason: Reason, now: Instant) {
+        self.transition(number, |job| {
+            let State::Active(attempt) = &mut job.state else {
+                return violations::report();
+            };
+            (attempt.stop, attempt.deadline) = (Some(reason), None);
+            job.log(now, Note::Stopping(reason));
+        });
+    }
+
+    /// Counts a start that was not confirmed in time, and returns how many there were since the last retry.
+    pub(crate) fn count_start_timeout(&mut self, number: JobNumber) -> Option<u32> {
+        self.transition(number, |job| {
+            job.timeouts += 1;
+            job.timeouts
+        })
+    }
+
+    /// Ends the job's attempt, if it has one. The caller then requeues, delays or finishes the job.
+    pub(crate) fn release(&mut self, number: JobNumber) -> Option<Released> {
+        self.transition(number, |job| {
+            Some(Released {
+                attempt: take_attempt(job)?,
+                pool: job.pool.required()?,
+            })
+        })?
+    }
+
+    pub(crate) fn mark_requeued(&mut self, number: JobNumber, cause: PutBackCause, now: Instant) {
+        self.transition(number, |job| {
+            job.put_back = true;
+            job.log(
+                now,
+                Note::PutBack {
+                    attempt: job.attempt,
+                    cause,
+                },
+            );
+        });
+    }
+
+    /// Ends a job that is neither running nor in a queue. Returns the pool that it left, if it had one.
+    pub(crate) fn finish(
+        &mut self,
+        number: JobNumber,
+        interned: &InternedSpec,
+        end: End,
+        header: &mut Header,
+    ) -> Option<ScopeNumber> {
+        let now = end.at;
+        self.uncount_and_unlist(number);
+        let (pool, spec, tier) = self.transition(number, |job| {
+            job.state = State::Ended(Box::new(end));
+            job.lease = None;
+            job.unresolved = None;
+            job.log(now, Note::Ended);
+            (job.pool.take(), job.terms, Tier::of(job, &interned.terms))
+        })?;
+        self.count_and_list(number);
+        self.forget_past_attempts(number);
+        self.finished.insert(tier, (now, number));
+        header.unfinished = header.unfinished.checked_sub(1).required().unwrap_or(0);
+        self.members.leave(pool?, spec, interned, number);
+        pool
+    }
+}
+
+/// Takes the attempt from a running job, which leaves the job queued.
+fn take_attempt(job: &mut Job) -> Option<Box<Attempt>> {
+    match core::mem::replace(&mut job.state, State::Queued) {
+        State::Starting(attempt) | State::Active(attempt) => Some(attempt),
+        other => {
+            job.state = other;
+            None
+        }
+    }
+}

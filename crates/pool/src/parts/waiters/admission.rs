@@ -1,0 +1,128 @@
+//! Decides whether a new or due job starts, queues or is aborted (S15–S17, S80, S88).
+//!
+//! The decision has no side effects, so dry runs use the same code as launches.
+
+use crate::model::job::{ScopeNumber, ServerNumber};
+use crate::model::limits::Mode;
+use crate::model::outcome::Reason;
+use crate::model::queue_order::job_of;
+use crate::model::scope::Gate;
+use crate::model::time::Instant;
+use crate::parts::gates::{Applicant, Blocked};
+use crate::parts::waiters::WaitersView;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    /// Start on this server, or at the caller.
+    Start(Option<ServerNumber>),
+    /// Queue at this gate, or behind other jobs.
+    Queue(Option<Blocked>),
+    Abort(Reason),
+    /// Abort without a retry, because the queue timeout is 0 (S88).
+    TimeOut(Reason),
+}
+
+impl WaitersView<'_> {
+    /// `place` is the start's position in the log, which seeds the `random` choice of a server.
+    pub(crate) fn decide_now(self, it: &Applicant, place: u64) -> Decision {
+        let check = |job: &Applicant| self.check_gates(job, place, self.gates.header.now());
+        self.decide(it, check(it), |head| check(head).err())
+    }
+
+    /// Decides admission from a known gate result. The pool need not exist yet. A blocked job that
+    /// was requeued always waits (S15). `head_blocker` supplies the abort reason for a job that is
+    /// blocked only by the queue's head (S16).
+    pub(crate) fn decide(
+        self,
+        it: &Applicant,
+        found: Result<Option<ServerNumber>, Blocked>,
+        mut head_blocker: impl FnMut(&Applicant) -> Option<Blocked>,
+    ) -> Decision {
+        let ahead = self.waiters.first_ahead(it);
+        let blocked = match found {
+            Ok(server) if ahead.is_none() => return Decision::Start(server),
+            found if it.put_back => return Decision::Queue(found.err()),
+            Err(blocked) if blocked.mode == Some(Mode::Skip) => {
+                return Decision::Abort(Reason::RateLimited);
+            }
+            found => found.err(),
+        };
+        let mut head_blocker = || head_blocker(&self.gates.applicant(job_of(ahead?))?);
+        let own_queue = it.interned.rules.queue;
+        let is_at_wait =
+            |blocked: Blocked| self.gates.mode_at(it, blocked.gate) == Some(Mode::Wait);
+        // Behind a head, the rate may be open for this job but not for the head's cost (S64).
+        let chooses_to_wait = own_queue.is_some()
+            || it.interned.names_quota
+            || blocked.or_else(&mut head_blocker).is_some_and(is_at_wait);
+        let has_queue = it
+            .quota
+            .as_ref()
+            .is_none_or(|stored| stored.quota.queue > 0);
+        if !(chooses_to_wait && has_queue && it.may_wait) {
+            let blocked = blocked.or_else(head_blocker);
+            let reason = blocked.map_or(Reason::ConcurrencyLimited, Blocked::reason);
+            return if it.may_wait {
+                Decision::Abort(reason)
+            } else {
+                Decision::TimeOut(reason)
+            };
+        }
+        let is_full = match own_queue.filter(|_| it.quota.is_none()) {
+            Some(amount) => self.waiters.waiting_in(it.pool) as u64 >= u64::from(amount),
+            None => self.is_quota_queue_full(it),
+        };
+        if is_full {
+            Decision::Abort(Reason::QueueFull)
+        } else {
+            Decision::Queue(blocked)
+        }
+    }
+
+    /// Returns the chosen server (`None` if the caller executes the job), or the first blocking
+    /// gate (S12).
+    pub(crate) fn check_gates(
+        self,
+        it: &Applicant,
+        place: u64,
+        at: Instant,
+    ) -> Result<Option<ServerNumber>, Blocked> {
+        self.gates.check_own_gates(it, at)?;
+        let server =
+            match self
+                .gates
+                .check_shared_gates(&it.interned, it.options.as_deref(), place, at)
+            {
+                Err(blocked) if blocked.gate == Gate::Server => {
+                    Some(self.reserved_server_for(it).ok_or(blocked)?)
+                }
+                found => found?,
+            };
+        match self.blocking_hold(it, at) {
+            Some((_, gate)) => Err(self.gates.blocked_at(it, gate)),
+            None => Ok(server),
+        }
+    }
+
+    /// Whether the queue of a job's quota, or its tenant's share of it, is full (S80, S84).
+    pub(crate) fn is_quota_queue_full(self, it: &Applicant) -> bool {
+        it.quota.as_ref().is_some_and(|stored| {
+            let limited = stored.quota.per_tenant.queue.zip(it.queue.tenant.as_ref());
+            self.waiters.waiting_in(it.pool) as u64 >= stored.quota.queue
+                || limited
+                    .is_some_and(|(max, tenant)| self.waiters.waiting_of(it.pool, tenant) >= max)
+        })
+    }
+
+    /// Whether a take from a bucket passes. It never overtakes a job that it could delay.
+    pub(crate) fn admits_take(self, scope: ScopeNumber, cost: u64) -> bool {
+        self.waiters.first_rate_waiter(scope).is_none()
+            && self
+                .blocking_holder(scope, cost, self.gates.header.now())
+                .is_none()
+            && self
+                .gates
+                .windows
+                .is_rate_open(scope, cost, self.gates.header.now())
+    }
+}

@@ -1,0 +1,119 @@
+//! Moves heads of both kinds after a slot is freed, a limit is changed or a gate closes.
+
+use crate::collections::violations::Required;
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::queue::{QueueKey, queues_of};
+use crate::model::resource::Resource;
+use crate::model::scope::{Gate, Waits};
+use crate::parts::waiters::Scheduler;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// The queues of a quota whose heads are out of the index during an edit.
+#[must_use]
+pub(crate) struct Suspended {
+    pool: ScopeNumber,
+    queues: Vec<QueueKey>,
+}
+
+impl Scheduler<'_> {
+    /// Wakes the heads that wait for a freed slot of the pool, or of this tenant in it.
+    pub(crate) fn offer_slot(&mut self, pool: ScopeNumber, tenant: Option<Arc<str>>) {
+        let managed = &mut self.waiters.managed;
+        let of_tenant = tenant.map(|tenant| Resource::TenantSlots(pool, tenant));
+        for slots in of_tenant.into_iter().chain([Resource::Slots(pool)]) {
+            let holder = managed.lines.holder(&slots);
+            managed.to_recheck.extend(holder.map(|head| head.job));
+        }
+        let Some(scope) = self.windows.scope(pool).required() else {
+            return;
+        };
+        let Some(head) = scope
+            .head
+            .filter(|head| head.waits == Waits::Alone(Gate::Slot))
+        else {
+            return;
+        };
+        let Some(job) = self.jobs.get(head.job).required() else {
+            return;
+        };
+        let amount = scope.amount_in_force(self.jobs.interned(job).rules.amount);
+        if amount.is_none_or(|amount| scope.running < amount) {
+            self.set_gate(pool, Gate::Due);
+        }
+    }
+
+    /// Wakes all heads that wait for a rate after a reset, even if it still blocks (S32).
+    pub(crate) fn wake_rate_waiters(&mut self, scope: ScopeNumber) {
+        let gate = Gate::Rate(scope);
+        for class in self.waiters.classes.waiting_for(gate) {
+            self.waiters.move_class(class, gate, Gate::Due, None);
+            self.register_class(class, gate);
+            self.register_class(class, Gate::Due);
+        }
+        let all = (scope, 0, ScopeNumber(0))..=(scope, u64::MAX, ScopeNumber(u64::MAX));
+        let alone = self.waiters.rate_waiters.range(all);
+        let alone: Vec<ScopeNumber> = alone.map(|(_, _, pool)| *pool).collect();
+        for pool in alone {
+            self.set_gate(pool, Gate::Due);
+        }
+        let managed: Vec<JobNumber> = self.waiters.managed.rate_waiters(scope).collect();
+        for job in managed {
+            self.wake_managed(job, gate);
+        }
+    }
+
+    /// Wakes the heads that wait for a scope's rate or slots after an override change (S33).
+    pub(crate) fn wake_all_waiters(&mut self, scope: ScopeNumber) {
+        self.wake_rate_waiters(scope);
+        let head = self.windows.scope(scope).and_then(|scope| scope.head);
+        if head.is_some_and(|head| head.waits == Waits::Alone(Gate::Slot)) {
+            self.set_gate(scope, Gate::Due);
+        }
+        for resource in [Resource::Slots(scope), Resource::Takes(scope)] {
+            if let Some(holder) = self.waiters.managed.lines.holder(&resource) {
+                self.make_due(holder.job);
+            }
+        }
+    }
+
+    /// Must follow an override, backoff or overrun, which can close an own gate of a waiting head.
+    pub(crate) fn recheck_own_gates(&mut self, scope: ScopeNumber) {
+        match self.gates().tenant_at(scope) {
+            Some((pool, tenant)) => self.waiters.recheck_tenant(pool, &tenant),
+            None => self.recheck_plain_head(scope),
+        }
+    }
+
+    /// Ends the holds of a pool's managed heads before its quota changes, since they refer to its rates.
+    pub(crate) fn suspend_heads(&mut self, pool: ScopeNumber) -> Suspended {
+        let mut queues = Vec::new();
+        for without_tenant in queues_of(pool, None) {
+            queues.push(without_tenant.clone());
+            queues.extend(self.waiters.queues_after(without_tenant).cloned());
+        }
+        for key in &queues {
+            if let Some(head) = self.waiters.tables.queues.get(key).map(|queue| queue.head) {
+                self.unindex_head(head);
+            }
+        }
+        Suspended { pool, queues }
+    }
+
+    /// Makes the heads due under the new quota. They keep their ranks.
+    pub(crate) fn resume_heads(&mut self, Suspended { pool, queues }: Suspended) {
+        for key in &queues {
+            self.waiters
+                .tables
+                .queues
+                .change(key, |queue| queue.gate = Gate::Due);
+            if let Some(queue) = self.waiters.tables.queues.get(key).cloned() {
+                if self.waiters.tables.head_tags.get(&queue.head).is_none() {
+                    self.place_head(&queue);
+                }
+                self.index_head(&queue);
+            }
+        }
+        self.refresh_head(pool);
+    }
+}

@@ -1,0 +1,245 @@
+//! Checks the queues and heads against the jobs and gates, by scanning all of them.
+
+use crate::collections::sorted::SortedSet;
+use crate::model::job::{KindNumber, ScopeNumber, State};
+use crate::model::queue::QueueKey;
+use crate::model::queue_order::{job_of, order_of};
+use crate::model::scope::{Gate, Waits};
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::WaitersView;
+use crate::parts::waiters::statistics::demand::DemandIndex;
+use crate::parts::waiters::statistics::queue_ages::QueueAges;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+
+impl WaitersView<'_> {
+    pub(crate) fn check_invariants(self) -> Result<(), String> {
+        self.check_queues()?;
+        for (number, _) in self.gates.windows.iter() {
+            self.check_head(number)?;
+        }
+        self.check_classes()?;
+        self.check_managed()?;
+        self.check_head_rows()
+    }
+
+    fn check_queues(self) -> Result<(), String> {
+        let (mut ages, mut demand) = (QueueAges::default(), DemandIndex::default());
+        let (mut queued, mut deadlines) = (BTreeSet::new(), SortedSet::default());
+        for (number, job) in self
+            .gates
+            .jobs
+            .iter()
+            .filter(|(_, job)| job.state == State::Queued)
+        {
+            let pool = job.pool.ok_or("a queued job has no pool")?;
+            queued.insert((pool, number));
+            ages.add(job);
+            demand.update(
+                true,
+                &self.gates.jobs.interned(job),
+                (order_of(number, job), pool),
+            );
+            deadlines.reschedule(number, None, self.gates.jobs.queue_deadline(number));
+        }
+        let waiters = self.waiters;
+        let mut listed = BTreeSet::new();
+        for (pool, _) in waiters.scopes.iter() {
+            self.gates
+                .windows
+                .scope(*pool)
+                .ok_or("a queue outlived its scope")?;
+            listed.extend(waiters.queued_in(*pool).map(|job| (*pool, job)));
+        }
+        if listed != queued || waiters.queued_total != queued.len() as u64 {
+            return Err("the queues do not match the queued jobs".into());
+        }
+        if ages != waiters.queue_ages
+            || demand != waiters.demand
+            || deadlines != waiters.queue_deadlines
+        {
+            return Err("the ages, demand or deadlines do not match the queued jobs".into());
+        }
+        Ok(())
+    }
+
+    fn check_head(self, pool: ScopeNumber) -> Result<(), String> {
+        let Some(scope) = self.gates.windows.scope(pool) else {
+            return Ok(());
+        };
+        let managed = self
+            .waiters
+            .tables
+            .queues
+            .get(&QueueKey::without_tenant(pool));
+        let heads = (scope.head.map(|it| it.job), managed.map(|it| it.head));
+        let expected = match self.first_without_tenant(pool) {
+            Some((first, true)) => (None, Some(job_of(first))),
+            first => (first.map(|(first, _)| job_of(first)), None),
+        };
+        if heads != expected {
+            return Err(format!(
+                "{}: the head is not the first of the queue",
+                scope.name
+            ));
+        }
+        let Some(head) = scope.head else {
+            return Ok(());
+        };
+        let Some(job) = self.gates.applicant(head.job) else {
+            return Err(format!("{}: the head job does not exist", scope.name));
+        };
+        if let Waits::InKind(class) = head.waits {
+            self.check_class_member(&job, class)?;
+        }
+        if self.gate_of(head) == Gate::Due {
+            return Ok(());
+        }
+        self.check_is_blocked(&job)
+    }
+
+    fn check_is_blocked(self, head: &Applicant) -> Result<(), String> {
+        if self.waiters.has_leftover_heads()
+            || self.check_gates(head, 0, self.gates.header.now()).is_err()
+        {
+            return Ok(());
+        }
+        Err(format!("{:?} waits although it could start", head.number()))
+    }
+
+    /// A head in a waiter class must have its own gates open, and its event must exist.
+    fn check_class_member(self, head: &Applicant, class: KindNumber) -> Result<(), String> {
+        let (job, known) = (head.number(), self.waiters.classes.get(class));
+        if known.is_none_or(|class| class.heads.first_from(head.order) != Some(head.order)) {
+            return Err(format!("{job:?} is missing from its waiter class"));
+        }
+        let own = self.gates.check_own_gates(head, self.gates.header.now());
+        if own.is_err() || self.gates.definitions.event_is_missing(&head.interned) {
+            return Err(format!("{job:?} must not be in a waiter class"));
+        }
+        Ok(())
+    }
+
+    /// Each tenant queue has a row, the index matches the rows, and every hold is in force (S64).
+    fn check_managed(self) -> Result<(), String> {
+        let mut tenant_queues = self.waiters.tenant_queues.iter();
+        if let Some((key, _)) =
+            tenant_queues.find(|(key, _)| self.waiters.tables.queues.get(key).is_none())
+        {
+            return Err(format!("{key:?} has no head"));
+        }
+        let managed = &self.waiters.managed;
+        if managed.iter().count() != self.waiters.tables.queues.len() {
+            return Err("the managed heads do not match their queues".into());
+        }
+        for (key, queue) in self.waiters.tables.queues.iter() {
+            let first = self.waiters.jobs_in(key).and_then(|jobs| jobs.first());
+            let head = managed.get(queue.head).filter(|head| {
+                (&head.job.queue, Some(head.job.order)) == (key, first)
+                    && head.rank == self.waiters.rank_of(&head.job)
+                    && head.status == self.status_at(&head.job, queue.gate)
+            });
+            let Some(head) = head else {
+                return Err(format!("the head of {key:?} is indexed wrongly"));
+            };
+            let mut holds = head.holds();
+            if self.has_opened_for(head)
+                || holds.any(|(_, it)| managed.lines.holder(it) != Some(head.rank))
+            {
+                return Err(format!("the head of {key:?} must not hold its gates"));
+            }
+            self.check_is_blocked(&head.job)?;
+        }
+        Ok(())
+    }
+
+    /// Only heads have tags, gates and reservations, and only queued work has accounts (S93–S95).
+    fn check_head_rows(self) -> Result<(), String> {
+        let managed = &self.waiters.managed;
+        let governed = managed.iter().filter(|head| head.job.quota.is_some());
+        if !governed.map(|head| head.rank.job).eq(self
+            .waiters
+            .tables
+            .head_tags
+            .iter()
+            .map(|(job, _)| *job))
+        {
+            return Err("the tags do not match the heads of quotas".into());
+        }
+        let mut reservations = BTreeSet::new();
+        for (job, stored) in self.waiters.tables.head_gates.iter() {
+            let head = managed.get(*job);
+            let Some(head) = head.filter(|it| it.kept.iter().map(|it| &it.0).eq(&stored.kept))
+            else {
+                return Err(format!("the kept gates of {job:?} are indexed wrongly"));
+            };
+            reservations.extend(stored.reservation.map(|it| (head.rank, it.server)));
+        }
+        if !managed.reservations().eq(reservations) {
+            return Err("the reservations do not match their index".into());
+        }
+        let accounts = self
+            .waiters
+            .tables
+            .share_accounts
+            .iter()
+            .map(|((pool, at, _), _)| (*pool, *at));
+        let mut clocks = self
+            .waiters
+            .tables
+            .share_clocks
+            .iter()
+            .map(|(key, _)| *key)
+            .chain(accounts);
+        if !clocks.all(|key| self.waiters.has_queued_at(key)) {
+            return Err("a clock or account outlived its queued jobs".into());
+        }
+        Ok(())
+    }
+
+    /// Each segment starts at a head, adjacent segments have different gates, and a class's first
+    /// head at each gate is its representative.
+    fn check_classes(self) -> Result<(), String> {
+        let classes = &self.waiters.classes;
+        let sizes = classes.classes.values().map(|class| class.heads.len());
+        let heads = self
+            .gates
+            .windows
+            .iter()
+            .filter_map(|(_, scope)| scope.head);
+        let in_classes = heads.filter(|head| matches!(head.waits, Waits::InKind(_)));
+        if sizes.sum::<usize>() != in_classes.count() {
+            return Err("waiter class sizes do not match the heads".into());
+        }
+        let mut last = None;
+        let mut firsts = BTreeMap::new();
+        for ((class, begin), gate) in self.waiters.tables.segments.iter() {
+            let known = classes.get(*class);
+            let is_head = known.is_some_and(|it| it.heads.first_from(*begin) == Some(*begin));
+            let may_be = *gate == Gate::Due || gate.is_shared_by(ScopeNumber::default());
+            if !is_head || !may_be || last == Some((*class, *gate)) {
+                return Err(format!("invalid segment for {gate:?} at {begin}"));
+            }
+            last = Some((*class, *gate));
+            firsts.entry((*class, *gate)).or_insert(*begin);
+        }
+        for (number, class) in classes.classes.iter() {
+            let begin = self.waiters.tables.segments.range((*number, 0)..).next();
+            let begin = begin.map(|((class, begin), _)| (*class, *begin));
+            if begin != class.heads.first().map(|first| (*number, first)) {
+                return Err(format!("{number:?} has a head outside all segments"));
+            }
+        }
+        let representatives = classes
+            .representatives
+            .iter()
+            .map(|(key, (order, _))| (*key, *order));
+        if classes.segment_starts.len() != self.waiters.tables.segments.len()
+            || !firsts.into_iter().eq(representatives)
+        {
+            return Err("a class representative is not its first head".into());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,224 @@
+//! Reads queues and their heads.
+
+use crate::collections::ranked::Ranked;
+use crate::collections::sorted::SortedSet;
+use crate::collections::violations::Required;
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::queue::{QueueKey, QueueOwner, queues_of};
+use crate::model::queue_order::{job_of, order, order_of, priority_of};
+use crate::model::scope::{Gate, Head, Waits};
+use crate::model::time::Instant;
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::managed::index::{ManagedHead, ManagedHeads};
+use crate::parts::waiters::{Waiters, WaitersView};
+use alloc::sync::Arc;
+use core::ops::Bound;
+
+impl Waiters {
+    pub(crate) fn queued_total(&self) -> u64 {
+        self.queued_total
+    }
+
+    /// The orders of the jobs in a queue.
+    pub(crate) fn jobs_in(&self, queue: &QueueKey) -> Option<&Ranked> {
+        match queue {
+            QueueKey {
+                owner: QueueOwner::Pool(pool),
+                tenant: None,
+            } => self.scopes.get(pool).map(|known| &known.queue),
+            _ => self.tenant_queues.get(queue),
+        }
+    }
+
+    /// The number of queued jobs in a pool, of all tenants.
+    pub(crate) fn waiting_in(&self, pool: ScopeNumber) -> usize {
+        let known = self.scopes.get(&pool);
+        known.map_or(0, |known| known.queue.len() + known.tenant_jobs.len())
+    }
+
+    /// The number of a tenant's jobs and takes that wait in a pool.
+    pub(crate) fn waiting_of(&self, pool: ScopeNumber, tenant: &Arc<str>) -> u64 {
+        let queues = queues_of(pool, Some(tenant));
+        let lengths = queues.iter().filter_map(|queue| self.jobs_in(queue));
+        lengths.map(|jobs| jobs.len() as u64).sum()
+    }
+
+    pub(super) fn has_tenant_jobs(&self, pool: ScopeNumber) -> bool {
+        let known = self.scopes.get(&pool);
+        known.is_some_and(|known| !known.tenant_jobs.is_empty())
+    }
+
+    /// Whether a queue has a job of this priority.
+    pub(super) fn has_priority(&self, key: &QueueKey, priority: i8) -> bool {
+        let jobs = self.jobs_in(key);
+        let first = jobs.and_then(|jobs| jobs.first_from(order(priority, JobNumber(0))));
+        first.is_some_and(|first| priority_of(first) == priority)
+    }
+
+    pub(super) fn has_queued_at(&self, (pool, priority): (ScopeNumber, i8)) -> bool {
+        self.orders_in(pool).any(|jobs| {
+            jobs.first_from(order(priority, JobNumber(0)))
+                .map(priority_of)
+                == Some(priority)
+        })
+    }
+
+    /// The order of the head that a job may not overtake (S17). Jobs with their own pools share a
+    /// queue only to take turns.
+    pub(crate) fn first_ahead(&self, it: &Applicant) -> Option<u64> {
+        let queue = self.jobs_in(&it.queue)?;
+        let is_one_pool = !matches!(it.queue.owner, QueueOwner::Spec(_));
+        queue
+            .first()
+            .filter(|first| is_one_pool && *first < it.order)
+    }
+
+    /// The orders of a pool's queued jobs, as up to two disjoint sets.
+    pub(crate) fn orders_in(&self, pool: ScopeNumber) -> impl Iterator<Item = &Ranked> {
+        self.scopes
+            .get(&pool)
+            .into_iter()
+            .flat_map(|known| [&known.queue, &known.tenant_jobs])
+    }
+
+    /// The queued jobs of a pool, of all tenants, by priority and launch order.
+    pub(crate) fn queued_in(&self, pool: ScopeNumber) -> impl Iterator<Item = JobNumber> {
+        let merged = self
+            .scopes
+            .get(&pool)
+            .map(|known| merge(known.queue.iter(), known.tenant_jobs.iter()));
+        merged.into_iter().flatten().map(job_of)
+    }
+
+    /// The non-empty queues of the same owner, for tenants with a greater name.
+    pub(crate) fn queues_after(&self, key: QueueKey) -> impl Iterator<Item = &QueueKey> {
+        let owner = key.owner;
+        let later = self
+            .tables
+            .queues
+            .range((Bound::Excluded(key), Bound::Unbounded));
+        later
+            .map(|(key, _)| key)
+            .take_while(move |key| key.owner == owner)
+    }
+
+    pub(crate) fn queue_deadlines(&self) -> &SortedSet<(Instant, JobNumber)> {
+        &self.queue_deadlines
+    }
+
+    /// When time alone next wakes a head or ends a queue timeout.
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        let deadlines = [
+            self.queue_deadlines.next_deadline(),
+            self.openings.next_deadline(),
+            self.managed.next_fit(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// The managed heads, so that a prediction can say who holds what.
+    pub(crate) fn managed(&self) -> &ManagedHeads {
+        &self.managed
+    }
+
+    pub(crate) fn has_managed_heads(&self) -> bool {
+        self.tables.queues.len() > 0
+    }
+
+    pub(crate) fn managed_head_of(&self, queue: &QueueKey) -> Option<&ManagedHead> {
+        self.managed.get(self.tables.queues.get(queue)?.head)
+    }
+
+    /// Whether an entry ran out of budget before it had evaluated all heads.
+    pub(crate) fn has_leftover_heads(&self) -> bool {
+        !self.candidates.is_empty() || self.managed.lines.may_have_next()
+    }
+
+    pub(super) fn has_rate_waiters(&self, scope: ScopeNumber) -> bool {
+        // A parked class is waiting but has no registered representative.
+        self.first_rate_waiter(scope).is_some()
+            || self.classes.has_waiters(Gate::Rate(scope))
+            || self.managed.rate_waiters(scope).next().is_some()
+    }
+
+    /// The order and pool of the first plain head that waits for the rate.
+    pub(crate) fn first_rate_waiter(&self, scope: ScopeNumber) -> Option<(u64, ScopeNumber)> {
+        let all = (scope, 0, ScopeNumber(0))..=(scope, u64::MAX, ScopeNumber(u64::MAX));
+        let mut waiters = self.rate_waiters.range(all);
+        waiters.next().map(|(_, order, pool)| (*order, *pool))
+    }
+
+    /// Whether a head keeps a gate or has reserved a server.
+    pub(crate) fn keeps_gates(&self, job: JobNumber) -> bool {
+        let stored = self.tables.head_gates.get(&job);
+        stored.is_some_and(|it| !it.kept.is_empty() || it.reservation.is_some())
+    }
+}
+
+impl WaitersView<'_> {
+    /// The head of a queue, and the gate that last blocked it.
+    pub(crate) fn head_of(self, queue: &QueueKey) -> Option<(JobNumber, Gate)> {
+        if let Some(managed) = self.waiters.tables.queues.get(queue) {
+            return Some((managed.head, managed.gate));
+        }
+        match (queue.owner, &queue.tenant) {
+            (QueueOwner::Pool(pool), None) => {
+                let head = self.gates.windows.scope(pool)?.head?;
+                Some((head.job, self.gate_of(head)))
+            }
+            _ => None,
+        }
+    }
+
+    /// The first-ranked head of a pool, and the gate that it waits for.
+    pub(crate) fn first_head(self, pool: ScopeNumber) -> Option<(JobNumber, Gate)> {
+        if let Some(head) = self.gates.windows.scope(pool)?.head {
+            return Some((head.job, self.gate_of(head)));
+        }
+        let managed = &self.waiters.managed;
+        match managed.first_in(pool) {
+            Some(head) => Some((head.rank.job, managed.awaited_gate(head))),
+            // A job with its own pool waits behind an earlier job of its tenant (S69).
+            None => Some((
+                job_of(self.waiters.scopes.get(&pool)?.tenant_jobs.first()?),
+                Gate::Due,
+            )),
+        }
+    }
+
+    /// The gate that a head waits for.
+    pub(crate) fn gate_of(self, head: Head) -> Gate {
+        match head.waits {
+            Waits::Alone(gate) => gate,
+            Waits::InKind(class) => {
+                let job = self.gates.jobs.get(head.job);
+                let order = job.map(|job| order_of(head.job, job));
+                let segment = order.and_then(|order| self.waiters.segment_of(class, order));
+                segment.required().map_or(Gate::Due, |(_, gate)| gate)
+            }
+        }
+    }
+
+    /// The order of the pool's first job without a tenant, and whether it is a managed head (S64).
+    pub(super) fn first_without_tenant(self, pool: ScopeNumber) -> Option<(u64, bool)> {
+        let known = self.waiters.scopes.get(&pool)?;
+        let first = known.queue.first()?;
+        let options = self.gates.jobs.options(job_of(first));
+        let has_costs = options.is_some_and(|options| !options.costs.is_empty());
+        Some((
+            first,
+            has_costs
+                || !known.tenant_jobs.is_empty()
+                || self.gates.definitions.quota_at(pool).is_some(),
+        ))
+    }
+}
+
+/// Merges two ascending sequences.
+fn merge<I: Iterator<Item = u64>>(one: I, other: I) -> impl Iterator<Item = u64> {
+    let (mut one, mut other) = (one.peekable(), other.peekable());
+    core::iter::from_fn(move || {
+        let is_first = |it: &u64| other.peek().is_none_or(|other| it < other);
+        one.next_if(is_first).or_else(|| other.next())
+    })
+}

@@ -1,0 +1,182 @@
+//! Lets a later job pass a held gate if that cannot delay the holder (S92).
+//!
+//! The *slack* of a hold is the largest size that leaves the holder enough. Its *spare* is what can
+//! pass now: the slack, or less if the gate has less left. The index caches each spare to find the
+//! heads that fit. Time lowers a slack and refills a window, so a head is checked again before it is
+//! evaluated, and a timer fires when the next size comes to fit. No decision depends on the cache.
+
+use crate::model::job::ScopeNumber;
+use crate::model::scope::Gate;
+use crate::model::time::{Instant, Stamp};
+use crate::model::window::Opening;
+use crate::model::window::meter::{Charge, Meter};
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::WaitersView;
+use crate::parts::waiters::managed::index::ManagedHead;
+use crate::parts::waiters::managed::spare::{Hold, Size};
+
+impl<'a> WaitersView<'a> {
+    /// The first-ranked hold of an earlier head that the job does not pass. A held server gate needs
+    /// no check, since it has no capacity for this job either.
+    pub(crate) fn blocking_hold(
+        self,
+        it: &Applicant,
+        at: Instant,
+    ) -> Option<(&'a ManagedHead, Gate)> {
+        let managed = &self.waiters.managed;
+        if !managed.lines.has_holders() {
+            return None;
+        }
+        let mut rank = None;
+        let needs = self.resources_of(it).into_iter();
+        let blocking = needs.filter_map(|(resource, size)| {
+            let hold = managed.lines.hold(&resource)?;
+            let holder = managed.get(hold.holder.job)?;
+            // A job that goes to the front of its queue ends the holds of that queue's head.
+            let is_displaced = holder.job.queue == it.queue && it.order < holder.job.order;
+            let blocks = hold.gate != Gate::Server
+                && !is_displaced
+                && holder.rank < *rank.get_or_insert_with(|| self.waiters.rank_of(it))
+                && !self.passes_hold(hold, size, at);
+            blocks.then_some((holder, hold.gate))
+        });
+        blocking.min_by_key(|(holder, _)| holder.rank)
+    }
+
+    fn passes_hold(self, hold: &Hold, size: Size, at: Instant) -> bool {
+        let holder = self.waiters.managed.get(hold.holder.job);
+        holder.is_none_or(|holder| Some(size) <= self.slack(holder, hold.gate, at))
+    }
+
+    /// The head that holds a rate, unless a later job of this cost passes it.
+    pub(crate) fn blocking_holder(
+        self,
+        scope: ScopeNumber,
+        cost: u64,
+        at: Instant,
+    ) -> Option<&'a ManagedHead> {
+        let holder = self.waiters.managed.rate_holder(scope)?;
+        (Some(Size::Units(cost)) > self.slack(holder, Gate::Rate(scope), at)).then_some(holder)
+    }
+
+    /// The largest size that does not delay the holder at a gate that it holds.
+    pub(super) fn slack(self, holder: &ManagedHead, gate: Gate, at: Instant) -> Option<Size> {
+        if !self.gates.header.features().schedules_fairly() {
+            return None;
+        }
+        let it = &holder.job;
+        match (gate, holder.status.gate()) {
+            (Gate::Rate(scope), Gate::Rate(awaited)) => {
+                let starts_at = self.gates.opening_for(it, awaited, at).time(at);
+                let units = starts_at.map_or(Some(0), |to| self.rate_slack(it, scope, at, to));
+                Some(units.map_or(Size::ANY, Size::Units))
+            }
+            (Gate::Slot, _) => {
+                let (slots, running) = (
+                    self.gates.slots_in_pool(it, it.priority()),
+                    self.gates.running_in(it),
+                );
+                let has_two = slots.is_none_or(|slots| u64::from(running) + 1 < slots);
+                has_two.then_some(Size::ANY)
+            }
+            _ => None,
+        }
+    }
+
+    /// The units that can be charged at `at` and still leave the job what it needs at `starts_at`.
+    /// `None` means any number.
+    fn rate_slack(
+        self,
+        it: &Applicant,
+        number: ScopeNumber,
+        at: Instant,
+        starts_at: Instant,
+    ) -> Option<u64> {
+        let (scope, needed) = (
+            self.gates.windows.scope(number)?,
+            self.gates.cost_at(it, number)?,
+        );
+        let sizes = self.gates.windows.rate_override(number, scope);
+        let window = self
+            .gates
+            .windows
+            .live_window(number, scope, at)
+            .or_else(|| {
+                let of_quota = self
+                    .gates
+                    .need_at(it, number)
+                    .map(|need| need.rate.settings());
+                let first = Charge {
+                    job: None,
+                    settings: of_quota.or_else(|| it.interned.rate_at(&scope.name))?,
+                    cost: 0,
+                };
+                let boundaries = self.gates.header.stamp.boundaries;
+                let stamp =
+                    self.gates
+                        .definitions
+                        .stamp_for(&scope.name, sizes, Stamp { at, boundaries });
+                Some(Meter::open(0, &first, sizes, &stamp))
+            })?;
+        window.slack(needed, sizes, (at, starts_at), self.gates.windows.history())
+    }
+
+    /// The largest size for which a gate of the holder is open now, at some priority.
+    pub(super) fn room(self, it: &Applicant, gate: Gate, priority: i8) -> Option<Size> {
+        let now = self.gates.header.now();
+        let Gate::Rate(number) = gate else {
+            let running = self.gates.running_in(it);
+            let scope = self.gates.windows.scope(it.pool)?;
+            // Without a quota or an override, each job has a limit of its own.
+            if it.quota.is_none() && scope.amount_in_force(0).is_none() {
+                return Some(Size::of_amount(running + 1));
+            }
+            let slots = self.gates.slots_in_pool(it, priority);
+            return slots
+                .is_none_or(|it| u64::from(running) < it)
+                .then_some(Size::ANY);
+        };
+        if self.gates.backs_off(gate) {
+            return None;
+        }
+        if !self.gates.windows.is_rate_open(number, 0, now) {
+            return Some(Size::Nothing);
+        }
+        let scope = self.gates.windows.scope(number)?;
+        let sizes = self.gates.windows.rate_override(number, scope);
+        let window = self.gates.windows.live_window(number, scope, now);
+        let used = window.map_or(0, |it| it.used(sizes, now, self.gates.windows.history()));
+        let capacity = match (self.gates.need_at(it, number), window) {
+            (Some(need), _) => need.rate.settings().under(sizes).capacity(),
+            (None, Some(window)) if used > 0 => window.settings.under(sizes).capacity(),
+            // An unused window admits any cost that its override allows (S62).
+            (None, _) => sizes.count.unwrap_or(u64::MAX),
+        };
+        let left = capacity.checked_sub(used + self.gates.reserve_at(it, number, priority));
+        Some(left.map_or(Size::Nothing, Size::Units))
+    }
+
+    /// When one of the job's windows opens for another head of this size and priority.
+    pub(super) fn fits_at(
+        self,
+        it: &Applicant,
+        scope: ScopeNumber,
+        size: Size,
+        priority: i8,
+    ) -> Option<Instant> {
+        let Size::Units(cost) = size else {
+            return self
+                .gates
+                .windows
+                .backoff_of(scope, self.gates.header.now());
+        };
+        match self.gates.windows.rate_opening(
+            scope,
+            cost + self.gates.reserve_at(it, scope, priority),
+            self.gates.header.now(),
+        ) {
+            Opening::At(at) => Some(at),
+            Opening::Open | Opening::Never => None,
+        }
+    }
+}

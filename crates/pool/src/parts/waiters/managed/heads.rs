@@ -1,0 +1,142 @@
+//! Stores and indexes managed heads: those with a cost or quota, and those that take turns (S64).
+//!
+//! A queue's row has its head, that head's gate and its turns. The head may also have rows for its
+//! tag (S95) and for the gates that it has cleared (S93). Everything else is an index.
+
+use crate::collections::violations::Required;
+use crate::model::job::JobNumber;
+use crate::model::queue::{ManagedQueue, QueueKey, Rank};
+use crate::model::queue_order::{job_of, priority_of};
+use crate::model::scope::Gate;
+use crate::parts::waiters::Scheduler;
+use crate::parts::waiters::managed::index::ManagedHead;
+use alloc::vec::Vec;
+
+impl Scheduler<'_> {
+    /// Updates a queue's row after its jobs changed. `first` is `None` unless it has a managed head.
+    pub(in crate::parts::waiters) fn refresh_managed(
+        &mut self,
+        key: &QueueKey,
+        first: Option<u64>,
+        has_turns: bool,
+    ) {
+        let Some(first) = first else {
+            if let Some(queue) = self.waiters.tables.queues.remove(key) {
+                self.remove_head(queue.head);
+            }
+            return;
+        };
+        let old = self.waiters.tables.queues.get(key).filter(|_| has_turns);
+        let mut turns = old.map(|queue| queue.turns.clone()).unwrap_or_default();
+        turns.retain(|(priority, _)| self.waiters.has_priority(key, *priority));
+        let queue = ManagedQueue {
+            head: job_of(first),
+            gate: Gate::Due,
+            turns,
+        };
+        self.store_queue(key, queue);
+    }
+
+    /// Stores a queue's head and turns. The head keeps its gate if its rank is unchanged, and is
+    /// due otherwise.
+    pub(super) fn store_queue(&mut self, key: &QueueKey, mut queue: ManagedQueue) {
+        if let Some(old) = self.waiters.tables.queues.get(key) {
+            let head = self.waiters.managed.get(old.head);
+            match head.filter(|_| old.head == queue.head) {
+                Some(head) if self.keeps_rank(head, old, &queue) => {
+                    if old.turns != queue.turns {
+                        self.waiters
+                            .tables
+                            .queues
+                            .change(key, |old| old.turns = queue.turns);
+                    }
+                    return;
+                }
+                Some(_) => self.unindex_head(queue.head),
+                None => self.remove_head(old.head),
+            }
+        }
+        queue.gate = Gate::Due;
+        self.place_head(&queue);
+        self.index_head(&queue);
+        self.waiters.tables.queues.insert(key.clone(), queue);
+    }
+
+    fn keeps_rank(&self, head: &ManagedHead, old: &ManagedQueue, new: &ManagedQueue) -> bool {
+        let turn = new.turn_at(head.rank.priority());
+        old.turn_at(head.rank.priority()) == turn
+            || self.waiters.rank_at(&head.job, turn) == head.rank
+    }
+
+    /// Indexes a head as its rows describe it.
+    pub(in crate::parts::waiters) fn index_head(&mut self, queue: &ManagedQueue) {
+        let Some(job) = self.gates().applicant(queue.head).required() else {
+            return;
+        };
+        let rank = match self.waiters.tables.head_tags.get(&queue.head) {
+            Some(tagged) => Rank::tagged(*tagged, queue.head),
+            None => Rank::new(job.order, queue.turn_at(priority_of(job.order))),
+        };
+        let stored = self.waiters.tables.head_gates.get(&queue.head);
+        let kept = stored.into_iter().flat_map(|it| &it.kept);
+        let kept = kept.filter_map(|gate| Some((*gate, self.view().resource_at(&job, *gate)?)));
+        let (kept, reservation) = (kept.collect(), stored.and_then(|it| it.reservation));
+        let (needs, status) = (
+            self.view().resources_of(&job),
+            self.view().status_at(&job, queue.gate),
+        );
+        let head = ManagedHead {
+            job,
+            rank,
+            status,
+            kept,
+            next_fit: None,
+        };
+        self.waiters.managed.insert(head, needs);
+        reservation.inspect(|it| self.index_reservation(rank, it.server));
+    }
+
+    /// Ends a head's holds and takes it out of the index.
+    pub(in crate::parts::waiters) fn unindex_head(&mut self, job: JobNumber) {
+        self.drop_kept_rows(job);
+        if let Some(head) = self.waiters.managed.remove(job) {
+            self.after_holding(head.status.gate(), &head.kept);
+        }
+    }
+
+    /// Forgets a job that is no longer the head.
+    fn remove_head(&mut self, job: JobNumber) {
+        self.unindex_head(job);
+        self.waiters.tables.head_tags.remove(&job);
+        self.waiters.tables.head_gates.remove(&job);
+    }
+
+    /// Indexes all heads again, because format 3 divides their gates differently (S91).
+    pub(crate) fn reindex_heads(&mut self) {
+        let queues: Vec<ManagedQueue> = self
+            .waiters
+            .tables
+            .queues
+            .iter()
+            .map(|(_, it)| it.clone())
+            .collect();
+        for queue in &queues {
+            self.waiters.managed.remove(queue.head);
+        }
+        for queue in &queues {
+            self.index_head(queue);
+            self.waiters.managed.to_recheck.insert(queue.head);
+            if let Gate::Rate(scope) = queue.gate {
+                self.refresh_rate(scope);
+            }
+        }
+    }
+
+    /// Fixes the tag and place of a quota's head that is new or has a new turn.
+    pub(in crate::parts::waiters) fn place_head(&mut self, queue: &ManagedQueue) {
+        let head = (self.definitions.quota_count() > 0).then(|| self.gates().applicant(queue.head));
+        if let Some(job) = head.flatten().filter(|job| job.quota.is_some()) {
+            self.waiters.tag_head(&job, queue);
+        }
+    }
+}

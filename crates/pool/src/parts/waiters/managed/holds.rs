@@ -1,0 +1,313 @@
+//! Decides what a blocked managed head waits for and keeps, and wakes it (S64, S91, S93).
+//!
+//! Only the first head that a gate blocks waits for it, and *holds* it. Later heads that need the
+//! gate stay due, and are not evaluated unless they pass the hold (see `backfill`).
+//!
+//! A head normally holds that one gate, so it keeps nothing idle. It holds more only once it has gone
+//! round in a circle, which is what starvation looks like.
+
+use crate::collections::violations::Required;
+use crate::model::job::JobNumber;
+use crate::model::limits::Mode;
+use crate::model::queue::{GateId, HeadGates, Rank, Reservation};
+use crate::model::resource::Resource;
+use crate::model::scope::Gate;
+use crate::model::time::Instant;
+use crate::model::window::Opening;
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::managed::index::{ManagedHead, Status};
+use crate::parts::waiters::{Scheduler, WaitersView};
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+/// Maximum number of cleared gates that a head remembers. Only edits can give it that many.
+const CLEARED_MAX: usize = 64;
+
+impl Scheduler<'_> {
+    /// Makes a due head wait, given the first gate that blocks it, unless it is held back.
+    pub(in crate::parts::waiters) fn block_managed(&mut self, it: &Applicant, first: Gate) {
+        let job = it.number();
+        let Some(rank) = self
+            .waiters
+            .managed
+            .get(job)
+            .map(|head| head.rank)
+            .required()
+        else {
+            return;
+        };
+        if self.is_held_back(rank) {
+            return;
+        }
+        let gate = self.gate_to_await(it, first);
+        let status = self.view().status_at(it, gate);
+        let Status::Holds(_, awaited) = &status else {
+            return self.set_status(job, status, Vec::new());
+        };
+        self.take_over_hold(awaited);
+        let mut needs_server = gate == Gate::Server && self.view().reserves_while_waiting(it);
+        let mut kept = Vec::new();
+        for resource in self.resources_to_keep(it, rank, gate) {
+            if !matches!(resource, Resource::Servers(..)) {
+                self.take_over_hold(&resource);
+            }
+            match &resource {
+                Resource::Slots(_) => kept.push((Gate::Slot, resource)),
+                Resource::Window(scope) => kept.push((Gate::Rate(*scope), resource)),
+                Resource::Bucket(name) => kept.push((
+                    Gate::Rate(self.windows.ensure_scope(name, self.header)),
+                    resource,
+                )),
+                Resource::Servers(..) => needs_server = true,
+                Resource::Takes(_) | Resource::TenantSlots(..) => {}
+            }
+        }
+        if !kept.is_empty() {
+            let gates = kept.iter().map(|(gate, _)| *gate).collect();
+            self.change_head_gates(job, |stored| stored.kept = gates);
+        }
+        self.set_status(job, status, kept);
+        if needs_server {
+            self.reserve_server(it, rank);
+        }
+    }
+
+    /// Makes the later head that holds a resource due.
+    fn take_over_hold(&mut self, resource: &Resource) {
+        if let Some(later) = self.waiters.managed.lines.holder(resource) {
+            self.make_due(later.job);
+        }
+    }
+
+    /// The closed rate that opens last, if the first blocked gate is a rate (S91).
+    fn gate_to_await(&mut self, it: &Applicant, first: Gate) -> Gate {
+        if !matches!(first, Gate::Rate(_)) || !self.header.features().schedules_fairly() {
+            return first;
+        }
+        let now = self.header.now();
+        let is_skipped = |gate| self.gates().mode_at(it, gate) == Some(Mode::Skip);
+        let of_tenant = self.gates().tenant_needs_of(it).map(|need| {
+            let opening = match need.scope {
+                Some(scope) => self.gates().opening_for(it, scope, now),
+                None if need.exceeds_unused_rate() => Opening::Never,
+                None => Opening::Open,
+            };
+            (opening, is_skipped(Gate::Rate(it.pool)), need.window)
+        });
+        if let Some(window) = last_to_open(of_tenant).map(|it| it.into_owned()) {
+            return Gate::Rate(self.windows.ensure_scope(&window, self.header));
+        }
+        let others = self.gates().shared_rates_of(it).map(|scope| {
+            let gate = Gate::Rate(scope);
+            (
+                self.gates().opening_for(it, scope, now),
+                is_skipped(gate),
+                gate,
+            )
+        });
+        last_to_open(others).unwrap_or(first)
+    }
+
+    /// What a head keeps while it waits for `gate` (S93).
+    fn resources_to_keep(&self, it: &Applicant, rank: Rank, gate: Gate) -> Vec<Resource> {
+        let Some((HeadGates { cleared, .. }, awaited)) = self
+            .waiters
+            .tables
+            .head_gates
+            .get(&rank.job)
+            .zip(self.view().gate_id(gate))
+        else {
+            return Vec::new();
+        };
+        let is_blocked_again = cleared.contains(&awaited) && cleared.last() != Some(&awaited);
+        if !is_blocked_again || self.gates().is_stopped(it, gate) {
+            return Vec::new();
+        }
+        let may_keep = |id: GateId| {
+            let is_in_order = match gate {
+                Gate::Rate(_) => id != awaited,
+                _ => gate == Gate::Slot && id == GateId::Server,
+            };
+            is_in_order && cleared.contains(&id)
+        };
+        let is_free = |resource: &Resource| {
+            let holder = self.waiters.managed.lines.holder(resource);
+            matches!(resource, Resource::Servers(..)) || holder.is_none_or(|it| it > rank)
+        };
+        let resources = self.view().resources_of(it).into_iter().map(|(it, _)| it);
+        let resources = resources.filter(|it| self.view().resource_id(it).is_some_and(may_keep));
+        resources.filter(is_free).collect()
+    }
+
+    fn reserve_server(&mut self, it: &Applicant, rank: Rank) {
+        let Some((server, chosen)) = self.view().server_to_reserve(it, rank) else {
+            return;
+        };
+        let reservation = Reservation {
+            server,
+            used: chosen.used,
+            max_jobs: chosen.definition.max_jobs,
+        };
+        if let Some(later) = self.waiters.managed.reserver(server) {
+            self.make_due(later.job);
+        }
+        self.change_head_gates(rank.job, |it| it.reservation = Some(reservation));
+        self.index_reservation(rank, server);
+    }
+
+    fn set_status(&mut self, job: JobNumber, status: Status, kept: Vec<(Gate, Resource)>) {
+        let Some(key) = self
+            .waiters
+            .managed
+            .get(job)
+            .map(|it| &it.job.queue)
+            .required()
+        else {
+            return;
+        };
+        let gate = status.gate();
+        self.waiters
+            .tables
+            .queues
+            .change(key, |queue| queue.gate = gate);
+        if let Some((before, kept)) = self.waiters.managed.set_status(job, status, kept) {
+            self.after_holding(before.gate(), &kept);
+        }
+        if let Gate::Rate(scope) = gate {
+            self.refresh_rate(scope);
+        }
+    }
+
+    /// The end of a hold may let other heads through, and may leave a bucket unused.
+    pub(super) fn after_holding(&mut self, awaited: Gate, kept: &[(Gate, Resource)]) {
+        for gate in kept.iter().map(|(gate, _)| *gate).chain([awaited]) {
+            if let Gate::Rate(scope) = gate {
+                self.refresh_rate(scope);
+                self.drop_unused_scope(scope);
+            }
+        }
+    }
+
+    /// Ends a head's reservation, and removes the gates that it keeps from its row.
+    pub(super) fn drop_kept_rows(&mut self, job: JobNumber) {
+        if self.waiters.keeps_gates(job) {
+            self.release_server(job);
+            self.change_head_gates(job, |stored| stored.kept.clear());
+        }
+    }
+
+    /// Ends all holds of a head.
+    pub(in crate::parts::waiters) fn make_due(&mut self, job: JobNumber) {
+        self.drop_kept_rows(job);
+        self.set_status(job, Status::Due, Vec::new());
+    }
+
+    /// Makes a head due because of this gate, which is contended if the head waited for it (S70).
+    pub(in crate::parts::waiters) fn wake_managed(&mut self, job: JobNumber, gate: Gate) {
+        if let Some(Status::Holds(awaited, resource)) =
+            self.waiters.managed.get(job).map(|it| &it.status)
+            && *awaited == gate
+        {
+            let resource = resource.clone();
+            self.waiters.managed.contended.insert(resource);
+        }
+        self.make_due(job);
+    }
+
+    /// Wakes the holders whose wait has ended, and updates what the others leave spare. Returns
+    /// whether it woke any.
+    pub(in crate::parts::waiters) fn recheck_holders(&mut self) -> bool {
+        let mut has_woken = false;
+        while let Some(job) = self.waiters.managed.to_recheck.pop_first() {
+            let Some(head) = self.waiters.managed.get(job) else {
+                continue;
+            };
+            let gate = head.status.gate();
+            if self.view().has_opened_for(head) {
+                self.clear_gate(job, gate);
+                self.wake_managed(job, gate);
+            } else if self.view().must_release(head) {
+                // Otherwise a closed rate would end each reservation before the server has drained.
+                if gate == Gate::Server && self.view().must_reserve_again(head) {
+                    self.clear_gate(job, gate);
+                }
+                self.make_due(job);
+            } else {
+                self.waiters.managed.lines.stale.insert(job);
+                continue;
+            }
+            has_woken = true;
+        }
+        self.update_stale_spares();
+        has_woken
+    }
+
+    fn clear_gate(&mut self, job: JobNumber, gate: Gate) {
+        if self.header.features().schedules_fairly()
+            && let Some(id) = self.view().gate_id(gate)
+        {
+            self.change_head_gates(job, |HeadGates { cleared, .. }| {
+                cleared.retain(|other| *other != id);
+                cleared.push(id);
+                cleared.drain(..cleared.len().saturating_sub(CLEARED_MAX));
+            });
+        }
+    }
+}
+
+impl WaitersView<'_> {
+    /// Whether the head waits for a gate that is open for it.
+    pub(in crate::parts::waiters) fn has_opened_for(self, head: &ManagedHead) -> bool {
+        match head.status {
+            Status::Holds(Gate::Slot, _) => self.gates.has_slot(&head.job),
+            Status::Holds(Gate::TenantSlot, _) => self.gates.has_tenant_slot(&head.job),
+            Status::Holds(Gate::Rate(scope), _) => {
+                self.gates
+                    .is_open_for(&head.job, scope, self.gates.header.now())
+            }
+            Status::Holds(Gate::Server, _) => self.has_server(&head.job),
+            Status::Holds(Gate::Due, _) | Status::Due | Status::Oversized(_) => false,
+        }
+    }
+
+    /// Whether a holder is due although its gate is still closed (S84, S93, S94).
+    fn must_release(self, head: &ManagedHead) -> bool {
+        let Status::Holds(gate, _) = head.status else {
+            return false;
+        };
+        self.waiters.keeps_gates(head.rank.job) && self.gates.backs_off(gate)
+            || self.is_at_own_limit(head)
+            || self.must_reserve_again(head)
+    }
+
+    /// Whether a head waits for a shared gate while one of its tenant's is closed (S84).
+    fn is_at_own_limit(self, ManagedHead { job, status, .. }: &ManagedHead) -> bool {
+        if job.quota.is_none() || job.queue.tenant.is_none() || status.gate() == Gate::TenantSlot {
+            return false;
+        }
+        if matches!(status.gate(), Gate::Rate(scope) if self.gates.tenant_at(scope).is_some()) {
+            return false;
+        }
+        // Otherwise the tenant's takes could send the head back to this rate for ever.
+        let stored = self.waiters.tables.head_gates.get(&job.number());
+        let is_cleared = |window: &str| {
+            stored.is_some_and(|it| it.cleared.contains(&GateId::Rate(window.into())))
+        };
+        let mut closed = self.gates.closed_tenant_rates(job, self.gates.header.now());
+        !self.gates.has_tenant_slot(job) || closed.any(|need| !is_cleared(&need.window))
+    }
+}
+
+/// The first of the closed rates that open last. Those that would abort the job count only if they
+/// are the first closed one.
+pub(crate) fn last_to_open<T>(rates: impl Iterator<Item = (Opening, bool, T)>) -> Option<T> {
+    let closed = rates
+        .filter(|(opening, ..)| *opening != Opening::Open)
+        .enumerate();
+    let awaitable = closed.filter(|(position, (_, skips, _))| *position == 0 || !skips);
+    let last = awaitable.min_by_key(|(_, (opening, ..))| {
+        let time = opening.time(Instant::EPOCH);
+        Reverse((time.is_none(), time))
+    });
+    last.map(|(_, (.., rate))| rate)
+}

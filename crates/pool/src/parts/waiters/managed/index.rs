@@ -1,0 +1,354 @@
+//! Indexes managed heads by the gate that they wait for, their pool and their tenant (S64, S70).
+
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::job::{JobNumber, ScopeNumber, ServerNumber};
+use crate::model::queue::{Place, Rank};
+use crate::model::resource::Resource;
+use crate::model::scope::Gate;
+use crate::model::server::{Server, job_targets};
+use crate::model::time::Instant;
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::managed::lines::Lines;
+use crate::parts::waiters::managed::spare::{Hold, Size, Spare};
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// What a managed head is doing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Status {
+    /// It is evaluated as soon as no earlier head holds it back.
+    Due,
+    /// It waits for this gate, and holds back later heads.
+    Holds(Gate, Resource),
+    /// Its cost exceeds this rate's override (S62).
+    Oversized(ScopeNumber),
+}
+
+#[derive(Debug)]
+pub(crate) struct ManagedHead {
+    pub(crate) job: Applicant,
+    pub(crate) rank: Rank,
+    pub(crate) status: Status,
+    /// The slots and rates that it holds besides the awaited gate (S93).
+    pub(crate) kept: Vec<(Gate, Resource)>,
+    /// When a head that it holds back may come to fit (S92).
+    pub(crate) next_fit: Option<Instant>,
+}
+
+impl ManagedHead {
+    /// The awaited gate and the kept ones.
+    pub(crate) fn holds(&self) -> impl Iterator<Item = (Gate, &Resource)> {
+        let awaited = match &self.status {
+            Status::Holds(gate, resource) => Some((*gate, resource)),
+            Status::Due | Status::Oversized(_) => None,
+        };
+        let kept = self.kept.iter().map(|(gate, resource)| (*gate, resource));
+        awaited.into_iter().chain(kept)
+    }
+
+    fn by_tag(&self) -> Option<((ScopeNumber, i8), u64, Rank)> {
+        let key = (self.job.pool, self.rank.priority());
+        self.job
+            .quota
+            .as_ref()
+            .map(|_| (key, self.rank.tag, self.rank))
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ManagedHeads {
+    heads: SortedMap<JobNumber, Box<ManagedHead>>,
+    by_pool: SortedSet<(ScopeNumber, Rank)>,
+    by_tenant: SortedSet<(Arc<str>, Rank)>,
+    /// The heads of quotas, by pool and priority.
+    by_tag: SortedSet<((ScopeNumber, i8), u64, Rank)>,
+    rate_holders: SortedMap<ScopeNumber, JobNumber>,
+    /// Holders of the server gate: by target, then weight.
+    server_holders: SortedMap<Box<str>, SortedSet<(u32, JobNumber)>>,
+    oversized: SortedSet<(ScopeNumber, JobNumber)>,
+    reservers: SortedMap<ServerNumber, Rank>,
+    reservations: SortedSet<(Rank, ServerNumber)>,
+    next_fits: SortedSet<(Instant, JobNumber)>,
+    pub(in crate::parts::waiters) lines: Lines,
+    /// Holders whose wait may have ended. Empty between commands.
+    pub(in crate::parts::waiters) to_recheck: SortedSet<JobNumber>,
+    pub(in crate::parts::waiters) contended: Contended,
+}
+
+/// The shared gates that woke their holder during the current entry (S70).
+#[derive(Debug, Default)]
+pub(crate) struct Contended {
+    buckets: SortedSet<Arc<str>>,
+    servers: bool,
+}
+
+impl Contended {
+    pub(crate) fn insert(&mut self, resource: Resource) {
+        match resource {
+            Resource::Slots(_)
+            | Resource::Window(_)
+            | Resource::Takes(_)
+            | Resource::TenantSlots(..) => {}
+            Resource::Bucket(name) => {
+                self.buckets.insert(name);
+            }
+            Resource::Servers(..) => self.servers = true,
+        }
+    }
+
+    pub(crate) fn contains(&self, resource: &Resource) -> bool {
+        match resource {
+            Resource::Slots(_)
+            | Resource::Window(_)
+            | Resource::Takes(_)
+            | Resource::TenantSlots(..) => false,
+            Resource::Bucket(name) => self.buckets.contains(name),
+            Resource::Servers(..) => self.servers,
+        }
+    }
+}
+
+impl Status {
+    pub(crate) fn gate(&self) -> Gate {
+        match self {
+            Status::Due => Gate::Due,
+            Status::Holds(gate, _) => *gate,
+            Status::Oversized(scope) => Gate::Rate(*scope),
+        }
+    }
+}
+
+impl ManagedHeads {
+    /// The head that holds a resource.
+    pub(crate) fn holder(&self, resource: &Resource) -> Option<Rank> {
+        self.lines.holder(resource)
+    }
+
+    pub(crate) fn get(&self, job: JobNumber) -> Option<&ManagedHead> {
+        self.heads.get(&job).map(|head| &**head)
+    }
+
+    pub(crate) fn insert(&mut self, head: ManagedHead, needs: Vec<(Resource, Size)>) {
+        let ManagedHead { job, rank, .. } = &head;
+        self.lines.add(*rank, needs);
+        self.by_pool.insert((job.pool, *rank));
+        let tenant = job.queue.tenant.clone();
+        self.by_tenant.extend(tenant.map(|tenant| (tenant, *rank)));
+        self.by_tag.extend(head.by_tag());
+        self.enter(&head);
+        self.heads.insert(rank.job, Box::new(head));
+    }
+
+    pub(crate) fn remove(&mut self, job: JobNumber) -> Option<Box<ManagedHead>> {
+        self.set_next_fit(job, None);
+        let head = self.heads.remove(&job)?;
+        self.leave(&head);
+        self.lines.remove(head.rank);
+        self.by_pool.remove(&(head.job.pool, head.rank));
+        head.by_tag().map(|key| self.by_tag.remove(&key));
+        if let Some(tenant) = head.job.queue.tenant.clone() {
+            self.by_tenant.remove(&(tenant, head.rank));
+        }
+        Some(head)
+    }
+
+    /// Returns the previous status and kept gates. A resource must have no holder when a head comes
+    /// to hold it.
+    pub(crate) fn set_status(
+        &mut self,
+        job: JobNumber,
+        status: Status,
+        kept: Vec<(Gate, Resource)>,
+    ) -> Option<(Status, Vec<(Gate, Resource)>)> {
+        self.set_next_fit(job, None);
+        let mut head = self.heads.remove(&job)?;
+        self.leave(&head);
+        let status = core::mem::replace(&mut head.status, status);
+        let kept = core::mem::replace(&mut head.kept, kept);
+        self.enter(&head);
+        self.heads.insert(job, head);
+        Some((status, kept))
+    }
+
+    fn enter(&mut self, head: &ManagedHead) {
+        let holder = head.rank;
+        match head.status {
+            Status::Due => self.lines.insert_due(holder),
+            Status::Oversized(scope) => {
+                self.oversized.insert((scope, holder.job));
+            }
+            Status::Holds(..) => {
+                self.lines.stale.insert(holder.job);
+            }
+        }
+        for (gate, resource) in head.holds() {
+            let spare = Spare::default();
+            self.lines.set_hold(
+                resource,
+                Some(Hold {
+                    holder,
+                    gate,
+                    spare,
+                }),
+            );
+            if let Gate::Rate(scope) = gate {
+                self.rate_holders.insert(scope, holder.job);
+            }
+            if let Resource::Servers(targets, weight) = resource {
+                for target in job_targets(targets) {
+                    let holders = self.server_holders.entry(target.into()).or_default();
+                    holders.insert((*weight, holder.job));
+                }
+            }
+        }
+    }
+
+    fn leave(&mut self, head: &ManagedHead) {
+        match head.status {
+            Status::Due => self.lines.remove_due(head.rank),
+            Status::Oversized(scope) => {
+                self.oversized.remove(&(scope, head.rank.job));
+            }
+            Status::Holds(..) => {}
+        }
+        for (gate, resource) in head.holds() {
+            self.lines.set_hold(resource, None);
+            if let Gate::Rate(scope) = gate {
+                self.rate_holders.remove(&scope);
+            }
+            if let Resource::Servers(targets, weight) = resource {
+                for target in job_targets(targets) {
+                    self.forget_server_holder(target, (*weight, head.rank.job));
+                }
+            }
+        }
+    }
+
+    pub(crate) fn set_next_fit(&mut self, job: JobNumber, at: Option<Instant>) {
+        if let Some(head) = self.heads.get_mut(&job).filter(|head| head.next_fit != at) {
+            let before = core::mem::replace(&mut head.next_fit, at);
+            before.map(|before| self.next_fits.remove(&(before, job)));
+            self.next_fits.extend(at.map(|at| (at, job)));
+        }
+    }
+
+    /// When a head that is held back may next come to fit.
+    pub(crate) fn next_fit(&self) -> Option<Instant> {
+        self.next_fits.first().map(|(at, _)| *at)
+    }
+
+    /// Marks the spares that time may have raised.
+    pub(crate) fn expire_spares(&mut self, now: Instant) {
+        while let Some((_, job)) = self.next_fits.first().copied().filter(|it| it.0 <= now) {
+            self.set_next_fit(job, None);
+            self.lines.stale.insert(job);
+        }
+    }
+
+    /// The head that has reserved a server (S94).
+    pub(crate) fn reserver(&self, server: ServerNumber) -> Option<Rank> {
+        (!self.reservers.is_empty()).then(|| self.reservers.get(&server).copied())?
+    }
+
+    pub(crate) fn set_reserver(&mut self, server: ServerNumber, head: Option<Rank>) {
+        if let Some(before) = self.reservers.remove(&server) {
+            self.reservations.remove(&(before, server));
+        }
+        self.reservers.extend(head.map(|head| (server, head)));
+        self.reservations.extend(head.map(|head| (head, server)));
+    }
+
+    pub(crate) fn reservations(&self) -> impl DoubleEndedIterator<Item = (Rank, ServerNumber)> {
+        self.reservations.iter().copied()
+    }
+
+    /// The places of the nearest heads of a quota and priority with a lower and a higher tag (S95).
+    pub(crate) fn places_around(
+        &self,
+        key: (ScopeNumber, i8),
+        tag: u64,
+    ) -> (Option<Place>, Option<Place>) {
+        let place = |(of, _, rank): &(_, u64, Rank)| (*of == key).then_some(rank.place);
+        let from = |tag| (key, tag, Rank::default());
+        let lower = self.by_tag.range(..from(tag)).next_back();
+        let higher = tag
+            .checked_add(1)
+            .and_then(|tag| self.by_tag.range(from(tag)..).next());
+        (lower.and_then(place), higher.and_then(place))
+    }
+
+    fn forget_server_holder(&mut self, target: &str, holder: (u32, JobNumber)) {
+        if let Some(holders) = self.server_holders.get_mut(target) {
+            holders.remove(&holder);
+            if holders.is_empty() {
+                self.server_holders.remove(target);
+            }
+        }
+    }
+
+    /// The head that waits for a rate and is not oversized, or keeps it.
+    pub(crate) fn rate_holder(&self, scope: ScopeNumber) -> Option<&ManagedHead> {
+        self.get(*self.rate_holders.get(&scope)?)
+    }
+
+    /// The holder and the oversized heads of a rate.
+    pub(crate) fn rate_waiters(&self, scope: ScopeNumber) -> impl Iterator<Item = JobNumber> {
+        let all = (scope, JobNumber(0))..=(scope, JobNumber(u64::MAX));
+        let oversized = self.oversized.range(all).map(|(_, job)| *job);
+        let holder = self.rate_holders.get(&scope).copied();
+        holder.into_iter().chain(oversized)
+    }
+
+    /// Schedules a recheck of the holders that fit on a server, or could reserve it (S94).
+    pub(crate) fn offer_server(&mut self, server: &Server, may_reserve: bool) {
+        if self.server_holders.is_empty() {
+            return;
+        }
+        let max_jobs = server.definition.max_jobs.filter(|_| may_reserve);
+        for target in server.target_names() {
+            let fits = ..=(
+                server.room().max(max_jobs.unwrap_or(0)),
+                JobNumber(u64::MAX),
+            );
+            if let Some(holders) = self.server_holders.get(target) {
+                self.to_recheck
+                    .extend(holders.range(fits).map(|(_, job)| *job));
+            }
+        }
+    }
+
+    /// The first-ranked head of a pool.
+    pub(crate) fn first_in(&self, pool: ScopeNumber) -> Option<&ManagedHead> {
+        let first = self.by_pool.range((pool, Rank::default())..).next();
+        self.get(first.filter(|(of, _)| *of == pool)?.1.job)
+    }
+
+    /// Up to `heads_max` heads of a tenant at one priority, by rank.
+    pub(crate) fn of_tenant(
+        &self,
+        tenant: &Arc<str>,
+        priority: i8,
+        heads_max: usize,
+    ) -> Vec<JobNumber> {
+        let from = (Arc::clone(tenant), Rank::first_of(priority));
+        let heads = self.by_tenant.range(from..).take(heads_max);
+        let heads = heads.take_while(|(of, rank)| of == tenant && rank.priority() == priority);
+        heads.map(|(_, rank)| rank.job).collect()
+    }
+
+    /// The gate that a head waits for, itself or behind its holder.
+    pub(crate) fn awaited_gate(&self, head: &ManagedHead) -> Gate {
+        match head.status {
+            Status::Due => {
+                let hold = self.lines.held_back_by(head.rank);
+                hold.map_or(Gate::Due, |(_, hold)| hold.gate)
+            }
+            _ => head.status.gate(),
+        }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &ManagedHead> {
+        self.heads.values().map(|head| &**head)
+    }
+}

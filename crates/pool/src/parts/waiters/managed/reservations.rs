@@ -1,0 +1,131 @@
+//! Sets a server's capacity aside for a head (S94).
+//!
+//! The server index counts a reservation as load, so later jobs need no check of their own. A
+//! reservation ends whenever its server changes. Earlier heads then get the first offer, and the
+//! head reserves again if it still has to wait.
+
+use crate::model::job::{JobNumber, ServerNumber};
+use crate::model::queue::{HeadGates, Rank, Reservation};
+use crate::model::scope::Gate;
+use crate::model::server::{Server, is_targeted};
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::managed::index::ManagedHead;
+use crate::parts::waiters::{Scheduler, WaitersView};
+
+/// Maximum number of servers or reservations that one decision examines. Part of the format.
+const SCANNED_MAX: usize = 256;
+
+impl<'a> WaitersView<'a> {
+    /// Whether the job reserves a server while it waits for one, since lighter jobs could otherwise
+    /// take each unit that comes free.
+    pub(super) fn reserves_while_waiting(self, it: &Applicant) -> bool {
+        it.interned.rules.weight > 1 && self.gates.header.features().schedules_fairly()
+    }
+
+    pub(super) fn server_to_reserve(
+        self,
+        it: &Applicant,
+        rank: Rank,
+    ) -> Option<(ServerNumber, &'a Server)> {
+        let targeted = self
+            .gates
+            .fleet
+            .capacity()
+            .targeted(&it.interned.terms.targets);
+        let servers = targeted.take(SCANNED_MAX).filter_map(|number| {
+            let server = self.gates.fleet.get(number)?;
+            let reserver = self.waiters.managed.reserver(number);
+            let is_large = server.definition.max_jobs >= Some(it.interned.rules.weight);
+            let is_free = reserver.is_none_or(|other| other > rank);
+            (server.is_available() && is_large && is_free).then_some((number, server))
+        });
+        servers.min_by_key(|(_, it)| (core::cmp::Reverse(it.room()), &it.definition.id))
+    }
+
+    /// Whether the head's reserved server has changed, or it lacks one and can have one now.
+    pub(super) fn must_reserve_again(self, head: &ManagedHead) -> bool {
+        let it = &head.job;
+        match self
+            .waiters
+            .tables
+            .head_gates
+            .get(&head.rank.job)
+            .and_then(|it| it.reservation)
+        {
+            Some(reserved) => !self.gates.fleet.get(reserved.server).is_some_and(|server| {
+                let load = (server.used, server.definition.max_jobs);
+                load == (reserved.used, reserved.max_jobs)
+                    && server.is_available()
+                    && is_targeted(server, &it.interned.terms.targets)
+            }),
+            None => {
+                head.status.gate() == Gate::Server
+                    && self.reserves_while_waiting(it)
+                    && self.server_to_reserve(it, head.rank).is_some()
+            }
+        }
+    }
+
+    /// A server with room for the job that the job itself or a later head has reserved.
+    pub(crate) fn reserved_server_for(self, it: &Applicant) -> Option<ServerNumber> {
+        let mut reservations = self.waiters.managed.reservations().rev().peekable();
+        reservations.peek()?;
+        let rank = self.waiters.rank_of(it);
+        let later = reservations.take_while(|(reserver, _)| *reserver >= rank);
+        later.take(SCANNED_MAX).map(|(_, it)| it).find(|number| {
+            let server = self.gates.fleet.get(*number);
+            server.is_some_and(|server| {
+                server.room() >= it.interned.rules.weight
+                    && is_targeted(server, &it.interned.terms.targets)
+            })
+        })
+    }
+
+    /// Whether the server gate is open for a job that needs a server.
+    pub(crate) fn has_server(self, it: &Applicant) -> bool {
+        self.gates.fleet.server_for(&it.interned).is_some()
+            || self.reserved_server_for(it).is_some()
+    }
+}
+
+impl Scheduler<'_> {
+    pub(super) fn index_reservation(&mut self, rank: Rank, number: ServerNumber) {
+        let head = self.waiters.managed.get(rank.job);
+        let weight = head.map(|head| head.job.interned.rules.weight);
+        self.waiters.managed.set_reserver(number, Some(rank));
+        self.fleet.set_reserved(number, weight);
+    }
+
+    pub(super) fn release_server(&mut self, job: JobNumber) {
+        let stored = self
+            .waiters
+            .tables
+            .head_gates
+            .get(&job)
+            .and_then(|it| it.reservation);
+        if let Some(Reservation { server, .. }) = stored {
+            self.change_head_gates(job, |it| it.reservation = None);
+            self.waiters.managed.set_reserver(server, None);
+            self.fleet.set_reserved(server, None);
+            self.offer_server(server);
+        }
+    }
+
+    /// Changes a head's row, which exists only while it is not empty.
+    pub(super) fn change_head_gates(
+        &mut self,
+        job: JobNumber,
+        change: impl FnOnce(&mut HeadGates),
+    ) {
+        let mut stored = self
+            .waiters
+            .tables
+            .head_gates
+            .remove(&job)
+            .unwrap_or_default();
+        change(&mut stored);
+        if stored != HeadGates::default() {
+            self.waiters.tables.head_gates.insert(job, stored);
+        }
+    }
+}

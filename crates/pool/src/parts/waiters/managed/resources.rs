@@ -1,0 +1,100 @@
+//! Translates between the three names of what a head waits for.
+//!
+//! A `Gate` is relative to a job, as in "its slot". A `Resource` is the same for all jobs, so holds are
+//! indexed by it. A `GateId` stays valid while a bucket has no scope, so a head remembers gates by it.
+
+use crate::model::queue::GateId;
+use crate::model::resource::Resource;
+use crate::model::scope::Gate;
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::WaitersView;
+use crate::parts::waiters::managed::index::Status;
+use crate::parts::waiters::managed::spare::Size;
+use alloc::vec::Vec;
+
+impl WaitersView<'_> {
+    /// What a job needs of the gates that a head can hold, in gate order.
+    pub(super) fn resources_of(self, it: &Applicant) -> Vec<(Resource, Size)> {
+        let cost = |window: &str| Size::Units(it.cost_of(window));
+        let of_tenant = self.gates.tenant_needs_of(it);
+        let mut needs = Vec::from_iter(of_tenant.map(|need| {
+            (
+                Resource::Bucket((*need.window).into()),
+                Size::Units(need.cost),
+            )
+        }));
+        let amount = it.quota.as_ref().map_or(it.interned.rules.amount, |_| 0);
+        needs.push((it.slot_resource(), Size::of_amount(amount)));
+        if self.gates.header.features().schedules_fairly() {
+            let without_rates = needs.len();
+            needs.extend(
+                it.quota_needs().filter_map(|need| {
+                    Some((Resource::Window(need.scope?), Size::Units(need.cost)))
+                }),
+            );
+            if needs.len() == without_rates {
+                let size = self
+                    .gates
+                    .cost_at(it, it.pool)
+                    .map_or(Size::Nothing, Size::Units);
+                needs.push((Resource::Window(it.pool), size));
+            }
+        }
+        needs.extend(it.interned.shared.iter().map(|resource| match resource {
+            Resource::Bucket(name) => (resource.clone(), cost(name)),
+            _ => (resource.clone(), Size::Nothing),
+        }));
+        needs
+    }
+
+    /// The resource behind one of the job's gates.
+    pub(super) fn resource_at(self, it: &Applicant, gate: Gate) -> Option<Resource> {
+        let scope = match gate {
+            Gate::Due => return None,
+            Gate::TenantSlot => {
+                return Some(Resource::TenantSlots(it.pool, it.queue.tenant.clone()?));
+            }
+            Gate::Slot => return Some(it.slot_resource()),
+            Gate::Server => return it.interned.shared.last().cloned(),
+            Gate::Rate(scope) => scope,
+        };
+        if scope == it.pool && !self.gates.header.features().schedules_fairly() {
+            return Some(Resource::Slots(scope));
+        }
+        if scope == it.pool || it.quota_needs().any(|need| need.scope == Some(scope)) {
+            return Some(Resource::Window(scope));
+        }
+        Some(Resource::Bucket(
+            (*self.gates.windows.scope(scope)?.name).into(),
+        ))
+    }
+
+    pub(in crate::parts::waiters) fn status_at(self, it: &Applicant, gate: Gate) -> Status {
+        if let Gate::Rate(number) = gate
+            && self.gates.is_oversized_at(it, number)
+        {
+            return Status::Oversized(number);
+        }
+        let resource = self.resource_at(it, gate);
+        resource.map_or(Status::Due, |resource| Status::Holds(gate, resource))
+    }
+
+    pub(super) fn gate_id(self, gate: Gate) -> Option<GateId> {
+        match gate {
+            Gate::Slot => Some(GateId::Slot),
+            Gate::Server => Some(GateId::Server),
+            Gate::Rate(scope) => Some(GateId::Rate(self.gates.windows.scope(scope)?.name.clone())),
+            Gate::Due | Gate::TenantSlot => None,
+        }
+    }
+
+    pub(super) fn resource_id(self, resource: &Resource) -> Option<GateId> {
+        match resource {
+            Resource::Slots(_) => Some(GateId::Slot),
+            Resource::Servers(..) => Some(GateId::Server),
+            Resource::Window(scope) => self.gate_id(Gate::Rate(*scope)),
+            Resource::Bucket(name) => Some(GateId::Rate((**name).into())),
+            Resource::Takes(_) | Resource::TenantSlots(..) => None,
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Ranks the heads of a quota by what their tenants have been charged (S95).
+//!
+//! This is self-clocked fair queueing. A head's tag is the virtual time at which its tenant will have
+//! paid for it, and the lowest tag goes first. A job pays before it starts, so a tenant that sends
+//! one request at a time gets the same share as one with a backlog, and needs no row in between.
+
+use crate::model::job::ScopeNumber;
+use crate::model::named_quota::QuotaRate;
+use crate::model::queue::{ManagedQueue, Rank, Tagged, Turn, queues_of};
+use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::share::{SHARE_US_MAX, ShareClock, Tenant};
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::Waiters;
+use alloc::sync::Arc;
+
+/// A quota's pool and a priority.
+type ClockKey = (ScopeNumber, i8);
+
+impl Applicant {
+    fn clock_key(&self) -> ClockKey {
+        (self.pool, self.priority())
+    }
+
+    fn account_key(&self) -> (ScopeNumber, i8, Tenant) {
+        (self.pool, self.priority(), self.queue.tenant.clone())
+    }
+
+    /// The time that the quota needs to supply the job's costs, or those of `actual` where it has any.
+    fn share_us(&self, actual: &[Cost]) -> u64 {
+        let shares = self.quota_needs().map(|need| {
+            let cost = LaunchOptions::named_cost(actual, &need.window, &need.rate.unit);
+            supply_us(need.rate, cost.unwrap_or(need.cost))
+        });
+        shares.max().unwrap_or(0).clamp(1, SHARE_US_MAX)
+    }
+
+    /// How far an account may fall behind the clock: the share of one full window.
+    fn credit_us_max(&self) -> u64 {
+        let rates = || self.quota.iter().flat_map(|it| &it.quota.rates);
+        let credits = rates().filter_map(|rate| {
+            let same_unit = rates().filter(|other| other.unit == rate.unit);
+            Some(supply_us(rate, same_unit.map(|it| it.count).min()?))
+        });
+        credits.max().unwrap_or(0)
+    }
+}
+
+/// The time that a rate needs to supply this many units.
+fn supply_us(rate: &QuotaRate, units: u64) -> u64 {
+    let length_us = u128::from(rate.settings().length_us().unsigned_abs());
+    let time_us = (u128::from(units) * length_us).div_ceil(rate.count.max(1).into());
+    u64::try_from(time_us).unwrap_or(u64::MAX)
+}
+
+impl Waiters {
+    /// The job's rank among heads, or the one that it would get as a head (S64).
+    pub(crate) fn rank_of(&self, it: &Applicant) -> Rank {
+        if let Some(tagged) = it
+            .quota
+            .as_ref()
+            .and_then(|_| self.tables.head_tags.get(&it.number()))
+        {
+            return Rank::tagged(*tagged, it.number());
+        }
+        let queue = self.tables.queues.get(&it.queue);
+        self.rank_at(it, queue.and_then(|queue| queue.turn_at(it.priority())))
+    }
+
+    /// The rank that the job gets if its queue has this turn.
+    pub(super) fn rank_at(&self, it: &Applicant, turn: Option<Turn>) -> Rank {
+        match it.quota {
+            Some(_) => Rank::tagged(self.tagged_at(it, turn), it.number()),
+            None => Rank::new(it.order, turn),
+        }
+    }
+
+    fn tagged_at(&self, it: &Applicant, turn: Option<Turn>) -> Tagged {
+        let tag = self.tag_of(it);
+        let (lower, higher) = self.managed.places_around(it.clock_key(), tag);
+        let own = Rank::new(it.order, turn).place;
+        let place = own.max(lower.unwrap_or(own));
+        let place = place.min(higher.unwrap_or(place));
+        Tagged { place, tag }
+    }
+
+    fn tag_of(&self, it: &Applicant) -> u64 {
+        match self.tables.head_tags.get(&it.number()) {
+            Some(tagged) => tagged.tag,
+            None => self.balance_of(it).saturating_add(it.share_us(&[])),
+        }
+    }
+
+    /// The account of the job's tenant, or the amount at which it would open.
+    fn balance_of(&self, it: &Applicant) -> u64 {
+        let account = self.tables.share_accounts.get(&it.account_key()).copied();
+        account.unwrap_or_else(|| {
+            let clock = self.tables.share_clocks.get(&it.clock_key());
+            clock.map_or(0, |clock| clock.opening_balance(&it.queue.tenant))
+        })
+    }
+
+    /// Stores a head's tag, and opens its tenant's account if it has none.
+    pub(super) fn tag_head(&mut self, it: &Applicant, queue: &ManagedQueue) {
+        let tagged = self.tagged_at(it, queue.turn_at(it.priority()));
+        self.tables.head_tags.insert(queue.head, tagged);
+        if self.tables.share_accounts.get(&it.account_key()).is_none() {
+            let balance = self.balance_of(it);
+            self.tables.share_accounts.insert(it.account_key(), balance);
+            self.change_clock(it.clock_key(), |clock| clock.remember(&it.queue.tenant, 0));
+        }
+    }
+
+    /// Accounts for a start, while the job is still in its queue if it has waited.
+    pub(crate) fn account_for_start(&mut self, it: &Applicant) {
+        if !self.has_clock(it) {
+            return;
+        }
+        let tag = self.tag_of(it);
+        self.change_clock(it.clock_key(), |clock| clock.advance(tag));
+        if self.tables.share_accounts.get(&it.account_key()).is_some() {
+            self.add_to_account(it, it.share_us(&[]), 0);
+        }
+    }
+
+    pub(crate) fn account_for_charge(&mut self, it: &Applicant) {
+        if self.has_clock(it) {
+            self.add_to_account(it, it.share_us(&[]), 0);
+        }
+    }
+
+    pub(crate) fn account_for_settlement(&mut self, it: &Applicant, actual: &[Cost]) {
+        if !actual.is_empty() && self.has_clock(it) {
+            self.add_to_account(it, it.share_us(actual), it.share_us(&[]));
+        }
+    }
+
+    fn add_to_account(&mut self, it: &Applicant, added: u64, returned: u64) {
+        let clock = self
+            .tables
+            .share_clocks
+            .get(&it.clock_key())
+            .map_or(0, |it| it.now);
+        let lowest = clock.saturating_sub(it.credit_us_max());
+        let balance = self
+            .balance_of(it)
+            .saturating_add(added)
+            .saturating_sub(returned);
+        let balance = balance.clamp(lowest, clock.saturating_add(SHARE_US_MAX));
+        let key = it.account_key();
+        if self
+            .tables
+            .share_accounts
+            .change(&key, |it| *it = balance)
+            .is_none()
+        {
+            self.change_clock(it.clock_key(), |clock| clock.remember(&key.2, balance));
+        }
+    }
+
+    /// Closes the account and the clock that only a job which left its queue kept open.
+    pub(in crate::parts::waiters) fn close_accounts(
+        &mut self,
+        pool: ScopeNumber,
+        tenant: Option<&Arc<str>>,
+        priority: i8,
+    ) {
+        let (queues, tenant) = (queues_of(pool, tenant), tenant.cloned());
+        if queues.iter().any(|it| self.has_priority(it, priority)) {
+            return;
+        }
+        let balance = self
+            .tables
+            .share_accounts
+            .remove(&(pool, priority, tenant.clone()));
+        if !self.has_queued_at((pool, priority)) {
+            self.tables.share_clocks.remove(&(pool, priority));
+        } else if let Some(balance) = balance {
+            self.change_clock((pool, priority), |clock| clock.remember(&tenant, balance));
+        }
+    }
+
+    fn has_clock(&self, it: &Applicant) -> bool {
+        it.quota.is_some() && self.has_queued_at(it.clock_key())
+    }
+
+    /// A clock at 0 without debts has no row.
+    fn change_clock(&mut self, key: ClockKey, change: impl FnOnce(&mut ShareClock)) {
+        let mut clock = self.tables.share_clocks.remove(&key).unwrap_or_default();
+        change(&mut clock);
+        if clock != ShareClock::default() {
+            self.tables.share_clocks.insert(key, clock);
+        }
+    }
+}

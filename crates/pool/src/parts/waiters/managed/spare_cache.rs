@@ -1,0 +1,91 @@
+//! Keeps the cached spare of each hold up to date, and with it finds the next head that passes.
+
+use crate::model::job::JobNumber;
+use crate::model::queue::Rank;
+use crate::model::scope::Gate;
+use crate::parts::waiters::Scheduler;
+use crate::parts::waiters::managed::spare::Spare;
+use alloc::vec::Vec;
+
+/// Stands for all negative priorities, which leave the same reserve (S85).
+const LOW: i8 = -1;
+
+impl Scheduler<'_> {
+    /// The first due head that no earlier head holds back.
+    pub(in crate::parts::waiters) fn next_managed(&mut self) -> Option<Rank> {
+        loop {
+            let head = self.waiters.managed.lines.next()?;
+            if !self.is_held_back(head) {
+                return Some(head);
+            }
+        }
+    }
+
+    /// Whether a due head is held back, by spares that are up to date.
+    pub(super) fn is_held_back(&mut self, head: Rank) -> bool {
+        let holds = self.waiters.managed.lines.holds_ahead(head);
+        let mut holders: Vec<JobNumber> = holds.map(|(.., hold)| hold.holder.job).collect();
+        if holders.is_empty() {
+            return false;
+        }
+        holders.dedup();
+        for holder in holders {
+            self.update_spares(holder);
+        }
+        self.waiters.managed.lines.held_back_by(head).is_some()
+    }
+
+    pub(in crate::parts::waiters) fn update_stale_spares(&mut self) {
+        while let Some(holder) = self.waiters.managed.lines.stale.pop_first() {
+            self.update_spares(holder);
+            // The slack of a kept rate grows when the awaited gate opens later than it would have.
+            let kept = self.waiters.managed.get(holder).map(|it| it.kept.clone());
+            for (gate, _) in kept.into_iter().flatten() {
+                if let Gate::Rate(scope) = gate {
+                    self.refresh_opening(scope);
+                }
+            }
+        }
+    }
+
+    /// Computes the spares of a head's holds, and when one may next let another head through.
+    fn update_spares(&mut self, job: JobNumber) {
+        let head = self.waiters.managed.get(job);
+        let Some(head) = head.filter(|_| self.header.features().schedules_fairly()) else {
+            return;
+        };
+        let (mut spares, mut times) = (Vec::new(), Vec::new());
+        for (gate, resource) in head.holds() {
+            let slack = self.view().slack(head, gate, self.header.now());
+            let spare = |priority| {
+                slack.and_then(|_| slack.min(self.view().room(&head.job, gate, priority)))
+            };
+            let (normal, low) = (spare(0), spare(LOW));
+            if let Gate::Rate(scope) = gate {
+                for (priority, spare) in [(0, normal), (LOW, low)] {
+                    let next = self
+                        .waiters
+                        .managed
+                        .lines
+                        .next_size(resource, priority < 0, spare);
+                    let next = next.filter(|size| Some(*size) <= slack);
+                    times.extend(
+                        next.and_then(|it| self.view().fits_at(&head.job, scope, it, priority)),
+                    );
+                }
+                // The next window may have other settings, and so more slack.
+                let expiry = self
+                    .windows
+                    .expiry_of(scope)
+                    .filter(|_| gate != head.status.gate());
+                times.extend(expiry.filter(|at| *at > self.header.now()));
+            }
+            spares.push((resource.clone(), Spare { normal, low }));
+        }
+        let managed = &mut self.waiters.managed;
+        managed.set_next_fit(job, times.into_iter().min());
+        for (resource, spare) in spares {
+            managed.lines.set_spare(&resource, spare);
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Sends a tenant to the back of the line after one of its jobs starts (S69, S70).
+
+use crate::model::job::JobNumber;
+use crate::model::queue::{QueueKey, Rank, Turn};
+use crate::model::queue_order::priority_of;
+use crate::model::resource::Resource;
+use crate::model::server::{Server, is_targeted};
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::Scheduler;
+use alloc::vec::Vec;
+
+/// Maximum number of a tenant's heads that one start examines (S70). Part of the format.
+const HEADS_PER_TURN_MAX: usize = 256;
+
+impl Scheduler<'_> {
+    /// Gives a new turn to the queue of a head that just started, and to the queues that share it.
+    pub(in crate::parts::waiters) fn take_turn(&mut self, started: &Applicant, rank: Rank) {
+        let priority = priority_of(started.order);
+        let mut queues = self.queues_sharing_turn(started, rank).unwrap_or_default();
+        let has_turns =
+            started.queue.tenant.is_some() || self.waiters.has_tenant_jobs(started.pool);
+        if has_turns && self.waiters.has_priority(&started.queue, priority) {
+            queues.push(started.queue.clone());
+        }
+        if queues.is_empty() {
+            return;
+        }
+        let turn = Turn {
+            after: JobNumber(self.header.last.job),
+            sequence: self
+                .waiters
+                .tables
+                .last_turn
+                .get(&())
+                .map_or(1, |last| last + 1),
+        };
+        self.waiters.tables.last_turn.insert((), turn.sequence);
+        for key in queues {
+            if let Some(mut queue) = self.waiters.tables.queues.get(&key).cloned() {
+                queue.turns.retain(|(other, _)| *other != priority);
+                queue.turns.push((priority, turn));
+                self.store_queue(&key, queue);
+            }
+        }
+    }
+
+    /// The tenant's other queues that compete for a contended gate that the start used (S70).
+    fn queues_sharing_turn(&self, started: &Applicant, rank: Rank) -> Option<Vec<QueueKey>> {
+        let tenant = started.queue.tenant.as_ref()?;
+        let managed = &self.waiters.managed;
+        let used = started.interned.shared.iter();
+        let contended: Vec<&Resource> = used.filter(|it| managed.contended.contains(it)).collect();
+        if contended.is_empty() {
+            return None;
+        }
+        let server = self.jobs.get(started.number())?.current()?.server;
+        let server = server.and_then(|server| self.fleet.get(server));
+        let is_contended = |need: &Resource| {
+            let mut used = contended.iter();
+            used.any(|used| overlaps(need, used, server))
+        };
+        let competes = |head: &&Applicant| {
+            head.queue != started.queue
+                && head.interned.shared.iter().any(is_contended)
+                && self
+                    .view()
+                    .check_gates(head, 0, self.header.now())
+                    .err()
+                    .is_none_or(|it| {
+                        let blocking = self.view().resource_at(head, it.gate);
+                        blocking.as_ref().is_some_and(is_contended)
+                    })
+        };
+        let heads = managed.of_tenant(tenant, priority_of(started.order), HEADS_PER_TURN_MAX);
+        let heads = heads.into_iter().filter_map(|job| managed.get(job));
+        // A head that the start passed must keep its rank, or its own tenant could starve it (S95).
+        let heads =
+            heads.filter(|head| head.rank > rank || !self.header.features().schedules_fairly());
+        let heads = heads.map(|head| &head.job).filter(competes);
+        Some(heads.map(|head| head.queue.clone()).collect())
+    }
+}
+
+/// Whether a head's need is the same bucket that a start used, or includes the start's server.
+fn overlaps(need: &Resource, used: &Resource, server: Option<&Server>) -> bool {
+    match (need, used, server) {
+        (Resource::Servers(targets, _), Resource::Servers(..), Some(server)) => {
+            is_targeted(server, targets)
+        }
+        _ => need == used,
+    }
+}

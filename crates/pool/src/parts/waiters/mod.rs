@@ -1,0 +1,155 @@
+//! The queues, and the choice of which queued job to look at next (S19, S20).
+//!
+//! A pool has a queue for each tenant and one for jobs without a tenant, and the same again for takes.
+//! A queue is sorted by *order*, one integer made of priority and launch number. Only its first job,
+//! the *head*, is ever evaluated. A head is *due* if it awaits evaluation. Otherwise it waits for one
+//! gate, and becomes due when that gate opens. So no command scans the backlog.
+//!
+//! There are two schedulers, and both must stay because released logs replay through them:
+//!
+//! | Folder | Heads | Across queues |
+//! |---|---|---|
+//! | `managed` | Those with a cost, tenant or quota, and all heads of a pool where a tenant's job waits | By rank. A blocked head *holds* its gate against later jobs of either kind |
+//! | `plain` | All others | By order. They hold nothing, and those alike move together |
+//!
+//! | File | Job |
+//! |---|---|
+//! | `admission` | Whether an arriving job starts, queues or is aborted |
+//! | `queues` | Adds and removes jobs, and keeps each head up to date |
+//! | `wakeups`, `changes` | What other parts' changes mean for the heads |
+//! | `pass` | Hands out due heads one at a time. The caller starts or aborts them |
+//!
+//! Methods are on three types, by what they need: [`Waiters`] alone, [`WaitersView`] to read other parts
+//! too, and [`Scheduler`] to change them.
+
+mod admission;
+mod changes;
+mod invariants;
+mod lookup;
+mod managed;
+mod pass;
+mod plain;
+mod queues;
+mod restore;
+mod statistics;
+mod tables;
+mod wakeups;
+
+use crate::collections::ranked::Ranked;
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::queue::QueueKey;
+use crate::model::time::Instant;
+use crate::parts::definitions::Definitions;
+use crate::parts::fleet::Fleet;
+use crate::parts::gates::Gates;
+use crate::parts::jobs::Jobs;
+use crate::parts::waiters::managed::index::ManagedHeads;
+use crate::parts::waiters::plain::WakeSource;
+use crate::parts::waiters::plain::class_index::WaiterClasses;
+use crate::parts::waiters::plain::server_waiters::ServerWaiters;
+use crate::parts::waiters::statistics::costs::QueuedCosts;
+use crate::parts::waiters::statistics::demand::DemandIndex;
+use crate::parts::waiters::statistics::queue_ages::QueueAges;
+use crate::parts::waiters::statistics::traffic::TrafficRecord;
+use crate::parts::waiters::tables::WaitersTables;
+use crate::parts::windows::Windows;
+use crate::schema::header::Header;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+pub(crate) use admission::Decision;
+pub(crate) use managed::holds::last_to_open;
+pub(crate) use managed::index::{ManagedHead, Status};
+pub(crate) use pass::Verdict;
+pub(crate) use plain::parking::Pass;
+pub(crate) use statistics::OVERTAKING_RATIO;
+
+/// Invariants, between commands:
+/// - Each non-empty queue has exactly one head, which is either plain or managed.
+/// - No head could start, unless the entry has used up its budget of evaluations.
+/// - A gate has at most one holder, and the gate that a holder waits for is closed for it.
+/// - No decision reads `demand`, `costs`, `backlogs`, `queue_ages`, `visited` or the traffic.
+///
+/// The queues themselves are not stored. A restore rebuilds them from the jobs.
+#[derive(Debug, Default)]
+pub(crate) struct Waiters {
+    tables: WaitersTables,
+    scopes: SortedMap<ScopeNumber, Box<ScopeWaiters>>,
+    /// The orders in every queue except a pool's queue of jobs without a tenant, which is in `scopes`.
+    tenant_queues: SortedMap<QueueKey, Ranked>,
+    queued_total: u64,
+    /// Queued jobs by the end of their queue timeout.
+    queue_deadlines: SortedSet<(Instant, JobNumber)>,
+    /// Rates with waiters, by the time that they open.
+    openings: SortedSet<(Instant, ScopeNumber)>,
+    managed: ManagedHeads,
+    classes: WaiterClasses,
+    /// Lone plain heads and class representatives that wait for a rate, as (rate, order, pool).
+    rate_waiters: SortedSet<(ScopeNumber, u64, ScopeNumber)>,
+    /// The same for servers.
+    server_waiters: ServerWaiters,
+    /// Plain heads to evaluate, as (order, pool, cause). An entry may be out of date.
+    candidates: SortedSet<(u64, ScopeNumber, WakeSource)>,
+    /// The number of queued jobs and takes of each tenant, by pool.
+    backlogs: SortedSet<(ScopeNumber, u64, Arc<str>)>,
+    queue_ages: QueueAges,
+    demand: DemandIndex,
+    costs: QueuedCosts,
+    /// The number of heads evaluated and segments moved.
+    visited: u64,
+}
+
+/// What is known of one pool or bucket. It is created on first use and removed with the scope.
+#[derive(Debug, Default)]
+struct ScopeWaiters {
+    /// The orders of queued jobs without a tenant.
+    queue: Ranked,
+    /// The orders of queued jobs with a tenant, and of takes.
+    tenant_jobs: Ranked,
+    /// The number of tenant queues that the pool owns.
+    tenants: u64,
+    /// The scope's entry in `openings`.
+    opening: Option<Instant>,
+    /// Not derived from the tables, so a restore starts it afresh.
+    traffic: TrafficRecord,
+}
+
+/// Answers questions that depend on both the gates and who else waits.
+#[derive(Clone, Copy)]
+pub(crate) struct WaitersView<'a> {
+    pub(crate) waiters: &'a Waiters,
+    pub(crate) gates: Gates<'a>,
+}
+
+/// Changes the waiters. It never changes a job or charges a window.
+pub(crate) struct Scheduler<'a> {
+    pub(crate) waiters: &'a mut Waiters,
+    /// To store a pool's plain head, and to create and remove scopes.
+    pub(crate) windows: &'a mut Windows,
+    /// To reserve servers.
+    pub(crate) fleet: &'a mut Fleet,
+    /// For sequence numbers and the count of throttles.
+    pub(crate) header: &'a mut Header,
+    pub(crate) definitions: &'a Definitions,
+    pub(crate) jobs: &'a Jobs,
+}
+
+impl Scheduler<'_> {
+    fn gates(&self) -> Gates<'_> {
+        Gates {
+            header: self.header,
+            definitions: self.definitions,
+            fleet: self.fleet,
+            jobs: self.jobs,
+            windows: self.windows,
+        }
+    }
+
+    fn view(&self) -> WaitersView<'_> {
+        WaitersView {
+            waiters: self.waiters,
+            gates: self.gates(),
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! A scheduling pass, which follows every command and merges the due heads of both schedulers (S20).
+//!
+//! The caller takes a head from `next_head`, checks its gates, starts or aborts it if it can, and
+//! reports that to `conclude`. The pass is over when `next_head` returns `None`. `budget` is the number
+//! of evaluations that the entry has left. Heads that it does not cover stay due for the next entry.
+
+use crate::collections::violations::Required;
+use crate::model::queue::Rank;
+use crate::model::queue_order::job_of;
+use crate::model::scope::Gate;
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::Scheduler;
+use crate::parts::waiters::plain::WakeSource;
+use crate::parts::waiters::plain::parking::Pass;
+
+/// A head that the caller must evaluate.
+pub(crate) struct DueHead {
+    pub(crate) job: Applicant,
+    origin: Origin,
+}
+
+enum Origin {
+    Managed(Rank),
+    Plain(WakeSource),
+}
+
+/// What became of a head. Unless it is blocked, the caller has dequeued it.
+#[derive(Clone, Copy)]
+pub(crate) enum Verdict {
+    Started,
+    Aborted,
+    Blocked(Gate),
+}
+
+impl Scheduler<'_> {
+    /// The first due head that no earlier head holds back.
+    pub(crate) fn next_head(&mut self, pass: &mut Pass, budget: &mut usize) -> Option<DueHead> {
+        loop {
+            // A managed head can open or close any gate, so parked classes move before it acts.
+            if self.recheck_holders() {
+                self.unpark_all(pass, pass.reached);
+            }
+            if *budget == 0 {
+                break;
+            }
+            let managed = self.next_managed();
+            let plain = self.waiters.candidates.first().map(|(order, ..)| *order);
+            if let Some(rank) = managed
+                && plain.is_none_or(|order| rank.order_bound() <= order)
+            {
+                self.unpark_all(pass, rank.order_bound());
+                self.visit(budget);
+                if let Some(head) = self.waiters.managed.get(rank.job).required() {
+                    return Some(DueHead {
+                        job: head.job.clone(),
+                        origin: Origin::Managed(rank),
+                    });
+                }
+            } else if let Some((order, pool, source)) = self.waiters.candidates.pop_first() {
+                if self.is_first_at(source, order, pool)
+                    && let Some(job) = self.gates().applicant(job_of(order)).required()
+                {
+                    self.visit(budget);
+                    pass.reached = order + 1;
+                    return Some(DueHead {
+                        job,
+                        origin: Origin::Plain(source),
+                    });
+                }
+                self.wake_next(source, pass);
+            } else {
+                break;
+            }
+        }
+        self.end_pass(pass);
+        None
+    }
+
+    /// Makes a blocked head wait, or accounts for what its start means for the others.
+    pub(crate) fn conclude(
+        &mut self,
+        head: &DueHead,
+        verdict: Verdict,
+        pass: &mut Pass,
+        budget: &mut usize,
+    ) {
+        match head.origin {
+            Origin::Managed(rank) => match verdict {
+                Verdict::Started => self.take_turn(&head.job, rank),
+                Verdict::Blocked(gate) => {
+                    self.count_throttled(gate, 1);
+                    self.block_managed(&head.job, gate);
+                }
+                Verdict::Aborted => {}
+            },
+            Origin::Plain(source) => {
+                match verdict {
+                    Verdict::Started => self.recheck_parked(pass, head.job.order, budget),
+                    Verdict::Blocked(gate) => self.block_plain(&head.job, gate, pass),
+                    Verdict::Aborted => {}
+                }
+                self.wake_next(source, pass);
+            }
+        }
+    }
+}

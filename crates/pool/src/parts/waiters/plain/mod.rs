@@ -1,0 +1,25 @@
+//! The scheduler for plain heads, which go by order and hold nothing (S20).
+//!
+//! A plain head waits for the one gate that last blocked it: alone at a gate of its own pool, and in a
+//! *waiter class* at a bucket or server. When a gate may have opened, only its first waiter becomes a
+//! candidate, and the next one follows once that has been evaluated.
+
+pub(super) mod class_index;
+mod classes;
+mod heads;
+pub(super) mod parking;
+mod segments;
+pub(super) mod server_waiters;
+
+use crate::model::job::{ScopeNumber, ServerNumber};
+
+/// Why a head became a candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum WakeSource {
+    /// The head is new, or its pool has a free slot.
+    Due,
+    /// A rate opened.
+    Rate(ScopeNumber),
+    /// A server has free capacity.
+    Server(ServerNumber),
+}

@@ -1,0 +1,260 @@
+//! Lets one evaluation stand for a whole waiter class during a pass (S20).
+//!
+//! During a pass, gates only close, and only when a job starts. So when the first head of a class
+//! is blocked, the whole class is parked. If a later start changes that result, the heads ordered
+//! before the started job move to the gate that blocked them, and the rest are evaluated again.
+//! Classes still parked at the end move as a whole. Every head thus ends at the gate that
+//! individual evaluation would have given it.
+//!
+//! Candidates and rechecks of parked classes use up the entry's budget. Segment moves do not, so
+//! that no head is left at the wrong gate.
+//!
+//! Two cases cost more. A reset or override of a bucket visits each head that waits there alone
+//! (S32, S33). A class parked at the server gate is rechecked after each start that leaves its
+//! server too full for the class, for as long as another server fits.
+
+use crate::collections::violations::Required;
+use crate::model::job::{JobNumber, KindNumber, ScopeNumber, ServerNumber};
+use crate::model::queue_order::job_of;
+use crate::model::scope::{Gate, Waits};
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::Scheduler;
+use crate::parts::waiters::plain::WakeSource;
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// A class that waited at `open`, and whose first head then stopped at `blocked`.
+#[derive(Clone, Copy, Debug)]
+struct ParkedClass {
+    class: KindNumber,
+    open: Gate,
+    blocked: Gate,
+    /// Whether a hold blocks it too. Any start may then change the result (S64).
+    is_held: bool,
+    /// The order from which a hold keeps `open` closed.
+    open_until: Option<u64>,
+}
+
+/// The progress of one scheduling pass.
+#[derive(Debug, Default)]
+pub(crate) struct Pass {
+    parked: Vec<ParkedClass>,
+    /// Servers whose best candidate may be in a parked class. Format 1 lists only those that found
+    /// no other candidate.
+    servers: BTreeSet<ServerNumber>,
+    /// The order after that of the last plain head evaluated.
+    pub(in crate::parts::waiters) reached: u64,
+}
+
+/// The effect of a start on the shared gates.
+struct StartEffect {
+    exhausted_bucket: bool,
+    /// The remaining capacity of the chosen server.
+    room: u32,
+}
+
+impl Scheduler<'_> {
+    /// Whether a candidate is still valid and first at its gate.
+    pub(in crate::parts::waiters) fn is_first_at(
+        &self,
+        source: WakeSource,
+        order: u64,
+        pool: ScopeNumber,
+    ) -> bool {
+        let first = match source {
+            WakeSource::Due => {
+                let head = self.windows.scope(pool).and_then(|scope| scope.head);
+                let head = head.filter(|head| head.job == job_of(order));
+                return head.is_some_and(|head| self.view().gate_of(head) == Gate::Due);
+            }
+            WakeSource::Rate(scope) if !self.view().admits_waiter(scope, (order, pool)) => None,
+            WakeSource::Rate(scope) => self.waiters.first_rate_waiter(scope),
+            WakeSource::Server(number) => self.waiters.server_waiters.best_fit(self.fleet, number),
+        };
+        first == Some((order, pool))
+    }
+
+    /// Makes the next waiter at the same gate a candidate.
+    pub(in crate::parts::waiters) fn wake_next(&mut self, source: WakeSource, pass: &mut Pass) {
+        match source {
+            WakeSource::Due => {}
+            WakeSource::Rate(scope) => self.refresh_opening(scope),
+            WakeSource::Server(server) => {
+                if self.offer_server_in_pass(server) {
+                    pass.servers.insert(server);
+                }
+            }
+        }
+    }
+
+    /// Offers a server, and returns whether the pass must remember it.
+    fn offer_server_in_pass(&mut self, server: ServerNumber) -> bool {
+        !self.offer_server(server)
+            || self
+                .header
+                .features()
+                .reoffers_servers_to_unparked_classes()
+    }
+
+    fn offer_servers_again(&mut self, pass: &mut Pass) {
+        pass.servers
+            .retain(|server| self.offer_server_in_pass(*server));
+    }
+
+    /// Moves a lone head to the blocking gate, or parks the head's class.
+    pub(in crate::parts::waiters) fn block_plain(
+        &mut self,
+        it: &Applicant,
+        blocked: Gate,
+        pass: &mut Pass,
+    ) {
+        let pool = it.pool;
+        let Some(head) = self
+            .windows
+            .scope(pool)
+            .and_then(|scope| scope.head)
+            .required()
+        else {
+            return;
+        };
+        let Waits::InKind(class) = head.waits else {
+            self.count_throttled(blocked, 1);
+            self.set_gate(pool, blocked);
+            return;
+        };
+        let open = self.view().gate_of(head);
+        self.unregister_class(class, open);
+        pass.parked.push(ParkedClass {
+            class,
+            open,
+            blocked,
+            is_held: self.view().blocking_hold(it, self.header.now()).is_some(),
+            open_until: self.open_until(open),
+        });
+    }
+
+    fn open_until(&self, gate: Gate) -> Option<u64> {
+        match gate {
+            Gate::Rate(scope) => self.view().hold_bound(scope),
+            _ => None,
+        }
+    }
+
+    /// Unparks the classes affected by the start of the job at `order`.
+    pub(in crate::parts::waiters) fn recheck_parked(
+        &mut self,
+        pass: &mut Pass,
+        order: u64,
+        budget: &mut usize,
+    ) {
+        if pass.parked.is_empty() {
+            return;
+        }
+        let Some(change) = self.effect_of(job_of(order)).required() else {
+            return;
+        };
+        let mut want_servers = false;
+        pass.parked.retain(|parked| {
+            let stays = self.is_still_blocked(*parked, &change, budget);
+            if !stays {
+                self.unpark(*parked, Some(order));
+                want_servers |= parked.open == Gate::Server;
+            }
+            stays
+        });
+        if want_servers {
+            self.offer_servers_again(pass);
+        }
+    }
+
+    fn effect_of(&self, number: JobNumber) -> Option<StartEffect> {
+        let job = self.jobs.get(number)?;
+        let attempt = job.current()?;
+        let buckets = attempt
+            .taken
+            .as_slice()
+            .iter()
+            .filter(|ticket| Some(ticket.scope) != job.pool);
+        let blocked = |scope| !self.windows.is_rate_open(scope, 1, self.header.now());
+        let room = |number| Some(self.fleet.capacity().room(number, self.fleet.get(number)?));
+        Some(StartEffect {
+            exhausted_bucket: buckets.into_iter().any(|ticket| blocked(ticket.scope)),
+            room: attempt.server.and_then(room).unwrap_or(u32::MAX),
+        })
+    }
+
+    /// Whether a parked class gets the same result after a start. Only an exhausted bucket or a
+    /// server that no longer fits its weight can change it.
+    fn is_still_blocked(
+        &mut self,
+        parked: ParkedClass,
+        change: &StartEffect,
+        budget: &mut usize,
+    ) -> bool {
+        // The start may have used up what a hold left spare (S92).
+        let is_held = parked.is_held || self.open_until(parked.open) != parked.open_until;
+        let class = self.waiters.classes.get(parked.class);
+        let Some(class) = class.filter(|_| !is_held) else {
+            return false;
+        };
+        let interned = Arc::clone(&class.key.interned);
+        let fits = parked.open != Gate::Server || interned.rules.weight <= change.room;
+        if fits && !change.exhausted_bucket {
+            return true;
+        }
+        self.visit(budget);
+        let found = self
+            .gates()
+            .check_shared_gates(&interned, None, 0, self.header.now());
+        found.err().map(|blocked| blocked.gate) == Some(parked.blocked)
+            && self.gates().is_open_to(parked.open, &interned)
+    }
+
+    /// Moves the heads ordered before `before` to the blocking gate. The rest become candidates
+    /// again if their gate is still open.
+    fn unpark(&mut self, parked: ParkedClass, before: Option<u64>) {
+        let ParkedClass {
+            class,
+            open,
+            blocked,
+            ..
+        } = parked;
+        let before = before.into_iter().chain(parked.open_until).min();
+        let moved = self.waiters.move_class(class, open, blocked, before);
+        self.count_throttled(blocked, moved);
+        self.register_class(class, blocked);
+        self.register_class(class, open);
+        if let Gate::Rate(scope) = open {
+            self.refresh_opening(scope);
+            self.drop_unused_scope(scope);
+        }
+    }
+
+    pub(in crate::parts::waiters) fn unpark_all(&mut self, pass: &mut Pass, before: u64) {
+        if pass.parked.is_empty() {
+            return;
+        }
+        for parked in pass.parked.drain(..) {
+            self.unpark(parked, Some(before));
+        }
+        self.offer_servers_again(pass);
+    }
+
+    pub(in crate::parts::waiters) fn end_pass(&mut self, pass: &mut Pass) {
+        for parked in pass.parked.drain(..) {
+            self.unpark(parked, None);
+        }
+    }
+
+    pub(in crate::parts::waiters) fn visit(&mut self, budget: &mut usize) {
+        *budget = budget.saturating_sub(1);
+        self.waiters.visited += 1;
+    }
+
+    pub(in crate::parts::waiters) fn count_throttled(&mut self, gate: Gate, heads: u64) {
+        if matches!(gate, Gate::Rate(_)) {
+            self.header.stats.throttled += heads;
+        }
+    }
+}

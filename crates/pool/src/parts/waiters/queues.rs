@@ -1,0 +1,167 @@
+//! Adds jobs to queues, removes them, and keeps each queue's head up to date (S19, S69).
+
+use crate::collections::violations::Required;
+use crate::model::attribute::find_attribute;
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::queue::{QueueKey, QueueOwner};
+use crate::model::queue_order::{job_of, order_of};
+use crate::model::scope::{Gate, Head, Waits};
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::{Scheduler, Waiters};
+
+impl Scheduler<'_> {
+    /// Returns whether the job became the first of its queue. It is then due.
+    pub(crate) fn enqueue(&mut self, number: JobNumber, pool: ScopeNumber) -> bool {
+        let Some((queue, first)) = self.index_queued(number, pool, true).required() else {
+            return false;
+        };
+        let is_first = first.map(job_of) == Some(number);
+        // Most jobs queue behind another, which changes no head.
+        if is_first || queue.is_some() {
+            self.refresh_heads(pool, queue.as_ref(), first);
+        }
+        is_first
+    }
+
+    /// Returns whether the job was in its queue, which one that admission aborts is not.
+    pub(crate) fn dequeue(&mut self, number: JobNumber, pool: ScopeNumber) -> bool {
+        let left = self.index_queued(number, pool, false);
+        if let Some((queue, first)) = &left {
+            self.refresh_heads(pool, queue.as_ref(), *first);
+        }
+        if self.definitions.quota_at(pool).is_some()
+            && let Some(job) = self.jobs.get(number).required()
+        {
+            self.waiters.close_accounts(
+                pool,
+                self.jobs.launch_options(number).tenant.as_ref(),
+                job.priority,
+            );
+        }
+        left.is_some()
+    }
+
+    /// Makes a job that has just become a head wait for the gate that blocked its admission.
+    pub(crate) fn block_arrival(&mut self, job: &Applicant, gate: Gate) {
+        if self.waiters.managed.get(job.number()).is_none() {
+            return self.set_gate(job.pool, gate);
+        }
+        self.block_managed(job, gate);
+        // Displacing a head may have ended the reservation or hold that blocked the job.
+        if self.header.features().schedules_fairly() {
+            self.waiters.managed.to_recheck.insert(job.number());
+        }
+    }
+
+    /// Adds a job to its queue's indexes or removes it, or returns `None` if that changes nothing.
+    /// Returns the queue if it is one of `tenant_queues`, and the order of its first job.
+    pub(super) fn index_queued(
+        &mut self,
+        number: JobNumber,
+        pool: ScopeNumber,
+        waits: bool,
+    ) -> Option<(Option<QueueKey>, Option<u64>)> {
+        let job = self.jobs.get(number).required()?;
+        let order = order_of(number, job);
+        let tenant_queue = self.gates().tenant_queue_of(number);
+        let waiters = &mut *self.waiters;
+        let known = waiters.scopes.entry(pool).or_default();
+        let orders = match tenant_queue {
+            Some(_) => &mut known.tenant_jobs,
+            None => &mut known.queue,
+        };
+        if waits && orders.insert(order) {
+            waiters.queued_total += 1;
+            waiters.queue_ages.add(job);
+            waiters
+                .queue_deadlines
+                .reschedule(number, None, self.jobs.queue_deadline(number));
+        } else if !waits && orders.remove(order) {
+            waiters.queued_total -= 1;
+            waiters.queue_ages.remove(job);
+            let deadline = find_attribute!(self.jobs.attributes(number), QueueDeadline);
+            waiters
+                .queue_deadlines
+                .reschedule(number, deadline.copied(), None);
+        } else {
+            return None;
+        }
+        let first = match &tenant_queue {
+            Some(queue) => waiters.index_tenant_job(queue, order, waits),
+            None => orders.first(),
+        };
+        waiters
+            .demand
+            .update(waits, &self.jobs.interned(job), (order, pool));
+        if let Some(options) = self.jobs.options(number) {
+            let without_tenant = QueueKey::without_tenant(pool);
+            let queue = tenant_queue.as_ref().unwrap_or(&without_tenant);
+            waiters.costs.update(waits, queue, order, &options.costs);
+        }
+        Some((tenant_queue, first))
+    }
+
+    /// A tenant's queue also decides whether the head without a tenant is plain or managed.
+    fn refresh_heads(
+        &mut self,
+        pool: ScopeNumber,
+        tenant_queue: Option<&QueueKey>,
+        first: Option<u64>,
+    ) {
+        if let Some(queue) = tenant_queue {
+            self.refresh_managed(queue, first, true);
+        }
+        self.refresh_head(pool);
+    }
+
+    /// Updates the head of the pool's queue without a tenant. A new head is due for evaluation.
+    pub(super) fn refresh_head(&mut self, pool: ScopeNumber) {
+        let (managed, first) = match self.view().first_without_tenant(pool) {
+            Some((first, true)) => (Some(first), None),
+            other => (None, other.map(|(first, _)| first)),
+        };
+        if managed.is_some() || self.waiters.tables.queues.len() > 0 {
+            let has_turns = self.waiters.has_tenant_jobs(pool);
+            self.refresh_managed(&QueueKey::without_tenant(pool), managed, has_turns);
+        }
+        let head = self.windows.scope(pool).and_then(|scope| scope.head);
+        if head.map(|head| head.job) == first.map(job_of) {
+            return;
+        }
+        if let Some(head) = head {
+            self.register(pool, head, false);
+        }
+        let head = first.map(|order| Head {
+            job: job_of(order),
+            waits: Waits::Alone(Gate::Due),
+        });
+        self.windows.set_head(pool, head);
+        if let Some(head) = head {
+            self.register(pool, head, true);
+        }
+    }
+}
+
+impl Waiters {
+    /// Adds a job to a tenant's queue or removes it. Returns the order of the first job.
+    fn index_tenant_job(&mut self, queue: &QueueKey, order: u64, waits: bool) -> Option<u64> {
+        self.count_backlog(queue, waits);
+        let jobs = self.tenant_queues.entry(queue.clone()).or_default();
+        let was_empty = jobs.is_empty();
+        if waits {
+            jobs.insert(order);
+        } else {
+            jobs.remove(order);
+        }
+        let first = jobs.first();
+        if first.is_none() {
+            self.tenant_queues.remove(queue);
+        }
+        if let QueueOwner::Pool(pool) = queue.owner
+            && let Some(known) = self.scopes.get_mut(&pool)
+        {
+            known.tenants = known.tenants + u64::from(was_empty) - u64::from(first.is_none());
+        }
+        first
+    }
+}

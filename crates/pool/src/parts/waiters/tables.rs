@@ -1,0 +1,50 @@
+//! The stored rows of this part. Everything else in it is derived from them.
+
+use crate::collections::table::Table;
+use crate::model::job::{JobNumber, KindNumber, ScopeNumber};
+use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
+use crate::model::scope::Gate;
+use crate::model::share::ShareClock;
+use crate::parts::waiters::Waiters;
+use crate::schema::tables::tables;
+use alloc::borrow::Cow;
+use alloc::sync::Arc;
+
+tables! {
+    struct WaitersTables of Waiters {}
+
+    /// A waiter class segment: class, order of the first head, and gate.
+    segments: Table<(KindNumber, u64), Gate> as Stretch(class, begin, gate),
+        write |(class, begin), gate| (*class, *begin, *gate),
+        read ((class, begin), gate);
+
+    /// A queue whose head is managed.
+    queues: Table<QueueKey, ManagedQueue> as Queue(key, queue),
+        write |key, row| (key.clone(), Cow::Borrowed(row)),
+        read (key, queue.into_owned());
+
+    /// The number of turns taken (S69).
+    last_turn: Table<(), u64> as LastTurn(turn),
+        write |(), turn| (*turn),
+        read ((), turn);
+
+    /// The gates that a managed head has cleared and keeps (S93).
+    head_gates: Table<JobNumber, HeadGates> as HeadGates(job, gates),
+        write |job, row| (*job, Cow::Borrowed(row)),
+        read (job, gates.into_owned());
+
+    /// The tag and place of a head in a quota's pool (S95).
+    head_tags: Table<JobNumber, Tagged> as HeadTag(job, tagged),
+        write |job, row| (*job, *row),
+        read (job, tagged);
+
+    /// The clock of a quota's pool at one priority (S95).
+    share_clocks: Table<(ScopeNumber, i8), ShareClock> as ShareClock(pool, priority, clock),
+        write |(pool, priority), row| (*pool, *priority, Cow::Borrowed(row)),
+        read ((pool, priority), clock.into_owned());
+
+    /// An account by pool, priority and tenant, and its balance in microseconds (S95).
+    share_accounts: Table<(ScopeNumber, i8, Option<Arc<str>>), u64> as ShareAccount(key, balance),
+        write |key, balance| (key.clone(), *balance),
+        read (key, balance);
+}

@@ -1,0 +1,174 @@
+//! Notices that a rate or server may have opened, and lists its first waiters for the next pass.
+//!
+//! Nothing here moves a head. A plain head becomes a *candidate*, and a holder is marked for a *recheck*.
+
+use crate::model::job::{ScopeNumber, ServerNumber};
+use crate::model::queue::queues_of;
+use crate::model::queue_order::job_of;
+use crate::model::scope::Gate;
+use crate::model::window::Opening;
+use crate::parts::waiters::managed::index::Contended;
+use crate::parts::waiters::plain::WakeSource;
+use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
+use alloc::sync::Arc;
+
+impl Scheduler<'_> {
+    /// Wakes the heads whose time has come. Call once per entry, after windows have expired.
+    pub(crate) fn advance_time(&mut self) {
+        let now = self.header.now();
+        while let Some(at) = self.waiters.openings.next_deadline()
+            && at <= now
+            && let Some((_, number)) = self.waiters.openings.pop_first()
+        {
+            if let Some(known) = self.waiters.scopes.get_mut(&number) {
+                known.opening = None;
+            }
+            self.refresh_rate(number);
+        }
+        self.waiters.managed.expire_spares(now);
+    }
+
+    /// Must follow every change to a scope's window, override or backoff.
+    /// Updates when the rate opens, and wakes the first waiters if it is open for them.
+    pub(crate) fn refresh_rate(&mut self, number: ScopeNumber) {
+        if self.header.features().schedules_fairly() {
+            let managed = &mut self.waiters.managed;
+            let holder = managed.rate_holder(number).map(|it| it.rank.job);
+            managed.to_recheck.extend(holder);
+        }
+        self.refresh_opening(number);
+    }
+
+    /// `refresh_rate` without a recheck of a holder for which the rate stays closed.
+    pub(super) fn refresh_opening(&mut self, number: ScopeNumber) {
+        // A bucket may be gone, or missing from the partial copy of a dry run.
+        if self.windows.scope(number).is_none() {
+            return;
+        }
+        let waiter = self.waiters.first_rate_waiter(number);
+        let waiter_opening = waiter.map(|waiter| self.view().waiter_opening(number, waiter));
+        if let (Some((order, pool)), Some(Opening::Open)) = (waiter, waiter_opening)
+            && self
+                .view()
+                .hold_bound(number)
+                .is_none_or(|bound| order < bound)
+        {
+            self.waiters
+                .candidates
+                .insert((order, pool, WakeSource::Rate(number)));
+        }
+        let holder = self.waiters.managed.rate_holder(number);
+        let holder = holder.filter(|it| it.status.gate() == Gate::Rate(number));
+        let holder_opening =
+            holder.map(|it| self.gates().opening_for(&it.job, number, self.header.now()));
+        if let (Some(holder), Some(Opening::Open)) = (holder, holder_opening) {
+            let job = holder.rank.job;
+            self.waiters.managed.to_recheck.insert(job);
+        }
+        let openings = [waiter_opening, holder_opening].map(|opening| match opening {
+            Some(Opening::At(at)) => Some(at),
+            _ => None,
+        });
+        let opening = openings.into_iter().flatten().min();
+        let before = match opening {
+            Some(at) => self
+                .waiters
+                .scopes
+                .entry(number)
+                .or_default()
+                .opening
+                .replace(at),
+            None => self
+                .waiters
+                .scopes
+                .get_mut(&number)
+                .and_then(|known| known.opening.take()),
+        };
+        self.waiters.openings.reschedule(number, before, opening);
+    }
+
+    /// Makes the first head that fits on the server a candidate. Returns whether there was one.
+    pub(crate) fn offer_server(&mut self, number: ServerNumber) -> bool {
+        let Some(server) = self.fleet.get(number) else {
+            return false;
+        };
+        let may_reserve = self.header.features().schedules_fairly();
+        self.waiters.managed.offer_server(server, may_reserve);
+        let Some((order, pool)) = self.waiters.server_waiters.best_fit(self.fleet, number) else {
+            return false;
+        };
+        self.waiters
+            .candidates
+            .insert((order, pool, WakeSource::Server(number)));
+        true
+    }
+
+    /// Removes a scope unless a job, window, override, backoff, waiting head or quota needs it.
+    pub(crate) fn drop_unused_scope(&mut self, number: ScopeNumber) {
+        if self.windows.is_idle(number)
+            && !self.waiters.has_rate_waiters(number)
+            && !self.definitions.pins(number)
+        {
+            self.windows.remove_scope(number);
+            self.waiters.scopes.remove(&number);
+        }
+    }
+}
+
+impl Waiters {
+    /// Forgets which gates were contended in the previous entry.
+    pub(crate) fn begin_entry(&mut self) {
+        self.managed.contended = Contended::default();
+    }
+
+    /// Must follow every change to a server, because that may end a head's reservation.
+    pub(crate) fn server_changed(&mut self, server: ServerNumber) {
+        let reserver = self.managed.reserver(server);
+        self.managed
+            .to_recheck
+            .extend(reserver.map(|head| head.job));
+    }
+
+    /// Has a tenant's heads rechecked, because one of its own gates may have closed (S84).
+    pub(crate) fn recheck_tenant(&mut self, pool: ScopeNumber, tenant: &Arc<str>) {
+        for key in queues_of(pool, Some(tenant)) {
+            let waiting = self
+                .tables
+                .queues
+                .get(&key)
+                .filter(|queue| queue.gate != Gate::Due);
+            self.managed
+                .to_recheck
+                .extend(waiting.map(|queue| queue.head));
+        }
+    }
+}
+
+impl WaitersView<'_> {
+    /// When a rate opens for the plain head with this order and pool, apart from any hold.
+    fn waiter_opening(self, scope: ScopeNumber, (order, pool): (u64, ScopeNumber)) -> Opening {
+        // A head without a rate waits at its pool's rate gate during a backoff (S66).
+        let own = (scope == pool).then(|| self.gates.applicant(job_of(order)));
+        match own.flatten() {
+            Some(head) => self
+                .gates
+                .opening_for(&head, scope, self.gates.header.now()),
+            None => self
+                .gates
+                .windows
+                .rate_opening(scope, 1, self.gates.header.now()),
+        }
+    }
+
+    /// Plain heads pass a rate only if their order is below the result (S64).
+    pub(super) fn hold_bound(self, scope: ScopeNumber) -> Option<u64> {
+        let holder = self.blocking_holder(scope, 1, self.gates.header.now())?;
+        Some(holder.rank.order_bound())
+    }
+
+    /// Whether a rate admits the plain head with this order and pool now.
+    pub(super) fn admits_waiter(self, scope: ScopeNumber, waiter: (u64, ScopeNumber)) -> bool {
+        self.waiter_opening(scope, waiter) == Opening::Open
+            && self.hold_bound(scope).is_none_or(|bound| waiter.0 < bound)
+    }
+}

@@ -1,0 +1,139 @@
+//! Rate windows, with the overrides and backoffs that modify them.
+//!
+//! A *scope* is a named row with at most one open window. It is a *pool*, which also has jobs, or a
+//! *bucket*, which is only a rate. A window is opened by its first charge, and takes its settings from
+//! that charge. `Meter` does the arithmetic of the three styles: fixed, sliding and token bucket.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `scopes` | Creates, finds and removes scopes |
+//! | `openings` | Whether a cost fits now, and if not, when |
+//! | `charges` | Charges, refunds, converts, closes and expires windows |
+//! | `overrides` | An admin's replacement for a scope's count, window length or concurrency |
+//! | `backoffs` | Closes a scope until a time, whatever its window has left |
+//!
+//! A charge is never refused: the caller asks first, unless it reports use that has already happened.
+//! This part does not know who waits. After any change, the caller tells the scheduler.
+
+mod backoffs;
+mod charges;
+mod openings;
+mod overrides;
+mod scopes;
+mod tables;
+
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::job::ScopeNumber;
+use crate::model::time::Instant;
+use crate::parts::windows::tables::WindowsTables;
+use crate::schema::rows::Row;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// Invariants:
+/// - Scope and window numbers are never reused, so a refund cannot reach a later window.
+/// - An expired window or backoff is ignored from that instant, although its row is swept later. An
+///   override applies until its row is removed, which each entry does before it decides anything.
+/// - `expiries` has each stored window that will expire, because only `set_window` stores one.
+/// - Between commands, every history row belongs to a stored window or to one in `closed_windows`.
+#[derive(Debug, Default)]
+pub(crate) struct Windows {
+    tables: WindowsTables,
+    scope_names: SortedMap<Arc<str>, ScopeNumber>,
+    /// When each window expires unless it is charged again.
+    expires_at: SortedMap<ScopeNumber, Instant>,
+    /// The same, by time.
+    expiries: SortedSet<(Instant, ScopeNumber)>,
+    /// The numbers of closed sliding windows whose history rows are not swept yet.
+    closed_windows: SortedSet<u64>,
+    override_total: usize,
+    override_ends: SortedSet<(Instant, ScopeNumber)>,
+    backoff_ends: SortedSet<(Instant, ScopeNumber)>,
+    backoff_names: SortedMap<Box<str>, ScopeNumber>,
+}
+
+impl Windows {
+    pub(crate) fn rebuild_indexes(&mut self) {
+        let mut stored_windows = BTreeSet::new();
+        let mut expiries = Vec::new();
+        for (number, scope) in self.tables.scopes.iter() {
+            self.scope_names.insert(Arc::from(&*scope.name), *number);
+            if let Some(sizes) = &scope.sizes {
+                self.override_total += 1;
+                self.override_ends
+                    .reschedule(*number, None, sizes.expires_at);
+            }
+            if let Some(until) = self.tables.backoffs.get(number) {
+                self.backoff_ends.insert((*until, *number));
+                self.backoff_names.insert(scope.name.clone(), *number);
+            }
+            stored_windows.extend(scope.window.as_ref().map(|window| window.number));
+            expiries.extend(self.compute_expiry(*number, scope).map(|at| (at, *number)));
+        }
+        self.expires_at
+            .extend(expiries.iter().map(|(at, number)| (*number, *at)));
+        self.expiries = SortedSet::from_iter(expiries);
+        let with_history = self
+            .tables
+            .history
+            .runs
+            .iter()
+            .map(|((window, _), _)| *window);
+        self.closed_windows
+            .extend(with_history.filter(|window| !stored_windows.contains(window)));
+    }
+
+    /// The rows that belong to a scope besides its own, for the partial copy of a dry run.
+    pub(crate) fn dependent_rows(&self, number: ScopeNumber) -> Vec<Row<'_>> {
+        let WindowsTables {
+            history,
+            large_overrides,
+            backoffs,
+            ..
+        } = &self.tables;
+        let mut rows = Vec::new();
+        if let Some(window) = self.scope(number).and_then(|scope| scope.window.as_ref()) {
+            let all = (window.number, Instant::EPOCH)..(window.number + 1, Instant::EPOCH);
+            let (runs, large) = (
+                history.runs.range(all.clone()),
+                history.large_runs.range(all),
+            );
+            rows.extend(runs.map(|((window, at), units)| Row::Run(*window, *at, *units)));
+            rows.extend(large.map(|((window, at), units)| Row::LargeRun(*window, *at, *units)));
+        }
+        rows.extend(
+            large_overrides
+                .get(&number)
+                .map(|count| Row::LargeOverride(number, *count)),
+        );
+        rows.extend(
+            backoffs
+                .get(&number)
+                .map(|until| Row::Backoff(number, *until)),
+        );
+        rows
+    }
+
+    pub(crate) fn check_invariants(&self) -> Result<(), String> {
+        let (mut expiries, mut overrides) = (BTreeSet::new(), 0);
+        for (number, scope) in self.iter() {
+            let expiry = self.compute_expiry(number, scope);
+            if self.number(&scope.name) != Some(number) || self.expiry_of(number) != expiry {
+                return Err(format!("{} is indexed wrongly", scope.name));
+            }
+            expiries.extend(expiry.map(|at| (at, number)));
+            overrides += usize::from(scope.sizes.is_some());
+        }
+        if !self.expiries.iter().eq(&expiries)
+            || self.override_total != overrides
+            || self.backoff_ends.len() != self.tables.backoffs.len()
+        {
+            return Err("the windows, overrides or backoffs do not match their indexes".into());
+        }
+        Ok(())
+    }
+}

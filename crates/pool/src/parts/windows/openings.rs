@@ -1,0 +1,125 @@
+//! Reads a scope's rate: whether a cost fits now, and if not, when.
+
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::limits::Style;
+use crate::model::outcome::Refusal;
+use crate::model::preconditions::check_count;
+use crate::model::quota::{HISTORY_RUNS_MAX, OPEN_WINDOWS_MAX};
+use crate::model::rate::RateOverride;
+use crate::model::scope::Scope;
+use crate::model::time::Instant;
+use crate::model::window::Opening;
+use crate::model::window::history::History;
+use crate::model::window::meter::Meter;
+use crate::parts::windows::Windows;
+use crate::schema::header::Header;
+
+impl Windows {
+    /// The charges of all sliding windows, which a `Meter` needs for its arithmetic.
+    pub(crate) fn history(&self) -> &History {
+        &self.tables.history
+    }
+
+    /// The effect of a scope's override on its rate.
+    pub(crate) fn rate_override(&self, number: ScopeNumber, scope: &Scope) -> RateOverride {
+        let sizes = scope.sizes.as_ref();
+        let large_count = sizes.and_then(|_| self.tables.large_overrides.get(&number));
+        RateOverride::new(sizes, large_count.copied())
+    }
+
+    pub(crate) fn named_rate_override(&self, name: &str) -> RateOverride {
+        let number = self.number(name);
+        let sizes = number.and_then(|number| Some(self.rate_override(number, self.scope(number)?)));
+        sizes.unwrap_or_default()
+    }
+
+    pub(crate) fn override_count_at(&self, number: ScopeNumber) -> Option<u64> {
+        self.rate_override(number, self.scope(number)?).count
+    }
+
+    /// The window of a scope, unless it has expired (S30).
+    pub(crate) fn live_window(
+        &self,
+        number: ScopeNumber,
+        scope: &Scope,
+        at: Instant,
+    ) -> Option<Meter> {
+        let window = Meter::from(scope.window.as_ref()?);
+        let sizes = self.rate_override(number, scope);
+        (!window.is_expired(sizes, at, &self.tables.history)).then_some(window)
+    }
+
+    /// The open window with this ID, and its scope.
+    pub(crate) fn named_window(&self, name: &str, now: Instant) -> Option<(ScopeNumber, Meter)> {
+        let number = self.number(name)?;
+        Some((number, self.live_window(number, self.scope(number)?, now)?))
+    }
+
+    /// The open window of a bucket, if the next job's settings will replace its own.
+    pub(crate) fn window_of_takes(
+        &self,
+        bucket: &str,
+        header: &Header,
+    ) -> Option<(ScopeNumber, Meter)> {
+        let number = self.number(bucket)?;
+        let newest = self.scope(number)?.window.as_ref()?.newest;
+        let is_replaced = newest == JobNumber(0) && header.features().jobs_own_their_windows();
+        is_replaced.then(|| self.named_window(bucket, header.now()))?
+    }
+
+    /// When the scope's rate next allows a start of this cost. Without a window, the job's own
+    /// rate applies, which fits its cost unless overridden (S62).
+    pub(crate) fn rate_opening(&self, number: ScopeNumber, cost: u64, at: Instant) -> Opening {
+        let Some(scope) = self.scope(number) else {
+            return Opening::Open;
+        };
+        let sizes = self.rate_override(number, scope);
+        if sizes.count.is_some_and(|count| count < cost.max(1)) {
+            return Opening::Never;
+        }
+        let window = self.live_window(number, scope, at);
+        let opening = window.map_or(Opening::Open, |it| {
+            it.opening(cost, sizes, at, &self.tables.history)
+        });
+        opening.not_before(self.backoff_of(number, at))
+    }
+
+    /// Whether `rate_opening` is `at`, which is cheaper to tell than a later time.
+    pub(crate) fn is_rate_open(&self, number: ScopeNumber, cost: u64, at: Instant) -> bool {
+        let Some(scope) = self.scope(number) else {
+            return true;
+        };
+        let sizes = self.rate_override(number, scope);
+        let window = self.live_window(number, scope, at);
+        sizes.count.is_none_or(|count| cost.max(1) <= count)
+            && self.backoff_of(number, at).is_none()
+            && window.is_none_or(|it| it.is_open(cost, sizes, at, &self.tables.history))
+    }
+
+    /// When the scope's window expires unless it is charged again.
+    pub(crate) fn expiry_of(&self, number: ScopeNumber) -> Option<Instant> {
+        self.expires_at.get(&number).copied()
+    }
+
+    pub(super) fn compute_expiry(&self, number: ScopeNumber, scope: &Scope) -> Option<Instant> {
+        let window = Meter::from(scope.window.as_ref()?);
+        window.expires_at(self.rate_override(number, scope), self.history())
+    }
+
+    /// Checks the limits on windows and history rows before a take, which the limit on jobs does not
+    /// bound (S72). `scope` is `None` if it does not exist yet.
+    pub(crate) fn check_room(
+        &self,
+        scope: Option<ScopeNumber>,
+        style: Style,
+    ) -> Result<(), Refusal> {
+        let scope = scope.and_then(|number| self.scope(number));
+        let is_open = scope.is_some_and(|scope| scope.window.is_some());
+        check_count(is_open, self.expiries.len(), OPEN_WINDOWS_MAX)?;
+        check_count(
+            style != Style::Sliding,
+            self.history().runs.len(),
+            HISTORY_RUNS_MAX,
+        )
+    }
+}

@@ -1,0 +1,80 @@
+//! Overrides: an admin's replacement for a scope's count, window length or concurrency (S33).
+//!
+//! A scope's row calls its override `sizes`. What its window has counted stays counted.
+
+use crate::collections::sorted::SortedSet;
+use crate::collections::violations::Required;
+use crate::model::definitions::{OVERRIDES_MAX, Override};
+use crate::model::job::ScopeNumber;
+use crate::model::outcome::Refusal;
+use crate::model::preconditions::check_count;
+use crate::model::rate::RateOverride;
+use crate::model::time::Instant;
+use crate::parts::definitions::Definitions;
+use crate::parts::windows::Windows;
+use crate::schema::header::Header;
+
+impl Windows {
+    /// The override of a pool or bucket.
+    pub(crate) fn override_of(&self, name: &str) -> Option<&Override> {
+        self.scope(self.number(name)?)?.sizes.as_ref()
+    }
+
+    /// The count of a pool's or bucket's override, which [`Override::count`] may not hold (S68).
+    pub(crate) fn override_count(&self, name: &str) -> Option<u64> {
+        self.named_rate_override(name).count
+    }
+
+    /// Checks the limit on the number of overrides, unless this scope has one to replace.
+    pub(crate) fn check_override_room(&self, name: &str) -> Result<(), Refusal> {
+        check_count(
+            self.override_of(name).is_some(),
+            self.override_total,
+            OVERRIDES_MAX,
+        )
+    }
+
+    /// When each override with an expiry ends. The caller removes it then.
+    pub(crate) fn override_ends(&self) -> &SortedSet<(Instant, ScopeNumber)> {
+        &self.override_ends
+    }
+
+    /// Sets or removes an override, and adapts the open window. `large_count` replaces the override's own
+    /// count, which has only 32 bits.
+    pub(crate) fn set_override(
+        &mut self,
+        number: ScopeNumber,
+        sizes: Option<Override>,
+        large_count: Option<u64>,
+        header: &Header,
+        definitions: &Definitions,
+    ) {
+        let stamp = header.stamp;
+        let Some(scope) = self.scope(number).required() else {
+            return;
+        };
+        let mut window = self.live_window(number, scope, stamp.at);
+        if let Some(window) = &mut window {
+            let before = self.rate_override(number, scope);
+            let after = RateOverride::new(sizes.as_ref(), large_count);
+            let stamp = definitions.stamp_for(&scope.name, after, stamp);
+            window.reconfigure(window.settings, before, after, &stamp, &self.tables.history);
+        } else {
+            self.close_window(number);
+        }
+        self.tables.large_overrides.remove(&number);
+
+        if let Some(count) = large_count {
+            self.tables.large_overrides.insert(number, count);
+        }
+        let ends_at = sizes.as_ref().and_then(|sizes| sizes.expires_at);
+        self.override_total += usize::from(sizes.is_some());
+        let old = self
+            .change_scope(number, |scope| core::mem::replace(&mut scope.sizes, sizes))
+            .flatten();
+        self.override_total -= usize::from(old.is_some());
+        self.override_ends
+            .reschedule(number, old.and_then(|old| old.expires_at), ends_at);
+        self.set_window(number, window);
+    }
+}

@@ -1,0 +1,73 @@
+//! Views of API keys, sessions and the audit log.
+
+use crate::engine::Pool;
+use crate::model::access::{ApiKey, KeyHash, Restrictions, StoredKey};
+use crate::model::audit::{AuditRecord, AuditValues};
+use crate::model::session::Session;
+use alloc::sync::Arc;
+
+impl Pool {
+    /// A key by its id. It may have expired.
+    #[must_use]
+    pub fn key(&self, id: &str) -> Option<&StoredKey> {
+        self.access.key(id)
+    }
+
+    /// A key by the hash of its secret. It may have expired.
+    #[must_use]
+    pub fn key_with_hash(&self, hash: &KeyHash) -> Option<&Arc<ApiKey>> {
+        self.access.key_with_hash(hash)
+    }
+
+    /// Lists keys after the cursor, in id order.
+    pub fn keys(&self, after: &str) -> impl Iterator<Item = &StoredKey> {
+        self.access.keys(after)
+    }
+
+    /// The number of keys ever revoked.
+    #[must_use]
+    pub fn revocations(&self) -> u64 {
+        self.access.revocations()
+    }
+
+    /// Whether nodes without a bootstrap key must require keys.
+    #[must_use]
+    pub fn requires_keys(&self) -> bool {
+        self.access.requires_keys()
+    }
+
+    /// The restrictions of a key, if it has any.
+    #[must_use]
+    pub fn restrictions(&self, key: &ApiKey) -> Option<&Arc<Restrictions>> {
+        self.access.restrictions(key)
+    }
+
+    /// The generation that a new session of this key gets.
+    #[must_use]
+    pub fn session_generation(&self, key: &str) -> u64 {
+        self.access.session_generation(key)
+    }
+
+    /// Whether a session was logged out. One that has expired may be forgotten.
+    #[must_use]
+    pub fn has_session_ended(&self, key: &str, session: Session) -> bool {
+        self.access.has_session_ended(key, session)
+    }
+
+    /// A value that changes whenever a session is ended.
+    #[must_use]
+    pub fn ended_sessions_digest(&self) -> u64 {
+        self.access.ended_sessions_digest()
+    }
+
+    /// The records numbered below `before`, or all of them, newest first.
+    pub fn audit(&self, before: Option<u64>) -> impl Iterator<Item = (u64, &AuditRecord)> {
+        self.access.audit(before)
+    }
+
+    /// The before and after values of a record. Records written in format 1 have none.
+    #[must_use]
+    pub fn audit_values(&self, number: u64) -> Option<&AuditValues> {
+        self.access.audit_values(number)
+    }
+}

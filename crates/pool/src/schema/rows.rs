@@ -1,0 +1,166 @@
+//! The rows of a snapshot. They are encoded by position, so only append to the list.
+//!
+//! Each kind of row is in one table, which its part declares in its own `tables.rs`.
+
+use crate::model::access::{GroupSource, JobOrigin, KeyHash, Restrictions, StoredKey};
+use crate::model::attribute::{Attribute, DefinitionId};
+use crate::model::audit::{AuditRecord, AuditValues};
+use crate::model::calendar::ZoneCalendar;
+use crate::model::format::{
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET,
+    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, USAGE_HISTORY,
+    WORKER_CHURN,
+};
+use crate::model::job::{
+    Job, JobNumber, KindNumber, Params, PastAttempts, ScopeNumber, ServerNumber, TermsNumber,
+};
+use crate::model::job_spec::Terms;
+use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
+use crate::model::quota::LaunchOptions;
+use crate::model::scope::{Gate, Scope};
+use crate::model::series::{Point, PointKey, Series, SeriesNumber, Step, TrackedTenant};
+use crate::model::server::Server;
+use crate::model::session::EndedSessions;
+use crate::model::share::ShareClock;
+use crate::model::time::Instant;
+use crate::schema::header::{Header, StoredCategory, StoredEvent, StoredQuota};
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+macro_rules! rows {
+    ($($(#[$doc:meta])* $variant:ident($($field:ty),+) since $format:ident;)*) => {
+        /// One row of a snapshot: the header, then the tables in this order.
+        #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+        pub enum Row<'a> {
+            /// The header and the digest of the whole state. Always the first row.
+            Header(Box<Header>, u64),
+            $($(#[$doc])* $variant($($field),+),)*
+        }
+
+        /// Identifies a table.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum RowKind {
+            $($variant,)*
+        }
+
+        impl RowKind {
+            /// In snapshot order.
+            pub(crate) const ALL: &[RowKind] = &[$(RowKind::$variant,)*];
+        }
+
+        impl Row<'_> {
+            /// The format that introduced this kind of row (S52).
+            #[must_use]
+            pub fn format(&self) -> u32 {
+                match self {
+                    Row::Header(..) => FORMAT_FIRST,
+                    $(Row::$variant(..) => $format,)*
+                }
+            }
+
+            /// `None` for the header.
+            pub(crate) fn kind(&self) -> Option<RowKind> {
+                match self {
+                    Row::Header(..) => None,
+                    $(Row::$variant(..) => Some(RowKind::$variant),)*
+                }
+            }
+        }
+    };
+}
+
+rows! {
+    /// An event.
+    Event(Cow<'a, StoredEvent>) since FORMAT_FIRST;
+    /// A category.
+    Category(Cow<'a, StoredCategory>) since FORMAT_FIRST;
+    /// A server.
+    Server(ServerNumber, Cow<'a, Server>) since FORMAT_FIRST;
+    /// An interned job spec.
+    Terms(TermsNumber, Cow<'a, Terms>) since FORMAT_FIRST;
+    /// A pool or bucket.
+    Scope(ScopeNumber, Cow<'a, Scope>) since FORMAT_FIRST;
+    /// A job.
+    Job(JobNumber, Cow<'a, Job>) since FORMAT_FIRST;
+    /// The parameters of a job.
+    Params(JobNumber, Cow<'a, Params>) since FORMAT_FIRST;
+    /// Sliding window history: window number, time and number of starts.
+    Run(u64, Instant, u32) since FORMAT_FIRST;
+    /// A waiter class segment: class, order of the first head, and gate.
+    Stretch(KindNumber, u64, Gate) since FORMAT_FIRST;
+    /// An audit record and its number.
+    Audit(u64, Cow<'a, AuditRecord>) since FORMAT_FIRST;
+    /// The before and after values of the audit record with this number.
+    AuditValues(u64, Cow<'a, AuditValues>) since AUDIT_VALUES;
+    /// Inherited parameters, keyed by their hash (S56).
+    SharedParams(u64, Cow<'a, Params>) since SHARED_PARAMS;
+    /// The key of the parameters that a job inherited. Such a job has no [`Row::Params`].
+    ParamsKey(JobNumber, u64) since SHARED_PARAMS;
+    /// The memory budget in bytes. Without this row, the default applies (S57).
+    MemoryBudget(u64) since MEMORY_BUDGET;
+    /// An API key.
+    Key(StoredKey) since API_KEYS;
+    /// The number of a revocation, from 1, and the hash of the revoked key (S58).
+    RevokedKey(u64, KeyHash) since API_KEYS;
+    /// Whether nodes without a bootstrap key require keys. Without this row, they do not.
+    KeysRequired(bool) since API_KEYS;
+    /// The owner of a job, and its trace context if it was launched on format 2.
+    JobOrigin(JobNumber, JobOrigin) since API_KEYS;
+    /// The owner of a server.
+    ServerOwner(ServerNumber, Arc<str>) since API_KEYS;
+    /// The units of a [`Row::Run`] that exceed 32 bits.
+    LargeRun(u64, Instant, u64) since QUOTAS;
+    /// The count that replaces that of a scope's override (S68).
+    LargeOverride(ScopeNumber, u64) since QUOTAS;
+    /// The end of a backoff. One that has ended may await its sweep (S66).
+    Backoff(ScopeNumber, Instant) since QUOTAS;
+    /// The costs and tenant of a job.
+    JobOptions(JobNumber, Arc<LaunchOptions>) since QUOTAS;
+    /// How often a job was requeued by a throttle (S67).
+    Throttles(JobNumber, u32) since QUOTAS;
+    /// A queue whose head is managed.
+    Queue(QueueKey, Cow<'a, ManagedQueue>) since QUOTAS;
+    /// The number of turns taken (S69).
+    LastTurn(u64) since QUOTAS;
+    /// An event that was stored on format 2 and drops inherited rates.
+    NoInheritedRates(Box<str>) since QUOTAS;
+    /// The attributes of a job (S74).
+    JobAttributes(JobNumber, Arc<[Attribute]>) since ATTRIBUTES;
+    /// The attributes of a definition (S74).
+    DefinitionAttributes(DefinitionId, Arc<[Attribute]>) since ATTRIBUTES;
+    /// The earlier attempts of an unfinished job (S75, S76).
+    PastAttempts(JobNumber, Cow<'a, PastAttempts>) since WORKER_CHURN;
+    /// A server that no admin configured, and when it expires if it is idle (S77).
+    ServerExpiry(ServerNumber, Option<Instant>) since WORKER_CHURN;
+    /// A quota, by its pool (S78).
+    Quota(ScopeNumber, Cow<'a, StoredQuota>) since NAMED_QUOTAS;
+    /// A calendar that a quota uses (S83).
+    Calendar(Cow<'a, ZoneCalendar>) since NAMED_QUOTAS;
+    /// The gates that a managed head has cleared and keeps (S93).
+    HeadGates(JobNumber, Cow<'a, HeadGates>) since FAIR_SCHEDULING;
+    /// The tag and place of a head in a quota's pool (S95).
+    HeadTag(JobNumber, Tagged) since FAIR_SCHEDULING;
+    /// The clock of a quota's pool at one priority (S95).
+    ShareClock(ScopeNumber, i8, Cow<'a, ShareClock>) since FAIR_SCHEDULING;
+    /// An account by pool, priority and tenant, and its balance in microseconds (S95).
+    ShareAccount((ScopeNumber, i8, Option<Arc<str>>), u64) since FAIR_SCHEDULING;
+    /// The number of an audit record whose sender was not an admin (S110).
+    NonAdminAudit(u64) since SEPARATE_SENDERS;
+    /// The ended sessions of an API key or the bootstrap key (S112).
+    EndedSessions(Box<str>, Cow<'a, EndedSessions>) since SEPARATE_SENDERS;
+    /// The restrictions of an API key (S106).
+    KeyRestrictions(Arc<str>, Arc<Restrictions>) since SHARED_CLUSTERS;
+    /// The API key that set the end of a backoff (S106).
+    BackoffKey(ScopeNumber, Arc<str>) since SHARED_CLUSTERS;
+    /// Who chose the groups of a server (S108).
+    GroupSource(ServerNumber, GroupSource) since SHARED_CLUSTERS;
+    /// The part of a pool's usage history that still changes (S102).
+    Series(SeriesNumber, Cow<'a, Box<Series>>) since USAGE_HISTORY;
+    /// A closed minute or hour of a series (S102).
+    SeriesPoint(PointKey, Cow<'a, Point>) since USAGE_HISTORY;
+    /// A tenant of a series' open minute or hour (S104).
+    SeriesTenant((SeriesNumber, Step, Arc<str>), Cow<'a, TrackedTenant>) since USAGE_HISTORY;
+    /// How long failed jobs are kept, in seconds. Without this row, the default applies (S98).
+    FailedRetention(u64) since FAILED_JOBS;
+}
