@@ -30,7 +30,7 @@
 //! - A *waiter class* is a set of plain heads that buckets and servers treat identically.
 //! - A *managed head* has a cost or a quota, or takes turns with tenants. Any other is *plain*.
 //! - A *governed* job is in the pool of a named quota.
-//! - A *job spec* ([`terms::Terms`]) is the resolved definition that a job was launched with.
+//! - A *job spec* ([`job_spec::JobSpec`]) is the resolved definition that a job was launched with.
 //!
 //! # Complexity
 //!
@@ -72,8 +72,8 @@ pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run as rehearsal, outlook, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
-    access, attribute, audit, format, id, job, job_spec as terms, limits, memory, outcome, queue,
-    quota, rerun, scope, series, server, session, time, trace, window,
+    access, attribute, audit, format, id, job, job_spec, job_spec as terms, limits, memory,
+    outcome, queue, quota, rerun, scope, series, server, session, time, trace, window,
 };
 
 /// The replicated state, its header and its stored definitions.

@@ -14,7 +14,7 @@ use fermata_pool::command::{Claim, Command, Entry, Holder, ServerDefinition};
 use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
 use fermata_pool::job::Note;
 use fermata_pool::limits::Style;
-use fermata_pool::outcome::{Outcome, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::time::{Boundaries, Instant, Stamp};
 use parse::{
     Error, attempt, category, event, instant, launch, list, object, optional_u32, settings, sizes,
@@ -361,12 +361,12 @@ impl Scenario {
         };
         match self.pool.standing(id) {
             None => Value::Null,
-            Some(Standing::Delayed) => json!("delayed"),
-            Some(Standing::Queued) => json!("queued"),
-            Some(Standing::Starting { attempt, server }) => at("starting", attempt, server),
-            Some(Standing::Active { attempt, server }) => at("active", attempt, server),
-            Some(Standing::Complete { code }) => json!(format!("complete:{code}")),
-            Some(Standing::Aborted { reason }) => json!(format!("aborted:{}", reason.code())),
+            Some(JobStatus::Delayed) => json!("delayed"),
+            Some(JobStatus::Queued) => json!("queued"),
+            Some(JobStatus::Starting { attempt, server }) => at("starting", attempt, server),
+            Some(JobStatus::Active { attempt, server }) => at("active", attempt, server),
+            Some(JobStatus::Complete { code }) => json!(format!("complete:{code}")),
+            Some(JobStatus::Aborted { reason }) => json!(format!("aborted:{}", reason.code())),
         }
     }
 

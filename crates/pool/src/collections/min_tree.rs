@@ -79,9 +79,10 @@ impl<K, V: Ord + Copy> Node<K, V> {
 fn insert<K: Ord, V: Ord + Copy>(link: &mut Link<K, V>, mut new: Box<Node<K, V>>) {
     match link {
         Some(node) if node.priority >= new.priority => {
-            match new.key < node.key {
-                true => insert(&mut node.left, new),
-                false => insert(&mut node.right, new),
+            if new.key < node.key {
+                insert(&mut node.left, new);
+            } else {
+                insert(&mut node.right, new);
             }
             node.update();
         }

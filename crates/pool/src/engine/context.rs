@@ -3,7 +3,7 @@
 use crate::collections::violations::Required;
 use crate::engine::Pool;
 use crate::model::job::{Job, JobNumber, ServerNumber, State};
-use crate::model::outcome::{Move, Outcome, RateCheck, Standing};
+use crate::model::outcome::{JobStatus, Move, Outcome, RateCheck};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -82,26 +82,26 @@ impl Pool {
         });
     }
 
-    pub(crate) fn status_of(&self, job: &Job) -> Standing {
+    pub(crate) fn status_of(&self, job: &Job) -> JobStatus {
         let server_id = |number: Option<ServerNumber>| {
             number
                 .and_then(|it| self.fleet.get(it))
                 .map(|server| Arc::clone(&server.definition.id))
         };
         match &job.state {
-            State::Delayed { .. } => Standing::Delayed,
-            State::Queued => Standing::Queued,
-            State::Starting(attempt) => Standing::Starting {
+            State::Delayed { .. } => JobStatus::Delayed,
+            State::Queued => JobStatus::Queued,
+            State::Starting(attempt) => JobStatus::Starting {
                 attempt: job.attempt,
                 server: server_id(attempt.server),
             },
-            State::Active(attempt) => Standing::Active {
+            State::Active(attempt) => JobStatus::Active {
                 attempt: job.attempt,
                 server: server_id(attempt.server),
             },
             State::Ended(end) => match end.result {
-                Ok(code) => Standing::Complete { code },
-                Err(reason) => Standing::Aborted { reason },
+                Ok(code) => JobStatus::Complete { code },
+                Err(reason) => JobStatus::Aborted { reason },
             },
         }
     }

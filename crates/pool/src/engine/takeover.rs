@@ -3,7 +3,7 @@
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
 use crate::model::command::Entry;
-use crate::model::job::PutBackCause;
+use crate::model::job::RequeueCause;
 use crate::parts::jobs::Timer;
 use alloc::vec::Vec;
 
@@ -21,7 +21,7 @@ impl Pool {
         }
         let starting = self.jobs.states().deadlines(Timer::Confirmation).iter();
         for number in Vec::from_iter(starting.map(|(_, number)| *number)) {
-            self.requeue(number, PutBackCause::Takeover, context);
+            self.requeue(number, RequeueCause::Takeover, context);
         }
         self.fleet.restart_leases(before, now);
         self.jobs.restart_leases(before, now);

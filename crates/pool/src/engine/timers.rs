@@ -2,7 +2,7 @@
 
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
-use crate::model::job::{JobNumber, PutBackCause};
+use crate::model::job::{JobNumber, RequeueCause};
 use crate::model::outcome::Reason;
 use crate::model::time::{Instant, Stamp};
 use crate::parts::fleet::ServerChange;
@@ -39,7 +39,7 @@ impl Pool {
             if timeouts.is_none_or(|it| it >= self.header.settings.max_start_attempts) {
                 self.end(number, Err(Reason::StartTimeout), "".into(), context);
             } else {
-                self.requeue(number, PutBackCause::StartTimeout, context);
+                self.requeue(number, RequeueCause::StartTimeout, context);
             }
         }
     }

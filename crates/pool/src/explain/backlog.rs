@@ -7,7 +7,7 @@ use crate::engine::Pool;
 use crate::explain::prediction::Subject;
 use crate::explain::supply::Supply;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{ScopeNumber, TermsNumber};
+use crate::model::job::{ScopeNumber, SpecNumber};
 use crate::model::limits::Mode;
 use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::rate::Rate;
@@ -51,9 +51,9 @@ impl Pool {
         &self,
         pool: ScopeNumber,
     ) -> impl Iterator<Item = (&InternedSpec, usize)> {
-        let groups = self.jobs.members().groups((pool, TermsNumber(0)));
+        let groups = self.jobs.members().groups((pool, SpecNumber(0)));
         let groups = groups.take_while(move |((of, _), _)| *of == pool);
-        groups.filter_map(|((_, terms), jobs)| Some((&**self.jobs.interner().get(terms)?, jobs)))
+        groups.filter_map(|((_, spec), jobs)| Some((&**self.jobs.interner().get(spec)?, jobs)))
     }
 
     /// What the jobs before `order` in a queue take from a window (S62, S81).
@@ -76,8 +76,8 @@ impl Pool {
     }
 
     /// A lower bound for a queued job, if the jobs ahead give one.
-    pub(super) fn earliest_after_backlog(&self, it: &Subject<'_>) -> Option<Instant> {
-        let job = &it.job;
+    pub(super) fn earliest_after_backlog(&self, subject: &Subject<'_>) -> Option<Instant> {
+        let job = &subject.job;
         let shares_pool = !matches!(job.queue.owner, QueueOwner::Spec(_));
         let ahead = self.specs_in(job.pool).map(|(spec, _)| spec);
         let mut specs: Vec<&InternedSpec> = ahead.take(SCANNED_MAX + 1).collect();
@@ -88,27 +88,29 @@ impl Pool {
         if !is_known || specs.iter().any(may_leave) {
             return None;
         }
-        let windows = self.gates().windows_of(job, it.name);
+        let windows = self.gates().windows_of(job, subject.name);
         let common = windows.iter().filter(|window| {
-            (shares_pool || window.name != it.name)
-                && specs.iter().all(|spec| spec.pays(window, it.name))
+            (shares_pool || window.name != subject.name)
+                && specs.iter().all(|spec| spec.pays(window, subject.name))
         });
-        let bounds = common.filter_map(|window| self.earliest_at_window(it, window));
+        let bounds = common.filter_map(|window| self.earliest_at_window(subject, window));
         Some(self.before_timeouts(job, bounds.max()?))
     }
 
-    fn earliest_at_window(&self, it: &Subject<'_>, window: &JobWindow) -> Option<Instant> {
-        let ahead = self.units_before(&it.job.queue, window, it.job.order);
+    fn earliest_at_window(&self, subject: &Subject<'_>, window: &JobWindow) -> Option<Instant> {
+        let ahead = self.units_before(&subject.job.queue, window, subject.job.order);
         let units = ahead.at_least.saturating_add(window.cost);
-        let from = self.backoff_until(&window.name, it.at).unwrap_or(it.at);
-        let supply = Supply::new(self, window, from, it.calendar);
+        let from = self
+            .backoff_until(&window.name, subject.at)
+            .unwrap_or(subject.at);
+        let supply = Supply::new(self, window, from, subject.calendar);
         // Jobs that start as an override expires can change the window (S26, S33).
         let ends = self
             .windows
             .override_of(&window.name)
             .and_then(|it| it.expires_at);
         let ends = ends.filter(|_| self.windows.named_rate_override(&window.name).is_set());
-        if units == 0 || !supply.is_as_declared() || self.may_be_resized(window, it.name) {
+        if units == 0 || !supply.is_as_declared() || self.may_be_resized(window, subject.name) {
             return None;
         }
         let bound = supply.earliest(units)?;
@@ -144,22 +146,22 @@ impl Pool {
     }
 
     /// Whether jobs that compete with this one have limits that its own do not describe.
-    pub(super) fn others_differ(&self, it: &Applicant) -> bool {
-        let own = &*it.interned;
+    pub(super) fn others_differ(&self, job: &Applicant) -> bool {
+        let own = &*job.interned;
         let is_own = |bucket: (&str, Rate)| own.buckets().any(|it| it == bucket);
-        let mut specs = self.specs_in(it.pool).take(SCANNED_MAX);
+        let mut specs = self.specs_in(job.pool).take(SCANNED_MAX);
         let mut buckets = own.buckets();
-        (it.quota.is_none() && self.jobs.members().limits_differ(it.pool, own))
+        (job.quota.is_none() && self.jobs.members().limits_differ(job.pool, own))
             || specs.any(|(spec, _)| !spec.buckets().all(is_own))
             || buckets.any(|(name, rate)| self.bucket_users_differ(name, rate))
     }
 
     /// Lowers a bound to the first time at which a job ahead may time out (S88).
-    fn before_timeouts(&self, it: &Applicant, bound: Instant) -> Instant {
+    fn before_timeouts(&self, job: &Applicant, bound: Instant) -> Instant {
         let deadlines = self.waiters.queue_deadlines().iter();
         let mut deadlines = deadlines.take_while(|(at, _)| *at < bound).enumerate();
         let first = deadlines.find(|(seen, (_, number))| {
-            let is_ahead = |other: Applicant| other.queue == it.queue && other.order < it.order;
+            let is_ahead = |other: Applicant| other.queue == job.queue && other.order < job.order;
             *seen >= SCANNED_MAX || self.gates().applicant(*number).is_some_and(is_ahead)
         });
         first.map_or(bound, |(_, (at, _))| *at)

@@ -19,9 +19,9 @@ use crate::model::attribute::Attribute;
 use crate::model::command::{Command, Entry, Executor};
 use crate::model::definitions::Algo;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
-use crate::model::job_spec::Terms;
-use crate::model::outcome::{Refusal, Standing};
+use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, SpecNumber};
+use crate::model::job_spec::JobSpec;
+use crate::model::outcome::{JobStatus, Refusal};
 use crate::model::queue::QueueKey;
 use crate::model::queue_order::job_of;
 use crate::model::scope::{Gate, Head, Scope, Waits};
@@ -84,7 +84,7 @@ struct WorkingSet {
     buckets: BTreeSet<ScopeNumber>,
     servers: BTreeSet<ServerNumber>,
     jobs: BTreeSet<JobNumber>,
-    terms: BTreeSet<TermsNumber>,
+    specs: BTreeSet<SpecNumber>,
     events: BTreeSet<Box<str>>,
     /// The owner of the sender's key.
     owner: Option<Box<str>>,
@@ -130,12 +130,12 @@ impl Pool {
                 touched.jobs.insert(parent);
             }
             touched.owner = self.owner_of_sender(submission.attributes).map(Box::from);
-            let twin = self.waiting_twin(submission, touched.owner.as_deref());
+            let joined = self.job_to_join(submission, touched.owner.as_deref());
             let row = self.jobs.row_with_id(&launch.id);
             let earlier = [
                 row,
                 self.jobs.number_of_job(&launch.id),
-                twin.ok().flatten(),
+                joined.ok().flatten(),
             ];
             for known in earlier.into_iter().flatten() {
                 touched.jobs.insert(known);
@@ -151,8 +151,8 @@ impl Pool {
                 continue;
             };
             let interned = &resolved.interned;
-            touched.terms.extend(self.stored_spec(&resolved));
-            touched.events.extend(interned.terms.event.clone());
+            touched.specs.extend(self.stored_spec(&resolved));
+            touched.events.extend(interned.spec.event.clone());
             let pool = self.windows.number(&resolved.pool_name);
             is_uncontended &= !self.has_queued_contenders(pool.unwrap_or_default(), interned);
             touched.pools.extend(pool);
@@ -169,7 +169,7 @@ impl Pool {
             self.touch_holders(interned, &mut touched);
             self.touch_servers(interned, &mut touched)?;
             if is_valid {
-                before.insert(launch.id.clone(), Arc::clone(&interned.terms));
+                before.insert(launch.id.clone(), Arc::clone(&interned.spec));
             }
         }
         self.touch_pools(&mut touched)?;
@@ -178,11 +178,11 @@ impl Pool {
                 continue;
             };
             let interned = self.jobs.interned(job);
-            touched.terms.insert(job.terms);
-            touched.events.extend(interned.terms.event.clone());
+            touched.specs.insert(job.terms);
+            touched.events.extend(interned.spec.event.clone());
             let attempt = job.current();
             touched.servers.extend(attempt.and_then(|it| it.server));
-            let of_nodes = interned.terms.nodes.iter();
+            let of_nodes = interned.spec.nodes.iter();
             touched
                 .events
                 .extend(of_nodes.filter_map(|node| node.event.clone()));
@@ -206,12 +206,12 @@ impl Pool {
     }
 
     /// The existing spec that a launch would share, and so would not add to the memory in use.
-    fn stored_spec(&self, launch: &ResolvedLaunch) -> Option<TermsNumber> {
-        let mut terms = Cow::<Terms>::Borrowed(&launch.interned.terms);
+    fn stored_spec(&self, launch: &ResolvedLaunch) -> Option<SpecNumber> {
+        let mut spec = Cow::<JobSpec>::Borrowed(&launch.interned.spec);
         if launch.is_late {
-            terms.to_mut().limits.clear();
+            spec.to_mut().limits.clear();
         }
-        self.jobs.interner().find(&terms)
+        self.jobs.interner().find(&spec)
     }
 
     fn touch_buckets(&self, interned: &InternedSpec, touched: &mut WorkingSet) {
@@ -225,8 +225,8 @@ impl Pool {
         interned: &InternedSpec,
         touched: &mut WorkingSet,
     ) -> Result<(), RehearsalError> {
-        if interned.terms.executor == Executor::Server {
-            let targeted = self.fleet.capacity().targeted(&interned.terms.targets);
+        if interned.spec.executor == Executor::Server {
+            let targeted = self.fleet.capacity().targeted(&interned.spec.targets);
             for server in targeted.take(ROWS_MAX + 1) {
                 touched.servers.insert(server);
                 let reserver = self.waiters.managed().reserver(server);
@@ -292,9 +292,9 @@ impl Pool {
                 restore.push(Row::Server(*number, Cow::Borrowed(server)))?;
             }
         }
-        for number in &touched.terms {
-            if let Some(terms) = self.jobs.spec(*number) {
-                restore.push(Row::Terms(*number, Cow::Borrowed(terms)))?;
+        for number in &touched.specs {
+            if let Some(spec) = self.jobs.spec(*number) {
+                restore.push(Row::Terms(*number, Cow::Borrowed(spec)))?;
             }
         }
         let scopes = [&touched.pools, &touched.others, &touched.buckets];
@@ -385,8 +385,8 @@ impl Rehearsal<'_> {
     pub fn predict(&self, submission: &Submission<'_>) -> Result<Why<'_>, Refusal> {
         let mut why = self.pool.dry_run(submission, self.at, self.calendar)?;
         match &mut why.standing {
-            Standing::Starting { server, .. } if self.is_random => *server = None,
-            Standing::Starting { .. } | Standing::Active { .. } => {}
+            JobStatus::Starting { server, .. } if self.is_random => *server = None,
+            JobStatus::Starting { .. } | JobStatus::Active { .. } => {}
             _ if self.is_uncontended => {}
             _ => (why.is_exact, why.aborts) = (false, None),
         }

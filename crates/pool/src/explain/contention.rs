@@ -61,25 +61,25 @@ impl Pool {
     /// ahead or the bucket opens earlier.
     pub(super) fn is_contested(
         &self,
-        it: Contender<'_>,
+        contender: Contender<'_>,
         forecast: &Forecast,
         at: Instant,
         until: Instant,
     ) -> bool {
-        if it.has_options || self.waiters.has_managed_heads() {
-            let mut buckets = it.interned.rules.buckets.iter();
-            return buckets.any(|bucket| self.bucket_has_contenders(it.pool, &bucket.name));
+        if contender.has_options || self.waiters.has_managed_heads() {
+            let mut buckets = contender.interned.rules.buckets.iter();
+            return buckets.any(|bucket| self.bucket_has_contenders(contender.pool, &bucket.name));
         }
-        let buckets = it.interned.rules.buckets.iter();
+        let buckets = contender.interned.rules.buckets.iter();
         let mut demand = buckets.filter_map(|bucket| {
             let demand = self.waiters.demand().buckets.get(&*bucket.name)?;
             Some((self.bucket_opens(forecast, &bucket.name, at)?, demand))
         });
         demand.any(|(opens_at, demand)| {
-            let comes_last = opens_at < until || it.due == Some(until);
+            let comes_last = opens_at < until || contender.due == Some(until);
             opens_at <= until
-                && (demand.others_before(it.pool, it.order)
-                    || comes_last && demand.pools.has_other(it.pool))
+                && (demand.others_before(contender.pool, contender.order)
+                    || comes_last && demand.pools.has_other(contender.pool))
         })
     }
 
@@ -92,9 +92,10 @@ impl Pool {
             self.waiters.waiting_of(holder.pool, tenant) > 1
                 || !self.jobs.states().deadlines(Timer::Delay).is_empty()
         });
-        match is_limited && has_other_work {
-            true => Some(at),
-            false => self.jobs.queue_deadline(holder.number()),
+        if is_limited && has_other_work {
+            Some(at)
+        } else {
+            self.jobs.queue_deadline(holder.number())
         }
     }
 
@@ -120,10 +121,10 @@ impl Pool {
     }
 
     /// Whether the job needs a server while another head has reserved one (S94).
-    pub(super) fn may_meet_reservation(&self, it: &Applicant) -> bool {
+    pub(super) fn may_meet_reservation(&self, job: &Applicant) -> bool {
         let mut reservations = self.waiters.managed().reservations();
-        it.interned.terms.executor == Executor::Server
-            && reservations.any(|(head, _)| head.job != it.number())
+        job.interned.spec.executor == Executor::Server
+            && reservations.any(|(head, _)| head.job != job.number())
     }
 
     /// Whether other pools may exhaust one of the job's `skip` buckets.
@@ -137,9 +138,9 @@ impl Pool {
     /// Whether other pools compete for the job's servers, and none of those is unlimited.
     pub(super) fn servers_are_contested(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
         let waiting = &self.waiters.demand().servers;
-        interned.terms.executor == Executor::Server
+        interned.spec.executor == Executor::Server
             && !waiting.is_empty()
-            && self.any_server_for(&interned.terms.targets, |server| {
+            && self.any_server_for(&interned.spec.targets, |server| {
                 let mut names = server.target_names();
                 names.any(|name| waiting.get(name).is_some_and(|pools| pools.has_other(pool)))
             })
@@ -159,7 +160,7 @@ impl Pool {
     /// servers.
     pub(super) fn has_delayed_contenders(
         &self,
-        it: Contender<'_>,
+        contender: Contender<'_>,
         forecast: &Forecast,
         at: Instant,
         until: Instant,
@@ -170,10 +171,10 @@ impl Pool {
             .states()
             .deadlines(Timer::Delay)
             .range(..=(until, JobNumber(u64::MAX)));
-        let others = due.filter(|(_, number)| *number != job_of(it.order));
+        let others = due.filter(|(_, number)| *number != job_of(contender.order));
         let mut others = others.enumerate();
         others.any(|(seen, other)| {
-            seen >= SCANNED_JOBS_MAX || self.may_take(*other, it, forecast, at)
+            seen >= SCANNED_JOBS_MAX || self.may_take(*other, contender, forecast, at)
         })
     }
 
@@ -181,7 +182,7 @@ impl Pool {
     fn may_take(
         &self,
         (due, number): (Instant, JobNumber),
-        it: Contender<'_>,
+        contender: Contender<'_>,
         forecast: &Forecast,
         at: Instant,
     ) -> bool {
@@ -192,12 +193,14 @@ impl Pool {
         let Some(pool) = other.pool else {
             return true;
         };
-        let has_options = it.has_options
+        let has_options = contender.has_options
             || self.jobs.options(number).is_some()
             || self.definitions.quota_at(pool).is_some();
-        if pool == it.pool {
+        if pool == contender.pool {
             // A later job never overtakes one that waits in the same queue (S17).
-            return has_options || it.due.is_some() || order_of(number, other) < it.order;
+            return has_options
+                || contender.due.is_some()
+                || order_of(number, other) < contender.order;
         }
         let wants = self.jobs.interned(other);
         let ends = !has_options && !other.put_back && wants.rules.never_waits();
@@ -206,17 +209,24 @@ impl Pool {
             let opens = self.bucket_opens(forecast, &bucket.name, at);
             !ends || opens.is_some_and(|opens| opens <= due.plus_us(TICK_LATE_US))
         };
-        let is_named = |name: &str| it.interned.rules.buckets.iter().any(|it| *it.name == *name);
+        let is_named = |name: &str| {
+            contender
+                .interned
+                .rules
+                .buckets
+                .iter()
+                .any(|it| *it.name == *name)
+        };
         let mut buckets = wants.rules.buckets.iter();
         buckets.any(|bucket| is_named(&bucket.name) && takes(bucket))
-            || self.share_servers(it.interned, &wants)
+            || self.share_servers(contender.interned, &wants)
     }
 
     fn share_servers(&self, one: &InternedSpec, other: &InternedSpec) -> bool {
-        one.terms.executor == Executor::Server
-            && other.terms.executor == Executor::Server
-            && self.any_server_for(&other.terms.targets, |server| {
-                is_targeted(server, &one.terms.targets)
+        one.spec.executor == Executor::Server
+            && other.spec.executor == Executor::Server
+            && self.any_server_for(&other.spec.targets, |server| {
+                is_targeted(server, &one.spec.targets)
             })
     }
 
@@ -231,7 +241,7 @@ impl Pool {
     /// Scans at most [`SCANNED_JOBS_MAX`] jobs ahead of this one, and as many other pools.
     pub(super) fn ahead_at(
         &self,
-        it: Contender<'_>,
+        contender: Contender<'_>,
         bucket: &str,
         forecast: &Forecast,
         at: Instant,
@@ -239,14 +249,14 @@ impl Pool {
         let Some(demand) = self.waiters.demand().buckets.get(bucket) else {
             return Vec::new();
         };
-        let before = demand.orders.range(..(it.order, ScopeNumber(0)));
+        let before = demand.orders.range(..(contender.order, ScopeNumber(0)));
         let mut pools: BTreeSet<ScopeNumber> = before
             .take(SCANNED_JOBS_MAX)
             .map(|(_, pool)| *pool)
             .collect();
-        let starts = forecast.all_open(it.due.map_or(at, |due| due.max(at)));
+        let starts = forecast.all_open(contender.due.map_or(at, |due| due.max(at)));
         let opens = self.bucket_opens(forecast, bucket, at);
-        if opens < starts || (starts.is_some() && starts == it.due) {
+        if opens < starts || (starts.is_some() && starts == contender.due) {
             pools.extend(
                 demand
                     .pools
@@ -256,7 +266,7 @@ impl Pool {
                     .map(|(pool, _)| *pool),
             );
         }
-        pools.remove(&it.pool);
+        pools.remove(&contender.pool);
         let heads = pools.into_iter().filter_map(|pool| {
             let (head, _) = self.waiters_view().first_head(pool)?;
             Some(order_of(head, self.jobs.get(head)?))

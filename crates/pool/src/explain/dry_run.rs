@@ -6,7 +6,7 @@ use crate::explain::report::Why;
 use crate::model::attribute::Attribute;
 use crate::model::command::Executor;
 use crate::model::definitions::Algo;
-use crate::model::outcome::{Refusal, Standing};
+use crate::model::outcome::{JobStatus, Refusal};
 use crate::model::scope::Gate;
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant};
@@ -35,7 +35,7 @@ impl Pool {
             .filter(|row| self.jobs.holds_id(*row, at, &self.header));
         let existing = match holder {
             Some(row) => Some(self.jobs.repeated_job(row, fingerprint(submission))?),
-            None => self.waiting_twin(submission, owner)?,
+            None => self.job_to_join(submission, owner)?,
         };
         if let Some(job) = existing.and_then(|number| self.jobs.get(number)) {
             return self.why(&job.id, at, calendar).ok_or(Refusal::IdConflict);
@@ -55,7 +55,7 @@ impl Pool {
                 .map(|it| at.plus_s(delay_s.unwrap_or(0) + it)),
         };
         if resolved.is_late {
-            let mut why = Why::new(Standing::Delayed, None);
+            let mut why = Why::new(JobStatus::Delayed, None);
             why.earliest = subject.due;
             return Ok(why);
         }
@@ -63,20 +63,20 @@ impl Pool {
             subject.at = self.evaluation_time(&subject);
         }
         let standing = match subject.due {
-            Some(_) => Standing::Delayed,
+            Some(_) => JobStatus::Delayed,
             None => self.initial_status(&mut subject),
         };
-        let waits = standing == Standing::Queued;
+        let waits = standing == JobStatus::Queued;
         let mut why = Why::new(standing, Some(name.into()));
         self.fill_position(&mut why, &subject.job, waits);
         if waits && why.behind.is_none() {
             why.waits_for = Some(subject.gate);
         }
         self.fill_prediction(&mut why, &subject);
-        if let Standing::Starting { attempt, .. } = why.standing
+        if let JobStatus::Starting { attempt, .. } = why.standing
             && submission.attributes.contains(&Attribute::Confirm)
         {
-            why.standing = Standing::Active {
+            why.standing = JobStatus::Active {
                 attempt,
                 server: None,
             };
@@ -87,51 +87,56 @@ impl Pool {
     /// If a tick is overdue and competing jobs wait, what they leave is unknown until it is
     /// applied. The launch is then evaluated at the state's timestamp, as if it had arrived before
     /// the tick.
-    fn evaluation_time(&self, it: &Subject<'_>) -> Instant {
-        let is_tick_due = self.next_deadline().is_some_and(|next| next <= it.at);
-        let others_wait = self.waiters.waiting_in(it.job.pool) > 0
-            || self.has_queued_contenders(it.job.pool, &it.job.interned);
+    fn evaluation_time(&self, subject: &Subject<'_>) -> Instant {
+        let is_tick_due = self.next_deadline().is_some_and(|next| next <= subject.at);
+        let others_wait = self.waiters.waiting_in(subject.job.pool) > 0
+            || self.has_queued_contenders(subject.job.pool, &subject.job.interned);
         if is_tick_due && others_wait {
             self.now()
         } else {
-            it.at
+            subject.at
         }
     }
 
     /// The job's status right after admission.
-    fn initial_status(&self, it: &mut Subject<'_>) -> Standing {
-        let forecast = self.forecast(&it.job, 0, it.at, it.calendar);
-        let found = match forecast.first_blocked(it.at) {
+    fn initial_status(&self, subject: &mut Subject<'_>) -> JobStatus {
+        let forecast = self.forecast(&subject.job, 0, subject.at, subject.calendar);
+        let found = match forecast.first_blocked(subject.at) {
             Some(blocked) => Err(blocked),
-            None if it.job.interned.terms.executor == Executor::Caller => Ok(None),
+            None if subject.job.interned.spec.executor == Executor::Caller => Ok(None),
             None => Ok(self
                 .gates()
-                .pick(&it.job.interned, 0)
-                .or_else(|| self.waiters_view().reserved_server_for(&it.job))),
+                .pick(&subject.job.interned, 0)
+                .or_else(|| self.waiters_view().reserved_server_for(&subject.job))),
         };
-        let head_blocker = |head: &Applicant| self.head_blocker(it, head, it.at);
-        match self.waiters_view().decide(&it.job, found, head_blocker) {
-            Decision::Start(server) => Standing::Starting {
+        let head_blocker = |head: &Applicant| self.head_blocker(subject, head, subject.at);
+        match self
+            .waiters_view()
+            .decide(&subject.job, found, head_blocker)
+        {
+            Decision::Start(server) => JobStatus::Starting {
                 attempt: 1,
                 // The choice of `random` depends on the future log index (S18).
                 server: server
-                    .filter(|_| it.job.interned.terms.algo != Algo::Random)
+                    .filter(|_| subject.job.interned.spec.algo != Algo::Random)
                     .and_then(|server| {
                         let server = self.fleet.get(server)?;
                         Some(server.definition.id.clone())
                     }),
             },
             Decision::Queue(blocked) => {
-                it.gate = blocked.map_or(Gate::Due, |first| forecast.awaited(first.gate, it.at));
-                Standing::Queued
+                subject.gate =
+                    blocked.map_or(Gate::Due, |first| forecast.awaited(first.gate, subject.at));
+                JobStatus::Queued
             }
-            Decision::TimeOut(reason) => Standing::Aborted { reason },
-            Decision::Abort(reason) => match it.first_retry_delay_s(reason) {
+            Decision::TimeOut(reason) => JobStatus::Aborted { reason },
+            Decision::Abort(reason) => match subject.first_retry_delay_s(reason) {
                 Some(delay_s) => {
-                    (it.job.put_back, it.due) = (true, Some(it.at.plus_s(delay_s)));
-                    Standing::Delayed
+                    (subject.job.is_requeued, subject.due) =
+                        (true, Some(subject.at.plus_s(delay_s)));
+                    JobStatus::Delayed
                 }
-                None => Standing::Aborted { reason },
+                None => JobStatus::Aborted { reason },
             },
         }
     }

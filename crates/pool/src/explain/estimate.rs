@@ -109,10 +109,10 @@ impl Pool {
     }
 
     /// The part of a pool's running jobs that belongs to the job's tenant.
-    fn share_of_slots(&self, it: &Applicant) -> f64 {
-        let tenant = it.queue.tenant.as_ref();
-        let own = tenant.map_or(0, |tenant| self.jobs.states().slots_of(it.pool, tenant));
-        own.max(1) as f64 / f64::from(self.gates().running_in(it).max(1))
+    fn share_of_slots(&self, job: &Applicant) -> f64 {
+        let tenant = job.queue.tenant.as_ref();
+        let own = tenant.map_or(0, |tenant| self.jobs.states().slots_of(job.pool, tenant));
+        own.max(1) as f64 / f64::from(self.gates().running_in(job).max(1))
     }
 
     /// When no rate, backoff or pause blocks a head any more. `None` if waiting does not help.

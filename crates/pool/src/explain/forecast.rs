@@ -139,7 +139,7 @@ impl Forecast {
 
     /// Predicts the result for a head that waits at `gate`. [`Gate::Due`] means that it is
     /// evaluated at `from`.
-    pub(crate) fn predict(&self, from: Instant, mut gate: Gate, put_back: bool) -> Prediction {
+    pub(crate) fn predict(&self, from: Instant, mut gate: Gate, is_requeued: bool) -> Prediction {
         let mut at = from;
         loop {
             match self.opens(gate).next_wakeup(at) {
@@ -153,7 +153,7 @@ impl Forecast {
                 None => return Prediction::Starts(at),
                 Some(blocked)
                     if blocked.mode == Some(Mode::Skip)
-                        && !put_back
+                        && !is_requeued
                         && !self.backs_off(blocked.gate, at) =>
                 {
                     return Prediction::Aborted(at, Reason::RateLimited);

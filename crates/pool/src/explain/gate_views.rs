@@ -21,47 +21,51 @@ use alloc::vec::Vec;
 const SCANNED_SERVERS_MAX: usize = 4 * SHOWN_MAX;
 
 impl Pool {
-    pub(super) fn gate_views(&self, it: &Subject<'_>, forecast: &Forecast) -> Vec<GateView<'_>> {
-        let Applicant { pool, interned, .. } = &it.job;
+    pub(super) fn gate_views(
+        &self,
+        subject: &Subject<'_>,
+        forecast: &Forecast,
+    ) -> Vec<GateView<'_>> {
+        let Applicant { pool, interned, .. } = &subject.job;
         let rules = &interned.rules;
         let over_time = |gate, what| {
-            let opens_at = forecast.opens(gate).next(it.at);
+            let opens_at = forecast.opens(gate).next(subject.at);
             GateView {
-                is_open: opens_at == Some(it.at),
-                opens_at: opens_at.filter(|opens_at| *opens_at > it.at),
+                is_open: opens_at == Some(subject.at),
+                opens_at: opens_at.filter(|opens_at| *opens_at > subject.at),
                 what,
             }
         };
-        let quota = it.job.quota.as_ref().map(|stored| &stored.quota);
+        let quota = subject.job.quota.as_ref().map(|stored| &stored.quota);
         let of_quota = |need: Need<'_>| {
             let gate = Gate::Rate(need.scope.unwrap_or_default());
             let (mode, count) = (
-                self.gates().mode_at(&it.job, Gate::Rate(*pool)),
+                self.gates().mode_at(&subject.job, Gate::Rate(*pool)),
                 saturate(need.rate.count),
             );
-            let mut view = over_time(gate, self.rate_of(&need.window, mode, count, it.at));
+            let mut view = over_time(gate, self.rate_of(&need.window, mode, count, subject.at));
             // An unused window has no gate of its own.
             view.is_open &= need.scope.is_some() || need.units(RateOverride::default()).is_some();
             view
         };
-        let mut gates = Vec::from_iter(self.gates().tenant_needs_of(&it.job).map(of_quota));
+        let mut gates = Vec::from_iter(self.gates().tenant_needs_of(&subject.job).map(of_quota));
         let amount = quota.map_or(rules.amount, |quota| quota.max.map_or(0, saturate));
         gates.push(over_time(Gate::Slot, self.slot_of(*pool, amount)));
         let own = Gate::Rate(*pool);
         if quota.is_some_and(|quota| !quota.rates.is_empty()) {
             gates.extend(
                 self.gates()
-                    .needs_of(&it.job)
+                    .needs_of(&subject.job)
                     .filter(|need| !need.is_tenants)
                     .map(of_quota),
             );
         } else if let Some(settings) = rules.rate.filter(|_| quota.is_none()) {
-            let rate = self.rate_of(it.name, rules.mode, settings.rate, it.at);
+            let rate = self.rate_of(subject.name, rules.mode, settings.rate, subject.at);
             gates.push(over_time(own, rate));
-        } else if !forecast.opens(own).is_open(it.at) {
+        } else if !forecast.opens(own).is_open(subject.at) {
             // A backoff or a hold blocks jobs without a rate too (S64, S66).
             let rate = What::Rate {
-                name: it.name.into(),
+                name: subject.name.into(),
                 mode: None,
                 window: None,
                 max: 0,
@@ -76,10 +80,10 @@ impl Pool {
             let number = number.unwrap_or_default();
             gates.push(over_time(
                 Gate::Rate(number),
-                self.bucket_of(bucket, forecast, it),
+                self.bucket_of(bucket, forecast, subject),
             ));
         }
-        if interned.terms.executor == Executor::Server {
+        if interned.spec.executor == Executor::Server {
             gates.push(over_time(Gate::Server, self.servers_of(interned)));
         }
         gates
@@ -116,10 +120,15 @@ impl Pool {
         }
     }
 
-    fn bucket_of(&self, bucket: &Bucket, forecast: &Forecast, it: &Subject<'_>) -> What<'_> {
-        let mut what = self.rate_of(&bucket.name, Some(bucket.mode), bucket.settings.rate, it.at);
+    fn bucket_of(&self, bucket: &Bucket, forecast: &Forecast, subject: &Subject<'_>) -> What<'_> {
+        let mut what = self.rate_of(
+            &bucket.name,
+            Some(bucket.mode),
+            bucket.settings.rate,
+            subject.at,
+        );
         if let What::Rate { ahead, .. } = &mut what {
-            *ahead = self.ahead_at(it.contender(), &bucket.name, forecast, it.at);
+            *ahead = self.ahead_at(subject.contender(), &bucket.name, forecast, subject.at);
         }
         what
     }
@@ -129,7 +138,7 @@ impl Pool {
         let targeted = self
             .fleet
             .capacity()
-            .targeted(&interned.terms.targets)
+            .targeted(&interned.spec.targets)
             .take(SCANNED_SERVERS_MAX);
         // Several targets may match the same server.
         let mut seen = BTreeSet::new();

@@ -22,44 +22,47 @@ impl Pool {
     /// Forecasts a job's gates from `at`, assuming that `starts` jobs in its pool start first.
     pub(super) fn forecast(
         &self,
-        it: &Applicant,
+        job: &Applicant,
         starts: u32,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Forecast {
-        self.forecast_after(it, it, starts, at, calendar)
+        self.forecast_after(job, job, starts, at, calendar)
     }
 
     /// [`Pool::forecast`] once `evaluated` has given its settings to the windows of takes (S89).
     pub(super) fn forecast_after(
         &self,
         evaluated: &Applicant,
-        it: &Applicant,
+        applicant: &Applicant,
         starts: u32,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Forecast {
-        let rates = self.gates().shared_rates_of(it);
+        let rates = self.gates().shared_rates_of(applicant);
         // The pool's rate stands in for a tenant's that has no scope and is too small.
-        let of_tenant = self.gates().tenant_needs_of(it).filter_map(|need| {
-            let stand_in = need.exceeds_unused_rate().then_some(it.pool);
+        let of_tenant = self.gates().tenant_needs_of(applicant).filter_map(|need| {
+            let stand_in = need.exceeds_unused_rate().then_some(applicant.pool);
             need.scope.or(stand_in).map(Gate::Rate)
         });
-        let server = (it.interned.terms.executor == Executor::Server).then_some(Gate::Server);
+        let server = (applicant.interned.spec.executor == Executor::Server).then_some(Gate::Server);
         let gates = [Gate::TenantSlot]
             .into_iter()
             .chain(of_tenant)
             .chain([Gate::Slot]);
         let gates = gates.chain(rates.map(Gate::Rate)).chain(server);
         let opens = |job, gate, starts| self.gate_opens(evaluated, job, gate, starts, at, calendar);
-        let holder = self.waiters_view().blocking_hold(it, at);
+        let holder = self.waiters_view().blocking_hold(applicant, at);
         let hold = holder.map(|(holder, held)| {
             let ends = opens(&holder.job, holder.status.gate(), 0).next_wakeup(at);
-            (self.gates().blocked_at(it, held), ends)
+            (self.gates().blocked_at(applicant, held), ends)
         });
-        let gates = Vec::from_iter(
-            gates.map(|gate| (self.gates().blocked_at(it, gate), opens(it, gate, starts))),
-        );
+        let gates = Vec::from_iter(gates.map(|gate| {
+            (
+                self.gates().blocked_at(applicant, gate),
+                opens(applicant, gate, starts),
+            )
+        }));
         let features = self.features();
         let backoffs = gates.iter().filter_map(|(it, _)| match it.gate {
             Gate::Rate(scope) if features.queued_jobs_outlast_backoffs() => {
@@ -67,21 +70,23 @@ impl Pool {
             }
             _ => None,
         });
-        let is_managed =
-            it.quota.is_some() || it.queue.tenant.is_some() || !it.options().costs.is_empty();
+        let is_managed = applicant.quota.is_some()
+            || applicant.queue.tenant.is_some()
+            || !applicant.options().costs.is_empty();
         Forecast {
             backoffs: backoffs.collect(),
             gates,
             hold,
             hold_may_end: holder.and_then(|(holder, held)| {
-                match self.may_lose_hold(holder, held) {
-                    true => Some(at),
-                    false => self.earliest_release(&holder.job, at),
+                if self.may_lose_hold(holder, held) {
+                    Some(at)
+                } else {
+                    self.earliest_release(&holder.job, at)
                 }
             }),
             awaits_last: is_managed && features.schedules_fairly(),
-            meets_reservation: self.may_meet_reservation(it),
-            event_is_missing: self.definitions.event_is_missing(&it.interned),
+            meets_reservation: self.may_meet_reservation(applicant),
+            event_is_missing: self.definitions.event_is_missing(&applicant.interned),
         }
     }
 
@@ -112,7 +117,7 @@ impl Pool {
     fn gate_opens(
         &self,
         evaluated: &Applicant,
-        it: &Applicant,
+        job: &Applicant,
         gate: Gate,
         starts: u32,
         at: Instant,
@@ -120,15 +125,17 @@ impl Pool {
     ) -> OpenIntervals {
         match gate {
             Gate::Due => OpenIntervals::always(Some(at)),
-            Gate::Slot => self.slot_opens(it, starts, at),
+            Gate::Slot => self.slot_opens(job, starts, at),
             Gate::TenantSlot => {
-                OpenIntervals::always(self.gates().has_tenant_slot(it).then_some(at))
+                OpenIntervals::always(self.gates().has_tenant_slot(job).then_some(at))
             }
-            Gate::Rate(number) if self.gates().is_quota_window(it, number) => {
-                self.quota_rate_opens(it, number, at, calendar)
+            Gate::Rate(number) if self.gates().is_quota_window(job, number) => {
+                self.quota_rate_opens(job, number, at, calendar)
             }
-            Gate::Server => OpenIntervals::always(self.waiters_view().has_server(it).then_some(at)),
-            Gate::Rate(number) => match self.gates().cost_at(it, number) {
+            Gate::Server => {
+                OpenIntervals::always(self.waiters_view().has_server(job).then_some(at))
+            }
+            Gate::Rate(number) => match self.gates().cost_at(job, number) {
                 Some(cost) => {
                     let claimed = self.claimed_rate_opens(evaluated, number, cost, at, calendar);
                     claimed.unwrap_or_else(|| self.rate_opens(number, cost, at, calendar))
@@ -150,13 +157,13 @@ impl Pool {
     /// When a gate of a job's quota is open. Its reserve and capacity change with the override.
     fn quota_rate_opens(
         &self,
-        it: &Applicant,
+        job: &Applicant,
         number: ScopeNumber,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> OpenIntervals {
-        let first = self.gates().opening_for(it, number, at).time(at);
-        let later = match self.gates().need_at(it, number) {
+        let first = self.gates().opening_for(job, number, at).time(at);
+        let later = match self.gates().need_at(job, number) {
             None => self.backoff_opens(number, at),
             Some(need) => match need.units(RateOverride::default()) {
                 Some(units) => self.rate_opens(number, units, at, calendar),
@@ -165,11 +172,12 @@ impl Pool {
         };
         let mut of_tenant = self
             .gates()
-            .tenant_needs_of(it)
-            .filter(|_| number == it.pool);
-        match of_tenant.any(|need| need.exceeds_unused_rate()) {
-            true => OpenIntervals::always(None),
-            false => OpenIntervals { first, ..later },
+            .tenant_needs_of(job)
+            .filter(|_| number == job.pool);
+        if of_tenant.any(|need| need.exceeds_unused_rate()) {
+            OpenIntervals::always(None)
+        } else {
+            OpenIntervals { first, ..later }
         }
     }
 
@@ -177,14 +185,14 @@ impl Pool {
     /// that expires is ignored.
     fn claimed_rate_opens(
         &self,
-        it: &Applicant,
+        job: &Applicant,
         number: ScopeNumber,
         cost: u64,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<OpenIntervals> {
         let name = &*self.windows.scope(number)?.name;
-        let (_, settings) = it.interned.buckets().find(|(bucket, _)| *bucket == name)?;
+        let (_, settings) = job.interned.buckets().find(|(bucket, _)| *bucket == name)?;
         let (_, old) = self.windows.window_of_takes(name, &self.header)?;
         let sizes = self.windows.named_rate_override(name);
         if old.is_expired(sizes, at, self.windows.history())
@@ -245,13 +253,13 @@ impl Pool {
     }
 
     /// When the job's pool has a slot for it.
-    fn slot_opens(&self, it: &Applicant, starts: u32, at: Instant) -> OpenIntervals {
-        let Some(scope) = self.windows.scope(it.pool) else {
+    fn slot_opens(&self, job: &Applicant, starts: u32, at: Instant) -> OpenIntervals {
+        let Some(scope) = self.windows.scope(job.pool) else {
             return OpenIntervals::always(Some(at));
         };
         let running = u64::from(scope.running.saturating_add(starts));
         let has_room = |overridden| {
-            it.slots(overridden, it.priority())
+            job.slots(overridden, job.priority())
                 .is_none_or(|slots| running < slots)
         };
         let ends = scope.sizes.as_ref().and_then(|sizes| sizes.expires_at);

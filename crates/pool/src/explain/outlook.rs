@@ -230,16 +230,16 @@ impl Pool {
 
     fn outlook_of(
         &self,
-        it: &Applicant,
+        job: &Applicant,
         pool: &str,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> JobOutlook<'_> {
-        let head = self.waiters.first_ahead(it);
+        let head = self.waiters.first_ahead(job);
         let head = head.and_then(|order| self.gates().applicant(job_of(order)));
-        let head = head.as_ref().unwrap_or(it);
-        let shortage = self.server_shortage(it);
-        let work = self.workload_before(it, pool, at);
+        let head = head.as_ref().unwrap_or(job);
+        let shortage = self.server_shortage(job);
+        let work = self.workload_before(job, pool, at);
         let mut drain = self.estimate(head, &work, at, calendar).drain;
         if drain == Drain::Never {
             // However many jobs arrive, the queue keeps its turn.
@@ -247,9 +247,10 @@ impl Pool {
                 .estimate(head, &work.without_inflow(), at, calendar)
                 .drain;
         }
-        let first = self.waiters.managed().first_in(it.pool);
-        let first = first
-            .filter(|first| first.job.queue != it.queue && first.rank < self.waiters.rank_of(head));
+        let first = self.waiters.managed().first_in(job.pool);
+        let first = first.filter(|first| {
+            first.job.queue != job.queue && first.rank < self.waiters.rank_of(head)
+        });
         JobOutlook {
             starts_at: match drain {
                 Drain::At(time) if shortage.is_none() => Some(time),

@@ -13,7 +13,7 @@ use crate::explain::contention::Contender;
 use crate::explain::forecast::{Forecast, Prediction};
 use crate::explain::report::Why;
 use crate::model::job_spec::next_retry;
-use crate::model::outcome::{Reason, Standing};
+use crate::model::outcome::{JobStatus, Reason};
 use crate::model::queue::QueueOwner;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant};
@@ -59,25 +59,25 @@ impl Pool {
     /// The first gate that will block the queue's head at `at`.
     pub(super) fn head_blocker(
         &self,
-        it: &Subject<'_>,
+        subject: &Subject<'_>,
         head: &Applicant,
         at: Instant,
     ) -> Option<Blocked> {
-        let forecast = self.forecast_after(&it.job, head, 0, it.at, it.calendar);
+        let forecast = self.forecast_after(&subject.job, head, 0, subject.at, subject.calendar);
         forecast.first_blocked(at)
     }
 
     /// Fills in the gates and the predicted start or abort.
-    pub(super) fn fill_prediction<'a>(&'a self, why: &mut Why<'a>, it: &Subject<'_>) {
-        let forecast = self.forecast(&it.job, 0, it.at, it.calendar);
-        why.gates = self.gate_views(it, &forecast);
-        self.fill_times(why, it, &forecast);
+    pub(super) fn fill_prediction<'a>(&'a self, why: &mut Why<'a>, subject: &Subject<'_>) {
+        let forecast = self.forecast(&subject.job, 0, subject.at, subject.calendar);
+        why.gates = self.gate_views(subject, &forecast);
+        self.fill_times(why, subject, &forecast);
         if why.earliest.is_some() && why.position.is_some_and(|ahead| ahead > 0) {
-            why.earliest = why.earliest.max(self.earliest_after_backlog(it));
+            why.earliest = why.earliest.max(self.earliest_after_backlog(subject));
         }
         // Only a queued job times out, so a retry is evaluated even if it is due after the deadline.
-        let from = it.due.map_or(it.at, |due| due.max(it.at));
-        let Some(deadline) = it.deadline.map(|deadline| deadline.max(from)) else {
+        let from = subject.due.map_or(subject.at, |due| due.max(subject.at));
+        let Some(deadline) = subject.deadline.map(|deadline| deadline.max(from)) else {
             return;
         };
         why.aborts.take_if(|(at, _)| *at > deadline);
@@ -88,51 +88,52 @@ impl Pool {
         }
     }
 
-    fn fill_times(&self, why: &mut Why<'_>, it: &Subject<'_>, forecast: &Forecast) {
+    fn fill_times(&self, why: &mut Why<'_>, subject: &Subject<'_>, forecast: &Forecast) {
         match why.standing {
-            Standing::Starting { .. } => {
-                (why.earliest, why.is_exact) = (Some(it.at), true);
+            JobStatus::Starting { .. } => {
+                (why.earliest, why.is_exact) = (Some(subject.at), true);
                 return;
             }
-            Standing::Delayed | Standing::Queued => {}
-            Standing::Active { .. } | Standing::Complete { .. } | Standing::Aborted { .. } => {
+            JobStatus::Delayed | JobStatus::Queued => {}
+            JobStatus::Active { .. } | JobStatus::Complete { .. } | JobStatus::Aborted { .. } => {
                 return;
             }
         }
         why.event_is_missing = forecast.event_is_missing();
-        let is_evaluated_now = it.due.is_none() && self.jobs.get(it.job.number()).is_none();
+        let is_evaluated_now =
+            subject.due.is_none() && self.jobs.get(subject.job.number()).is_none();
         let loosened = self
-            .without_windows_of_takes(forecast, it.at)
+            .without_windows_of_takes(forecast, subject.at)
             .filter(|_| !is_evaluated_now);
-        if loosened.is_some() || self.takes_turns(it) {
+        if loosened.is_some() || self.takes_turns(subject) {
             // Other heads or takes decide the outcome, so only the job's own gates bound the time.
             let forecast = loosened.as_ref().unwrap_or(forecast);
-            let from = it.due.map_or(it.at, |due| due.max(it.at));
+            let from = subject.due.map_or(subject.at, |due| due.max(subject.at));
             why.earliest = self.optimistic(forecast).all_open(from);
             return;
         }
-        let predict = |forecast: &Forecast| match it.due {
-            Some(due) => self.predict_when_due(forecast, it, due.max(it.at)),
-            None => Some(forecast.predict(it.at, it.gate, it.job.put_back)),
+        let predict = |forecast: &Forecast| match subject.due {
+            Some(due) => self.predict_when_due(forecast, subject, due.max(subject.at)),
+            None => Some(forecast.predict(subject.at, subject.gate, subject.job.is_requeued)),
         };
-        let is_followed = it.due.is_some() || why.behind.is_none();
+        let is_followed = subject.due.is_some() || why.behind.is_none();
         let Some(predicted) = is_followed.then(|| predict(forecast)).flatten() else {
             if !why.event_is_missing {
-                why.earliest = self.earliest_behind_head(it);
+                why.earliest = self.earliest_behind_head(subject);
             }
             return;
         };
         // If the queue changes before the job is due, its admission may change too.
-        let is_settled = it.due.is_none_or(|due| self.queue_stays(it, due));
+        let is_settled = subject.due.is_none_or(|due| self.queue_stays(subject, due));
         let is_certain = |at| {
             is_settled
-                && !self.is_contested(it.contender(), forecast, it.at, at)
-                && !self.has_delayed_contenders(it.contender(), forecast, it.at, at)
+                && !self.is_contested(subject.contender(), forecast, subject.at, at)
+                && !self.has_delayed_contenders(subject.contender(), forecast, subject.at, at)
         };
         match predicted {
             Prediction::Starts(at) => {
-                why.is_exact =
-                    is_certain(at) && !self.servers_are_contested(it.job.pool, &it.job.interned);
+                why.is_exact = is_certain(at)
+                    && !self.servers_are_contested(subject.job.pool, &subject.job.interned);
                 let sooner = match predict(&self.optimistic(forecast)) {
                     Some(Prediction::Starts(sooner)) if !why.is_exact => sooner.min(at),
                     _ => at,
@@ -147,13 +148,13 @@ impl Pool {
     }
 
     /// Whether managed heads of other queues share the job's pool, queue or gates (S64, S69).
-    fn takes_turns(&self, it: &Subject<'_>) -> bool {
-        let Subject { job, .. } = it;
+    fn takes_turns(&self, subject: &Subject<'_>) -> bool {
+        let Subject { job, .. } = subject;
         let in_queue = self
             .waiters
             .jobs_in(&job.queue)
             .map_or(0, |jobs| jobs.len());
-        let is_queued = self.jobs.get(job.number()).is_some() && it.due.is_none();
+        let is_queued = self.jobs.get(job.number()).is_some() && subject.due.is_none();
         let has_neighbours = match job.queue.owner {
             QueueOwner::Pool(pool) | QueueOwner::Takes(pool) => {
                 self.waiters.waiting_in(pool) > in_queue
@@ -166,7 +167,7 @@ impl Pool {
             !self.waiters.queue_deadlines().is_empty() && in_queue > usize::from(is_queued);
         has_neighbours
             || may_move_up
-            || self.waiters_view().blocking_hold(job, it.at).is_some()
+            || self.waiters_view().blocking_hold(job, subject.at).is_some()
             || self.may_meet_reservation(job)
             || head.is_some_and(|head| head.status == Status::Due)
     }
@@ -176,7 +177,7 @@ impl Pool {
     fn predict_when_due(
         &self,
         forecast: &Forecast,
-        it: &Subject<'_>,
+        subject: &Subject<'_>,
         due: Instant,
     ) -> Option<Prediction> {
         if forecast.event_is_missing() {
@@ -186,32 +187,35 @@ impl Pool {
         let mut is_reason_known = true;
         let head_blocker = |head: &Applicant| {
             // Competing jobs may close a different gate by then.
-            let mut both = [head, &it.job].into_iter();
+            let mut both = [head, &subject.job].into_iter();
             is_reason_known = !both.any(|job| {
                 let wants = Contender {
                     interned: &job.interned,
                     has_options: job.is_ranked(),
-                    ..it.contender()
+                    ..subject.contender()
                 };
-                self.has_queued_contenders(it.job.pool, &job.interned)
-                    || self.has_delayed_contenders(wants, forecast, it.at, due)
+                self.has_queued_contenders(subject.job.pool, &job.interned)
+                    || self.has_delayed_contenders(wants, forecast, subject.at, due)
             });
-            self.head_blocker(it, head, due)
+            self.head_blocker(subject, head, due)
         };
-        match self.waiters_view().decide(&it.job, found, head_blocker) {
+        match self
+            .waiters_view()
+            .decide(&subject.job, found, head_blocker)
+        {
             Decision::Start(_) => Some(Prediction::Starts(due)),
             Decision::Queue(blocked) => {
                 let first = self
                     .waiters
-                    .jobs_in(&it.job.queue)
+                    .jobs_in(&subject.job.queue)
                     .and_then(|jobs| jobs.first());
                 let gate = blocked.map_or(Gate::Due, |it| forecast.awaited(it.gate, due));
-                let is_first = first.is_none_or(|first| first > it.job.order);
-                is_first.then(|| forecast.predict(due, gate, it.job.put_back))
+                let is_first = first.is_none_or(|first| first > subject.job.order);
+                is_first.then(|| forecast.predict(due, gate, subject.job.is_requeued))
             }
             Decision::TimeOut(_) if !is_reason_known => Some(Prediction::Waits),
             Decision::TimeOut(reason) => Some(Prediction::Aborted(due, reason)),
-            Decision::Abort(reason) => match it.first_retry_delay_s(reason) {
+            Decision::Abort(reason) => match subject.first_retry_delay_s(reason) {
                 // The job is retried, but time alone provides no server.
                 Some(_) => Some(Prediction::Waits),
                 None if !is_reason_known => Some(Prediction::Waits),
@@ -221,29 +225,35 @@ impl Pool {
     }
 
     /// Whether no job leaves the pool's queue by `until`.
-    fn queue_stays(&self, it: &Subject<'_>, until: Instant) -> bool {
-        self.head_leaves(it).is_none_or(|(at, _)| at > until)
+    fn queue_stays(&self, subject: &Subject<'_>, until: Instant) -> bool {
+        self.head_leaves(subject).is_none_or(|(at, _)| at > until)
     }
 
     /// The earliest time that the head leaves the queue, and the slots that it takes (0 or 1).
     /// Returns `None` if there is no head or it waits indefinitely.
-    fn head_leaves(&self, it: &Subject<'_>) -> Option<(Instant, u32)> {
-        let (head, gate) = self.waiters_view().head_of(&it.job.queue)?;
+    fn head_leaves(&self, subject: &Subject<'_>) -> Option<(Instant, u32)> {
+        let (head, gate) = self.waiters_view().head_of(&subject.job.queue)?;
         let job = self.gates().applicant(head)?;
-        let forecast = self.forecast(&job, 0, it.at, it.calendar);
-        if self.without_windows_of_takes(&forecast, it.at).is_some() {
-            return Some((it.at, 0));
+        let forecast = self.forecast(&job, 0, subject.at, subject.calendar);
+        if self
+            .without_windows_of_takes(&forecast, subject.at)
+            .is_some()
+        {
+            return Some((subject.at, 0));
         }
-        let is_skipped = !job.put_back && job.interned.rules.skips();
-        if (is_skipped || forecast.event_is_missing()) && self.others_fall_due(it) {
+        let is_skipped = !job.is_requeued && job.interned.rules.skips();
+        if (is_skipped || forecast.event_is_missing()) && self.others_fall_due(subject) {
             // A delayed job may overtake the head or use its rate, and so abort it at any time.
-            return Some((it.at, 0));
+            return Some((subject.at, 0));
         }
-        if !job.put_back && self.may_be_skipped(job.pool, &job.interned) {
+        if !job.is_requeued && self.may_be_skipped(job.pool, &job.interned) {
             // Other jobs may exhaust a `skip` bucket before the head's next evaluation.
-            return forecast.opens(gate).next_wakeup(it.at).map(|at| (at, 0));
+            return forecast
+                .opens(gate)
+                .next_wakeup(subject.at)
+                .map(|at| (at, 0));
         }
-        match forecast.predict(it.at, gate, job.put_back) {
+        match forecast.predict(subject.at, gate, job.is_requeued) {
             Prediction::Starts(at) => Some((at, 1)),
             Prediction::Aborted(at, _) => Some((at, 0)),
             Prediction::Waits => None,
@@ -251,17 +261,17 @@ impl Pool {
     }
 
     /// Whether any other job is delayed.
-    fn others_fall_due(&self, it: &Subject<'_>) -> bool {
-        let own = it.job.number();
+    fn others_fall_due(&self, subject: &Subject<'_>) -> bool {
+        let own = subject.job.number();
         let mut first = self.jobs.states().deadlines(Timer::Delay).iter().take(2);
         first.any(|(_, number)| *number != own)
     }
 
     /// A lower bound for a job behind the head, which must leave first and may take a slot.
-    fn earliest_behind_head(&self, it: &Subject<'_>) -> Option<Instant> {
-        let (leaves_at, starts) = self.head_leaves(it)?;
-        let forecast = self.forecast(&it.job, starts, it.at, it.calendar);
+    fn earliest_behind_head(&self, subject: &Subject<'_>) -> Option<Instant> {
+        let (leaves_at, starts) = self.head_leaves(subject)?;
+        let forecast = self.forecast(&subject.job, starts, subject.at, subject.calendar);
         self.optimistic(&forecast)
-            .all_open(it.due.map_or(leaves_at, |due| due.max(leaves_at)))
+            .all_open(subject.due.map_or(leaves_at, |due| due.max(leaves_at)))
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::model::definitions::Override;
 use crate::model::limits::Mode;
-use crate::model::outcome::{Reason, Standing};
+use crate::model::outcome::{JobStatus, Reason};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::query::pools::WindowView;
@@ -20,7 +20,7 @@ pub const SHOWN_MAX: usize = 16;
 #[derive(Clone, Debug)]
 pub struct Why<'a> {
     /// The actual status, or the predicted one in a dry run.
-    pub standing: Standing,
+    pub standing: JobStatus,
     /// The pool's name, or `None` until the limits are resolved (S8).
     pub pool: Option<String>,
     /// The number of jobs ahead, if queued.
@@ -111,7 +111,7 @@ pub struct ServerRoom<'a> {
 }
 
 impl Why<'_> {
-    pub(super) fn new(standing: Standing, pool: Option<String>) -> Self {
+    pub(super) fn new(standing: JobStatus, pool: Option<String>) -> Self {
         Why {
             standing,
             pool,

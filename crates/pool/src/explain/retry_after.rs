@@ -151,9 +151,10 @@ impl Pool {
         let has_queue = interned.rules.queue.is_some() || interned.names_quota;
         // A job that may time out again is not helped by a place in the queue.
         let may_time_out = find_attribute!(self.jobs.attributes(number), QueueTimeout).is_some();
-        let admits = match !may_time_out && !self.waiters_view().is_quota_queue_full(&relaunch) {
-            true => forecast.admits_from(at, has_queue),
-            false => forecast.all_open(at),
+        let admits = if !may_time_out && !self.waiters_view().is_quota_queue_full(&relaunch) {
+            forecast.admits_from(at, has_queue)
+        } else {
+            forecast.all_open(at)
         };
         let wants = Contender {
             pool,

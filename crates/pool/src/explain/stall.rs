@@ -23,9 +23,10 @@ impl Pool {
         if let Some(stall) = self.suspension(number, at) {
             return Some(stall);
         }
-        let (head, gate) = match is_bucket_name(name) {
-            true => (self.first_waiter_at(number)?, Gate::Rate(number)),
-            false => self.waiters_view().first_head(number)?,
+        let (head, gate) = if is_bucket_name(name) {
+            (self.first_waiter_at(number)?, Gate::Rate(number))
+        } else {
+            self.waiters_view().first_head(number)?
         };
         let head = self.gates().applicant(head)?;
         match gate {
@@ -56,12 +57,12 @@ impl Pool {
             let has_rate = || is_bucket_name(name) || self.pool_rate(name).is_some();
             sizes.amount == Some(0) || (self.windows.override_count(name) == Some(0) && has_rate())
         });
-        match is_paused {
-            true => Some(Stall::Paused { by: name.into() }),
-            false => self
-                .windows
+        if is_paused {
+            Some(Stall::Paused { by: name.into() })
+        } else {
+            self.windows
                 .backoff_of(number, at)
-                .map(|_| Stall::BackingOff { by: name.into() }),
+                .map(|_| Stall::BackingOff { by: name.into() })
         }
     }
 
@@ -92,13 +93,13 @@ impl Pool {
     }
 
     /// Why no server would take a job even if all were idle.
-    pub(super) fn server_shortage(&self, it: &Applicant) -> Option<Stall> {
-        if it.interned.terms.executor != Executor::Server {
+    pub(super) fn server_shortage(&self, job: &Applicant) -> Option<Stall> {
+        if job.interned.spec.executor != Executor::Server {
             return None;
         }
-        let weight = it.interned.rules.weight;
+        let weight = job.interned.rules.weight;
         let (mut is_matched, mut fits) = (false, false);
-        let targeted = self.fleet.capacity().targeted(&it.interned.terms.targets);
+        let targeted = self.fleet.capacity().targeted(&job.interned.spec.targets);
         for (seen, number) in targeted.enumerate() {
             let server = self.fleet.get(number)?;
             let is_large = server.definition.max_jobs.is_none_or(|max| weight <= max);
@@ -107,9 +108,10 @@ impl Pool {
             }
             (is_matched, fits) = (true, fits || is_large);
         }
-        Some(match is_matched && !fits {
-            true => Stall::TooHeavy { weight },
-            false => Stall::NoServer,
+        Some(if is_matched && !fits {
+            Stall::TooHeavy { weight }
+        } else {
+            Stall::NoServer
         })
     }
 }

@@ -52,18 +52,23 @@ impl Pool {
     }
 
     /// Fills in the queue position and the head.
-    pub(super) fn fill_position<'a>(&'a self, why: &mut Why<'a>, it: &Applicant, waits: bool) {
-        let queue = self.waiters.jobs_in(&it.queue);
-        why.position = waits.then(|| queue.map_or(0, |jobs| jobs.rank(it.order) as u64));
+    pub(super) fn fill_position<'a>(
+        &'a self,
+        why: &mut Why<'a>,
+        applicant: &Applicant,
+        waits: bool,
+    ) {
+        let queue = self.waiters.jobs_in(&applicant.queue);
+        why.position = waits.then(|| queue.map_or(0, |jobs| jobs.rank(applicant.order) as u64));
         let first = queue.and_then(|jobs| jobs.first());
         why.behind = first
-            .filter(|first| *first < it.order)
+            .filter(|first| *first < applicant.order)
             .and_then(|first| self.jobs.get(job_of(first)))
             .map(|job| &*job.id);
         let head = self
             .waiters_view()
-            .head_of(&it.queue)
-            .filter(|(job, _)| *job == it.number());
+            .head_of(&applicant.queue)
+            .filter(|(job, _)| *job == applicant.number());
         why.waits_for = head.map(|(job, gate)| {
             let managed = self.waiters.managed();
             managed.get(job).map_or(gate, |it| managed.awaited_gate(it))

@@ -47,21 +47,21 @@ impl Pool {
     }
 
     /// The work up to and including a job. Other queues of its pool take turns with its own.
-    pub(super) fn workload_before(&self, it: &Applicant, pool: &str, at: Instant) -> Workload {
-        let has_own_pool = matches!(it.queue.owner, QueueOwner::Spec(_));
+    pub(super) fn workload_before(&self, job: &Applicant, pool: &str, at: Instant) -> Workload {
+        let has_own_pool = matches!(job.queue.owner, QueueOwner::Spec(_));
         // Jobs with pools of their own meet only at buckets.
-        let before = if has_own_pool { 0 } else { it.order };
-        let mut work = self.own_workload(it, pool, before, true);
-        let priority = it.priority();
+        let before = if has_own_pool { 0 } else { job.order };
+        let mut work = self.own_workload(job, pool, before, true);
+        let priority = job.priority();
         let rank =
             |queue: &QueueKey, order| self.waiters.jobs_in(queue).map_or(0, |it| it.rank(order));
         let higher = |queue: &QueueKey| rank(queue, order(priority, JobNumber(0))) as f64;
-        let turns = (work.own_jobs - higher(&it.queue)).max(1.0);
+        let turns = (work.own_jobs - higher(&job.queue)).max(1.0);
         let own_share = work.share(|load| load.units / work.own_jobs);
-        self.add_other_queues(it, &mut work, |queue, share| {
+        self.add_other_queues(job, &mut work, |queue, share| {
             let through = rank(queue, order(priority.saturating_sub(1), JobNumber(0))) as f64;
             // In a quota, each tenant gets the same supply instead of as many turns (S95).
-            let by_cost = it.quota.is_some() && share > 0.0 && own_share > 0.0;
+            let by_cost = job.quota.is_some() && share > 0.0 && own_share > 0.0;
             let turns = if by_cost {
                 turns * own_share / share
             } else {
@@ -69,13 +69,16 @@ impl Pool {
             };
             through.min(higher(queue) + turns)
         });
-        let queued = self.waiters.jobs_in(&it.queue).map_or(0, |jobs| jobs.len());
-        if queued * OVERTAKING_RATIO >= self.waiters.waiting_in(it.pool)
-            && let Some(traffic) = self.waiters.traffic_of(it.pool)
+        let queued = self
+            .waiters
+            .jobs_in(&job.queue)
+            .map_or(0, |jobs| jobs.len());
+        if queued * OVERTAKING_RATIO >= self.waiters.waiting_in(job.pool)
+            && let Some(traffic) = self.waiters.traffic_of(job.pool)
         {
             work.add_inflow(traffic.overtaking.sustained_per_s(at));
         }
-        self.add_other_pools(it, &mut work, it.order, None);
+        self.add_other_pools(job, &mut work, job.order, None);
         work
     }
 
@@ -83,39 +86,39 @@ impl Pool {
     /// precede `until`.
     pub(super) fn workload_of_pool(
         &self,
-        it: &Applicant,
+        job: &Applicant,
         pool: &str,
         until: u64,
         at: Instant,
     ) -> Workload {
-        let mut work = match it.queue.owner {
-            QueueOwner::Spec(_) => self.own_workload(it, pool, 0, true),
+        let mut work = match job.queue.owner {
+            QueueOwner::Spec(_) => self.own_workload(job, pool, 0, true),
             QueueOwner::Pool(_) | QueueOwner::Takes(_) => {
-                self.own_workload(it, pool, u64::MAX, false)
+                self.own_workload(job, pool, u64::MAX, false)
             }
         };
-        self.add_other_queues(it, &mut work, |queue, _| {
+        self.add_other_queues(job, &mut work, |queue, _| {
             self.waiters
                 .jobs_in(queue)
                 .map_or(0.0, |jobs| jobs.len() as f64)
         });
-        work.add_inflow(self.arrivals_per_s(it.pool, at));
+        work.add_inflow(self.arrivals_per_s(job.pool, at));
         // What other pools launch later delays only what this one launches later.
         let inflow_at = (work.inflow_per_s > 0.0 || until == u64::MAX).then_some(at);
-        self.add_other_pools(it, &mut work, until, inflow_at);
+        self.add_other_pools(job, &mut work, until, inflow_at);
         work
     }
 
     /// The jobs before `order` in the job's queue, and perhaps the job itself.
-    fn own_workload(&self, it: &Applicant, pool: &str, order: u64, with_job: bool) -> Workload {
+    fn own_workload(&self, job: &Applicant, pool: &str, order: u64, with_job: bool) -> Workload {
         let ahead = self
             .waiters
-            .jobs_in(&it.queue)
+            .jobs_in(&job.queue)
             .map_or(0, |jobs| jobs.rank(order));
         let jobs = (ahead + usize::from(with_job)).max(1) as f64;
-        let specs = Vec::from_iter(self.specs_in(it.pool).take(SCANNED_MAX));
+        let specs = Vec::from_iter(self.specs_in(job.pool).take(SCANNED_MAX));
         let members: usize = specs.iter().map(|(_, jobs)| jobs).sum();
-        let of_tenant = self.gates().tenant_needs_of(it).count();
+        let of_tenant = self.gates().tenant_needs_of(job).count();
         let load = |(position, window): (usize, JobWindow)| {
             let exempt = specs.iter().filter(|(spec, _)| {
                 let is_pools = window.name == pool && spec.pool_rate.is_some();
@@ -124,7 +127,7 @@ impl Pool {
             });
             let exempt: usize = exempt.map(|(_, jobs)| jobs).sum();
             let paying = 1.0 - exempt as f64 / members.max(1) as f64;
-            let ahead = self.units_before(&it.queue, &window, order).expected;
+            let ahead = self.units_before(&job.queue, &window, order).expected;
             Load {
                 is_tenants: position < of_tenant,
                 units: ahead * paying + if with_job { window.cost as f64 } else { 0.0 },
@@ -132,13 +135,13 @@ impl Pool {
                 window,
             }
         };
-        let windows = self.gates().windows_of(it, pool).into_iter();
+        let windows = self.gates().windows_of(job, pool).into_iter();
         Workload {
             jobs,
             own_jobs: jobs,
             inflow_per_s: 0.0,
             loads: windows.enumerate().map(load).collect(),
-            limits_differ: self.others_differ(it),
+            limits_differ: self.others_differ(job),
         }
     }
 
@@ -150,24 +153,24 @@ impl Pool {
     /// Adds jobs of the pool's other queues. `count` says how many, given the share of one job.
     fn add_other_queues(
         &self,
-        it: &Applicant,
+        job: &Applicant,
         work: &mut Workload,
         count: impl Fn(&QueueKey, f64) -> f64,
     ) {
-        if matches!(it.queue.owner, QueueOwner::Spec(_)) {
+        if matches!(job.queue.owner, QueueOwner::Spec(_)) {
             return;
         }
         let len = |queue: &QueueKey| self.waiters.jobs_in(queue).map_or(0, |jobs| jobs.len());
         let tenants = self
             .waiters
-            .largest_backlogs(it.pool, None)
+            .largest_backlogs(job.pool, None)
             .take(SCANNED_MAX);
         let tenants = core::iter::once(None).chain(tenants.map(|(tenant, _)| Some(tenant)));
-        let queues = tenants.flat_map(|tenant| queues_of(it.pool, tenant));
-        let queues = Vec::from_iter(queues.filter(|queue| *queue != it.queue && len(queue) > 0));
-        let read = len(&it.queue) + queues.iter().map(len).sum::<usize>();
-        let unread = self.waiters.waiting_in(it.pool).saturating_sub(read) as f64;
-        let tenants = self.waiters.tenants_in(it.pool);
+        let queues = tenants.flat_map(|tenant| queues_of(job.pool, tenant));
+        let queues = Vec::from_iter(queues.filter(|queue| *queue != job.queue && len(queue) > 0));
+        let read = len(&job.queue) + queues.iter().map(len).sum::<usize>();
+        let unread = self.waiters.waiting_in(job.pool).saturating_sub(read) as f64;
+        let tenants = self.waiters.tenants_in(job.pool);
         let unread_queues = tenants.saturating_sub(SCANNED_MAX as u64).max(1) as f64;
         for (position, queue) in queues.iter().enumerate() {
             let share = work.share(|load| self.mean_cost(queue, &load.window));
@@ -185,7 +188,7 @@ impl Pool {
     /// Adds what other pools take from the job's buckets before `until`, and their inflow at a time.
     fn add_other_pools(
         &self,
-        it: &Applicant,
+        job: &Applicant,
         work: &mut Workload,
         until: u64,
         inflow_at: Option<Instant>,
@@ -194,10 +197,10 @@ impl Pool {
             let Some(demand) = self.waiters.demand().buckets.get(&*load.window.name) else {
                 continue;
             };
-            let own = demand.pools.0.get(&it.pool).copied().unwrap_or(0);
+            let own = demand.pools.0.get(&job.pool).copied().unwrap_or(0);
             let mut unread = (demand.orders.len() as u64).saturating_sub(own);
             let (mut cost, mut last_read) = (load.window.cost as f64, 0);
-            let pools = demand.pools.0.iter().filter(|(pool, _)| **pool != it.pool);
+            let pools = demand.pools.0.iter().filter(|(pool, _)| **pool != job.pool);
             for (pool, jobs) in pools.take(POOLS_MAX) {
                 unread = unread.saturating_sub(*jobs);
                 let Some(head) = self.head_at_rate(*pool) else {

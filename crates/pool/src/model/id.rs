@@ -83,11 +83,10 @@ pub fn check_scope_name(field: &str, name: &str) -> Result<(), InvalidField> {
     if good {
         return Ok(());
     }
-    let allowed = match is_quota_bucket(name) {
-        true => {
-            "quota:NAME/UNIT/LENGTH, such as quota:llm/tokens/60s, with /TENANT for a tenant's rate"
-        }
-        false => "cap:KEY, event:ID, node:NODE@JOB, job:ID or rate:KEY",
+    let allowed = if is_quota_bucket(name) {
+        "quota:NAME/UNIT/LENGTH, such as quota:llm/tokens/60s, with /TENANT for a tenant's rate"
+    } else {
+        "cap:KEY, event:ID, node:NODE@JOB, job:ID or rate:KEY"
     };
     Err(InvalidField::new(field, quoted(name), allowed))
 }

@@ -3,7 +3,7 @@
 use crate::model::command::{Executor, Parent};
 use crate::model::id::ScopeId;
 use crate::model::job::Job;
-use crate::model::job_spec::{Rules, Terms};
+use crate::model::job_spec::{JobSpec, Rules};
 use crate::model::limits::LimitKind;
 use crate::model::memory::spec_bytes;
 use crate::model::rate::Rate;
@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 /// A job spec with the values derived from it.
 #[derive(Debug)]
 pub(crate) struct InternedSpec {
-    pub(crate) terms: Arc<Terms>,
+    pub(crate) spec: Arc<JobSpec>,
     pub(crate) rules: Rules,
     /// The pool's rate in full, since `rules` saturates.
     pub(crate) pool_rate: Option<Rate>,
@@ -36,16 +36,16 @@ pub(crate) struct InternedSpec {
 }
 
 impl InternedSpec {
-    pub(crate) fn of(terms: Arc<Terms>) -> InternedSpec {
-        let rules = Rules::of(&terms.limits);
-        let pool_name = match (&rules.cap_key, &terms.event) {
+    pub(crate) fn of(spec: Arc<JobSpec>) -> InternedSpec {
+        let rules = Rules::of(&spec.limits);
+        let pool_name = match (&rules.cap_key, &spec.event) {
             (Some(key), _) => Some(ScopeId::Capacity(key).name().into_boxed_str()),
             (None, Some(event)) => Some(ScopeId::Event(event).name().into_boxed_str()),
             (None, None) => None,
         };
         let (mut pool_rate, mut bucket_rates) = (None, Vec::new());
         let (mut names_quota, mut is_take) = (false, false);
-        for sourced in &terms.limits {
+        for sourced in &spec.limits {
             match &sourced.limit.kind {
                 LimitKind::Job(job) => pool_rate = Rate::of_pool(job),
                 LimitKind::Rate(rate) => bucket_rates.push(Rate::of_bucket(rate)),
@@ -55,12 +55,12 @@ impl InternedSpec {
         }
         let buckets = rules.buckets.iter();
         let buckets = buckets.map(|bucket| Resource::Bucket(Arc::from(&*bucket.name)));
-        let servers = (terms.executor == Executor::Server)
-            .then(|| Resource::Servers(Arc::from(&*terms.targets), rules.weight));
+        let servers = (spec.executor == Executor::Server)
+            .then(|| Resource::Servers(Arc::from(&*spec.targets), rules.weight));
         InternedSpec {
-            bytes: spec_bytes(&terms),
+            bytes: spec_bytes(&spec),
             shared: buckets.chain(servers).collect(),
-            terms,
+            spec,
             rules,
             pool_rate,
             bucket_rates,

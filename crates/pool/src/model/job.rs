@@ -14,6 +14,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+// Released names.
+pub use self::ClassNumber as KindNumber;
+pub use self::RequeueCause as PutBackCause;
+pub use self::SpecNumber as TermsNumber;
+
 /// A job's sequence number in launch order (S19). Never reused.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
@@ -32,11 +37,11 @@ impl From<JobNumber> for u64 {
     }
 }
 
-/// Identifies interned [`crate::terms::Terms`].
+/// Identifies interned [`crate::job_spec::JobSpec`].
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct TermsNumber(pub u64);
+pub struct SpecNumber(pub u64);
 
 /// Identifies a pool or bucket.
 #[derive(
@@ -54,7 +59,7 @@ pub struct ServerNumber(pub u32);
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct KindNumber(pub u64);
+pub struct ClassNumber(pub u64);
 
 /// Maximum length of a job's meta log. The oldest lines after the first are dropped (S11).
 pub const META_LINES_MAX: usize = 64;
@@ -69,7 +74,7 @@ pub struct Job {
     /// The job id, shared with its notifications.
     pub id: Arc<str>,
     /// The interned job spec.
-    pub terms: TermsNumber,
+    pub terms: SpecNumber,
     /// The job's pool. `None` until its limits are resolved (S8), and after it ends.
     pub pool: Option<ScopeNumber>,
     /// Higher goes first.
@@ -111,7 +116,7 @@ impl End {
 }
 
 impl Job {
-    pub(crate) fn new(id: &str, spec: TermsNumber, fingerprint: u64, now: Instant) -> Job {
+    pub(crate) fn new(id: &str, spec: SpecNumber, fingerprint: u64, now: Instant) -> Job {
         Job {
             id: id.into(),
             terms: spec,
@@ -348,7 +353,7 @@ pub enum Note {
         /// The attempt number.
         attempt: u32,
         /// What ended the attempt.
-        cause: PutBackCause,
+        cause: RequeueCause,
     },
     /// The executor was asked to stop.
     Stopping(Reason),
@@ -442,7 +447,7 @@ pub struct PastAttempts {
 
 /// Why a job was requeued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum PutBackCause {
+pub enum RequeueCause {
     /// It was not confirmed in time (S15).
     StartTimeout,
     /// A new leader took over (S39).

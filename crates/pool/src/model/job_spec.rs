@@ -1,7 +1,7 @@
 //! Job specs: the resolved definition and effective limits of a job.
 //!
 //! Precedence (S7) is applied once, when the limits are resolved (S8), so editing an event affects
-//! only future jobs. Equal specs share one interned [`Terms`], and each job stores only its number.
+//! only future jobs. Equal specs share one interned [`JobSpec`], and each job stores only its number.
 
 use crate::model::command::Executor;
 use crate::model::definitions::{Algo, Node, StartAction};
@@ -14,6 +14,9 @@ use crate::model::rate::{Rate, saturate};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
+
+// Released names.
+pub use self::JobSpec as Terms;
 
 /// Where a limit was declared, in order of precedence (S7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -41,7 +44,7 @@ pub struct SourcedLimit {
 
 /// A job spec: an immutable copy of the definition that a job was launched with.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Terms {
+pub struct JobSpec {
     /// Its event, if any.
     pub event: Option<Box<str>>,
     /// Its limits, with their sources.

@@ -6,7 +6,7 @@
 use crate::model::attribute::Attribute;
 use crate::model::definitions::{Node, StartAction};
 use crate::model::job::{Job, State};
-use crate::model::job_spec::{Rules, Terms};
+use crate::model::job_spec::{JobSpec, Rules};
 use crate::model::quota::LaunchOptions;
 
 /// The budget until an operator sets one.
@@ -54,12 +54,12 @@ pub struct MemoryUsage {
 }
 
 /// The size of a job without its parameters and spec.
-pub(crate) fn job_bytes(job: &Job, terms: &Terms, rules: &Rules) -> u64 {
+pub(crate) fn job_bytes(job: &Job, spec: &JobSpec, rules: &Rules) -> u64 {
     let (retries, extra) = if let State::Ended(end) = &job.state {
         (job.retries, end.description.len())
     } else {
         let has_own_pool =
-            rules.cap_key.is_none() && (terms.event.is_none() || job.parent.is_some());
+            rules.cap_key.is_none() && (spec.event.is_none() || job.parent.is_some());
         let unresolved = job.unresolved.as_ref();
         let limits = unresolved.map_or(0, |it| it.launch.len() + it.node.len());
         (
@@ -79,11 +79,11 @@ pub(crate) fn attributes_bytes(attributes: &[Attribute]) -> u64 {
     (attributes.iter().filter(|it| it.is_job_data()).count() * OPTION_BYTES) as u64
 }
 
-pub(crate) fn spec_bytes(terms: &Terms) -> u64 {
+pub(crate) fn spec_bytes(spec: &JobSpec) -> u64 {
     let node_items = |node: &Node| 1 + node.limits.len();
-    let items = terms.limits.len() + terms.nodes.iter().map(node_items).sum::<usize>();
-    let action = terms.on_start.as_deref().map_or(0, action_bytes);
-    (SPEC_BYTES + items * ITEM_BYTES + terms.targets.len() * TARGET_BYTES + action) as u64
+    let items = spec.limits.len() + spec.nodes.iter().map(node_items).sum::<usize>();
+    let action = spec.on_start.as_deref().map_or(0, action_bytes);
+    (SPEC_BYTES + items * ITEM_BYTES + spec.targets.len() * TARGET_BYTES + action) as u64
 }
 
 fn action_bytes(action: &StartAction) -> usize {

@@ -13,6 +13,9 @@ use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
+// Released names.
+pub use self::JobStatus as Standing;
+
 /// The result of applying one entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
@@ -99,7 +102,7 @@ pub struct JobOutcome {
     /// The job.
     pub job: Arc<str>,
     /// The job's status after scheduling.
-    pub standing: Standing,
+    pub standing: JobStatus,
     /// Whether the command was a duplicate of an earlier one (S40).
     pub repeated: bool,
 }
@@ -110,14 +113,14 @@ pub struct Move {
     /// The job.
     pub job: Arc<str>,
     /// The new status.
-    pub standing: Standing,
+    pub standing: JobStatus,
     /// The server that the job left, if an attempt ended.
     pub left: Option<Arc<str>>,
 }
 
 /// The status of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
+pub enum JobStatus {
     /// Not due yet.
     Delayed,
     /// Waiting in its pool's queue.
@@ -148,11 +151,11 @@ pub enum Standing {
     },
 }
 
-impl Standing {
+impl JobStatus {
     /// True for `complete` and `aborted`.
     #[must_use]
     pub fn is_final(&self) -> bool {
-        matches!(self, Standing::Complete { .. } | Standing::Aborted { .. })
+        matches!(self, JobStatus::Complete { .. } | JobStatus::Aborted { .. })
     }
 }
 

@@ -1,6 +1,6 @@
 //! The stored state of queues whose head is managed, and the rank of heads (S64, S69, S93).
 
-use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, TermsNumber};
+use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, SpecNumber};
 use crate::model::queue_order::{job_of, order, priority_of};
 use crate::model::scope::Gate;
 use alloc::boxed::Box;
@@ -24,7 +24,7 @@ pub enum QueueOwner {
     Pool(ScopeNumber),
     /// Jobs with this spec that each have their own pool. Without a common queue, a tenant would
     /// have one head per job.
-    Spec(TermsNumber),
+    Spec(SpecNumber),
     /// The takes that wait in a quota's pool (S86). Since format 3.
     Takes(ScopeNumber),
 }

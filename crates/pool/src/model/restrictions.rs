@@ -155,20 +155,22 @@ pub(crate) fn check_listed<T: Deref<Target = str>>(
     name: &str,
     listed: &[T],
 ) -> Result<(), InvalidField> {
-    match listed.iter().any(|it| **it == *name) {
-        true => Ok(()),
-        false => Err(InvalidField::new(
+    if listed.iter().any(|it| **it == *name) {
+        Ok(())
+    } else {
+        Err(InvalidField::new(
             field,
             format!("{} {name:?}", field.trim_end_matches('s')),
             one_of(listed),
-        )),
+        ))
     }
 }
 
 pub(crate) fn one_of<T: Deref<Target = str>>(names: &[T]) -> String {
     let names: Vec<String> = names.iter().map(|name| format!("{:?}", &**name)).collect();
-    match names.is_empty() {
-        true => "none, because the key's list is empty".into(),
-        false => format!("one that the key lists: {}", names.join(", ")),
+    if names.is_empty() {
+        "none, because the key's list is empty".into()
+    } else {
+        format!("one that the key lists: {}", names.join(", "))
     }
 }

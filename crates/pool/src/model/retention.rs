@@ -2,7 +2,7 @@
 
 use crate::model::command::Executor;
 use crate::model::job::{Job, Note, State};
-use crate::model::job_spec::Terms;
+use crate::model::job_spec::JobSpec;
 use crate::model::outcome::Reason;
 
 /// How long failed jobs are kept until an operator sets it: 7 days.
@@ -71,13 +71,13 @@ pub(crate) enum Tier {
 impl Tier {
     pub(crate) const ALL: [Tier; 3] = [Tier::Ordinary, Tier::Dropped, Tier::Failure];
 
-    pub(crate) fn of(job: &Job, terms: &Terms) -> Tier {
+    pub(crate) fn of(job: &Job, spec: &JobSpec) -> Tier {
         let is_skipped = || {
             matches!(&job.state, State::Ended(end) if end.result == Err(Reason::RateLimited))
                 && job.attempt == 0
                 && !has_note(job, |it| matches!(it, Note::QueueTimeout { .. }))
         };
-        match JobResult::of(job).filter(|_| terms.executor == Executor::Server) {
+        match JobResult::of(job).filter(|_| spec.executor == Executor::Server) {
             None | Some(JobResult::Succeeded) => Tier::Ordinary,
             Some(JobResult::Failed) if !is_skipped() => Tier::Failure,
             Some(_) => Tier::Dropped,

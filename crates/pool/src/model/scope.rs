@@ -4,7 +4,7 @@
 //! exists while it has a window, an override, an unfinished job or a quota.
 
 use crate::model::definitions::Override;
-use crate::model::job::{JobNumber, KindNumber, ScopeNumber};
+use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
 use crate::model::window::Window;
 use alloc::boxed::Box;
 use serde::{Deserialize, Serialize};
@@ -41,7 +41,7 @@ pub enum Waits {
     /// Individually, at this gate.
     Alone(Gate),
     /// In a waiter class. The head's segment records the bucket or server gate.
-    InKind(KindNumber),
+    InKind(ClassNumber),
 }
 
 /// What a head waits for.

@@ -4,9 +4,9 @@ use crate::engine::Pool;
 use crate::model::attribute::Attribute;
 use crate::model::interned_spec::pool_name_of;
 use crate::model::job::{Job, JobNumber, State};
-use crate::model::job_spec::Terms;
+use crate::model::job_spec::JobSpec;
 use crate::model::memory::MemoryUsage;
-use crate::model::outcome::Standing;
+use crate::model::outcome::JobStatus;
 use crate::model::queue::QueueKey;
 use crate::model::queue_order::order_of;
 use crate::model::quota::LaunchOptions;
@@ -26,7 +26,7 @@ pub struct JobView<'a> {
     /// The job.
     pub job: &'a Job,
     /// The job spec.
-    pub terms: &'a Terms,
+    pub terms: &'a JobSpec,
     /// The raw JSON parameters from the launch or the event.
     pub params: Option<&'a [u8]>,
     /// The server of the current attempt.
@@ -111,7 +111,7 @@ impl Pool {
 
     pub(super) fn view_of(&self, number: JobNumber) -> Option<JobView<'_>> {
         let job = self.jobs.get(number)?;
-        let terms = self.jobs.spec(job.terms)?;
+        let spec = self.jobs.spec(job.terms)?;
         let params = self.jobs.params_of(number);
         let server = job
             .current()
@@ -120,7 +120,7 @@ impl Pool {
         Some(JobView {
             number,
             job,
-            terms,
+            terms: spec,
             params,
             server,
         })
@@ -134,7 +134,7 @@ impl Pool {
 
     /// The status of a job.
     #[must_use]
-    pub fn standing(&self, id: &str) -> Option<Standing> {
+    pub fn standing(&self, id: &str) -> Option<JobStatus> {
         let job = self.jobs.get(self.jobs.number_of_job(id)?)?;
         Some(self.status_of(job))
     }

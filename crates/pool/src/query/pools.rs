@@ -76,8 +76,8 @@ impl Pool {
         {
             Some(job) => Some(self.jobs.interned(self.jobs.get(job)?)),
             None => {
-                let terms = self.jobs.members().newest_spec(pool)?;
-                self.jobs.interner().get(terms).cloned()
+                let spec = self.jobs.members().newest_spec(pool)?;
+                self.jobs.interner().get(spec).cloned()
             }
         }
     }

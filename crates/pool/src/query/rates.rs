@@ -130,21 +130,21 @@ impl Pool {
     /// The windows of a take or charge. Empty if it would be rejected.
     #[must_use]
     pub fn quota_use_rates(&self, request: &QuotaUse, at: Instant) -> Vec<JobRate> {
-        let it = self.applicant_of_use(request);
-        it.map_or_else(
+        let job = self.applicant_of_use(request);
+        job.map_or_else(
             |_| Vec::new(),
             |it| self.rates_of(&it, &pool_of(&request.quota), at),
         )
     }
 
-    fn rates_of(&self, it: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
+    fn rates_of(&self, job: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
         let reserved_by = |name: &str, cost| {
             let holder = self.waiters_view().blocking_holder(
                 self.windows.number(name)?,
                 cost,
                 at.max(self.now()),
             );
-            let holder = holder.filter(|holder| holder.rank < self.waiters.rank_of(it))?;
+            let holder = holder.filter(|holder| holder.rank < self.waiters.rank_of(job))?;
             Some(Arc::clone(&self.jobs.get(holder.rank.job)?.id))
         };
         let describe = |window: JobWindow| {
@@ -163,7 +163,7 @@ impl Pool {
             }
         };
         self.gates()
-            .windows_of(it, pool)
+            .windows_of(job, pool)
             .into_iter()
             .map(describe)
             .collect()

@@ -3,7 +3,7 @@
 use crate::engine::Pool;
 use crate::model::id::ScopeId;
 use crate::model::interned_spec::pool_name_of;
-use crate::model::job::{Difference, ScopeNumber, TermsNumber};
+use crate::model::job::{Difference, ScopeNumber, SpecNumber};
 use crate::model::limits::Style;
 use crate::model::rate::saturate;
 use crate::model::scope::Gate;
@@ -60,11 +60,11 @@ impl Pool {
     #[must_use]
     pub fn events_in(&self, pool: &str, events_max: usize) -> (Vec<&str>, bool) {
         let pool = self.windows.number(pool).unwrap_or_default();
-        let groups = self.jobs.members().groups((pool, TermsNumber(0)));
+        let groups = self.jobs.members().groups((pool, SpecNumber(0)));
         let mut groups = groups.take_while(|((of, _), _)| *of == pool);
         let specs = groups.by_ref().take(SPECS_MAX);
-        let specs = specs.filter_map(|((_, terms), _)| self.jobs.interner().get(terms));
-        let events: BTreeSet<&str> = specs.filter_map(|it| it.terms.event.as_deref()).collect();
+        let specs = specs.filter_map(|((_, spec), _)| self.jobs.interner().get(spec));
+        let events: BTreeSet<&str> = specs.filter_map(|it| it.spec.event.as_deref()).collect();
         let has_more = events.len() > events_max || groups.next().is_some();
         (events.into_iter().take(events_max).collect(), has_more)
     }
@@ -121,13 +121,13 @@ impl Pool {
         let members = self.jobs.members();
         let head = self.waiters_view().first_head(number);
         let head = head.and_then(|(job, _)| self.jobs.get(job));
-        let terms = head.map(|job| job.terms);
-        if let Some(terms) = terms.or_else(|| members.newest_spec(number))
-            && let Some(spec) = self.jobs.interner().get(terms)
+        let spec = head.map(|job| job.terms);
+        if let Some(spec) = spec.or_else(|| members.newest_spec(number))
+            && let Some(interned) = self.jobs.interner().get(spec)
         {
-            view.event = view.event.or(spec.terms.event.as_deref());
+            view.event = view.event.or(interned.spec.event.as_deref());
             if self.definitions.quota_at(number).is_none() {
-                let differences = members.differences(number, terms, spec);
+                let differences = members.differences(number, spec, interned);
                 view.differences = differences.into_iter().map(|(_, it)| it).collect();
             }
             view.allowance_after_reset = self.new_window_allowance(number).map(saturate);

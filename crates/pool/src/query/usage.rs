@@ -3,14 +3,14 @@
 use crate::engine::Pool;
 use crate::model::definitions::Event;
 use crate::model::id::{QuotaWindow, ScopeId};
-use crate::model::job::{ScopeNumber, TermsNumber};
+use crate::model::job::{ScopeNumber, SpecNumber};
 use crate::model::job_spec::Rules;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 /// A position for [`Pool::count_bucket_jobs`].
 #[derive(Clone, Copy, Debug)]
-pub struct UsageCursor((ScopeNumber, TermsNumber));
+pub struct UsageCursor((ScopeNumber, SpecNumber));
 
 impl Pool {
     /// The pools and buckets that an event's limits name, and whether each has a rate. The event's
@@ -62,13 +62,13 @@ impl Pool {
         from: Option<UsageCursor>,
         groups_max: usize,
     ) -> (u64, Option<UsageCursor>) {
-        let from = from.map_or((ScopeNumber(0), TermsNumber(0)), |it| it.0);
+        let from = from.map_or((ScopeNumber(0), SpecNumber(0)), |it| it.0);
         let mut groups = self.jobs.members().groups(from);
         let mut count = 0;
         let quota = QuotaWindow::parse(bucket)
             .and_then(|window| self.definitions.quota_named(&window.quota).ok());
-        for ((pool, terms), jobs) in groups.by_ref().take(groups_max) {
-            if let Some(spec) = self.jobs.interner().get(terms)
+        for ((pool, spec_number), jobs) in groups.by_ref().take(groups_max) {
+            if let Some(spec) = self.jobs.interner().get(spec_number)
                 && (spec.rules.buckets.iter().any(|it| &*it.name == bucket)
                     || quota.is_some_and(|(of, _)| of == pool))
             {

@@ -12,9 +12,9 @@ use crate::model::format::{
     WORKER_CHURN,
 };
 use crate::model::job::{
-    Job, JobNumber, KindNumber, Params, PastAttempts, ScopeNumber, ServerNumber, TermsNumber,
+    ClassNumber, Job, JobNumber, Params, PastAttempts, ScopeNumber, ServerNumber, SpecNumber,
 };
-use crate::model::job_spec::Terms;
+use crate::model::job_spec::JobSpec;
 use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::quota::LaunchOptions;
 use crate::model::scope::{Gate, Scope};
@@ -78,7 +78,7 @@ rows! {
     /// A server.
     Server(ServerNumber, Cow<'a, Server>) since FORMAT_FIRST;
     /// An interned job spec.
-    Terms(TermsNumber, Cow<'a, Terms>) since FORMAT_FIRST;
+    Terms(SpecNumber, Cow<'a, JobSpec>) since FORMAT_FIRST;
     /// A pool or bucket.
     Scope(ScopeNumber, Cow<'a, Scope>) since FORMAT_FIRST;
     /// A job.
@@ -88,7 +88,7 @@ rows! {
     /// Sliding window history: window number, time and number of starts.
     Run(u64, Instant, u32) since FORMAT_FIRST;
     /// A waiter class segment: class, order of the first head, and gate.
-    Stretch(KindNumber, u64, Gate) since FORMAT_FIRST;
+    Stretch(ClassNumber, u64, Gate) since FORMAT_FIRST;
     /// An audit record and its number.
     Audit(u64, Cow<'a, AuditRecord>) since FORMAT_FIRST;
     /// The before and after values of the audit record with this number.

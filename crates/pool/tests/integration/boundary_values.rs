@@ -5,7 +5,7 @@
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Executor, Launch, Settings};
 use fermata_pool::limits::{Align, JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
-use fermata_pool::outcome::{Outcome, Refusal, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::snapshot::Row;
 use fermata_pool::time::{Boundaries, Instant, Stamp};
 
@@ -107,11 +107,11 @@ fn bucket(key: &str, count: u64, per_seconds: u64, style: Style) -> Vec<Limit> {
 }
 
 fn starts(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Job(job) if matches!(job.standing, Standing::Starting { .. }))
+    matches!(outcome, Outcome::Job(job) if matches!(job.standing, JobStatus::Starting { .. }))
 }
 
 fn waits(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Job(job) if job.standing == Standing::Queued)
+    matches!(outcome, Outcome::Job(job) if job.standing == JobStatus::Queued)
 }
 
 /// The field named in a validation error.
@@ -249,7 +249,7 @@ fn extreme_rates_and_windows_open_on_time() {
             let starting = scenario
                 .pool
                 .standing("late")
-                .is_some_and(|it| it != Standing::Queued);
+                .is_some_and(|it| it != JobStatus::Queued);
             assert_eq!(starting, has_started, "{label} at {at}");
         }
     }

@@ -10,7 +10,7 @@ use fermata_pool::command::{
 use fermata_pool::limits::{
     JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, RetryLimit, Style,
 };
-use fermata_pool::outcome::{Reason, Standing};
+use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::time::{Boundaries, Instant, SECOND_US, Stamp};
 use fermata_pool::why::{What, Why};
 
@@ -151,7 +151,7 @@ impl Cluster {
     }
 
     fn is_running(&self, id: &str) -> bool {
-        matches!(self.pool.standing(id), Some(Standing::Starting { .. }))
+        matches!(self.pool.standing(id), Some(JobStatus::Starting { .. }))
     }
 }
 
@@ -203,7 +203,7 @@ fn head_at_its_pool_rate_makes_prediction_inexact() {
     let reason = Reason::RateLimited;
     assert_eq!(
         cluster.pool.standing("b1"),
-        Some(Standing::Aborted { reason })
+        Some(JobStatus::Aborted { reason })
     );
 }
 
@@ -237,7 +237,7 @@ fn contended_bucket_gives_no_retry_time() {
     cluster.launch("c", vec![bucket("k", 5, Mode::Skip)]);
     assert!(matches!(
         cluster.pool.standing("c"),
-        Some(Standing::Aborted { .. })
+        Some(JobStatus::Aborted { .. })
     ));
     assert_eq!(
         cluster.pool.admits_at("c", cluster.now, &Boundaries::utc),
@@ -277,22 +277,22 @@ fn retry_time_is_when_a_slot_blocks_before_a_skip_bucket() {
     let reason = Reason::RateLimited;
     assert_eq!(
         cluster.pool.standing("a1"),
-        Some(Standing::Aborted { reason })
+        Some(JobStatus::Aborted { reason })
     );
     // The bucket opens at second 5, but the slot blocks first from second 2.
     let admits = cluster.pool.admits_at("a1", cluster.now, &Boundaries::utc);
     assert_eq!(admits, Some(expires_at));
     cluster.advance_to(2);
     cluster.launch("a2", limits);
-    assert_eq!(cluster.pool.standing("a2"), Some(Standing::Queued));
+    assert_eq!(cluster.pool.standing("a2"), Some(JobStatus::Queued));
 }
 
 #[test]
 fn delayed_job_without_queue_room_is_predicted_to_abort() {
     let own = vec![shared("p", Some(10))];
     let with_queue = |amount| [own.clone(), vec![queue(amount)]].concat();
-    let waits = Standing::Queued;
-    let aborted = |reason| Standing::Aborted { reason };
+    let waits = JobStatus::Queued;
+    let aborted = |reason| JobStatus::Aborted { reason };
     for (delay_s, priority, limits, expected) in [
         (4, 0, own.clone(), aborted(Reason::RateLimited)),
         (4, 0, with_queue(1), aborted(Reason::QueueFull)),
@@ -306,7 +306,7 @@ fn delayed_job_without_queue_room_is_predicted_to_abort() {
         let why = cluster.why("later");
         let at = cluster.second(4);
         let predicted = match &expected {
-            Standing::Aborted { reason } => (None, Some((at, *reason))),
+            JobStatus::Aborted { reason } => (None, Some((at, *reason))),
             _ => (Some(cluster.second(10)), None),
         };
         assert_eq!((why.earliest, why.aborts), predicted, "{expected:?}");
@@ -355,10 +355,10 @@ fn retry_due_after_the_queue_timeout_is_evaluated_once() {
         };
         assert_eq!((why.earliest, why.aborts), expected);
         cluster.advance_to(29);
-        assert_eq!(cluster.pool.standing("retried"), Some(Standing::Delayed));
+        assert_eq!(cluster.pool.standing("retried"), Some(JobStatus::Delayed));
         cluster.advance_to(30);
         let reason = Reason::RateLimited;
-        let is_aborted = cluster.pool.standing("retried") == Some(Standing::Aborted { reason });
+        let is_aborted = cluster.pool.standing("retried") == Some(JobStatus::Aborted { reason });
         assert_eq!(
             (cluster.is_running("retried"), is_aborted),
             (starts, !starts)
@@ -413,7 +413,7 @@ fn dry_run_is_consistent_before_a_pending_tick() {
     held.now = held.second(3);
     assert!(matches!(
         held.dry_run(&k).standing,
-        Standing::Starting { .. }
+        JobStatus::Starting { .. }
     ));
 }
 
@@ -450,7 +450,7 @@ fn competing_delayed_job_makes_prediction_inexact() {
     let reason = Reason::RateLimited;
     assert_eq!(
         cluster.pool.standing("k3"),
-        Some(Standing::Aborted { reason })
+        Some(JobStatus::Aborted { reason })
     );
 }
 
@@ -569,7 +569,7 @@ fn dry_run_names_no_server_for_random_selection() {
         let server = named.map(Into::into);
         assert_eq!(
             cluster.dry_run(&plain).standing,
-            Standing::Starting { attempt, server }
+            JobStatus::Starting { attempt, server }
         );
     }
 }
@@ -621,7 +621,7 @@ fn override_expiry_reevaluates_the_head() {
         assert_eq!(aborts, Some((cluster.second(5), reason)), "{scope}");
         cluster.advance_to(5);
         let actual = cluster.pool.standing("k1");
-        assert_eq!(actual, Some(Standing::Aborted { reason }), "{scope}");
+        assert_eq!(actual, Some(JobStatus::Aborted { reason }), "{scope}");
     }
 }
 
@@ -668,7 +668,7 @@ fn override_expiry_wakes_a_head_that_may_abort() {
             if_revision: None,
         },
     ]);
-    assert_eq!(cluster.pool.standing("head"), Some(Standing::Queued));
+    assert_eq!(cluster.pool.standing("head"), Some(JobStatus::Queued));
     assert_eq!(cluster.why("later").aborts, None);
     cluster.advance_to(10);
     assert!(cluster.is_running("later"));
@@ -707,7 +707,7 @@ fn batch_dry_run_places_workflow_nodes() {
     rehearsal.launch(&parent);
     let standing = rehearsal.would(&node).map(|why| why.standing);
     let (attempt, server) = (1, Some("s".into()));
-    assert_eq!(standing, Ok(Standing::Starting { attempt, server }));
+    assert_eq!(standing, Ok(JobStatus::Starting { attempt, server }));
 }
 
 /// Found by `random_mixed_gates` with the seed 13877587466833855502.
@@ -768,8 +768,8 @@ fn batch_dry_run_does_not_advance_time() {
     let predicted = rehearsal.would(&second).map(|why| why.standing);
     let launches = batch.map(|launch| Command::Launch(Box::new(launch.clone())));
     cluster.apply(launches.to_vec());
-    assert_eq!(predicted, Ok(Standing::Queued));
-    assert_eq!(cluster.pool.standing("second"), Some(Standing::Queued));
+    assert_eq!(predicted, Ok(JobStatus::Queued));
+    assert_eq!(cluster.pool.standing("second"), Some(JobStatus::Queued));
 }
 
 /// Found by `random_mixed_gates` with the seed 7493512119800753917.
@@ -792,7 +792,7 @@ fn competition_for_the_head_makes_abort_reason_unknown() {
             cluster.pool.standing("behind"),
         )
     };
-    let aborted = |reason| Some(Standing::Aborted { reason });
+    let aborted = |reason| Some(JobStatus::Aborted { reason });
     let no_server = Reason::NoServer;
     assert_eq!(reason(false), (Some(no_server), aborted(no_server)));
     assert_eq!(reason(true), (None, aborted(Reason::RateLimited)));

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Executor, Launch, Settings};
 use fermata_pool::limits::{Limit, LimitKind, Mode, RateLimit, Style};
-use fermata_pool::outcome::{Outcome, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::time::{Instant, Stamp};
 
 /// The beginning of a week of UTC, in milliseconds.
@@ -88,7 +88,7 @@ impl Scenario {
             let Outcome::Job(job) = outcome else {
                 panic!("{outcome:?}");
             };
-            if matches!(job.standing, Standing::Starting { .. }) {
+            if matches!(job.standing, JobStatus::Starting { .. }) {
                 started += 1;
                 ends.push(Command::Started {
                     job: (*job.job).into(),

@@ -4,7 +4,7 @@
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Holder, Launch, ServerDefinition};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
-use fermata_pool::outcome::{Applied, Standing};
+use fermata_pool::outcome::{Applied, JobStatus};
 use fermata_pool::time::{Boundaries, Instant, SECOND_US, Stamp};
 use fermata_pool::why::{SHOWN_MAX, What};
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl Cluster {
         let due = self.pool.next_deadline();
         assert!(due.is_none_or(|due| due > self.now), "heads are left over");
         let moves = applied.moves.into_iter();
-        let starting = |standing: &Standing| matches!(standing, Standing::Starting { .. });
+        let starting = |standing: &JobStatus| matches!(standing, JobStatus::Starting { .. });
         Work {
             visits: self.pool.heads_visited() - before,
             started: moves
@@ -236,7 +236,7 @@ fn why_lists_heads_ahead_in_queue_order() {
         _ => None,
     });
     let waits =
-        |number: &u64| cluster.pool.standing(&format!("j{number}")) == Some(Standing::Queued);
+        |number: &u64| cluster.pool.standing(&format!("j{number}")) == Some(JobStatus::Queued);
     let first = (0..2_000)
         .filter(|number| number * 7 % 13 == 12)
         .filter(waits);

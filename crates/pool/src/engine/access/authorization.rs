@@ -128,9 +128,10 @@ impl Pool {
     ) -> Result<Option<Arc<str>>, Refusal> {
         let check = |key: &ApiKey| {
             self.authorize_launch(key, submission, None)?;
-            match self.features().isolates_keys() {
-                true => self.authorize_isolation(key, submission, None),
-                false => Ok(()),
+            if self.features().isolates_keys() {
+                self.authorize_isolation(key, submission, None)
+            } else {
+                Ok(())
             }
         };
         let key = find_attribute!(submission.attributes, Key);

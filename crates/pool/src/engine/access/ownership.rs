@@ -18,11 +18,11 @@ impl Pool {
         if let Some(owner) = self.jobs.owner(job) {
             return *owner == key.owner;
         }
-        let terms = self.jobs.get(job).and_then(|job| self.jobs.spec(job.terms));
-        terms.is_some_and(|terms| match &terms.event {
+        let spec = self.jobs.get(job).and_then(|job| self.jobs.spec(job.terms));
+        spec.is_some_and(|spec| match &spec.event {
             _ if !key.is_bound() => true,
-            Some(event) => key.events.contains(event) || key.has_pool_of(&terms.limits),
-            None => terms.limits.iter().any(|it| key.has_key_of(&it.limit)),
+            Some(event) => key.events.contains(event) || key.has_pool_of(&spec.limits),
+            None => spec.limits.iter().any(|it| key.has_key_of(&it.limit)),
         })
     }
 

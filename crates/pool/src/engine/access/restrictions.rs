@@ -9,7 +9,7 @@ use crate::model::access::ApiKey;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Launch, Parent};
 use crate::model::interned_spec::{InternedSpec, pool_name};
-use crate::model::job_spec::{SourcedLimit, Terms};
+use crate::model::job_spec::{JobSpec, SourcedLimit};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::Refusal;
 use crate::model::restrictions::{check_listed, one_of};
@@ -108,9 +108,10 @@ impl Pool {
                 authorize_targets(allowed, launch, &definition)?;
             }
         }
-        match key.limits {
-            true => self.authorize_departure(key, submission, &definition),
-            false => Ok(()),
+        if key.limits {
+            self.authorize_departure(key, submission, &definition)
+        } else {
+            Ok(())
         }
     }
 
@@ -160,10 +161,10 @@ impl Pool {
         let event_id = event.map(|event| event.id.clone());
         let place = |limits: Vec<SourcedLimit>, parent: Option<&Parent>| {
             let event = event_id.clone();
-            let spec = InternedSpec::of(Arc::new(Terms {
+            let spec = InternedSpec::of(Arc::new(JobSpec {
                 event,
                 limits,
-                ..Terms::default()
+                ..JobSpec::default()
             }));
             (
                 pool_name(&spec, parent, &launch.id).into_owned(),
@@ -190,11 +191,10 @@ impl Pool {
         let is_unbinding = key.is_bound() && inherited.cap_key.is_some() && !is_listed;
         if pool != home && (is_unbinding || self.windows.override_of(&home).is_some()) {
             let given = format!("limits that move the job to pool \"{pool}\"");
-            let allowed = match is_unbinding {
-                true => {
-                    format!("a `cap_key` that the key is bound to, or the limits of \"{home}\"")
-                }
-                false => format!("limits that keep it in \"{home}\", which has an override"),
+            let allowed = if is_unbinding {
+                format!("a `cap_key` that the key is bound to, or the limits of \"{home}\"")
+            } else {
+                format!("limits that keep it in \"{home}\", which has an override")
             };
             return Err(InvalidField::new("limits", given, allowed));
         }

@@ -218,9 +218,10 @@ impl Pool {
         match self.fleet.server_owner(server) {
             Some(owner) if is_in_use => Err(InvalidField::new(
                 "id",
-                match self.access.restrictions(key).is_some_and(|it| it.reads_own) {
-                    true => format!("server \"{server}\" of another owner"),
-                    false => format!("server \"{server}\" of owner \"{owner}\""),
+                if self.access.restrictions(key).is_some_and(|it| it.reads_own) {
+                    format!("server \"{server}\" of another owner")
+                } else {
+                    format!("server \"{server}\" of owner \"{owner}\"")
                 },
                 "a server of the key's owner, or one that is offline and has no jobs",
             )),

@@ -6,7 +6,7 @@ use crate::model::attribute::Attribute;
 use crate::model::command::Holder;
 use crate::model::definitions::ServerDefinition;
 use crate::model::id::check_id;
-use crate::model::job::{JobNumber, PutBackCause, ServerNumber, State};
+use crate::model::job::{JobNumber, RequeueCause, ServerNumber, State};
 use crate::model::outcome::{Outcome, Reason, Refusal};
 use crate::model::preconditions::check_revision;
 use crate::parts::fleet::ServerChange;
@@ -29,14 +29,14 @@ impl Pool {
     /// Stops new assignments and requeues unconfirmed jobs.
     pub(crate) fn drain(&mut self, number: ServerNumber, context: &mut ApplyContext) -> Outcome {
         self.change_server(number, ServerChange::Drain);
-        self.requeue_starting(number, PutBackCause::ServerDraining, context);
+        self.requeue_starting(number, RequeueCause::ServerDraining, context);
         Outcome::Done
     }
 
     fn requeue_starting(
         &mut self,
         server: ServerNumber,
-        cause: PutBackCause,
+        cause: RequeueCause,
         context: &mut ApplyContext,
     ) {
         for number in Vec::from_iter(self.jobs.states().on_server(server)) {
@@ -79,7 +79,7 @@ impl Pool {
         if server.incarnation.as_ref() != Some(&holder.incarnation) {
             // Go offline first, so that requeued jobs are not assigned to the old incarnation.
             self.change_server(number, ServerChange::Offline);
-            self.requeue_starting(number, PutBackCause::ServerOffline, context);
+            self.requeue_starting(number, RequeueCause::ServerOffline, context);
             self.abort_active(number, context);
         }
         let incarnation = &holder.incarnation;
@@ -95,7 +95,7 @@ impl Pool {
     ) -> Result<Outcome, Refusal> {
         let number = self.fleet.check_incarnation(holder)?;
         self.change_server(number, ServerChange::Offline);
-        self.requeue_starting(number, PutBackCause::ServerOffline, context);
+        self.requeue_starting(number, RequeueCause::ServerOffline, context);
         Ok(Outcome::Done)
     }
 
@@ -127,7 +127,7 @@ impl Pool {
             });
         }
         self.change_server(number, ServerChange::Offline);
-        self.requeue_starting(number, PutBackCause::ServerOffline, context);
+        self.requeue_starting(number, RequeueCause::ServerOffline, context);
         self.fleet.remove_server(number, &mut self.header);
         Ok(Outcome::Done)
     }

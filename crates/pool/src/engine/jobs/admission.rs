@@ -16,48 +16,48 @@ impl Pool {
         }
     }
 
-    pub(crate) fn consider_now(&mut self, it: &Applicant, context: &mut ApplyContext) {
-        self.claim_take_windows(it);
-        let decision = self.waiters_view().decide_now(it, context.place());
-        self.waiters.count_arrival(it, decision, self.now());
+    pub(crate) fn consider_now(&mut self, job: &Applicant, context: &mut ApplyContext) {
+        self.claim_take_windows(job);
+        let decision = self.waiters_view().decide_now(job, context.place());
+        self.waiters.count_arrival(job, decision, self.now());
         match decision {
             Decision::Start(server) => {
-                self.waiters.account_for_start(it);
-                self.start(it, server, context);
+                self.waiters.account_for_start(job);
+                self.start(job, server, context);
             }
             Decision::Abort(reason) => {
-                self.count_skipped(it, reason, context);
-                self.end(it.number(), Err(reason), "".into(), context);
+                self.count_skipped(job, reason, context);
+                self.end(job.number(), Err(reason), "".into(), context);
             }
             Decision::TimeOut(reason) => {
-                self.count_skipped(it, reason, context);
-                self.time_out(it, reason, context);
+                self.count_skipped(job, reason, context);
+                self.time_out(job, reason, context);
             }
             Decision::Queue(blocked) => {
                 if let Some(blocked) = blocked {
-                    self.record_blocked(blocked, &it.interned, RateOutcome::Throttled, context);
+                    self.record_blocked(blocked, &job.interned, RateOutcome::Throttled, context);
                 }
-                self.queue_arrival(it, blocked, context);
+                self.queue_arrival(job, blocked, context);
             }
         }
     }
 
-    fn count_skipped(&mut self, it: &Applicant, reason: Reason, context: &mut ApplyContext) {
+    fn count_skipped(&mut self, job: &Applicant, reason: Reason, context: &mut ApplyContext) {
         let skipped = reason == Reason::RateLimited;
         self.header.stats.skipped += u64::from(skipped);
         if skipped {
-            self.record_throttle(it);
+            self.record_throttle(job);
         }
         if skipped && self.records_rate_checks {
-            self.record_skipped(it, context);
+            self.record_skipped(job, context);
         }
     }
 
     /// Records the rate that aborted a job: its own, or else the one blocking the head (S16).
-    fn record_skipped(&self, it: &Applicant, context: &mut ApplyContext) {
-        let head = self.waiters.first_ahead(it);
+    fn record_skipped(&self, applicant: &Applicant, context: &mut ApplyContext) {
+        let head = self.waiters.first_ahead(applicant);
         let head = head.and_then(|head| self.gates().applicant(job_of(head)));
-        for job in core::iter::once(it).chain(&head) {
+        for job in core::iter::once(applicant).chain(&head) {
             if let Err(blocked) = self
                 .waiters_view()
                 .check_gates(job, context.place(), self.now())
@@ -70,24 +70,24 @@ impl Pool {
 
     fn queue_arrival(
         &mut self,
-        it: &Applicant,
+        job: &Applicant,
         blocked: Option<Blocked>,
         context: &mut ApplyContext,
     ) {
-        let (number, now) = (it.number(), self.now());
+        let (number, now) = (job.number(), self.now());
         let by_rate = blocked.is_some_and(|blocked| blocked.reason() == Reason::RateLimited);
         self.header.stats.queued_by_rate += u64::from(by_rate);
         self.header.stats.throttled += u64::from(by_rate);
         if by_rate {
-            self.record_throttle(it);
+            self.record_throttle(job);
         }
         let note = blocked.map_or(Note::QueuedBehind, |blocked| Note::Queued(blocked.reason()));
         self.jobs.log(number, note, now);
         self.notify(number, context);
-        let is_first = self.enqueue(number, it.pool);
+        let is_first = self.enqueue(number, job.pool);
         // The gates were just checked, so a new head needs no second evaluation.
         if let Some(blocked) = blocked.filter(|_| is_first) {
-            self.scheduler().block_arrival(it, blocked.gate);
+            self.scheduler().block_arrival(job, blocked.gate);
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::engine::Pool;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{CODE_NOT_BEGUN, DESCRIPTION_BYTES_MAX, Holder};
-use crate::model::job::{CODE_INTERRUPTED, JobNumber, PutBackCause, State};
+use crate::model::job::{CODE_INTERRUPTED, JobNumber, RequeueCause, State};
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::quota::Report;
 use crate::model::validation::truncate;
@@ -228,7 +228,7 @@ impl Pool {
     fn requeue_interrupted(&mut self, number: JobNumber, context: &mut ApplyContext) -> bool {
         let may_requeue = self.jobs.count_interruption(number);
         if may_requeue {
-            self.requeue(number, PutBackCause::Interrupted, context);
+            self.requeue(number, RequeueCause::Interrupted, context);
         }
         may_requeue
     }

@@ -7,8 +7,8 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, ResolveLimits};
 use crate::model::interned_spec::{InternedSpec, pool_name_of};
-use crate::model::job::{Job, JobNumber, Lease, Note, ScopeNumber, TermsNumber};
-use crate::model::job_spec::Terms;
+use crate::model::job::{Job, JobNumber, Lease, Note, ScopeNumber, SpecNumber};
+use crate::model::job_spec::JobSpec;
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::queue_order::order;
 use crate::model::rate::saturate;
@@ -66,7 +66,7 @@ impl Pool {
         (job.priority, job.unresolved) = (priority, unresolved);
         job.parent = launch.parent.clone().map(Box::new);
         let interned = self.jobs.interned(&job);
-        if interned.terms.executor == Executor::Caller && !interned.is_take {
+        if interned.spec.executor == Executor::Caller && !interned.is_take {
             job.lease = Some(
                 self.new_lease(
                     launch
@@ -88,7 +88,7 @@ impl Pool {
             list.retain(|attribute| !matches!(attribute, Attribute::QueueTimeout(_)));
             list.extend(self.timeout_attributes(timeout_s, delay_s));
         }
-        let params = params_for(launch, &interned.terms, &self.definitions);
+        let params = params_for(launch, &interned.spec, &self.definitions);
         let new = NewJob {
             job,
             owner,
@@ -134,7 +134,7 @@ impl Pool {
     fn join_pool(
         &mut self,
         name: &str,
-        spec: TermsNumber,
+        spec: SpecNumber,
         interned: &InternedSpec,
     ) -> (ScopeNumber, Vec<Note>) {
         let pool = self.windows.ensure_scope(name, &mut self.header);
@@ -161,7 +161,7 @@ impl Pool {
             let name = pool_name_of(job, &interned);
             let spec = self
                 .jobs
-                .intern(Cow::Borrowed(&interned.terms), &mut self.header);
+                .intern(Cow::Borrowed(&interned.spec), &mut self.header);
             let joined = self.join_pool(&name, spec, &interned);
             self.jobs.assign_spec(number, spec, joined, self.now());
             if !self.fits_its_limits(number) {
@@ -183,9 +183,9 @@ impl Pool {
 
     /// The spec of a job whose limits are resolved only now that it is due (S8). It is too late to
     /// reject too many limits, so all are kept. The five source lists bound their number.
-    fn late_spec(&self, number: JobNumber, job: &Job) -> Option<Terms> {
+    fn late_spec(&self, number: JobNumber, job: &Job) -> Option<JobSpec> {
         let unresolved = job.unresolved.as_ref()?;
-        let mut spec = Terms::clone(&self.jobs.interned(job).terms);
+        let mut spec = JobSpec::clone(&self.jobs.interned(job).spec);
         let event = spec
             .event
             .as_ref()
@@ -204,7 +204,7 @@ impl Pool {
 
 fn params_for<'a>(
     launch: &'a Launch,
-    spec: &Terms,
+    spec: &JobSpec,
     definitions: &'a Definitions,
 ) -> Option<NewParams<'a>> {
     if let Some(own) = &launch.params {

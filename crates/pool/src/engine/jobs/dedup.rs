@@ -17,7 +17,7 @@ use alloc::sync::Arc;
 
 impl Pool {
     /// The oldest waiting job that this owner's launch would join.
-    pub(crate) fn waiting_twin(
+    pub(crate) fn job_to_join(
         &self,
         submission: &Submission<'_>,
         owner: Option<&str>,
@@ -40,18 +40,18 @@ impl Pool {
     pub fn duplicate_of(&self, submission: &Submission<'_>) -> Option<&str> {
         find_attribute!(submission.attributes, DedupKey)?;
         let owner = self.owner_of_sender(submission.attributes);
-        let twin = match self.jobs.holder_of_id(&submission.launch.id, &self.header) {
+        let joined = match self.jobs.holder_of_id(&submission.launch.id, &self.header) {
             Some(known) => *find_attribute!(self.jobs.attributes(known), DuplicateOf)?,
-            None => self.waiting_twin(submission, owner).ok()??,
+            None => self.job_to_join(submission, owner).ok()??,
         };
-        Some(&*self.jobs.get(twin)?.id)
+        Some(&*self.jobs.get(joined)?.id)
     }
 
     /// Gives a waiting job the time and priority of a launch that joined it, where those are more
     /// urgent.
     pub(super) fn expedite(
         &mut self,
-        twin: JobNumber,
+        joined: JobNumber,
         launch: &Launch,
         context: &mut ApplyContext,
     ) {
@@ -60,42 +60,42 @@ impl Pool {
         }
         let definition = self.definition_of(launch, None).ok();
         let priority = definition.map(|definition| definition.priority(launch));
-        let Some((job, priority)) = self.jobs.get(twin).zip(priority).required() else {
+        let Some((job, priority)) = self.jobs.get(joined).zip(priority).required() else {
             return;
         };
         let wanted = self.now().plus_s(launch.delay_s.unwrap_or(0));
         let is_due_later = matches!(job.state, State::Delayed { due } if due > wanted);
         if priority > job.priority {
             let queued_in = job.pool.filter(|_| job.state == State::Queued);
-            queued_in.inspect(|pool| self.dequeue(twin, *pool));
-            self.jobs.set_priority(twin, priority);
+            queued_in.inspect(|pool| self.dequeue(joined, *pool));
+            self.jobs.set_priority(joined, priority);
             if let Some(pool) = queued_in {
-                self.enqueue(twin, pool);
+                self.enqueue(joined, pool);
             }
         }
         if !is_due_later {
             return;
         }
-        self.jobs.bring_forward(twin, wanted);
+        self.jobs.bring_forward(joined, wanted);
         if wanted == self.now() {
-            self.fall_due(twin, context);
+            self.fall_due(joined, context);
         } else {
-            self.notify(twin, context);
+            self.notify(joined, context);
         }
     }
 
-    /// Records that a launch joined `twin`.
+    /// Records that a launch joined `joined`.
     pub(super) fn store_duplicate(
         &mut self,
         submission: &Submission<'_>,
         fingerprint: u64,
         owner: Option<Arc<str>>,
-        twin: JobNumber,
+        joined: JobNumber,
     ) {
-        let Some(terms) = self.jobs.get(twin).map(|job| job.terms).required() else {
+        let Some(spec) = self.jobs.get(joined).map(|job| job.terms).required() else {
             return;
         };
-        let mut job = Job::new(&submission.launch.id, terms, fingerprint, self.now());
+        let mut job = Job::new(&submission.launch.id, spec, fingerprint, self.now());
         job.parent = submission.launch.parent.clone().map(Box::new);
         job.state = State::Ended(End::receipt(self.now()));
         let new = NewJob {
@@ -103,7 +103,7 @@ impl Pool {
             owner,
             options: None,
             params: None,
-            attributes: &[Attribute::DuplicateOf(twin)],
+            attributes: &[Attribute::DuplicateOf(joined)],
         };
         self.jobs.insert(new, &mut self.header);
     }

@@ -25,10 +25,10 @@ impl Pool {
         if let Some(original) = find_attribute!(submission.attributes, RetryOf) {
             return self.rerun(submission, original.number, (fingerprint, owner), context);
         }
-        if let Some(twin) = self.waiting_twin(submission, owner.as_deref())? {
-            self.store_duplicate(submission, fingerprint, owner, twin);
-            self.expedite(twin, submission.launch, context);
-            return Ok(PendingOutcome::first(twin));
+        if let Some(joined) = self.job_to_join(submission, owner.as_deref())? {
+            self.store_duplicate(submission, fingerprint, owner, joined);
+            self.expedite(joined, submission.launch, context);
+            return Ok(PendingOutcome::first(joined));
         }
         self.create_job(submission, fingerprint, owner, context)
             .map(PendingOutcome::first)

@@ -32,7 +32,11 @@ impl Pool {
             && let Some(job) = self.gates().applicant(number).required()
         {
             context.budget -= 1;
-            let blocker = |it: &Applicant| self.waiters_view().check_gates(it, 0, self.now()).err();
+            let blocker = |applicant: &Applicant| {
+                self.waiters_view()
+                    .check_gates(applicant, 0, self.now())
+                    .err()
+            };
             let head = || {
                 blocker(
                     &self
@@ -47,13 +51,13 @@ impl Pool {
     }
 
     /// Aborts a job that is queued or being admitted, without a retry.
-    pub(super) fn time_out(&mut self, it: &Applicant, reason: Reason, context: &mut ApplyContext) {
-        let number = it.number();
+    pub(super) fn time_out(&mut self, job: &Applicant, reason: Reason, context: &mut ApplyContext) {
+        let number = job.number();
         let timeout_s = find_attribute!(self.jobs.attributes(number), QueueTimeout).copied();
         let timeout_s = timeout_s.unwrap_or(0);
-        self.dequeue(number, it.pool);
+        self.dequeue(number, job.pool);
         self.jobs
             .log(number, Note::QueueTimeout { timeout_s }, self.now());
-        self.finish(number, &it.interned, Err(reason), "".into(), None, context);
+        self.finish(number, &job.interned, Err(reason), "".into(), None, context);
     }
 }

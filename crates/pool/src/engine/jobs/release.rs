@@ -6,7 +6,7 @@
 use crate::collections::violations::Required;
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
-use crate::model::job::{JobNumber, PutBackCause};
+use crate::model::job::{JobNumber, RequeueCause};
 use crate::parts::fleet::ServerChange;
 use crate::parts::jobs::Released;
 
@@ -42,7 +42,7 @@ impl Pool {
     pub(crate) fn requeue(
         &mut self,
         number: JobNumber,
-        cause: PutBackCause,
+        cause: RequeueCause,
         context: &mut ApplyContext,
     ) {
         let Some(Released { attempt, pool }) = self.release(number).required() else {

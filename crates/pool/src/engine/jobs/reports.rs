@@ -4,7 +4,7 @@ use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::find_attribute;
 use crate::model::interned_spec::pool_name_of;
-use crate::model::job::{JobNumber, Note, PutBackCause, State};
+use crate::model::job::{JobNumber, Note, RequeueCause, State};
 use crate::model::limits::InvalidField;
 use crate::model::quota::{CODE_THROTTLED, Cost, Report, Settlement, Throttle};
 use crate::model::window::meter::Charge;
@@ -89,7 +89,7 @@ impl Pool {
             if let Some(throttle) = &report.throttle {
                 let backs_off = self.back_off_throttled(number, &windows, throttle, key);
                 if backs_off && !is_stopping && self.jobs.count_throttle(number) {
-                    self.requeue(number, PutBackCause::Throttled, context);
+                    self.requeue(number, RequeueCause::Throttled, context);
                     return true;
                 }
                 if *code == 0 {

@@ -38,7 +38,7 @@ impl Pool {
         match JobResult::of(job) {
             None => Err(not_retryable("an unfinished job", allowed)),
             Some(JobResult::Succeeded) => Err(not_retryable("a job that succeeded", allowed)),
-            _ if self.jobs.interned(job).terms.executor == Executor::Caller => {
+            _ if self.jobs.interned(job).spec.executor == Executor::Caller => {
                 Err(not_retryable("a permit", "a worker's job"))
             }
             _ => Ok(job),
@@ -55,11 +55,11 @@ impl Pool {
         id: &str,
     ) -> Result<(Launch, Vec<Attribute>), Refusal> {
         let job = self.retryable(number)?;
-        let terms = &self.jobs.interned(job).terms;
-        let own = terms.limits.iter().filter(|it| it.source == Source::Launch);
+        let spec = &self.jobs.interned(job).spec;
+        let own = spec.limits.iter().filter(|it| it.source == Source::Launch);
         let mut launch = Launch {
             id: id.into(),
-            event: terms.event.clone(),
+            event: spec.event.clone(),
             limits: own.map(|it| it.limit.clone()).collect(),
             parent: job.parent.as_deref().cloned(),
             ..Launch::default()
@@ -67,7 +67,7 @@ impl Pool {
         let definition = self.definition_of(&launch, None)?;
         let event = definition.event;
         if event.is_some_and(|it| it.resolve == ResolveLimits::FirstStart)
-            && terms.limits.is_empty()
+            && spec.limits.is_empty()
             && matches!(&job.meta[..], [first, _] if first.note == Note::Delayed)
         {
             let given = "a job that ended before its limits were resolved";
@@ -76,14 +76,14 @@ impl Pool {
         // A value that would be inherited anyway is left out, since a key may not be allowed to set it.
         let priority = Some(job.priority).filter(|it| *it != definition.priority(&launch));
         let has_own_targets =
-            !terms.targets.is_empty() && *terms.targets != *definition.targets(&launch);
+            !spec.targets.is_empty() && *spec.targets != *definition.targets(&launch);
         let inherited = event.and_then(|it| it.params.as_deref());
         let params = self
             .jobs
             .params_of(number)
             .filter(|it| Some(*it) != inherited);
         launch.priority = priority;
-        launch.targets = has_own_targets.then(|| terms.targets.clone());
+        launch.targets = has_own_targets.then(|| spec.targets.clone());
         launch.params = params.map(Box::from);
 
         let is_kept = |it: &&Attribute| {

@@ -6,7 +6,7 @@ use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, EventKind, Node, ResolveLimits};
 use crate::model::interned_spec::{InternedSpec, pool_name};
 use crate::model::job::{JobNumber, State, Unresolved};
-use crate::model::job_spec::{Source, SourcedLimit, Terms};
+use crate::model::job_spec::{JobSpec, Source, SourcedLimit};
 use crate::model::limits::{InvalidField, LIMITS_MAX, LimitKind};
 use crate::model::outcome::Refusal;
 use crate::model::queue_order::order;
@@ -20,7 +20,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// The specs of earlier launches in a dry run, by job id. Later launches may use them as parents.
-pub(crate) type PendingSpecs = BTreeMap<Box<str>, Arc<Terms>>;
+pub(crate) type PendingSpecs = BTreeMap<Box<str>, Arc<JobSpec>>;
 
 /// The definition that a launch refers to.
 pub(crate) struct Definition<'a> {
@@ -174,9 +174,10 @@ impl Pool {
             .event
             .is_some_and(|event| event.on_start.is_some());
         if submission.attributes.contains(&Attribute::Confirm) && (!is_callers || has_action) {
-            let allowed = match is_callers {
-                true => "false, because the event's start action precedes the confirmation",
-                false => "false unless `executor` is `caller`",
+            let allowed = if is_callers {
+                "false, because the event's start action precedes the confirmation"
+            } else {
+                "false unless `executor` is `caller`"
             };
             return Err(Refusal::Invalid(InvalidField::new(
                 "confirm", true, allowed,
@@ -195,8 +196,8 @@ impl Pool {
             launch, options, ..
         } = submission;
         let definition = self.check_launch(submission, pending)?;
-        let terms = self.resolve_spec(submission, &definition)?;
-        let interned = self.jobs.interner().describe(terms);
+        let spec = self.resolve_spec(submission, &definition)?;
+        let interned = self.jobs.interner().describe(spec);
         let pool_name = pool_name(&interned, launch.parent.as_ref(), &launch.id).into_owned();
         let resolved = ResolvedLaunch {
             interned,
@@ -233,7 +234,7 @@ impl Pool {
         // No scope or spec has number 0, so a new one looks empty.
         let pool = self.windows.number(&resolved.pool_name);
         let spec = interned.has_own_pool(launch.parent.as_ref()).then(|| {
-            let spec = self.jobs.interner().find(&interned.terms);
+            let spec = self.jobs.interner().find(&interned.spec);
             spec.unwrap_or_default()
         });
         let options = (!options.is_default()).then(|| Arc::new(options.clone()));
@@ -254,14 +255,14 @@ impl Pool {
     ) -> Result<Definition<'a>, Refusal> {
         let (mut node, mut workflow_targets) = (None, &[][..]);
         if let Some(parent) = &launch.parent {
-            let terms = self.parent_spec(&parent.job, pending);
-            let terms = terms.ok_or_else(|| Refusal::UnknownParent {
+            let spec = self.parent_spec(&parent.job, pending);
+            let spec = spec.ok_or_else(|| Refusal::UnknownParent {
                 job: parent.job.clone(),
             })?;
             if self.features().steps_inherit_targets() {
-                workflow_targets = &terms.targets;
+                workflow_targets = &spec.targets;
             }
-            let found = terms.nodes.iter().find(|node| node.id == parent.node);
+            let found = spec.nodes.iter().find(|node| node.id == parent.node);
             node = Some(found.ok_or_else(|| Refusal::UnknownNode {
                 node: parent.node.clone(),
             })?);
@@ -290,14 +291,14 @@ impl Pool {
         &'a self,
         job: &str,
         pending: Option<&'a PendingSpecs>,
-    ) -> Option<&'a Terms> {
+    ) -> Option<&'a JobSpec> {
         let known = self
             .jobs
             .number_of_job(job)
             .and_then(|it| self.jobs.get(it));
         match known.filter(|known| !matches!(known.state, State::Ended(_))) {
-            Some(known) => self.jobs.spec(known.terms).map(|terms| &**terms),
-            None => pending?.get(job).map(|terms| &**terms),
+            Some(known) => self.jobs.spec(known.terms).map(|spec| &**spec),
+            None => pending?.get(job).map(|spec| &**spec),
         }
     }
 
@@ -306,7 +307,7 @@ impl Pool {
         &self,
         submission: &Submission<'_>,
         definition: &Definition<'_>,
-    ) -> Result<Terms, Refusal> {
+    ) -> Result<JobSpec, Refusal> {
         let Submission {
             launch, options, ..
         } = submission;
@@ -327,7 +328,7 @@ impl Pool {
             self.definitions.quota_named(quota)?;
         }
         let workflow = definition.is_workflow();
-        Ok(Terms {
+        Ok(JobSpec {
             event: event.map(|event| event.id.clone()),
             limits,
             targets: definition.targets(launch).to_vec(),
@@ -368,7 +369,7 @@ impl Pool {
         if let Ok(resolved) = self.resolve_launch(submission, Some(pending)) {
             pending
                 .entry(submission.launch.id.clone())
-                .or_insert(Arc::clone(&resolved.interned.terms));
+                .or_insert(Arc::clone(&resolved.interned.spec));
         }
     }
 }

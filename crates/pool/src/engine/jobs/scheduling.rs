@@ -18,31 +18,31 @@ impl Pool {
     }
 
     /// Starts or aborts a head, or returns the gate that blocks it.
-    fn evaluate_head(&mut self, it: &Applicant, context: &mut ApplyContext) -> Verdict {
-        let number = it.number();
-        if self.definitions.event_is_missing(&it.interned) {
+    fn evaluate_head(&mut self, job: &Applicant, context: &mut ApplyContext) -> Verdict {
+        let number = job.number();
+        if self.definitions.event_is_missing(&job.interned) {
             self.end(number, Err(Reason::EventMissing), "".into(), context);
             return Verdict::Aborted;
         }
-        self.claim_take_windows(it);
+        self.claim_take_windows(job);
         match self
             .waiters_view()
-            .check_gates(it, context.place(), self.now())
+            .check_gates(job, context.place(), self.now())
         {
             Ok(server) => {
-                self.waiters.account_for_start(it);
-                self.dequeue(number, it.pool);
-                self.start(it, server, context);
+                self.waiters.account_for_start(job);
+                self.dequeue(number, job.pool);
+                self.start(job, server, context);
                 Verdict::Started
             }
-            Err(blocked) if self.gates().skips_head(it, blocked) => {
+            Err(blocked) if self.gates().skips_head(job, blocked) => {
                 self.header.stats.skipped += 1;
-                self.record_blocked(blocked, &it.interned, RateOutcome::Skipped, context);
+                self.record_blocked(blocked, &job.interned, RateOutcome::Skipped, context);
                 self.end(number, Err(Reason::RateLimited), "".into(), context);
                 Verdict::Aborted
             }
             Err(blocked) => {
-                self.record_blocked(blocked, &it.interned, RateOutcome::Throttled, context);
+                self.record_blocked(blocked, &job.interned, RateOutcome::Throttled, context);
                 Verdict::Blocked(blocked.gate)
             }
         }

@@ -13,38 +13,40 @@ use alloc::vec::Vec;
 
 impl Pool {
     /// Charges the job's costs to its quota's rates or its pool's window, and then its buckets.
-    pub(crate) fn charge_start(&mut self, it: &Applicant, context: &mut ApplyContext) -> Tickets {
+    pub(crate) fn charge_start(&mut self, job: &Applicant, context: &mut ApplyContext) -> Tickets {
         let charge = |settings, cost| Charge {
-            job: Some(it.number()),
+            job: Some(job.number()),
             settings,
             cost,
         };
         let mut taken = Tickets::default();
-        if it.quota.is_some() {
-            let needs = self.gates().needs_of(it).filter(|need| need.cost > 0);
+        if job.quota.is_some() {
+            let needs = self.gates().needs_of(job).filter(|need| need.cost > 0);
             let charges =
                 needs.map(|it| (it.window.into_owned(), charge(it.rate.settings(), it.cost)));
             for (window, charge) in Vec::from_iter(charges) {
                 let scope = self.windows.ensure_scope(&window, &mut self.header);
                 taken.push(self.charge(scope, &charge));
             }
-            if let Some(tenant) = &it.queue.tenant {
-                self.waiters.recheck_tenant(it.pool, tenant);
+            if let Some(tenant) = &job.queue.tenant {
+                self.waiters.recheck_tenant(job.pool, tenant);
             }
-        } else if let Some((rate, cost)) =
-            it.interned.pool_rate.zip(self.gates().cost_at(it, it.pool))
+        } else if let Some((rate, cost)) = job
+            .interned
+            .pool_rate
+            .zip(self.gates().cost_at(job, job.pool))
         {
-            taken.push(self.charge(it.pool, &charge(rate, cost)));
+            taken.push(self.charge(job.pool, &charge(rate, cost)));
         }
-        for (name, rate) in it.interned.buckets() {
+        for (name, rate) in job.interned.buckets() {
             let scope = self.windows.ensure_scope(name, &mut self.header);
-            taken.push(self.charge(scope, &charge(rate, it.cost_of(name))));
-            self.waiters.count_start(scope, it, self.now());
+            taken.push(self.charge(scope, &charge(rate, job.cost_of(name))));
+            self.waiters.count_start(scope, job, self.now());
         }
-        self.record_charge(it);
-        self.header.stats.acquired += taken.as_slice().len() as u64 * u64::from(it.count);
+        self.record_charge(job);
+        self.header.stats.acquired += taken.as_slice().len() as u64 * u64::from(job.count);
         for ticket in taken.as_slice() {
-            let declared = |name: &str| it.interned.rate_at(name);
+            let declared = |name: &str| job.interned.rate_at(name);
             self.record_rate_check(ticket.scope, declared, RateOutcome::Acquired, context);
         }
         taken
@@ -75,7 +77,7 @@ impl Pool {
             self.change_server(server, ServerChange::AttemptStarted { weight });
             let id = &self.fleet.get(server)?.definition.id;
             self.definitions
-                .record_pick(&interned.terms, id, &mut self.header);
+                .record_pick(&interned.spec, id, &mut self.header);
             Some(Arc::clone(id))
         });
         let attempt = Attempt {

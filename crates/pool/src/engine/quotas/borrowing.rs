@@ -48,7 +48,7 @@ impl Pool {
         let Some(id) = lender else {
             return Ok(());
         };
-        let is_permit = resolved.interned.terms.executor == Executor::Caller && !resolved.is_late;
+        let is_permit = resolved.interned.spec.executor == Executor::Caller && !resolved.is_late;
         let pool = self.windows.number(&resolved.pool_name);
         let quota_pool =
             pool.filter(|pool| is_permit && self.definitions.quota_at(*pool).is_some());

@@ -9,7 +9,7 @@ use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::Executor;
 use crate::model::job::{End, Job, JobNumber, Note, State};
-use crate::model::job_spec::{Source, SourcedLimit, Terms};
+use crate::model::job_spec::{JobSpec, Source, SourcedLimit};
 use crate::model::limits::Limit;
 use crate::model::named_quota::{QuotaUse, pool_of};
 use crate::model::outcome::{Outcome, Refusal};
@@ -30,28 +30,28 @@ impl Pool {
             limit: Limit::of_quota(&request.quota, true),
             source: Source::Launch,
         };
-        let spec = self.jobs.interner().describe(Terms {
+        let spec = self.jobs.interner().describe(JobSpec {
             limits: Vec::from([limit]),
             executor: Executor::Caller,
-            ..Terms::default()
+            ..JobSpec::default()
         });
         let options = Some(Arc::new(request.options()));
         let order = order(request.priority, JobNumber(self.header.last.job + 1));
-        let it = Applicant {
+        let job = Applicant {
             may_wait: request.timeout_s > 0,
             ..self.gates().new_applicant(pool, spec, options, None, order)
         };
         if !request.costs.is_empty() {
             self.gates()
-                .check_cost_names(&it, &pool_of(&request.quota))
+                .check_cost_names(&job, &pool_of(&request.quota))
                 .map_err(Refusal::Invalid)?;
         }
         if !request.is_charge {
             self.gates()
-                .check_quota_capacities(&it)
+                .check_quota_capacities(&job)
                 .map_err(Refusal::Invalid)?;
         }
-        Ok(it)
+        Ok(job)
     }
 
     fn use_quota(
@@ -77,23 +77,23 @@ impl Pool {
                 return Ok(self.outcome_of_use(PendingOutcome::repeated(number), count));
             }
         }
-        let mut it = self.applicant_of_use(request)?;
-        self.check_window_room(&it)?;
+        let mut applicant = self.applicant_of_use(request)?;
+        self.check_window_room(&applicant)?;
         if request.is_charge {
-            self.confine_charge(&mut it, find_attribute!(attributes, Key));
+            self.confine_charge(&mut applicant, find_attribute!(attributes, Key));
         }
         let waits = match (!request.is_charge)
-            .then(|| self.waiters_view().decide_now(&it, context.place()))
+            .then(|| self.waiters_view().decide_now(&applicant, context.place()))
         {
             Some(Decision::Abort(_) | Decision::TimeOut(_)) => return Err(Refusal::RateLimited),
             Some(Decision::Queue(_)) => self.check_sender_room(attributes).map(|()| true)?,
             Some(Decision::Start(_)) | None => false,
         };
         if let Some(count) = count {
-            it.count = self.most_that_pass(&it, count, context);
+            applicant.count = self.most_that_pass(&applicant, count, context);
         }
         let Some(id) = &request.id else {
-            self.charge_use(request, &it, context);
+            self.charge_use(request, &applicant, context);
             return Ok(PendingOutcome::Plain(Outcome::Done));
         };
         self.jobs.check_cluster_room(&self.header)?;
@@ -102,22 +102,23 @@ impl Pool {
         }
         let spec = self
             .jobs
-            .intern(Cow::Borrowed(&it.interned.terms), &mut self.header);
+            .intern(Cow::Borrowed(&applicant.interned.spec), &mut self.header);
         let mut job = Job::new(id, spec, fingerprint, self.now());
         job.priority = request.priority;
         let mut stored = self.timeout_attributes(Some(request.timeout_s).filter(|it| *it > 0), 0);
-        stored.extend(count.map(|_| Attribute::Takes(it.count)));
+        stored.extend(count.map(|_| Attribute::Takes(applicant.count)));
 
         if waits {
             job.lease = find_attribute!(attributes, Lease).map(|lease_s| self.new_lease(*lease_s));
-            self.assign_pool(&mut job, &it.interned);
+            self.assign_pool(&mut job, &applicant.interned);
         } else {
             if !request.is_charge {
                 self.waiters
-                    .count_arrival(&it, Decision::Start(None), self.now());
+                    .count_arrival(&applicant, Decision::Start(None), self.now());
             }
-            self.waiters.count_start(it.pool, &it, self.now());
-            self.charge_use(request, &it, context);
+            self.waiters
+                .count_start(applicant.pool, &applicant, self.now());
+            self.charge_use(request, &applicant, context);
             context.starts += 1;
 
             // Joining the pool and leaving it again would give the same row, at twice the cost.
@@ -127,13 +128,13 @@ impl Pool {
         let new = NewJob {
             job,
             owner,
-            options: it.options.clone(),
+            options: applicant.options.clone(),
             params: None,
             attributes: &stored,
         };
         let number = self.jobs.insert(new, &mut self.header);
         if waits {
-            self.consider_now(&it, context);
+            self.consider_now(&applicant, context);
         } else {
             self.notify(number, context);
         }
@@ -164,38 +165,40 @@ impl Pool {
     /// The largest number of takes, up to `count`, that pass together. One is known to pass.
     fn most_that_pass(&self, one: &Applicant, count: u32, context: &ApplyContext) -> u32 {
         let passes = |count| {
-            let it = Applicant {
+            let job = Applicant {
                 count,
                 ..one.clone()
             };
-            self.gates().check_quota_capacities(&it).is_ok()
+            self.gates().check_quota_capacities(&job).is_ok()
                 && matches!(
-                    self.waiters_view().decide_now(&it, context.place()),
+                    self.waiters_view().decide_now(&job, context.place()),
                     Decision::Start(_)
                 )
         };
         let (mut most, mut too_many, mut next) = (1, count + 1, count);
         while most + 1 < too_many {
-            match passes(next) {
-                true => most = next,
-                false => too_many = next,
+            if passes(next) {
+                most = next;
+            } else {
+                too_many = next;
             }
             next = most.midpoint(too_many);
         }
         most
     }
 
-    fn charge_use(&mut self, request: &QuotaUse, it: &Applicant, context: &mut ApplyContext) {
-        match request.is_charge {
-            true => self.waiters.account_for_charge(it),
-            false => self.waiters.account_for_start(it),
+    fn charge_use(&mut self, request: &QuotaUse, job: &Applicant, context: &mut ApplyContext) {
+        if request.is_charge {
+            self.waiters.account_for_charge(job);
+        } else {
+            self.waiters.account_for_start(job);
         }
-        self.charge_start(it, context);
+        self.charge_start(job, context);
     }
 
     /// Takes open windows without being jobs, so they have the bounds of S72.
-    fn check_window_room(&self, it: &Applicant) -> Result<(), Refusal> {
-        self.gates().needs_of(it).try_for_each(|need| {
+    fn check_window_room(&self, job: &Applicant) -> Result<(), Refusal> {
+        self.gates().needs_of(job).try_for_each(|need| {
             self.windows
                 .check_room(need.scope, need.rate.settings().style)
         })

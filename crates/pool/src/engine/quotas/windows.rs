@@ -101,9 +101,12 @@ impl Pool {
             windows.push((rate, self.detach_window(&old.window_id(rate, tenant))));
         }
         let used = Vec::from_iter(windows.iter().map(|(_, it)| it.map_or(0, |it| it.used)));
-        let known = Vec::from_iter(after.iter().map(|rate| match is_in(before, rate) {
-            true => 0,
-            false => self.known_usage(rate, &windows),
+        let known = Vec::from_iter(after.iter().map(|rate| {
+            if is_in(before, rate) {
+                0
+            } else {
+                self.known_usage(rate, &windows)
+            }
         }));
         // A rate that was removed earlier may have left a window.
         for rate in after.iter().filter(|rate| !is_in(before, rate)) {

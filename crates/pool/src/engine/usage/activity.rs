@@ -31,35 +31,38 @@ impl Pool {
             // The last line is the start.
             let queued = job.meta.iter().nth_back(1).and_then(queued_at);
             let wait_us = queued.map_or(0, |at| attempt.at.since_us(at));
-            let it = self.gates().applicant_in(pool, number, job);
-            self.record_start(&it, wait_us);
+            let applicant = self.gates().applicant_in(pool, number, job);
+            self.record_start(&applicant, wait_us);
         }
     }
 
     /// Notes that a job was charged. A take or charge needs no confirmation, so it counts at once.
-    pub(crate) fn record_charge(&mut self, it: &Applicant) {
-        if it.quota.is_some() {
-            self.touch_rates(it.pool);
+    pub(crate) fn record_charge(&mut self, applicant: &Applicant) {
+        if applicant.quota.is_some() {
+            self.touch_rates(applicant.pool);
         } else {
-            self.touch_history(it.pool);
+            self.touch_history(applicant.pool);
         }
-        if !it.is_take() {
+        if !applicant.is_take() {
             return;
         }
         // It is a job only if it has an id.
-        let line = self.jobs.get(it.number()).and_then(|job| job.meta.last());
+        let line = self
+            .jobs
+            .get(applicant.number())
+            .and_then(|job| job.meta.last());
         let queued = line.and_then(queued_at);
-        self.record_start(it, queued.map_or(0, |at| self.now().since_us(at)));
+        self.record_start(applicant, queued.map_or(0, |at| self.now().since_us(at)));
     }
 
-    fn record_start(&mut self, it: &Applicant, wait_us: i64) {
+    fn record_start(&mut self, job: &Applicant, wait_us: i64) {
         let start = Activity {
-            starts: it.count.into(),
+            starts: job.count.into(),
             wait_us: wait_us.cast_unsigned(),
             ..Activity::default()
         };
         let amount = |estimate: u64, _| estimate.cast_signed();
-        self.record_costs(it, (self.now(), start), &[], &amount);
+        self.record_costs(job, (self.now(), start), &[], &amount);
     }
 
     /// Counts a take from a bucket.
@@ -73,24 +76,27 @@ impl Pool {
     }
 
     /// Replaces the estimates of an active attempt with its actual costs, and counts its throttle.
-    pub(crate) fn record_report(&mut self, it: &Applicant, report: &Report) {
-        let attempt = self.jobs.get(it.number()).and_then(|job| job.current());
+    pub(crate) fn record_report(&mut self, applicant: &Applicant, report: &Report) {
+        let attempt = self
+            .jobs
+            .get(applicant.number())
+            .and_then(|job| job.current());
         let confirmed_at = attempt.and_then(|attempt| attempt.confirmed_at);
         if let Some(at) = confirmed_at.filter(|_| !report.costs.is_empty()) {
             let amount = |estimate: u64, actual: Option<u64>| {
                 actual.map_or(0, |actual| actual.cast_signed() - estimate.cast_signed())
             };
-            self.record_costs(it, (at, Activity::default()), &report.costs, &amount);
-            self.touch_rates(it.pool);
+            self.record_costs(applicant, (at, Activity::default()), &report.costs, &amount);
+            self.touch_rates(applicant.pool);
         }
         if let Some(throttle) = &report.throttle {
             let activity = Activity {
                 backoffs: 1,
                 ..Activity::default()
             };
-            let when = (self.now(), it.queue.tenant.as_ref());
-            self.record(it.pool, when, &activity);
-            for (name, _) in it.interned.buckets() {
+            let when = (self.now(), applicant.queue.tenant.as_ref());
+            self.record(applicant.pool, when, &activity);
+            for (name, _) in applicant.interned.buckets() {
                 if throttle.window.as_deref().is_none_or(|named| named == name) {
                     self.record_in_bucket(name, when, &activity);
                 }
@@ -112,18 +118,18 @@ impl Pool {
     }
 
     /// Counts an arrival that a rate queues or aborts, in its pool and in the bucket to blame.
-    pub(crate) fn record_throttle(&mut self, it: &Applicant) {
+    pub(crate) fn record_throttle(&mut self, job: &Applicant) {
         let activity = Activity {
             throttles: 1,
             ..Activity::default()
         };
-        let when = (self.now(), it.queue.tenant.as_ref());
-        self.record(it.pool, when, &activity);
+        let when = (self.now(), job.queue.tenant.as_ref());
+        self.record(job.pool, when, &activity);
         if self.records_history()
-            && !it.interned.rules.buckets.is_empty()
-            && let Err(blocked) = self.waiters_view().check_gates(it, 0, self.now())
+            && !job.interned.rules.buckets.is_empty()
+            && let Err(blocked) = self.waiters_view().check_gates(job, 0, self.now())
             && let Gate::Rate(bucket) = blocked.gate
-            && bucket != it.pool
+            && bucket != job.pool
         {
             self.record(bucket, when, &activity);
         }
@@ -132,30 +138,33 @@ impl Pool {
     /// Adds an activity with its units to a job's pool and to each of its buckets.
     fn record_costs(
         &mut self,
-        it: &Applicant,
+        job: &Applicant,
         (at, activity): (Instant, Activity<'_>),
         actual: &[Cost],
         amount: Amount<'_>,
     ) {
-        let when = (at, it.queue.tenant.as_ref());
+        let when = (at, job.queue.tenant.as_ref());
         let of_window = |name: &str| {
             let actual = actual.iter().find(|cost| *cost.window == *name);
             [(
                 UNIT_UNNAMED,
-                amount(it.cost_of(name), actual.map(|it| it.amount)),
+                amount(job.cost_of(name), actual.map(|it| it.amount)),
             )]
         };
-        if let Some(stored) = &it.quota {
-            let (units, count) = quota_units(it, stored, self.features(), actual, amount);
+        if let Some(stored) = &job.quota {
+            let (units, count) = quota_units(job, stored, self.features(), actual, amount);
             let units = &units[..count];
-            self.record(it.pool, when, &Activity { units, ..activity });
+            self.record(job.pool, when, &Activity { units, ..activity });
         } else {
             // Only a pool with a rate has costs (S62).
-            let name = it.interned.pool_rate.and(it.interned.pool_name.as_deref());
+            let name = job
+                .interned
+                .pool_rate
+                .and(job.interned.pool_name.as_deref());
             let units = &of_window(name.unwrap_or_default());
-            self.record(it.pool, when, &Activity { units, ..activity });
+            self.record(job.pool, when, &Activity { units, ..activity });
         }
-        for (name, _) in it.interned.buckets() {
+        for (name, _) in job.interned.buckets() {
             let units = &of_window(name);
             self.record_in_bucket(name, when, &Activity { units, ..activity });
         }
@@ -199,7 +208,7 @@ impl Pool {
 /// A cost by window ID can be a reservation that mirrors a vendor's limiter, so it counts only if the
 /// unit itself has no cost, and only for the unit's first rate. Format 3 prefers it.
 fn quota_units<'a>(
-    it: &Applicant,
+    job: &Applicant,
     stored: &'a StoredQuota,
     features: Features,
     actual: &[Cost],
@@ -214,7 +223,7 @@ fn quota_units<'a>(
                 (window, unit)
             };
             let cost_in = |costs: &[Cost]| LaunchOptions::named_cost(costs, preferred, fallback);
-            let estimate = cost_in(&it.options().costs).unwrap_or(1) * u64::from(it.count);
+            let estimate = cost_in(&job.options().costs).unwrap_or(1) * u64::from(job.count);
             let actual = cost_in(actual);
             units[count] = (unit, amount(estimate, actual));
             count += 1;
@@ -224,9 +233,9 @@ fn quota_units<'a>(
     for (rate, (_, window)) in quota.rates.iter().zip(&stored.windows) {
         add(&rate.unit, window);
     }
-    let mut costs = it.options().costs.iter().chain(actual);
+    let mut costs = job.options().costs.iter().chain(actual);
     let names_window = costs.any(|cost| cost.window.contains(':'));
-    let tenant = it.queue.tenant.as_deref().filter(|_| names_window);
+    let tenant = job.queue.tenant.as_deref().filter(|_| names_window);
     for rate in &quota.per_tenant.rates {
         let window = tenant.map(|tenant| rate.bucket_id(&quota.name, Some(tenant)));
         add(&rate.unit, window.as_deref().unwrap_or_default());

@@ -35,12 +35,12 @@ impl Pool {
     }
 
     /// Gives a job's settings to those of its buckets' windows that only takes use (S89).
-    pub(crate) fn claim_take_windows(&mut self, it: &Applicant) {
-        for (name, settings) in it.interned.buckets() {
+    pub(crate) fn claim_take_windows(&mut self, job: &Applicant) {
+        for (name, settings) in job.interned.buckets() {
             if let Some((scope, window)) = self.windows.window_of_takes(name, &self.header) {
                 let sizes = self.windows.named_rate_override(name);
                 self.windows.detach(scope);
-                self.convert_window(scope, (window, sizes), settings, Some(it.number()));
+                self.convert_window(scope, (window, sizes), settings, Some(job.number()));
                 self.scheduler().drop_unused_scope(scope);
             }
         }

@@ -41,9 +41,10 @@ impl Features {
     /// The longest backoff, in seconds (S66, S83).
     #[must_use]
     pub fn backoff_s_max(self) -> u64 {
-        match self.has_named_quotas() {
-            true => LONG_BACKOFF_S_MAX,
-            false => BACKOFF_S_MAX,
+        if self.has_named_quotas() {
+            LONG_BACKOFF_S_MAX
+        } else {
+            BACKOFF_S_MAX
         }
     }
 

@@ -55,9 +55,10 @@ fn run_for(
     history: &History,
 ) -> (Instant, u64) {
     history.first_from(window, now).unwrap_or_else(|| {
-        let slice_us = match counted < SLIDING_RATE_MAX {
-            true => 1,
-            false => effective.length_us() / SLICES,
+        let slice_us = if counted < SLIDING_RATE_MAX {
+            1
+        } else {
+            effective.length_us() / SLICES
         };
         (now.plus_us((-now.us()).rem_euclid(slice_us)), 0)
     })

@@ -4,7 +4,7 @@ use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::definitions::{Algo, CATEGORIES_MAX, Category, EVENTS_MAX, Event, Settings};
 use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job_spec::Terms;
+use crate::model::job_spec::JobSpec;
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::preconditions::{check_count, check_revision};
@@ -42,7 +42,7 @@ impl Definitions {
     /// Whether the job's event was deleted (S10).
     pub(crate) fn event_is_missing(&self, interned: &InternedSpec) -> bool {
         interned
-            .terms
+            .spec
             .event
             .as_ref()
             .is_some_and(|event| self.event(event).is_none())
@@ -211,7 +211,7 @@ impl Definitions {
     }
 
     /// Remembers the server that a job got, if it picks them by `round_robin`.
-    pub(crate) fn record_pick(&mut self, spec: &Terms, server: &Arc<str>, header: &mut Header) {
+    pub(crate) fn record_pick(&mut self, spec: &JobSpec, server: &Arc<str>, header: &mut Header) {
         if spec.algo != Algo::RoundRobin {
             return;
         }

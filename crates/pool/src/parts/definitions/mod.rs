@@ -10,7 +10,7 @@ mod quotas;
 mod tables;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::job::{ScopeNumber, TermsNumber};
+use crate::model::job::{ScopeNumber, SpecNumber};
 use crate::parts::definitions::tables::DefinitionsTables;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -28,7 +28,7 @@ pub(crate) struct Definitions {
     /// The pools and buckets of quotas, which exist even while they are idle.
     quota_scopes: SortedSet<ScopeNumber>,
     /// By event, the spec of a launch that inherits everything. An edit that could change one clears it.
-    inherited_specs: SortedMap<Box<str>, TermsNumber>,
+    inherited_specs: SortedMap<Box<str>, SpecNumber>,
 }
 
 impl Definitions {

@@ -1,7 +1,7 @@
 //! Combines the limits of a launch with those that it inherits (S7).
 
 use crate::model::definitions::{Event, EventKind};
-use crate::model::job::TermsNumber;
+use crate::model::job::SpecNumber;
 use crate::model::job_spec::{Source, SourcedLimit, by_precedence};
 use crate::model::limits::{Limit, LimitKind};
 use crate::model::quota::LaunchOptions;
@@ -58,11 +58,11 @@ impl Definitions {
     }
 
     /// The cached spec of a launch that inherits everything. Its last job may have been evicted since.
-    pub(crate) fn inherited_spec(&self, event: &str) -> Option<TermsNumber> {
+    pub(crate) fn inherited_spec(&self, event: &str) -> Option<SpecNumber> {
         self.inherited_specs.get(event).copied()
     }
 
-    pub(crate) fn cache_inherited_spec(&mut self, event: Box<str>, spec: TermsNumber) {
+    pub(crate) fn cache_inherited_spec(&mut self, event: Box<str>, spec: SpecNumber) {
         self.inherited_specs.insert(event, spec);
     }
 }

@@ -121,7 +121,7 @@ impl Fleet {
     /// Returns any server with enough capacity.
     pub(crate) fn server_for(&self, interned: &InternedSpec) -> Option<ServerNumber> {
         self.capacity.pick(&Request {
-            targets: &interned.terms.targets,
+            targets: &interned.spec.targets,
             weight: interned.rules.weight,
             algo: Algo::FewestJobs,
             last_pick: None,

@@ -2,7 +2,7 @@
 
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{Job, JobNumber, ScopeNumber, TermsNumber};
+use crate::model::job::{Job, JobNumber, ScopeNumber, SpecNumber};
 use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::queue_order::{job_of, order_of, priority_of};
 use crate::model::quota::LaunchOptions;
@@ -22,7 +22,7 @@ pub(crate) struct Applicant {
     /// The job's sort key in its queue.
     pub(crate) order: u64,
     /// Whether the job was requeued (S15).
-    pub(crate) put_back: bool,
+    pub(crate) is_requeued: bool,
     /// The quota that governs the job (S80).
     pub(crate) quota: Option<Arc<StoredQuota>>,
     /// False if its queue timeout is 0 (S88).
@@ -95,7 +95,7 @@ impl Gates<'_> {
         pool: ScopeNumber,
         interned: Arc<InternedSpec>,
         options: Option<Arc<LaunchOptions>>,
-        own_pool_spec: Option<TermsNumber>,
+        own_pool_spec: Option<SpecNumber>,
         order: u64,
     ) -> Applicant {
         let tenant = options.as_ref().and_then(|it| it.tenant.clone());
@@ -110,7 +110,7 @@ impl Gates<'_> {
             options,
             queue: QueueKey { owner, tenant },
             order,
-            put_back: false,
+            is_requeued: false,
             quota: self.definitions.quota_at(pool).cloned(),
             may_wait: true,
             count: 1,
@@ -131,7 +131,7 @@ impl Gates<'_> {
             .then_some(job.terms);
         let attributes = self.jobs.attributes(number);
         Applicant {
-            put_back: job.put_back,
+            is_requeued: job.put_back,
             may_wait: !attributes.contains(&Attribute::QueueTimeout(0)),
             ..self.new_applicant(pool, interned, options, spec, order_of(number, job))
         }
@@ -142,7 +142,7 @@ impl Gates<'_> {
     pub(crate) fn tenant_queue_of(self, number: JobNumber) -> Option<QueueKey> {
         // Takes and borrowers always have options.
         self.jobs.options(number)?;
-        let it = self.applicant(number)?;
-        (!it.needs_slot() || it.queue.tenant.is_some()).then_some(it.queue)
+        let job = self.applicant(number)?;
+        (!job.needs_slot() || job.queue.tenant.is_some()).then_some(job.queue)
     }
 }

@@ -51,15 +51,15 @@ impl Applicant {
 
 impl<'a> Gates<'a> {
     /// Checks the pool's slot and window, and the other gates of its quota (S80).
-    pub(crate) fn check_own_gates(self, it: &Applicant, at: Instant) -> Result<(), Blocked> {
-        self.check_tenant_gates(it, at)?;
-        if !self.has_slot(it) {
-            return Err(self.blocked_at(it, Gate::Slot));
+    pub(crate) fn check_own_gates(self, job: &Applicant, at: Instant) -> Result<(), Blocked> {
+        self.check_tenant_gates(job, at)?;
+        if !self.has_slot(job) {
+            return Err(self.blocked_at(job, Gate::Slot));
         }
-        if !self.is_open_for(it, it.pool, at) {
-            return Err(self.blocked_at(it, Gate::Rate(it.pool)));
+        if !self.is_open_for(job, job.pool, at) {
+            return Err(self.blocked_at(job, Gate::Rate(job.pool)));
         }
-        self.check_quota_buckets(it, at)
+        self.check_quota_buckets(job, at)
     }
 
     /// Checks the buckets, then picks a server unless the caller executes the job.
@@ -81,7 +81,7 @@ impl<'a> Gates<'a> {
                 });
             }
         }
-        if interned.terms.executor == Executor::Caller {
+        if interned.spec.executor == Executor::Caller {
             return Ok(None);
         }
         match self.pick(interned, place) {
@@ -95,81 +95,83 @@ impl<'a> Gates<'a> {
 
     /// Checks the slot and rates of a governed job's tenant. They come first, so that a tenant at
     /// its own limit holds no shared gate (S84).
-    fn check_tenant_gates(self, it: &Applicant, at: Instant) -> Result<(), Blocked> {
-        if !self.has_tenant_slot(it) {
-            return Err(self.blocked_at(it, Gate::TenantSlot));
+    fn check_tenant_gates(self, job: &Applicant, at: Instant) -> Result<(), Blocked> {
+        if !self.has_tenant_slot(job) {
+            return Err(self.blocked_at(job, Gate::TenantSlot));
         }
-        let closed = self.closed_tenant_rates(it, at).next();
+        let closed = self.closed_tenant_rates(job, at).next();
         // The pool's rate stands in for one without a scope.
-        let gate = closed.map(|need| Gate::Rate(need.scope.unwrap_or(it.pool)));
-        gate.map_or(Ok(()), |gate| Err(self.blocked_at(it, gate)))
+        let gate = closed.map(|need| Gate::Rate(need.scope.unwrap_or(job.pool)));
+        gate.map_or(Ok(()), |gate| Err(self.blocked_at(job, gate)))
     }
 
     pub(crate) fn closed_tenant_rates(
         self,
-        it: &'a Applicant,
+        job: &'a Applicant,
         at: Instant,
     ) -> impl Iterator<Item = Need<'a>> {
-        self.tenant_needs_of(it)
+        self.tenant_needs_of(job)
             .filter(move |need| match need.scope {
-                Some(scope) => !self.is_open_for(it, scope, at),
+                Some(scope) => !self.is_open_for(job, scope, at),
                 None => need.exceeds_unused_rate(),
             })
     }
 
     /// Checks the rates of a job's quota after the first, which is its pool's window.
-    fn check_quota_buckets(self, it: &Applicant, at: Instant) -> Result<(), Blocked> {
-        let stored = it.quota.iter();
-        let mut scopes = stored.flat_map(|stored| stored.scopes(it.pool).skip(1));
-        let closed = scopes.find(|scope| !self.is_open_for(it, *scope, at));
-        closed.map_or(Ok(()), |scope| Err(self.blocked_at(it, Gate::Rate(scope))))
+    fn check_quota_buckets(self, job: &Applicant, at: Instant) -> Result<(), Blocked> {
+        let stored = job.quota.iter();
+        let mut scopes = stored.flat_map(|stored| stored.scopes(job.pool).skip(1));
+        let closed = scopes.find(|scope| !self.is_open_for(job, *scope, at));
+        closed.map_or(Ok(()), |scope| Err(self.blocked_at(job, Gate::Rate(scope))))
     }
 
-    pub(crate) fn blocked_at(self, it: &Applicant, gate: Gate) -> Blocked {
-        let mode = self.mode_at(it, gate);
+    pub(crate) fn blocked_at(self, job: &Applicant, gate: Gate) -> Blocked {
+        let mode = self.mode_at(job, gate);
         Blocked { gate, mode }
     }
 
     /// Whether the job's pool has a slot for it.
-    pub(crate) fn has_slot(self, it: &Applicant) -> bool {
-        let slots = self.slots_in_pool(it, it.priority());
-        slots.is_none_or(|slots| u64::from(self.running_in(it)) < slots)
+    pub(crate) fn has_slot(self, job: &Applicant) -> bool {
+        let slots = self.slots_in_pool(job, job.priority());
+        slots.is_none_or(|slots| u64::from(self.running_in(job)) < slots)
     }
 
-    pub(crate) fn has_tenant_slot(self, it: &Applicant) -> bool {
-        let max = it
+    pub(crate) fn has_tenant_slot(self, job: &Applicant) -> bool {
+        let max = job
             .quota
             .as_ref()
             .and_then(|stored| stored.quota.per_tenant.max);
         let limited = max
-            .zip(it.queue.tenant.as_ref())
-            .filter(|_| it.needs_slot());
-        limited.is_none_or(|(max, tenant)| self.jobs.states().slots_of(it.pool, tenant) < max)
+            .zip(job.queue.tenant.as_ref())
+            .filter(|_| job.needs_slot());
+        limited.is_none_or(|(max, tenant)| self.jobs.states().slots_of(job.pool, tenant) < max)
     }
 
     /// The concurrency limit in effect for the job, if it had this priority.
-    pub(crate) fn slots_in_pool(self, it: &Applicant, priority: i8) -> Option<u64> {
-        let sizes = self.windows.scope(it.pool)?.sizes.as_ref();
-        it.slots(sizes.and_then(|sizes| sizes.amount), priority)
+    pub(crate) fn slots_in_pool(self, job: &Applicant, priority: i8) -> Option<u64> {
+        let sizes = self.windows.scope(job.pool)?.sizes.as_ref();
+        job.slots(sizes.and_then(|sizes| sizes.amount), priority)
     }
 
-    pub(crate) fn running_in(self, it: &Applicant) -> u32 {
-        self.windows.scope(it.pool).map_or(0, |scope| scope.running)
+    pub(crate) fn running_in(self, job: &Applicant) -> u32 {
+        self.windows
+            .scope(job.pool)
+            .map_or(0, |scope| scope.running)
     }
 
     /// When the job's pool or one of its buckets next allows it to start.
-    pub(crate) fn opening_for(self, it: &Applicant, scope: ScopeNumber, at: Instant) -> Opening {
-        match self.cost_at(it, scope) {
-            _ if self.exceeds_quota_at(it, scope) => Opening::Never,
+    pub(crate) fn opening_for(self, job: &Applicant, scope: ScopeNumber, at: Instant) -> Opening {
+        match self.cost_at(job, scope) {
+            _ if self.exceeds_quota_at(job, scope) => Opening::Never,
             Some(cost) => self.windows.rate_opening(scope, cost, at),
             None => Opening::Open.not_before(self.windows.backoff_of(scope, at)),
         }
     }
 
     /// Whether `opening_for` is `at`.
-    pub(crate) fn is_open_for(self, it: &Applicant, scope: ScopeNumber, at: Instant) -> bool {
-        match self.cost_at(it, scope) {
-            _ if self.exceeds_quota_at(it, scope) => false,
+    pub(crate) fn is_open_for(self, job: &Applicant, scope: ScopeNumber, at: Instant) -> bool {
+        match self.cost_at(job, scope) {
+            _ if self.exceeds_quota_at(job, scope) => false,
             Some(cost) => self.windows.is_rate_open(scope, cost, at),
             None => self.windows.backoff_of(scope, at).is_none(),
         }
@@ -189,28 +191,28 @@ impl<'a> Gates<'a> {
     }
 
     /// Whether a backoff or an override of 0 closes the gate, which may last for days.
-    pub(crate) fn is_stopped(self, it: &Applicant, gate: Gate) -> bool {
+    pub(crate) fn is_stopped(self, job: &Applicant, gate: Gate) -> bool {
         match gate {
             Gate::Rate(scope) => {
                 self.backs_off(gate) || self.windows.override_count_at(scope) == Some(0)
             }
-            _ => self.slots_in_pool(it, it.priority()) == Some(0),
+            _ => self.slots_in_pool(job, job.priority()) == Some(0),
         }
     }
 
     /// A count of 0 blocks every job, so the first one may as well hold the gate.
-    pub(crate) fn is_oversized_at(self, it: &Applicant, number: ScopeNumber) -> bool {
-        if self.is_quota_window(it, number) {
-            return self.exceeds_quota_at(it, number);
+    pub(crate) fn is_oversized_at(self, job: &Applicant, number: ScopeNumber) -> bool {
+        if self.is_quota_window(job, number) {
+            return self.exceeds_quota_at(job, number);
         }
         let count = self.windows.override_count_at(number);
-        count.is_some_and(|count| count > 0 && self.cost_at(it, number) > Some(count))
+        count.is_some_and(|count| count > 0 && self.cost_at(job, number) > Some(count))
     }
 
     /// Whether a queued job is aborted at this gate (S15, S20, S96).
-    pub(crate) fn skips_head(self, it: &Applicant, blocked: Blocked) -> bool {
+    pub(crate) fn skips_head(self, job: &Applicant, blocked: Blocked) -> bool {
         blocked.mode == Some(Mode::Skip)
-            && !it.put_back
+            && !job.is_requeued
             && !(self.header.features().queued_jobs_outlast_backoffs()
                 && self.backs_off(blocked.gate))
     }

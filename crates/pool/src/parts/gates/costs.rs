@@ -19,15 +19,15 @@ use alloc::vec::Vec;
 
 impl Gates<'_> {
     /// Rejects a cost of the job for a window or unit that it does not use (S62, S81).
-    pub(crate) fn check_cost_names(self, it: &Applicant, pool: &str) -> Result<(), InvalidField> {
-        let windows = self.windows_of(it, pool);
-        check_names(it, (pool, &windows), it.options().costs.iter())
+    pub(crate) fn check_cost_names(self, job: &Applicant, pool: &str) -> Result<(), InvalidField> {
+        let windows = self.windows_of(job, pool);
+        check_names(job, (pool, &windows), job.options().costs.iter())
     }
 
     /// Rejects a cost above the declared capacity of its window (S62, S81).
-    pub(crate) fn check_capacities(self, it: &Applicant, pool: &str) -> Result<(), InvalidField> {
-        self.check_quota_capacities(it)?;
-        for window in self.windows_of(it, pool) {
+    pub(crate) fn check_capacities(self, job: &Applicant, pool: &str) -> Result<(), InvalidField> {
+        self.check_quota_capacities(job)?;
+        for window in self.windows_of(job, pool) {
             let capacity = window.rate.capacity();
             if window.cost > capacity {
                 let allowed = format!("1 to {capacity}, the capacity of that window");
@@ -38,10 +38,10 @@ impl Gates<'_> {
     }
 
     /// Rejects a cost that can never fit a rate of the job's quota.
-    pub(crate) fn check_quota_capacities(self, it: &Applicant) -> Result<(), InvalidField> {
+    pub(crate) fn check_quota_capacities(self, job: &Applicant) -> Result<(), InvalidField> {
         let declared = RateOverride::default();
         let Some(need) = self
-            .needs_of(it)
+            .needs_of(job)
             .find(|need| need.units(declared).is_none())
         else {
             return Ok(());
@@ -50,7 +50,7 @@ impl Gates<'_> {
         let most = need.rate.settings().capacity() - reserve;
         let less = if reserve > 0 { " less its reserve" } else { "" };
         let allowed = format!("at most {most}, the capacity of {:?}{less}", need.window);
-        let is_by_id = it
+        let is_by_id = job
             .options()
             .costs
             .iter()
@@ -71,20 +71,21 @@ pub(crate) fn unknown_window<'a>(
     windows: impl Iterator<Item = &'a str>,
 ) -> InvalidField {
     let names: Vec<String> = windows.map(|name| format!("\"{name}\"")).collect();
-    let allowed = match names.is_empty() {
-        true => "no window, because the job has no rate limit".into(),
-        false => format!("one of the job's windows: {}", names.join(", ")),
+    let allowed = if names.is_empty() {
+        "no window, because the job has no rate limit".into()
+    } else {
+        format!("one of the job's windows: {}", names.join(", "))
     };
     InvalidField::new(field, format!("\"{given}\""), allowed)
 }
 
 /// Checks that each cost names a window of the job, or its quota's pool or one of its units.
 pub(crate) fn check_names<'a>(
-    it: &Applicant,
+    job: &Applicant,
     (pool, windows): (&str, &[JobWindow]),
     mut costs: impl Iterator<Item = &'a Cost>,
 ) -> Result<(), InvalidField> {
-    let units = it.quota.as_ref().map(|stored| stored.quota.units());
+    let units = job.quota.as_ref().map(|stored| stored.quota.units());
     let names = || windows.iter().map(|window| &*window.name);
     let is_known = |name: &str| {
         names().any(|window| window == name)

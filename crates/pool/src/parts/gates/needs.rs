@@ -88,12 +88,12 @@ impl Applicant {
 
 impl<'a> Gates<'a> {
     /// What a job needs from its quota in gate order: its tenant's rates, then the quota's (S80).
-    pub(crate) fn needs_of(self, it: &'a Applicant) -> impl Iterator<Item = Need<'a>> {
-        self.tenant_needs_of(it).chain(it.quota_needs())
+    pub(crate) fn needs_of(self, job: &'a Applicant) -> impl Iterator<Item = Need<'a>> {
+        self.tenant_needs_of(job).chain(job.quota_needs())
     }
 
-    pub(crate) fn tenant_needs_of(self, it: &'a Applicant) -> impl Iterator<Item = Need<'a>> {
-        let limited = it.quota.as_deref().zip(it.queue.tenant.as_deref());
+    pub(crate) fn tenant_needs_of(self, job: &'a Applicant) -> impl Iterator<Item = Need<'a>> {
+        let limited = job.quota.as_deref().zip(job.queue.tenant.as_deref());
         limited
             .into_iter()
             .flat_map(move |(StoredQuota { quota, .. }, tenant)| {
@@ -101,12 +101,12 @@ impl<'a> Gates<'a> {
                     let window = rate.bucket_id(&quota.name, Some(tenant));
                     Need {
                         scope: self.windows.number(&window),
-                        cost: it.cost_of_rate(&window, &rate.unit),
+                        cost: job.cost_of_rate(&window, &rate.unit),
                         window: Cow::Owned(window),
                         rate,
                         is_tenants: true,
                         quota,
-                        priority: it.priority(),
+                        priority: job.priority(),
                     }
                 })
             })
@@ -114,35 +114,35 @@ impl<'a> Gates<'a> {
 
     /// The scopes of a job's pool, its quota's other rates and its buckets, in gate order. An unused
     /// bucket has none.
-    pub(crate) fn shared_rates_of(self, it: &Applicant) -> impl Iterator<Item = ScopeNumber> {
-        let of_quota = it
+    pub(crate) fn shared_rates_of(self, job: &Applicant) -> impl Iterator<Item = ScopeNumber> {
+        let of_quota = job
             .quota
             .iter()
-            .flat_map(|stored| stored.scopes(it.pool).skip(1));
-        let buckets = it.interned.rules.buckets.iter();
+            .flat_map(|stored| stored.scopes(job.pool).skip(1));
+        let buckets = job.interned.rules.buckets.iter();
         let buckets = buckets.filter_map(move |bucket| self.windows.number(&bucket.name));
-        core::iter::once(it.pool).chain(of_quota).chain(buckets)
+        core::iter::once(job.pool).chain(of_quota).chain(buckets)
     }
 
     /// What a job needs from one window, if that is a rate of its quota.
-    pub(crate) fn need_at(self, it: &'a Applicant, scope: ScopeNumber) -> Option<Need<'a>> {
-        let needs = it.quota_needs().chain(self.tenant_needs_of(it));
+    pub(crate) fn need_at(self, job: &'a Applicant, scope: ScopeNumber) -> Option<Need<'a>> {
+        let needs = job.quota_needs().chain(self.tenant_needs_of(job));
         needs.into_iter().find(|need| need.scope == Some(scope))
     }
 
     /// Whether one of a job's rate gates is its quota's, and not a bucket of its own.
-    pub(crate) fn is_quota_window(self, it: &Applicant, scope: ScopeNumber) -> bool {
+    pub(crate) fn is_quota_window(self, job: &Applicant, scope: ScopeNumber) -> bool {
         let is_bucket = || {
             self.windows
                 .scope(scope)
                 .is_some_and(|it| is_quota_bucket(&it.name))
         };
-        it.quota.is_some() && (scope == it.pool || is_bucket())
+        job.quota.is_some() && (scope == job.pool || is_bucket())
     }
 
     /// Whether a governed job can never pass this gate as things stand (S81).
-    pub(super) fn exceeds_quota_at(self, it: &Applicant, scope: ScopeNumber) -> bool {
-        let need = it.quota.as_ref().and_then(|_| self.need_at(it, scope));
+    pub(super) fn exceeds_quota_at(self, job: &Applicant, scope: ScopeNumber) -> bool {
+        let need = job.quota.as_ref().and_then(|_| self.need_at(job, scope));
         need.is_some_and(|need| {
             let sizes = self.windows.named_rate_override(&need.window);
             // A count of 0 blocks every job, so the first one may as well hold the gate.
@@ -151,23 +151,23 @@ impl<'a> Gates<'a> {
     }
 
     /// All windows of a job whose pool has this name, in gate order (S12, S80).
-    pub(crate) fn windows_of(self, it: &Applicant, pool: &str) -> Vec<JobWindow> {
-        let of_quota = self.needs_of(it).map(|need| JobWindow {
+    pub(crate) fn windows_of(self, job: &Applicant, pool: &str) -> Vec<JobWindow> {
+        let of_quota = self.needs_of(job).map(|need| JobWindow {
             rate: need.rate.settings(),
             cost: need.cost,
             unit: Some(need.rate.unit.clone()),
             reserve: need.reserve(self.windows.named_rate_override(&need.window)),
             name: need.window.into_owned(),
         });
-        let own = it.interned.pool_rate.filter(|_| it.quota.is_none());
+        let own = job.interned.pool_rate.filter(|_| job.quota.is_none());
         let declared = own
             .map(|rate| (pool, rate))
             .into_iter()
-            .chain(it.interned.buckets());
+            .chain(job.interned.buckets());
         let declared = declared.map(|(name, rate)| JobWindow {
             name: name.into(),
             rate,
-            cost: it.cost_of(name),
+            cost: job.cost_of(name),
             unit: None,
             reserve: 0,
         });
@@ -183,17 +183,17 @@ impl<'a> Gates<'a> {
 
     /// The units that the job needs left in its pool's window or one of its buckets: its cost, and
     /// any reserve (S85). `None` if it has no rate there (S34).
-    pub(crate) fn cost_at(self, it: &Applicant, scope: ScopeNumber) -> Option<u64> {
-        if self.is_quota_window(it, scope) {
-            let need = self.need_at(it, scope)?;
+    pub(crate) fn cost_at(self, job: &Applicant, scope: ScopeNumber) -> Option<u64> {
+        if self.is_quota_window(job, scope) {
+            let need = self.need_at(job, scope)?;
             return Some(need.cost + need.reserve(self.windows.named_rate_override(&need.window)));
         }
-        if scope == it.pool && it.interned.pool_rate.is_none() {
+        if scope == job.pool && job.interned.pool_rate.is_none() {
             return None;
         }
         let cost = || {
             Some(
-                it.options
+                job.options
                     .as_ref()?
                     .cost_of(&self.windows.scope(scope)?.name),
             )
@@ -202,21 +202,21 @@ impl<'a> Gates<'a> {
     }
 
     /// The reserve that work of this priority leaves in one of the job's windows (S85).
-    pub(crate) fn reserve_at(self, it: &Applicant, scope: ScopeNumber, priority: i8) -> u64 {
-        self.need_at(it, scope).map_or(0, |need| {
+    pub(crate) fn reserve_at(self, job: &Applicant, scope: ScopeNumber, priority: i8) -> u64 {
+        self.need_at(job, scope).map_or(0, |need| {
             let sizes = self.windows.named_rate_override(&need.window);
             need.at_priority(priority).reserve(sizes)
         })
     }
 
     /// The mode of the job's limit at this gate, if it is a rate.
-    pub(crate) fn mode_at(self, it: &Applicant, gate: Gate) -> Option<Mode> {
-        let rules = &it.interned.rules;
+    pub(crate) fn mode_at(self, job: &Applicant, gate: Gate) -> Option<Mode> {
+        let rules = &job.interned.rules;
         match gate {
-            Gate::Rate(scope) if self.is_quota_window(it, scope) => {
-                rules.mode.filter(|_| !it.interned.names_quota)
+            Gate::Rate(scope) if self.is_quota_window(job, scope) => {
+                rules.mode.filter(|_| !job.interned.names_quota)
             }
-            Gate::Rate(scope) if scope == it.pool => rules.rate.and(rules.mode),
+            Gate::Rate(scope) if scope == job.pool => rules.rate.and(rules.mode),
             Gate::Rate(scope) => {
                 let name = &self.windows.scope(scope)?.name;
                 let bucket = rules.buckets.iter().find(|bucket| bucket.name == *name);

@@ -18,9 +18,9 @@ impl<'a> Gates<'a> {
     }
 
     /// The server for a job that has failed before, if that limits the choice (S76).
-    pub(crate) fn server_for_retry(self, it: &Applicant, place: u64) -> Option<ServerNumber> {
-        let failed_on = &self.jobs.past_attempts_of(it.number())?.failed_on;
-        let request = self.server_request(&it.interned, place);
+    pub(crate) fn server_for_retry(self, job: &Applicant, place: u64) -> Option<ServerNumber> {
+        let failed_on = &self.jobs.past_attempts_of(job.number())?.failed_on;
+        let request = self.server_request(&job.interned, place);
         // Readmit the servers one at a time, starting with the oldest failure.
         let mut avoided = (0..failed_on.len()).map(|from| &failed_on[from..]);
         avoided.find_map(|avoided| self.fleet.capacity().pick_except(&request, avoided))
@@ -28,19 +28,19 @@ impl<'a> Gates<'a> {
 
     fn server_request(self, interned: &'a InternedSpec, place: u64) -> Request<'a> {
         Request {
-            targets: &interned.terms.targets,
+            targets: &interned.spec.targets,
             weight: interned.rules.weight,
-            algo: interned.terms.algo,
+            algo: interned.spec.algo,
             last_pick: self.last_pick(interned),
             place,
         }
     }
 
     fn last_pick(self, interned: &InternedSpec) -> Option<&'a str> {
-        if interned.terms.algo != Algo::RoundRobin {
+        if interned.spec.algo != Algo::RoundRobin {
             return None;
         }
-        match &interned.terms.event {
+        match &interned.spec.event {
             Some(event) => self
                 .definitions
                 .event(event)

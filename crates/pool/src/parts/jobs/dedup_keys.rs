@@ -19,8 +19,8 @@ impl Jobs {
 
     fn dedup_identity(&self, number: JobNumber) -> Option<Identity<'_>> {
         let key = find_attribute!(self.attributes(number), DedupKey)?;
-        let terms = self.spec(self.get(number)?.terms)?;
-        Some((self.job_owner(number), terms.event.as_deref()?, &**key))
+        let spec = self.spec(self.get(number)?.terms)?;
+        Some((self.job_owner(number), spec.event.as_deref()?, &**key))
     }
 
     /// Indexes the key of a job if it may be waiting and is, and otherwise removes it.

@@ -42,17 +42,18 @@ impl Jobs {
 
     fn listed(&self, number: JobNumber) -> Option<Listed> {
         let job = self.get(number)?;
-        let spec = self.interner.get(job.terms)?;
+        let interned = self.interner.get(job.terms)?;
         let (result, attributes) = (JobResult::of(job), self.attributes(number));
         // Finished takes and duplicates are kept only for their idempotency (S86, S101).
-        if result.is_some() && (spec.is_take || find_attribute!(attributes, DuplicateOf).is_some())
+        if result.is_some()
+            && (interned.is_take || find_attribute!(attributes, DuplicateOf).is_some())
         {
             return None;
         }
-        let is_shared = job.unresolved.is_none() && !spec.has_own_pool(job.parent.as_deref());
-        let pool = is_shared.then(|| pool_name_of(job, spec));
+        let is_shared = job.unresolved.is_none() && !interned.has_own_pool(job.parent.as_deref());
+        let pool = is_shared.then(|| pool_name_of(job, interned));
         let labels = Labels::new([
-            spec.terms.event.as_deref(),
+            interned.spec.event.as_deref(),
             pool.as_deref(),
             self.launch_options(number).tenant.as_deref(),
             self.job_owner(number),
@@ -67,7 +68,7 @@ impl Jobs {
         let is_retried = find_attribute!(attributes, RetriedAs).is_some();
         let is_open = result == Some(JobResult::Failed)
             && !is_retried
-            && spec.terms.executor == Executor::Server;
+            && interned.spec.executor == Executor::Server;
         let at = listed_time(job);
         Some(Listed {
             labels,
@@ -82,36 +83,36 @@ impl Jobs {
     }
 
     pub(super) fn list_job(&mut self, number: JobNumber) {
-        let Some(it) = self.listed(number) else {
+        let Some(listed) = self.listed(number) else {
             return;
         };
 
         self.listing
-            .insert(number, &it.labels, it.class, &it.summary);
-        if let Some(pool) = it.open_failure {
+            .insert(number, &listed.labels, listed.class, &listed.summary);
+        if let Some(pool) = listed.open_failure {
             self.open_failures
-                .insert(pool.as_deref(), it.summary.latest, number);
+                .insert(pool.as_deref(), listed.summary.latest, number);
         }
     }
 
     pub(super) fn unlist_job(&mut self, number: JobNumber) {
-        let Some(it) = self.listed(number) else {
+        let Some(listed) = self.listed(number) else {
             return;
         };
 
-        self.listing.remove(number, &it.labels, it.class);
-        if let Some(pool) = it.open_failure {
+        self.listing.remove(number, &listed.labels, listed.class);
+        if let Some(pool) = listed.open_failure {
             self.open_failures
-                .remove(pool.as_deref(), it.summary.latest, number);
+                .remove(pool.as_deref(), listed.summary.latest, number);
         }
     }
 
     pub(super) fn check_listing(&self) -> Result<(), String> {
         let (mut listing, mut failures) = (Listing::default(), 0);
         for (number, _) in self.tables.jobs.iter() {
-            if let Some(it) = self.listed(number) {
-                listing.insert(number, &it.labels, it.class, &it.summary);
-                failures += usize::from(it.open_failure.is_some());
+            if let Some(listed) = self.listed(number) {
+                listing.insert(number, &listed.labels, listed.class, &listed.summary);
+                failures += usize::from(listed.open_failure.is_some());
             }
         }
         if listing.sizes() != self.listing.sizes() || failures != self.open_failures.all.len() {

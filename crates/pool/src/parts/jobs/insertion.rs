@@ -6,8 +6,8 @@ use crate::model::access::JobOrigin;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{Difference, Job, JobNumber, Note, ScopeNumber, State, TermsNumber};
-use crate::model::job_spec::Terms;
+use crate::model::job::{Difference, Job, JobNumber, Note, ScopeNumber, SpecNumber, State};
+use crate::model::job_spec::JobSpec;
 use crate::model::quota::LaunchOptions;
 use crate::parts::jobs::Jobs;
 use crate::parts::jobs::index::states::Placement;
@@ -28,13 +28,13 @@ pub(crate) struct NewJob<'a> {
 
 impl Jobs {
     /// Finds or stores a spec. A new one must be given to a job in the same command.
-    pub(crate) fn intern(&mut self, spec: Cow<'_, Terms>, header: &mut Header) -> TermsNumber {
+    pub(crate) fn intern(&mut self, spec: Cow<'_, JobSpec>, header: &mut Header) -> SpecNumber {
         if let Some(number) = self.interner.find(&spec) {
             return number;
         }
         header.last.terms += 1;
-        let (number, spec) = (TermsNumber(header.last.terms), Arc::new(spec.into_owned()));
-        self.tables.terms.insert(number, Arc::clone(&spec));
+        let (number, spec) = (SpecNumber(header.last.terms), Arc::new(spec.into_owned()));
+        self.tables.specs.insert(number, Arc::clone(&spec));
         self.interner.insert(number, spec);
         number
     }
@@ -106,7 +106,7 @@ impl Jobs {
     pub(crate) fn mismatches(
         &self,
         pool: ScopeNumber,
-        spec: TermsNumber,
+        spec: SpecNumber,
         interned: &InternedSpec,
     ) -> Vec<Note> {
         let named = |(other, mut difference): (JobNumber, Difference)| {

@@ -4,8 +4,8 @@ use crate::collections::digest::hash_of;
 use crate::collections::violations::Required;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{Job, JobNumber, Note, TermsNumber};
-use crate::model::job_spec::Terms;
+use crate::model::job::{Job, JobNumber, Note, SpecNumber};
+use crate::model::job_spec::JobSpec;
 use crate::model::quota::LaunchOptions;
 use crate::model::retention::Tier;
 use crate::model::time::Instant;
@@ -29,8 +29,8 @@ impl Jobs {
         self.tables.jobs.iter()
     }
 
-    pub(crate) fn spec(&self, number: TermsNumber) -> Option<&Arc<Terms>> {
-        self.tables.terms.get(&number)
+    pub(crate) fn spec(&self, number: SpecNumber) -> Option<&Arc<JobSpec>> {
+        self.tables.specs.get(&number)
     }
 
     pub(crate) fn interner(&self) -> &Interner {
@@ -83,9 +83,10 @@ impl Jobs {
     }
 
     pub(super) fn tier_of(&self, job: &Job) -> Tier {
-        let spec = self.interner.get(job.terms);
-        spec.required()
-            .map_or(Tier::Ordinary, |spec| Tier::of(job, &spec.terms))
+        let interned = self.interner.get(job.terms);
+        interned
+            .required()
+            .map_or(Tier::Ordinary, |interned| Tier::of(job, &interned.spec))
     }
 
     /// The costs and tenant that a job was launched with.

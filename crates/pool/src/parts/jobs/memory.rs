@@ -104,7 +104,7 @@ impl Jobs {
         let mut rows = Vec::from_iter(inheritable.map(params_key).map(SharedRow::Params));
         rows.extend(
             self.tables
-                .terms
+                .specs
                 .iter()
                 .map(|(spec, _)| SharedRow::Spec(*spec)),
         );
@@ -158,7 +158,7 @@ impl Jobs {
 
     fn footprint(&self, number: JobNumber) -> Option<Footprint> {
         let job = self.get(number)?;
-        let spec = self.interner.get(job.terms)?;
+        let interned = self.interner.get(job.terms)?;
         let params_bytes = match self.params_of(number) {
             Some(params) => params.len() as u64,
             None => {
@@ -175,9 +175,9 @@ impl Jobs {
         let options = self.options(number).map_or(0, |it| options_bytes(job, it))
             + attributes_bytes(self.attributes(number));
         Some(Footprint {
-            own_bytes: job_bytes(job, &spec.terms, &spec.rules) + own_params + options,
+            own_bytes: job_bytes(job, &interned.spec, &interned.rules) + own_params + options,
             shared: [
-                Some((SharedRow::Spec(job.terms), spec.bytes)),
+                Some((SharedRow::Spec(job.terms), interned.bytes)),
                 shared_params,
             ],
             is_finished: matches!(job.state, State::Ended(_)),

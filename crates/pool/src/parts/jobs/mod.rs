@@ -77,7 +77,7 @@ pub(crate) struct Jobs {
 
 impl Jobs {
     pub(crate) fn rebuild_indexes(&mut self) {
-        for (number, spec) in self.tables.terms.iter() {
+        for (number, spec) in self.tables.specs.iter() {
             self.interner.insert(*number, Arc::clone(spec));
         }
         for (number, spec) in Vec::from_iter(self.iter().map(|(number, job)| (number, job.terms))) {

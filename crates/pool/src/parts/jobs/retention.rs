@@ -3,7 +3,7 @@
 use crate::collections::digest::hash_of;
 use crate::collections::violations::Required;
 use crate::model::format::Features;
-use crate::model::job::{JobNumber, State, TermsNumber};
+use crate::model::job::{JobNumber, SpecNumber, State};
 use crate::model::limits::{DURATION_S_MAX, within};
 use crate::model::memory::{GRACE_BYTES_MAX, GRACE_S};
 use crate::model::outcome::{Outcome, Refusal};
@@ -140,9 +140,9 @@ impl Jobs {
     }
 
     /// Drops a reference to a job spec, and deletes the spec if it was the last.
-    pub(super) fn release_spec(&mut self, terms: TermsNumber) {
-        if self.interner.release(terms) {
-            self.tables.terms.remove(&terms);
+    pub(super) fn release_spec(&mut self, spec: SpecNumber) {
+        if self.interner.release(spec) {
+            self.tables.specs.remove(&spec);
         }
     }
 }

@@ -3,8 +3,8 @@
 use crate::collections::table::{PagedTable, Table};
 use crate::model::access::JobOrigin;
 use crate::model::attribute::Attribute;
-use crate::model::job::{Job, JobNumber, Params, PastAttempts, TermsNumber};
-use crate::model::job_spec::Terms;
+use crate::model::job::{Job, JobNumber, Params, PastAttempts, SpecNumber};
+use crate::model::job_spec::JobSpec;
 use crate::model::quota::LaunchOptions;
 use crate::parts::jobs::Jobs;
 use crate::schema::tables::tables;
@@ -15,7 +15,7 @@ tables! {
     struct JobsTables of Jobs {}
 
     /// An interned job spec.
-    terms: Table<TermsNumber, Arc<Terms>> as Terms(number, spec),
+    specs: Table<SpecNumber, Arc<JobSpec>> as Terms(number, spec),
         write |number, row| (*number, Cow::Borrowed(row)),
         read (number, Arc::new(spec.into_owned()));
 

@@ -3,9 +3,9 @@
 use crate::collections::violations::{self, Required};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{
-    Attempt, End, Failure, Job, JobNumber, Note, PutBackCause, ScopeNumber, State, TermsNumber,
+    Attempt, End, Failure, Job, JobNumber, Note, RequeueCause, ScopeNumber, SpecNumber, State,
 };
-use crate::model::outcome::{Move, Reason, Standing};
+use crate::model::outcome::{JobStatus, Move, Reason};
 use crate::model::retention::Tier;
 use crate::model::time::Instant;
 use crate::parts::jobs::Jobs;
@@ -97,7 +97,7 @@ impl Jobs {
     pub(crate) fn assign_spec(
         &mut self,
         number: JobNumber,
-        spec: TermsNumber,
+        spec: SpecNumber,
         (pool, warnings): (ScopeNumber, Vec<Note>),
         now: Instant,
     ) {
@@ -137,7 +137,7 @@ impl Jobs {
             );
             Move {
                 job: Arc::clone(&job.id),
-                standing: Standing::Starting { attempt, server },
+                standing: JobStatus::Starting { attempt, server },
                 left: None,
             }
         })
@@ -192,7 +192,7 @@ impl Jobs {
         })?
     }
 
-    pub(crate) fn mark_requeued(&mut self, number: JobNumber, cause: PutBackCause, now: Instant) {
+    pub(crate) fn mark_requeued(&mut self, number: JobNumber, cause: RequeueCause, now: Instant) {
         self.transition(number, |job| {
             job.put_back = true;
             job.log(
@@ -220,7 +220,7 @@ impl Jobs {
             job.lease = None;
             job.unresolved = None;
             job.log(now, Note::Ended);
-            (job.pool.take(), job.terms, Tier::of(job, &interned.terms))
+            (job.pool.take(), job.terms, Tier::of(job, &interned.spec))
         })?;
         self.count_and_list(number);
         self.forget_past_attempts(number);

@@ -42,15 +42,17 @@ impl SeriesIndex {
         self.list(number, Listing::of(series));
     }
 
-    pub(crate) fn list(&mut self, number: SeriesNumber, it: Listing) {
-        self.open.extend(it.is_open.then_some((it.minute, number)));
-        let other = (it.has_jobs, it.minute, number);
-        self.others.extend((!it.is_quota).then_some(other));
+    pub(crate) fn list(&mut self, number: SeriesNumber, listing: Listing) {
+        self.open
+            .extend(listing.is_open.then_some((listing.minute, number)));
+        let other = (listing.has_jobs, listing.minute, number);
+        self.others.extend((!listing.is_quota).then_some(other));
     }
 
-    pub(crate) fn unlist(&mut self, number: SeriesNumber, it: Listing) {
-        self.open.remove(&(it.minute, number));
-        self.others.remove(&(it.has_jobs, it.minute, number));
+    pub(crate) fn unlist(&mut self, number: SeriesNumber, listing: Listing) {
+        self.open.remove(&(listing.minute, number));
+        self.others
+            .remove(&(listing.has_jobs, listing.minute, number));
     }
 
     pub(crate) fn add_point(&mut self, key: &PointKey, point: &Point) {

@@ -175,9 +175,10 @@ impl Usage {
             }
         }
 
-        match tracked.is_empty() && self.derive_index() == self.index {
-            true => Ok(()),
-            false => Err("the usage history does not match its index".into()),
+        if tracked.is_empty() && self.derive_index() == self.index {
+            Ok(())
+        } else {
+            Err("the usage history does not match its index".into())
         }
     }
 }

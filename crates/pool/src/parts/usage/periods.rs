@@ -186,9 +186,10 @@ impl Usage {
         }
         for _ in 0..SERIES_SWEPT_MAX {
             // Deleted quotas can exceed the limit.
-            let horizon = match self.index.others.len() > OTHER_SERIES_MAX {
-                true => idle_horizon(now),
-                false => Step::Hour.horizon(now),
+            let horizon = if self.index.others.len() > OTHER_SERIES_MAX {
+                idle_horizon(now)
+            } else {
+                Step::Hour.horizon(now)
             };
             if !self.remove_series_idle_before(horizon) {
                 break;

@@ -24,9 +24,9 @@ pub(crate) enum Decision {
 
 impl WaitersView<'_> {
     /// `place` is the start's position in the log, which seeds the `random` choice of a server.
-    pub(crate) fn decide_now(self, it: &Applicant, place: u64) -> Decision {
+    pub(crate) fn decide_now(self, applicant: &Applicant, place: u64) -> Decision {
         let check = |job: &Applicant| self.check_gates(job, place, self.gates.header.now());
-        self.decide(it, check(it), |head| check(head).err())
+        self.decide(applicant, check(applicant), |head| check(head).err())
     }
 
     /// Decides admission from a known gate result. The pool need not exist yet. A blocked job that
@@ -34,43 +34,43 @@ impl WaitersView<'_> {
     /// blocked only by the queue's head (S16).
     pub(crate) fn decide(
         self,
-        it: &Applicant,
+        job: &Applicant,
         found: Result<Option<ServerNumber>, Blocked>,
         mut head_blocker: impl FnMut(&Applicant) -> Option<Blocked>,
     ) -> Decision {
-        let ahead = self.waiters.first_ahead(it);
+        let ahead = self.waiters.first_ahead(job);
         let blocked = match found {
             Ok(server) if ahead.is_none() => return Decision::Start(server),
-            found if it.put_back => return Decision::Queue(found.err()),
+            found if job.is_requeued => return Decision::Queue(found.err()),
             Err(blocked) if blocked.mode == Some(Mode::Skip) => {
                 return Decision::Abort(Reason::RateLimited);
             }
             found => found.err(),
         };
         let mut head_blocker = || head_blocker(&self.gates.applicant(job_of(ahead?))?);
-        let own_queue = it.interned.rules.queue;
+        let own_queue = job.interned.rules.queue;
         let is_at_wait =
-            |blocked: Blocked| self.gates.mode_at(it, blocked.gate) == Some(Mode::Wait);
+            |blocked: Blocked| self.gates.mode_at(job, blocked.gate) == Some(Mode::Wait);
         // Behind a head, the rate may be open for this job but not for the head's cost (S64).
         let chooses_to_wait = own_queue.is_some()
-            || it.interned.names_quota
+            || job.interned.names_quota
             || blocked.or_else(&mut head_blocker).is_some_and(is_at_wait);
-        let has_queue = it
+        let has_queue = job
             .quota
             .as_ref()
             .is_none_or(|stored| stored.quota.queue > 0);
-        if !(chooses_to_wait && has_queue && it.may_wait) {
+        if !(chooses_to_wait && has_queue && job.may_wait) {
             let blocked = blocked.or_else(head_blocker);
             let reason = blocked.map_or(Reason::ConcurrencyLimited, Blocked::reason);
-            return if it.may_wait {
+            return if job.may_wait {
                 Decision::Abort(reason)
             } else {
                 Decision::TimeOut(reason)
             };
         }
-        let is_full = match own_queue.filter(|_| it.quota.is_none()) {
-            Some(amount) => self.waiters.waiting_in(it.pool) as u64 >= u64::from(amount),
-            None => self.is_quota_queue_full(it),
+        let is_full = match own_queue.filter(|_| job.quota.is_none()) {
+            Some(amount) => self.waiters.waiting_in(job.pool) as u64 >= u64::from(amount),
+            None => self.is_quota_queue_full(job),
         };
         if is_full {
             Decision::Abort(Reason::QueueFull)
@@ -83,34 +83,34 @@ impl WaitersView<'_> {
     /// gate (S12).
     pub(crate) fn check_gates(
         self,
-        it: &Applicant,
+        job: &Applicant,
         place: u64,
         at: Instant,
     ) -> Result<Option<ServerNumber>, Blocked> {
-        self.gates.check_own_gates(it, at)?;
+        self.gates.check_own_gates(job, at)?;
         let server =
             match self
                 .gates
-                .check_shared_gates(&it.interned, it.options.as_deref(), place, at)
+                .check_shared_gates(&job.interned, job.options.as_deref(), place, at)
             {
                 Err(blocked) if blocked.gate == Gate::Server => {
-                    Some(self.reserved_server_for(it).ok_or(blocked)?)
+                    Some(self.reserved_server_for(job).ok_or(blocked)?)
                 }
                 found => found?,
             };
-        match self.blocking_hold(it, at) {
-            Some((_, gate)) => Err(self.gates.blocked_at(it, gate)),
+        match self.blocking_hold(job, at) {
+            Some((_, gate)) => Err(self.gates.blocked_at(job, gate)),
             None => Ok(server),
         }
     }
 
     /// Whether the queue of a job's quota, or its tenant's share of it, is full (S80, S84).
-    pub(crate) fn is_quota_queue_full(self, it: &Applicant) -> bool {
-        it.quota.as_ref().is_some_and(|stored| {
-            let limited = stored.quota.per_tenant.queue.zip(it.queue.tenant.as_ref());
-            self.waiters.waiting_in(it.pool) as u64 >= stored.quota.queue
+    pub(crate) fn is_quota_queue_full(self, job: &Applicant) -> bool {
+        job.quota.as_ref().is_some_and(|stored| {
+            let limited = stored.quota.per_tenant.queue.zip(job.queue.tenant.as_ref());
+            self.waiters.waiting_in(job.pool) as u64 >= stored.quota.queue
                 || limited
-                    .is_some_and(|(max, tenant)| self.waiters.waiting_of(it.pool, tenant) >= max)
+                    .is_some_and(|(max, tenant)| self.waiters.waiting_of(job.pool, tenant) >= max)
         })
     }
 

@@ -1,7 +1,7 @@
 //! Checks the queues and heads against the jobs and gates, by scanning all of them.
 
 use crate::collections::sorted::SortedSet;
-use crate::model::job::{KindNumber, ScopeNumber, State};
+use crate::model::job::{ClassNumber, ScopeNumber, State};
 use crate::model::queue::QueueKey;
 use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::{Gate, Waits};
@@ -109,7 +109,7 @@ impl WaitersView<'_> {
     }
 
     /// A head in a waiter class must have its own gates open, and its event must exist.
-    fn check_class_member(self, head: &Applicant, class: KindNumber) -> Result<(), String> {
+    fn check_class_member(self, head: &Applicant, class: ClassNumber) -> Result<(), String> {
         let (job, known) = (head.number(), self.waiters.classes.get(class));
         if known.is_none_or(|class| class.heads.first_from(head.order) != Some(head.order)) {
             return Err(format!("{job:?} is missing from its waiter class"));

@@ -65,12 +65,12 @@ impl Waiters {
 
     /// The order of the head that a job may not overtake (S17). Jobs with their own pools share a
     /// queue only to take turns.
-    pub(crate) fn first_ahead(&self, it: &Applicant) -> Option<u64> {
-        let queue = self.jobs_in(&it.queue)?;
-        let is_one_pool = !matches!(it.queue.owner, QueueOwner::Spec(_));
+    pub(crate) fn first_ahead(&self, job: &Applicant) -> Option<u64> {
+        let queue = self.jobs_in(&job.queue)?;
+        let is_one_pool = !matches!(job.queue.owner, QueueOwner::Spec(_));
         queue
             .first()
-            .filter(|first| is_one_pool && *first < it.order)
+            .filter(|first| is_one_pool && *first < job.order)
     }
 
     /// The orders of a pool's queued jobs, as up to two disjoint sets.

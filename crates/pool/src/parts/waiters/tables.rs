@@ -1,7 +1,7 @@
 //! The stored rows of this part. Everything else in it is derived from them.
 
 use crate::collections::table::Table;
-use crate::model::job::{JobNumber, KindNumber, ScopeNumber};
+use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
 use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::scope::Gate;
 use crate::model::share::ShareClock;
@@ -14,7 +14,7 @@ tables! {
     struct WaitersTables of Waiters {}
 
     /// A waiter class segment: class, order of the first head, and gate.
-    segments: Table<(KindNumber, u64), Gate> as Stretch(class, begin, gate),
+    segments: Table<(ClassNumber, u64), Gate> as Stretch(class, begin, gate),
         write |(class, begin), gate| (*class, *begin, *gate),
         read ((class, begin), gate);
 

@@ -9,7 +9,7 @@ use fermata_pool::command::{
     Algo, Claim, Command, Entry, Event, Executor, Holder, Launch, ServerDefinition, Settings,
 };
 use fermata_pool::limits::{Align, JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit};
-use fermata_pool::outcome::{Applied, Outcome, Standing};
+use fermata_pool::outcome::{Applied, JobStatus, Outcome};
 use fermata_pool::query::JobFilter;
 use fermata_pool::time::{Boundaries, Instant, Stamp};
 use fermata_pool::why::{GateView, SHOWN_MAX, What, Why};
@@ -328,7 +328,7 @@ impl Cluster {
     /// Confirms and completes every job that an entry started.
     fn finish_started(&mut self, applied: &Applied) {
         for it in &applied.moves {
-            if matches!(it.standing, Standing::Starting { .. }) {
+            if matches!(it.standing, JobStatus::Starting { .. }) {
                 self.apply(vec![started(&it.job), completed(&it.job)]);
             }
         }

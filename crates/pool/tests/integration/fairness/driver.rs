@@ -5,7 +5,7 @@ use fermata_pool::Pool;
 use fermata_pool::command::{Command, Entry, Holder, ServerDefinition, Settings};
 use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::named_quota::Quota;
-use fermata_pool::outcome::{Move, Outcome, Reason, Refusal, Standing};
+use fermata_pool::outcome::{JobStatus, Move, Outcome, Reason, Refusal};
 use fermata_pool::snapshot::{Restore, Row};
 use fermata_pool::time::{Instant, Stamp};
 use std::collections::BTreeMap;
@@ -333,13 +333,13 @@ impl Driver {
     fn note(&mut self, change: Move) {
         let job: usize = change.job.parse().expect("a numeric ID");
         match change.standing {
-            Standing::Starting { server, .. } => self.note_start(job, server),
-            Standing::Complete { .. } if self.jobs[job].work.kind == Kind::Job => {
+            JobStatus::Starting { server, .. } => self.note_start(job, server),
+            JobStatus::Complete { .. } if self.jobs[job].work.kind == Kind::Job => {
                 self.changes.push((job, Change::Completed));
             }
-            Standing::Complete { .. } => self.note_start(job, None),
-            Standing::Aborted { reason } => self.note_rejection(job, reason),
-            Standing::Delayed | Standing::Queued | Standing::Active { .. } => {}
+            JobStatus::Complete { .. } => self.note_start(job, None),
+            JobStatus::Aborted { reason } => self.note_rejection(job, reason),
+            JobStatus::Delayed | JobStatus::Queued | JobStatus::Active { .. } => {}
         }
     }
 

@@ -4,7 +4,7 @@ use super::commands::Response;
 use super::history::{Fact, Job, Model, Number, Phase};
 use super::job_spec;
 use fermata_pool::command::{Claim, Command, Entry};
-use fermata_pool::outcome::{Reason, Standing};
+use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::time::{Instant, Stamp};
 
 impl Model {
@@ -225,17 +225,17 @@ impl Model {
         self.push(Fact::Takeover(claim));
     }
 
-    pub(crate) fn standing(&self, number: Number) -> Standing {
+    pub(crate) fn standing(&self, number: Number) -> JobStatus {
         let job = self.job(number);
         let attempt = job.attempt;
         let server = job.server().map(Into::into);
         match job.phase {
-            Phase::Delayed(_) => Standing::Delayed,
-            Phase::Queued => Standing::Queued,
-            Phase::Starting => Standing::Starting { attempt, server },
-            Phase::Active => Standing::Active { attempt, server },
-            Phase::Ended(Ok(code)) => Standing::Complete { code },
-            Phase::Ended(Err(reason)) => Standing::Aborted { reason },
+            Phase::Delayed(_) => JobStatus::Delayed,
+            Phase::Queued => JobStatus::Queued,
+            Phase::Starting => JobStatus::Starting { attempt, server },
+            Phase::Active => JobStatus::Active { attempt, server },
+            Phase::Ended(Ok(code)) => JobStatus::Complete { code },
+            Phase::Ended(Err(reason)) => JobStatus::Aborted { reason },
         }
     }
 }

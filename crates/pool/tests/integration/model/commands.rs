@@ -5,7 +5,7 @@ use super::job_spec;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Algo, Command, EventKind, Executor, Holder, Launch, ResolveLimits};
 use fermata_pool::limits::{DURATION_S_MAX, Limit};
-use fermata_pool::outcome::{Reason, Standing};
+use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::quota::{LaunchOptions, Report};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub(crate) enum Response {
     Stored(u64),
     Job {
         job: Box<str>,
-        standing: Standing,
+        standing: JobStatus,
         repeated: bool,
     },
     Refused(&'static str),

@@ -14,7 +14,7 @@ use fermata_pool::Pool;
 use fermata_pool::command::{Command, Entry, Launch, Submission};
 use fermata_pool::format::ATTRIBUTES;
 use fermata_pool::job::Note;
-use fermata_pool::outcome::{Applied, JobOutcome, Move, Outcome, Reason, Refusal, Standing};
+use fermata_pool::outcome::{Applied, JobOutcome, JobStatus, Move, Outcome, Reason, Refusal};
 use fermata_pool::query::{JobFilter, StateKind};
 use fermata_pool::terms::RateSettings;
 use fermata_pool::time::{Boundaries, Instant, Stamp};
@@ -130,7 +130,7 @@ impl<'a> Simulation<'a> {
             commands,
         };
         let applied = self.pool.apply(self.index, &entry);
-        let is_delayed = |it: &&Move| it.standing == Standing::Delayed;
+        let is_delayed = |it: &&Move| it.standing == JobStatus::Delayed;
         let delayed = applied.moves.iter().filter(is_delayed);
         self.delayed.extend(delayed.map(|it| Box::from(&*it.job)));
         applied.outcomes.expect("the current term")
@@ -179,21 +179,21 @@ impl<'a> Simulation<'a> {
 
     /// Runs until the job stops waiting, and returns the time and its status. A queue timeout
     /// need not be predicted, since a slot or server may become free before it.
-    fn follow(&mut self, id: &str, predicted: &Prediction) -> Option<(Instant, Standing)> {
+    fn follow(&mut self, id: &str, predicted: &Prediction) -> Option<(Instant, JobStatus)> {
         for _ in 0..ENTRIES_MAX {
             match self.pool.standing(id)? {
-                Standing::Queued | Standing::Delayed => {}
-                Standing::Active { attempt, server } => {
-                    let started = Standing::Starting { attempt, server };
+                JobStatus::Queued | JobStatus::Delayed => {}
+                JobStatus::Active { attempt, server } => {
+                    let started = JobStatus::Starting { attempt, server };
                     return Some((self.pool.stamp().at, started));
                 }
-                Standing::Aborted { .. } if predicted.aborts.is_none() && self.timed_out(id) => {
+                JobStatus::Aborted { .. } if predicted.aborts.is_none() && self.timed_out(id) => {
                     return None;
                 }
                 // A take completes when it passes.
-                Standing::Complete { .. } => {
+                JobStatus::Complete { .. } => {
                     let (attempt, server) = (1, None);
-                    let started = Standing::Starting { attempt, server };
+                    let started = JobStatus::Starting { attempt, server };
                     return Some((self.pool.stamp().at, started));
                 }
                 other => return Some((self.pool.stamp().at, other)),
@@ -258,10 +258,10 @@ fn predict(simulation: &Simulation<'_>, id: &str) -> Option<Prediction> {
 }
 
 /// Whether an exact prediction came true.
-fn came_true(predicted: &Prediction, actual: Option<&(Instant, Standing)>) -> bool {
+fn came_true(predicted: &Prediction, actual: Option<&(Instant, JobStatus)>) -> bool {
     match (predicted.earliest, predicted.aborts, actual) {
-        (Some(starts), None, Some((at, Standing::Starting { .. }))) => starts == *at,
-        (None, Some((aborts, why)), Some((at, Standing::Aborted { reason }))) => {
+        (Some(starts), None, Some((at, JobStatus::Starting { .. }))) => starts == *at,
+        (None, Some((aborts, why)), Some((at, JobStatus::Aborted { reason }))) => {
             (aborts, why) == (*at, *reason)
         }
         (None, None, None) => true,
@@ -301,7 +301,7 @@ fn alone(mut simulation: Simulation<'_>, id: &str, waiting: &[Box<str>]) -> Chec
     simulation.confirm(now);
     if !matches!(
         simulation.pool.standing(id),
-        Some(Standing::Queued | Standing::Delayed)
+        Some(JobStatus::Queued | JobStatus::Delayed)
     ) {
         return Ok(());
     }
@@ -328,7 +328,7 @@ fn among_waiting(mut simulation: Simulation<'_>, id: &str) -> Check {
     simulation.cancel_delayed(id);
     if !matches!(
         simulation.pool.standing(id),
-        Some(Standing::Queued | Standing::Delayed)
+        Some(JobStatus::Queued | JobStatus::Delayed)
     ) {
         return Ok(());
     }
@@ -348,7 +348,7 @@ fn among_waiting(mut simulation: Simulation<'_>, id: &str) -> Check {
 fn among_others(mut simulation: Simulation<'_>, id: &str) -> Check {
     if !matches!(
         simulation.pool.standing(id),
-        Some(Standing::Queued | Standing::Delayed)
+        Some(JobStatus::Queued | JobStatus::Delayed)
     ) {
         return Ok(());
     }
@@ -365,7 +365,7 @@ fn among_others(mut simulation: Simulation<'_>, id: &str) -> Check {
         .any(|(window, settings)| now.get(window).is_some_and(|it| it != settings));
     let is_correct = match (&actual, predicted.earliest) {
         _ if is_certain && is_known => came_true(&predicted, actual.as_ref()),
-        (Some((at, Standing::Starting { .. })), Some(earliest)) => resized || *at >= earliest,
+        (Some((at, JobStatus::Starting { .. })), Some(earliest)) => resized || *at >= earliest,
         _ => true,
     };
     if is_correct {
@@ -394,7 +394,7 @@ fn admitted(mut simulation: Simulation<'_>, launch: &Launch, calendar: Calendar<
         again.id = "again".into();
         let would = simulation.pool.would(&again, at, calendar).ok()?;
         Some(match would.standing {
-            Standing::Aborted { reason } => Some(reason),
+            JobStatus::Aborted { reason } => Some(reason),
             _ => None,
         })
     };
@@ -431,7 +431,7 @@ fn admitted(mut simulation: Simulation<'_>, launch: &Launch, calendar: Calendar<
 
 /// Dry-runs an entry's launches. Returns `None` if the entry has other commands, follows a pending
 /// deadline, or is late.
-pub(crate) fn dry_run(pool: &Pool, entry: &Entry) -> Option<Vec<Result<Standing, Refusal>>> {
+pub(crate) fn dry_run(pool: &Pool, entry: &Entry) -> Option<Vec<Result<JobStatus, Refusal>>> {
     let commands = entry.commands.iter().cloned();
     let commands: Vec<Command> = commands.map(|it| it.for_format(ATTRIBUTES)).collect();
     let launches = commands.iter().map(|command| match command {
@@ -467,12 +467,12 @@ pub(crate) fn dry_run(pool: &Pool, entry: &Entry) -> Option<Vec<Result<Standing,
 }
 
 /// Whether a job started on a server that the dry run did not name.
-fn is_random(predicted: &Result<Standing, Refusal>, actual: &Outcome) -> bool {
+fn is_random(predicted: &Result<JobStatus, Refusal>, actual: &Outcome) -> bool {
     let Outcome::Job(actual) = actual else {
         return false;
     };
     match (predicted, &actual.standing) {
-        (Ok(Standing::Starting { server, .. }), Standing::Starting { server: on, .. }) => {
+        (Ok(JobStatus::Starting { server, .. }), JobStatus::Starting { server: on, .. }) => {
             server.is_none() && on.is_some()
         }
         _ => false,
@@ -481,7 +481,7 @@ fn is_random(predicted: &Result<Standing, Refusal>, actual: &Outcome) -> bool {
 
 /// Compares outcomes with the dry run, except for servers chosen by `random`.
 pub(crate) fn matches_dry_run(
-    predicted: &Option<Vec<Result<Standing, Refusal>>>,
+    predicted: &Option<Vec<Result<JobStatus, Refusal>>>,
     applied: &Applied,
 ) -> Check {
     let (Some(predicted), Ok(outcomes)) = (predicted, &applied.outcomes) else {
@@ -494,10 +494,10 @@ pub(crate) fn matches_dry_run(
         }
         let is_correct = match (predicted, actual) {
             (
-                Ok(Standing::Starting { attempt, server }),
+                Ok(JobStatus::Starting { attempt, server }),
                 Outcome::Job(JobOutcome {
                     standing:
-                        Standing::Starting {
+                        JobStatus::Starting {
                             attempt: actual,
                             server: on,
                         },

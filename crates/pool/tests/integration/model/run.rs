@@ -5,7 +5,7 @@ use super::{compare, invariants, predictions};
 use fermata_pool::Pool;
 use fermata_pool::command::{Command, Entry, Launch};
 use fermata_pool::format::ATTRIBUTES;
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 use fermata_pool::snapshot::{Restore, Row};
 use std::fmt::Write;
 
@@ -101,7 +101,7 @@ impl Run {
             .count();
         let jobs = self.model.jobs();
         let made = launches == 1 && jobs.last().is_some_and(|job| job.request == launch);
-        made && matches!(standing, Some(Standing::Aborted { .. }))
+        made && matches!(standing, Some(JobStatus::Aborted { .. }))
     }
 
     pub(crate) fn end(&self) -> Result<usize, String> {

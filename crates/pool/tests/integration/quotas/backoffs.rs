@@ -3,7 +3,7 @@
 use super::harness::{BEGIN, Cluster, bucket, job, on_each_format, slots};
 use fermata_pool::command::{Command, Override};
 use fermata_pool::limits::{JobLimit, Style};
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 use fermata_pool::quota::{CODE_THROTTLED, Report, THROTTLES_MAX, Throttle};
 
 fn back_off(scope: &str, for_s: u64) -> Command {
@@ -89,10 +89,10 @@ fn a_throttled_job_keeps_its_place_a_bounded_number_of_times() {
         assert_eq!(cluster.starts, ["first"; 11]);
         assert_eq!(cluster.pool.job("first").map(|it| it.job.retries), Some(0));
         cluster.finish("first", throttled(5));
-        let failed = Standing::Complete {
+        let failed = JobStatus::Complete {
             code: CODE_THROTTLED,
         };
         assert_eq!(cluster.pool.standing("first"), Some(failed));
-        assert_eq!(cluster.pool.standing("second"), Some(Standing::Queued));
+        assert_eq!(cluster.pool.standing("second"), Some(JobStatus::Queued));
     });
 }

@@ -5,7 +5,7 @@ use super::harness::{
 };
 use fermata_pool::command::{Category, Command, Override};
 use fermata_pool::limits::{COUNT_MAX, JobLimit, Style};
-use fermata_pool::outcome::{Outcome, Refusal, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::quota::{Report, Take};
 use fermata_pool::snapshot::Row;
 
@@ -322,5 +322,5 @@ fn dry_run_with_options_counts_earlier_costs() {
     let mut rehearsal = rehearsal.expect("a small batch");
     rehearsal.launch_with(batch[0].0, batch[0].1);
     let second = rehearsal.would_with(batch[1].0, batch[1].1);
-    assert_eq!(second.map(|why| why.standing), Ok(Standing::Queued));
+    assert_eq!(second.map(|why| why.standing), Ok(JobStatus::Queued));
 }

@@ -6,7 +6,7 @@ use fermata_pool::command::{
 };
 use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
-use fermata_pool::outcome::{Outcome, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::quota::{Cost, LaunchOptions, Report};
 use fermata_pool::snapshot::Restore;
 use fermata_pool::time::{Instant, Stamp};
@@ -114,7 +114,7 @@ impl Cluster {
         let starts = applied
             .moves
             .iter()
-            .filter(|it| matches!(it.standing, Standing::Starting { .. }));
+            .filter(|it| matches!(it.standing, JobStatus::Starting { .. }));
         self.starts.extend(starts.map(|it| it.job.to_string()));
         applied.outcomes.expect("the current leader")
     }

@@ -3,7 +3,7 @@
 
 use super::*;
 use fermata_pool::job::State;
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 use fermata_pool::quota::Throttle;
 use fermata_pool::series::Counts;
 use std::collections::BTreeMap;
@@ -194,7 +194,7 @@ impl Run {
             panic!("{} was not completed", work.id);
         };
         match outcome.standing {
-            Standing::Complete { code } => self.sums(now, tenant)[2] += u64::from(code != 0),
+            JobStatus::Complete { code } => self.sums(now, tenant)[2] += u64::from(code != 0),
             _ => self.jobs.push(work),
         }
     }

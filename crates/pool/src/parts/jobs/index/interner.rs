@@ -3,47 +3,47 @@
 use crate::collections::sorted::SortedMap;
 use crate::collections::violations::Required;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::TermsNumber;
-use crate::model::job_spec::Terms;
+use crate::model::job::SpecNumber;
+use crate::model::job_spec::JobSpec;
 use alloc::sync::Arc;
 
 #[derive(Debug, Default)]
 pub(crate) struct Interner {
-    by_terms: SortedMap<Arc<Terms>, TermsNumber>,
-    by_number: SortedMap<TermsNumber, (Arc<InternedSpec>, u64)>,
+    by_spec: SortedMap<Arc<JobSpec>, SpecNumber>,
+    by_number: SortedMap<SpecNumber, (Arc<InternedSpec>, u64)>,
 }
 
 impl Interner {
-    pub(crate) fn get(&self, number: TermsNumber) -> Option<&Arc<InternedSpec>> {
+    pub(crate) fn get(&self, number: SpecNumber) -> Option<&Arc<InternedSpec>> {
         self.by_number.get(&number).map(|(interned, _)| interned)
     }
 
-    pub(crate) fn find(&self, terms: &Terms) -> Option<TermsNumber> {
-        self.by_terms.get(terms).copied()
+    pub(crate) fn find(&self, spec: &JobSpec) -> Option<SpecNumber> {
+        self.by_spec.get(spec).copied()
     }
 
     /// A spec with its derived values, which are computed only if it is not interned.
-    pub(crate) fn describe(&self, terms: Terms) -> Arc<InternedSpec> {
-        let known = self.find(&terms).and_then(|number| self.get(number));
-        known.map_or_else(|| Arc::new(InternedSpec::of(Arc::new(terms))), Arc::clone)
+    pub(crate) fn describe(&self, spec: JobSpec) -> Arc<InternedSpec> {
+        let known = self.find(&spec).and_then(|number| self.get(number));
+        known.map_or_else(|| Arc::new(InternedSpec::of(Arc::new(spec))), Arc::clone)
     }
 
     /// Adds a spec with a reference count of zero.
-    pub(crate) fn insert(&mut self, number: TermsNumber, terms: Arc<Terms>) {
-        let interned = Arc::new(InternedSpec::of(Arc::clone(&terms)));
-        self.by_terms.insert(terms, number);
+    pub(crate) fn insert(&mut self, number: SpecNumber, spec: Arc<JobSpec>) {
+        let interned = Arc::new(InternedSpec::of(Arc::clone(&spec)));
+        self.by_spec.insert(spec, number);
         self.by_number.insert(number, (interned, 0));
     }
 
     /// Increments the reference count. Returns `None` for an unknown spec.
-    pub(crate) fn acquire_spec(&mut self, number: TermsNumber) -> Option<Arc<InternedSpec>> {
+    pub(crate) fn acquire_spec(&mut self, number: SpecNumber) -> Option<Arc<InternedSpec>> {
         let (interned, uses) = self.by_number.get_mut(&number)?;
         *uses += 1;
         Some(Arc::clone(interned))
     }
 
     /// Decrements the reference count. Returns whether the spec was removed.
-    pub(crate) fn release(&mut self, number: TermsNumber) -> bool {
+    pub(crate) fn release(&mut self, number: SpecNumber) -> bool {
         let Some((interned, uses)) = self.by_number.get_mut(&number).required() else {
             return false;
         };
@@ -51,9 +51,9 @@ impl Interner {
         if *uses > 0 {
             return false;
         }
-        let terms = Arc::clone(&interned.terms);
+        let spec = Arc::clone(&interned.spec);
         self.by_number.remove(&number);
-        self.by_terms.remove(&terms);
+        self.by_spec.remove(&spec);
         true
     }
 

@@ -7,7 +7,7 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{Difference, JobNumber, ScopeNumber, TermsNumber};
+use crate::model::job::{Difference, JobNumber, ScopeNumber, SpecNumber};
 use crate::model::limits::{Align, Style};
 use crate::model::mismatch;
 use crate::model::rate::Rate;
@@ -22,19 +22,19 @@ fn pool_settings(spec: &InternedSpec) -> (u32, Option<Rate>, Option<u32>) {
 /// Unfinished jobs by pool and spec.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
-    jobs: SortedMap<(ScopeNumber, TermsNumber), Ranked>,
-    amounts: SortedSet<(ScopeNumber, u32, TermsNumber)>,
-    rates: SortedSet<(ScopeNumber, Option<Rate>, TermsNumber)>,
-    queues: SortedSet<(ScopeNumber, u32, TermsNumber)>,
+    jobs: SortedMap<(ScopeNumber, SpecNumber), Ranked>,
+    amounts: SortedSet<(ScopeNumber, u32, SpecNumber)>,
+    rates: SortedSet<(ScopeNumber, Option<Rate>, SpecNumber)>,
+    queues: SortedSet<(ScopeNumber, u32, SpecNumber)>,
 }
 
-const TERMS_MIN: TermsNumber = TermsNumber(0);
+const SPEC_MIN: SpecNumber = SpecNumber(0);
 
-const TERMS_MAX: TermsNumber = TermsNumber(u64::MAX);
+const SPEC_MAX: SpecNumber = SpecNumber(u64::MAX);
 
 impl Members {
-    pub(crate) fn any(&self, pool: ScopeNumber, terms: TermsNumber) -> Option<JobNumber> {
-        let jobs = self.jobs.get(&(pool, terms))?;
+    pub(crate) fn any(&self, pool: ScopeNumber, spec: SpecNumber) -> Option<JobNumber> {
+        let jobs = self.jobs.get(&(pool, spec))?;
         jobs.first().map(JobNumber)
     }
 
@@ -46,63 +46,64 @@ impl Members {
     /// The number of jobs of each pool and spec, starting at `from`.
     pub(crate) fn groups(
         &self,
-        from: (ScopeNumber, TermsNumber),
-    ) -> impl Iterator<Item = ((ScopeNumber, TermsNumber), usize)> {
+        from: (ScopeNumber, SpecNumber),
+    ) -> impl Iterator<Item = ((ScopeNumber, SpecNumber), usize)> {
         self.jobs
             .range(from..)
             .map(|(key, jobs)| (*key, jobs.len()))
     }
 
     /// The most recently interned spec used in the pool.
-    pub(crate) fn newest_spec(&self, pool: ScopeNumber) -> Option<TermsNumber> {
-        let all = (pool, TERMS_MIN)..=(pool, TERMS_MAX);
+    pub(crate) fn newest_spec(&self, pool: ScopeNumber) -> Option<SpecNumber> {
+        let all = (pool, SPEC_MIN)..=(pool, SPEC_MAX);
         let newest = self.jobs.range(all).next_back();
-        newest.map(|((_, terms), _)| *terms)
+        newest.map(|((_, spec), _)| *spec)
     }
 
     /// `None` for an empty pool, and `Some(None)` if its jobs have several specs.
-    fn only_spec(&self, pool: ScopeNumber) -> Option<Option<TermsNumber>> {
-        let all = (pool, TERMS_MIN)..=(pool, TERMS_MAX);
-        let mut terms = self.jobs.range(all).map(|((_, terms), _)| *terms);
-        let first = terms.next()?;
-        Some(Some(first).filter(|_| terms.next().is_none()))
+    fn only_spec(&self, pool: ScopeNumber) -> Option<Option<SpecNumber>> {
+        let all = (pool, SPEC_MIN)..=(pool, SPEC_MAX);
+        let mut spec = self.jobs.range(all).map(|((_, spec), _)| *spec);
+        let first = spec.next()?;
+        Some(Some(first).filter(|_| spec.next().is_none()))
     }
 
     pub(crate) fn join(
         &mut self,
         pool: ScopeNumber,
-        terms: TermsNumber,
+        spec_number: SpecNumber,
         spec: &InternedSpec,
         job: JobNumber,
     ) {
-        let jobs = self.jobs.entry((pool, terms)).or_default();
+        let jobs = self.jobs.entry((pool, spec_number)).or_default();
         jobs.insert(job.0);
         if jobs.len() == 1 {
             let (amount, rate, queue) = pool_settings(spec);
-            self.amounts.insert((pool, amount, terms));
-            self.rates.insert((pool, rate, terms));
-            self.queues.extend(queue.map(|queue| (pool, queue, terms)));
+            self.amounts.insert((pool, amount, spec_number));
+            self.rates.insert((pool, rate, spec_number));
+            self.queues
+                .extend(queue.map(|queue| (pool, queue, spec_number)));
         }
     }
 
     pub(crate) fn leave(
         &mut self,
         pool: ScopeNumber,
-        terms: TermsNumber,
+        spec_number: SpecNumber,
         spec: &InternedSpec,
         job: JobNumber,
     ) {
-        let Some(jobs) = self.jobs.get_mut(&(pool, terms)).required() else {
+        let Some(jobs) = self.jobs.get_mut(&(pool, spec_number)).required() else {
             return;
         };
         jobs.remove(job.0);
         if jobs.is_empty() {
-            self.jobs.remove(&(pool, terms));
+            self.jobs.remove(&(pool, spec_number));
             let (amount, rate, queue) = pool_settings(spec);
-            self.amounts.remove(&(pool, amount, terms));
-            self.rates.remove(&(pool, rate, terms));
+            self.amounts.remove(&(pool, amount, spec_number));
+            self.rates.remove(&(pool, rate, spec_number));
             if let Some(queue) = queue {
-                self.queues.remove(&(pool, queue, terms));
+                self.queues.remove(&(pool, queue, spec_number));
             }
         }
     }
@@ -123,15 +124,15 @@ impl Members {
         &self,
         pool: ScopeNumber,
         ours: Option<Rate>,
-    ) -> Option<(Option<Rate>, TermsNumber)> {
-        let all = (pool, None, TERMS_MIN)..=(pool, Some(RATE_MAX), TERMS_MAX);
+    ) -> Option<(Option<Rate>, SpecNumber)> {
+        let all = (pool, None, SPEC_MIN)..=(pool, Some(RATE_MAX), SPEC_MAX);
         let mut ends = self.rates.range(all);
         let found = [ends.next(), ends.next_back()];
         let found = found
             .into_iter()
             .flatten()
             .find(|(_, theirs, _)| *theirs != ours);
-        found.map(|(_, theirs, terms)| (*theirs, *terms))
+        found.map(|(_, theirs, spec)| (*theirs, *spec))
     }
 
     /// Compares a new job's amount, rate and queue with the pool's. Returns each mismatch with a
@@ -139,16 +140,19 @@ impl Members {
     pub(crate) fn differences(
         &self,
         pool: ScopeNumber,
-        terms: TermsNumber,
+        spec_number: SpecNumber,
         spec: &InternedSpec,
     ) -> Vec<(JobNumber, Difference)> {
         let mut found = Vec::new();
-        if self.only_spec(pool).is_none_or(|only| only == Some(terms)) {
+        if self
+            .only_spec(pool)
+            .is_none_or(|only| only == Some(spec_number))
+        {
             return found;
         }
         let (amount, rate, queue) = pool_settings(spec);
-        let mut warn = |what: &str, ours: String, theirs: String, terms: TermsNumber| {
-            if let Some(job) = self.any(pool, terms) {
+        let mut warn = |what: &str, ours: String, theirs: String, spec_number: SpecNumber| {
+            if let Some(job) = self.any(pool, spec_number) {
                 let difference = Difference {
                     what: what.into(),
                     ours,
@@ -158,30 +162,30 @@ impl Members {
                 found.push((job, difference));
             }
         };
-        if let Some((theirs, terms)) = differing(&self.amounts, pool, amount) {
+        if let Some((theirs, spec_number)) = differing(&self.amounts, pool, amount) {
             warn(
                 mismatch::AMOUNT,
                 amount.to_string(),
                 theirs.to_string(),
-                terms,
+                spec_number,
             );
         }
-        if let Some((theirs, terms)) = self.differing_rate(pool, rate) {
+        if let Some((theirs, spec_number)) = self.differing_rate(pool, rate) {
             warn(
                 mismatch::RATE,
                 mismatch::rate(rate),
                 mismatch::rate(theirs),
-                terms,
+                spec_number,
             );
         }
         if let Some(ours) = queue
-            && let Some((theirs, terms)) = differing(&self.queues, pool, ours)
+            && let Some((theirs, spec_number)) = differing(&self.queues, pool, ours)
         {
             warn(
                 mismatch::QUEUE_AMOUNT,
                 ours.to_string(),
                 theirs.to_string(),
-                terms,
+                spec_number,
             );
         }
         found
@@ -199,15 +203,15 @@ const RATE_MAX: Rate = Rate {
 
 /// The pool's lowest or highest value, if it differs from `ours`.
 fn differing(
-    values: &SortedSet<(ScopeNumber, u32, TermsNumber)>,
+    values: &SortedSet<(ScopeNumber, u32, SpecNumber)>,
     pool: ScopeNumber,
     ours: u32,
-) -> Option<(u32, TermsNumber)> {
-    let mut ends = values.range((pool, 0, TERMS_MIN)..=(pool, u32::MAX, TERMS_MAX));
+) -> Option<(u32, SpecNumber)> {
+    let mut ends = values.range((pool, 0, SPEC_MIN)..=(pool, u32::MAX, SPEC_MAX));
     let found = [ends.next(), ends.next_back()];
     found
         .into_iter()
         .flatten()
         .find(|(_, it, _)| *it != ours)
-        .map(|(_, it, terms)| (*it, *terms))
+        .map(|(_, it, spec)| (*it, *spec))
 }

@@ -100,9 +100,10 @@ fn child_of(children: &[Node], number: u64) -> usize {
 
 /// Like `partition_point`, but tries the end first, where new jobs go.
 fn position<T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
-    match items.last().is_none_or(&is_before) {
-        true => items.len(),
-        false => items.partition_point(is_before),
+    if items.last().is_none_or(&is_before) {
+        items.len()
+    } else {
+        items.partition_point(is_before)
     }
 }
 

@@ -1,13 +1,13 @@
 //! Running totals of the memory that jobs use (S57).
 
-use crate::model::job::TermsNumber;
+use crate::model::job::SpecNumber;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
 /// A row that counts once, however many jobs refer to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SharedRow {
-    Spec(TermsNumber),
+    Spec(SpecNumber),
     Params(u64),
 }
 

@@ -20,7 +20,7 @@ impl<'a> WaitersView<'a> {
     /// no check, since it has no capacity for this job either.
     pub(crate) fn blocking_hold(
         self,
-        it: &Applicant,
+        job: &Applicant,
         at: Instant,
     ) -> Option<(&'a ManagedHead, Gate)> {
         let managed = &self.waiters.managed;
@@ -28,15 +28,15 @@ impl<'a> WaitersView<'a> {
             return None;
         }
         let mut rank = None;
-        let needs = self.resources_of(it).into_iter();
+        let needs = self.resources_of(job).into_iter();
         let blocking = needs.filter_map(|(resource, size)| {
             let hold = managed.lines.hold(&resource)?;
             let holder = managed.get(hold.holder.job)?;
             // A job that goes to the front of its queue ends the holds of that queue's head.
-            let is_displaced = holder.job.queue == it.queue && it.order < holder.job.order;
+            let is_displaced = holder.job.queue == job.queue && job.order < holder.job.order;
             let blocks = hold.gate != Gate::Server
                 && !is_displaced
-                && holder.rank < *rank.get_or_insert_with(|| self.waiters.rank_of(it))
+                && holder.rank < *rank.get_or_insert_with(|| self.waiters.rank_of(job))
                 && !self.passes_hold(hold, size, at);
             blocks.then_some((holder, hold.gate))
         });
@@ -64,17 +64,17 @@ impl<'a> WaitersView<'a> {
         if !self.gates.header.features().schedules_fairly() {
             return None;
         }
-        let it = &holder.job;
+        let job = &holder.job;
         match (gate, holder.status.gate()) {
             (Gate::Rate(scope), Gate::Rate(awaited)) => {
-                let starts_at = self.gates.opening_for(it, awaited, at).time(at);
-                let units = starts_at.map_or(Some(0), |to| self.rate_slack(it, scope, at, to));
+                let starts_at = self.gates.opening_for(job, awaited, at).time(at);
+                let units = starts_at.map_or(Some(0), |to| self.rate_slack(job, scope, at, to));
                 Some(units.map_or(Size::ANY, Size::Units))
             }
             (Gate::Slot, _) => {
                 let (slots, running) = (
-                    self.gates.slots_in_pool(it, it.priority()),
-                    self.gates.running_in(it),
+                    self.gates.slots_in_pool(job, job.priority()),
+                    self.gates.running_in(job),
                 );
                 let has_two = slots.is_none_or(|slots| u64::from(running) + 1 < slots);
                 has_two.then_some(Size::ANY)
@@ -87,14 +87,14 @@ impl<'a> WaitersView<'a> {
     /// `None` means any number.
     fn rate_slack(
         self,
-        it: &Applicant,
+        job: &Applicant,
         number: ScopeNumber,
         at: Instant,
         starts_at: Instant,
     ) -> Option<u64> {
         let (scope, needed) = (
             self.gates.windows.scope(number)?,
-            self.gates.cost_at(it, number)?,
+            self.gates.cost_at(job, number)?,
         );
         let sizes = self.gates.windows.rate_override(number, scope);
         let window = self
@@ -104,11 +104,11 @@ impl<'a> WaitersView<'a> {
             .or_else(|| {
                 let of_quota = self
                     .gates
-                    .need_at(it, number)
+                    .need_at(job, number)
                     .map(|need| need.rate.settings());
                 let first = Charge {
                     job: None,
-                    settings: of_quota.or_else(|| it.interned.rate_at(&scope.name))?,
+                    settings: of_quota.or_else(|| job.interned.rate_at(&scope.name))?,
                     cost: 0,
                 };
                 let boundaries = self.gates.header.stamp.boundaries;
@@ -122,16 +122,16 @@ impl<'a> WaitersView<'a> {
     }
 
     /// The largest size for which a gate of the holder is open now, at some priority.
-    pub(super) fn room(self, it: &Applicant, gate: Gate, priority: i8) -> Option<Size> {
+    pub(super) fn room(self, job: &Applicant, gate: Gate, priority: i8) -> Option<Size> {
         let now = self.gates.header.now();
         let Gate::Rate(number) = gate else {
-            let running = self.gates.running_in(it);
-            let scope = self.gates.windows.scope(it.pool)?;
+            let running = self.gates.running_in(job);
+            let scope = self.gates.windows.scope(job.pool)?;
             // Without a quota or an override, each job has a limit of its own.
-            if it.quota.is_none() && scope.amount_in_force(0).is_none() {
+            if job.quota.is_none() && scope.amount_in_force(0).is_none() {
                 return Some(Size::of_amount(running + 1));
             }
-            let slots = self.gates.slots_in_pool(it, priority);
+            let slots = self.gates.slots_in_pool(job, priority);
             return slots
                 .is_none_or(|it| u64::from(running) < it)
                 .then_some(Size::ANY);
@@ -146,20 +146,20 @@ impl<'a> WaitersView<'a> {
         let sizes = self.gates.windows.rate_override(number, scope);
         let window = self.gates.windows.live_window(number, scope, now);
         let used = window.map_or(0, |it| it.used(sizes, now, self.gates.windows.history()));
-        let capacity = match (self.gates.need_at(it, number), window) {
+        let capacity = match (self.gates.need_at(job, number), window) {
             (Some(need), _) => need.rate.settings().under(sizes).capacity(),
             (None, Some(window)) if used > 0 => window.settings.under(sizes).capacity(),
             // An unused window admits any cost that its override allows (S62).
             (None, _) => sizes.count.unwrap_or(u64::MAX),
         };
-        let left = capacity.checked_sub(used + self.gates.reserve_at(it, number, priority));
+        let left = capacity.checked_sub(used + self.gates.reserve_at(job, number, priority));
         Some(left.map_or(Size::Nothing, Size::Units))
     }
 
     /// When one of the job's windows opens for another head of this size and priority.
     pub(super) fn fits_at(
         self,
-        it: &Applicant,
+        job: &Applicant,
         scope: ScopeNumber,
         size: Size,
         priority: i8,
@@ -172,7 +172,7 @@ impl<'a> WaitersView<'a> {
         };
         match self.gates.windows.rate_opening(
             scope,
-            cost + self.gates.reserve_at(it, scope, priority),
+            cost + self.gates.reserve_at(job, scope, priority),
             self.gates.header.now(),
         ) {
             Opening::At(at) => Some(at),

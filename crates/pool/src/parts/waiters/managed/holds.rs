@@ -25,8 +25,8 @@ const CLEARED_MAX: usize = 64;
 
 impl Scheduler<'_> {
     /// Makes a due head wait, given the first gate that blocks it, unless it is held back.
-    pub(in crate::parts::waiters) fn block_managed(&mut self, it: &Applicant, first: Gate) {
-        let job = it.number();
+    pub(in crate::parts::waiters) fn block_managed(&mut self, applicant: &Applicant, first: Gate) {
+        let job = applicant.number();
         let Some(rank) = self
             .waiters
             .managed
@@ -39,15 +39,16 @@ impl Scheduler<'_> {
         if self.is_held_back(rank) {
             return;
         }
-        let gate = self.gate_to_await(it, first);
-        let status = self.view().status_at(it, gate);
+        let gate = self.gate_to_await(applicant, first);
+        let status = self.view().status_at(applicant, gate);
         let Status::Holds(_, awaited) = &status else {
             return self.set_status(job, status, Vec::new());
         };
         self.take_over_hold(awaited);
-        let mut needs_server = gate == Gate::Server && self.view().reserves_while_waiting(it);
+        let mut needs_server =
+            gate == Gate::Server && self.view().reserves_while_waiting(applicant);
         let mut kept = Vec::new();
-        for resource in self.resources_to_keep(it, rank, gate) {
+        for resource in self.resources_to_keep(applicant, rank, gate) {
             if !matches!(resource, Resource::Servers(..)) {
                 self.take_over_hold(&resource);
             }
@@ -68,7 +69,7 @@ impl Scheduler<'_> {
         }
         self.set_status(job, status, kept);
         if needs_server {
-            self.reserve_server(it, rank);
+            self.reserve_server(applicant, rank);
         }
     }
 
@@ -80,27 +81,27 @@ impl Scheduler<'_> {
     }
 
     /// The closed rate that opens last, if the first blocked gate is a rate (S91).
-    fn gate_to_await(&mut self, it: &Applicant, first: Gate) -> Gate {
+    fn gate_to_await(&mut self, job: &Applicant, first: Gate) -> Gate {
         if !matches!(first, Gate::Rate(_)) || !self.header.features().schedules_fairly() {
             return first;
         }
         let now = self.header.now();
-        let is_skipped = |gate| self.gates().mode_at(it, gate) == Some(Mode::Skip);
-        let of_tenant = self.gates().tenant_needs_of(it).map(|need| {
+        let is_skipped = |gate| self.gates().mode_at(job, gate) == Some(Mode::Skip);
+        let of_tenant = self.gates().tenant_needs_of(job).map(|need| {
             let opening = match need.scope {
-                Some(scope) => self.gates().opening_for(it, scope, now),
+                Some(scope) => self.gates().opening_for(job, scope, now),
                 None if need.exceeds_unused_rate() => Opening::Never,
                 None => Opening::Open,
             };
-            (opening, is_skipped(Gate::Rate(it.pool)), need.window)
+            (opening, is_skipped(Gate::Rate(job.pool)), need.window)
         });
         if let Some(window) = last_to_open(of_tenant).map(|it| it.into_owned()) {
             return Gate::Rate(self.windows.ensure_scope(&window, self.header));
         }
-        let others = self.gates().shared_rates_of(it).map(|scope| {
+        let others = self.gates().shared_rates_of(job).map(|scope| {
             let gate = Gate::Rate(scope);
             (
-                self.gates().opening_for(it, scope, now),
+                self.gates().opening_for(job, scope, now),
                 is_skipped(gate),
                 gate,
             )
@@ -109,7 +110,7 @@ impl Scheduler<'_> {
     }
 
     /// What a head keeps while it waits for `gate` (S93).
-    fn resources_to_keep(&self, it: &Applicant, rank: Rank, gate: Gate) -> Vec<Resource> {
+    fn resources_to_keep(&self, job: &Applicant, rank: Rank, gate: Gate) -> Vec<Resource> {
         let Some((HeadGates { cleared, .. }, awaited)) = self
             .waiters
             .tables
@@ -120,7 +121,7 @@ impl Scheduler<'_> {
             return Vec::new();
         };
         let is_blocked_again = cleared.contains(&awaited) && cleared.last() != Some(&awaited);
-        if !is_blocked_again || self.gates().is_stopped(it, gate) {
+        if !is_blocked_again || self.gates().is_stopped(job, gate) {
             return Vec::new();
         }
         let may_keep = |id: GateId| {
@@ -134,13 +135,13 @@ impl Scheduler<'_> {
             let holder = self.waiters.managed.lines.holder(resource);
             matches!(resource, Resource::Servers(..)) || holder.is_none_or(|it| it > rank)
         };
-        let resources = self.view().resources_of(it).into_iter().map(|(it, _)| it);
+        let resources = self.view().resources_of(job).into_iter().map(|(it, _)| it);
         let resources = resources.filter(|it| self.view().resource_id(it).is_some_and(may_keep));
         resources.filter(is_free).collect()
     }
 
-    fn reserve_server(&mut self, it: &Applicant, rank: Rank) {
-        let Some((server, chosen)) = self.view().server_to_reserve(it, rank) else {
+    fn reserve_server(&mut self, job: &Applicant, rank: Rank) {
+        let Some((server, chosen)) = self.view().server_to_reserve(job, rank) else {
             return;
         };
         let reservation = Reservation {

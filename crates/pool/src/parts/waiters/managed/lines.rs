@@ -344,9 +344,10 @@ impl Group {
 }
 
 fn toggle<T: Ord>(set: &mut SortedSet<T>, value: T, is_in: bool) {
-    match is_in {
-        true => set.insert(value),
-        false => set.remove(&value),
+    if is_in {
+        set.insert(value)
+    } else {
+        set.remove(&value)
     };
 }
 

@@ -18,24 +18,24 @@ const SCANNED_MAX: usize = 256;
 impl<'a> WaitersView<'a> {
     /// Whether the job reserves a server while it waits for one, since lighter jobs could otherwise
     /// take each unit that comes free.
-    pub(super) fn reserves_while_waiting(self, it: &Applicant) -> bool {
-        it.interned.rules.weight > 1 && self.gates.header.features().schedules_fairly()
+    pub(super) fn reserves_while_waiting(self, job: &Applicant) -> bool {
+        job.interned.rules.weight > 1 && self.gates.header.features().schedules_fairly()
     }
 
     pub(super) fn server_to_reserve(
         self,
-        it: &Applicant,
+        job: &Applicant,
         rank: Rank,
     ) -> Option<(ServerNumber, &'a Server)> {
         let targeted = self
             .gates
             .fleet
             .capacity()
-            .targeted(&it.interned.terms.targets);
+            .targeted(&job.interned.spec.targets);
         let servers = targeted.take(SCANNED_MAX).filter_map(|number| {
             let server = self.gates.fleet.get(number)?;
             let reserver = self.waiters.managed.reserver(number);
-            let is_large = server.definition.max_jobs >= Some(it.interned.rules.weight);
+            let is_large = server.definition.max_jobs >= Some(job.interned.rules.weight);
             let is_free = reserver.is_none_or(|other| other > rank);
             (server.is_available() && is_large && is_free).then_some((number, server))
         });
@@ -44,7 +44,7 @@ impl<'a> WaitersView<'a> {
 
     /// Whether the head's reserved server has changed, or it lacks one and can have one now.
     pub(super) fn must_reserve_again(self, head: &ManagedHead) -> bool {
-        let it = &head.job;
+        let job = &head.job;
         match self
             .waiters
             .tables
@@ -56,35 +56,35 @@ impl<'a> WaitersView<'a> {
                 let load = (server.used, server.definition.max_jobs);
                 load == (reserved.used, reserved.max_jobs)
                     && server.is_available()
-                    && is_targeted(server, &it.interned.terms.targets)
+                    && is_targeted(server, &job.interned.spec.targets)
             }),
             None => {
                 head.status.gate() == Gate::Server
-                    && self.reserves_while_waiting(it)
-                    && self.server_to_reserve(it, head.rank).is_some()
+                    && self.reserves_while_waiting(job)
+                    && self.server_to_reserve(job, head.rank).is_some()
             }
         }
     }
 
     /// A server with room for the job that the job itself or a later head has reserved.
-    pub(crate) fn reserved_server_for(self, it: &Applicant) -> Option<ServerNumber> {
+    pub(crate) fn reserved_server_for(self, job: &Applicant) -> Option<ServerNumber> {
         let mut reservations = self.waiters.managed.reservations().rev().peekable();
         reservations.peek()?;
-        let rank = self.waiters.rank_of(it);
+        let rank = self.waiters.rank_of(job);
         let later = reservations.take_while(|(reserver, _)| *reserver >= rank);
         later.take(SCANNED_MAX).map(|(_, it)| it).find(|number| {
             let server = self.gates.fleet.get(*number);
             server.is_some_and(|server| {
-                server.room() >= it.interned.rules.weight
-                    && is_targeted(server, &it.interned.terms.targets)
+                server.room() >= job.interned.rules.weight
+                    && is_targeted(server, &job.interned.spec.targets)
             })
         })
     }
 
     /// Whether the server gate is open for a job that needs a server.
-    pub(crate) fn has_server(self, it: &Applicant) -> bool {
-        self.gates.fleet.server_for(&it.interned).is_some()
-            || self.reserved_server_for(it).is_some()
+    pub(crate) fn has_server(self, job: &Applicant) -> bool {
+        self.gates.fleet.server_for(&job.interned).is_some()
+            || self.reserved_server_for(job).is_some()
     }
 }
 

@@ -14,33 +14,33 @@ use alloc::vec::Vec;
 
 impl WaitersView<'_> {
     /// What a job needs of the gates that a head can hold, in gate order.
-    pub(super) fn resources_of(self, it: &Applicant) -> Vec<(Resource, Size)> {
-        let cost = |window: &str| Size::Units(it.cost_of(window));
-        let of_tenant = self.gates.tenant_needs_of(it);
+    pub(super) fn resources_of(self, job: &Applicant) -> Vec<(Resource, Size)> {
+        let cost = |window: &str| Size::Units(job.cost_of(window));
+        let of_tenant = self.gates.tenant_needs_of(job);
         let mut needs = Vec::from_iter(of_tenant.map(|need| {
             (
                 Resource::Bucket((*need.window).into()),
                 Size::Units(need.cost),
             )
         }));
-        let amount = it.quota.as_ref().map_or(it.interned.rules.amount, |_| 0);
-        needs.push((it.slot_resource(), Size::of_amount(amount)));
+        let amount = job.quota.as_ref().map_or(job.interned.rules.amount, |_| 0);
+        needs.push((job.slot_resource(), Size::of_amount(amount)));
         if self.gates.header.features().schedules_fairly() {
             let without_rates = needs.len();
             needs.extend(
-                it.quota_needs().filter_map(|need| {
+                job.quota_needs().filter_map(|need| {
                     Some((Resource::Window(need.scope?), Size::Units(need.cost)))
                 }),
             );
             if needs.len() == without_rates {
                 let size = self
                     .gates
-                    .cost_at(it, it.pool)
+                    .cost_at(job, job.pool)
                     .map_or(Size::Nothing, Size::Units);
-                needs.push((Resource::Window(it.pool), size));
+                needs.push((Resource::Window(job.pool), size));
             }
         }
-        needs.extend(it.interned.shared.iter().map(|resource| match resource {
+        needs.extend(job.interned.shared.iter().map(|resource| match resource {
             Resource::Bucket(name) => (resource.clone(), cost(name)),
             _ => (resource.clone(), Size::Nothing),
         }));
@@ -48,20 +48,20 @@ impl WaitersView<'_> {
     }
 
     /// The resource behind one of the job's gates.
-    pub(super) fn resource_at(self, it: &Applicant, gate: Gate) -> Option<Resource> {
+    pub(super) fn resource_at(self, job: &Applicant, gate: Gate) -> Option<Resource> {
         let scope = match gate {
             Gate::Due => return None,
             Gate::TenantSlot => {
-                return Some(Resource::TenantSlots(it.pool, it.queue.tenant.clone()?));
+                return Some(Resource::TenantSlots(job.pool, job.queue.tenant.clone()?));
             }
-            Gate::Slot => return Some(it.slot_resource()),
-            Gate::Server => return it.interned.shared.last().cloned(),
+            Gate::Slot => return Some(job.slot_resource()),
+            Gate::Server => return job.interned.shared.last().cloned(),
             Gate::Rate(scope) => scope,
         };
-        if scope == it.pool && !self.gates.header.features().schedules_fairly() {
+        if scope == job.pool && !self.gates.header.features().schedules_fairly() {
             return Some(Resource::Slots(scope));
         }
-        if scope == it.pool || it.quota_needs().any(|need| need.scope == Some(scope)) {
+        if scope == job.pool || job.quota_needs().any(|need| need.scope == Some(scope)) {
             return Some(Resource::Window(scope));
         }
         Some(Resource::Bucket(
@@ -69,13 +69,13 @@ impl WaitersView<'_> {
         ))
     }
 
-    pub(in crate::parts::waiters) fn status_at(self, it: &Applicant, gate: Gate) -> Status {
+    pub(in crate::parts::waiters) fn status_at(self, job: &Applicant, gate: Gate) -> Status {
         if let Gate::Rate(number) = gate
-            && self.gates.is_oversized_at(it, number)
+            && self.gates.is_oversized_at(job, number)
         {
             return Status::Oversized(number);
         }
-        let resource = self.resource_at(it, gate);
+        let resource = self.resource_at(job, gate);
         resource.map_or(Status::Due, |resource| Status::Holds(gate, resource))
     }
 

@@ -54,106 +54,110 @@ fn supply_us(rate: &QuotaRate, units: u64) -> u64 {
 
 impl Waiters {
     /// The job's rank among heads, or the one that it would get as a head (S64).
-    pub(crate) fn rank_of(&self, it: &Applicant) -> Rank {
-        if let Some(tagged) = it
+    pub(crate) fn rank_of(&self, job: &Applicant) -> Rank {
+        if let Some(tagged) = job
             .quota
             .as_ref()
-            .and_then(|_| self.tables.head_tags.get(&it.number()))
+            .and_then(|_| self.tables.head_tags.get(&job.number()))
         {
-            return Rank::tagged(*tagged, it.number());
+            return Rank::tagged(*tagged, job.number());
         }
-        let queue = self.tables.queues.get(&it.queue);
-        self.rank_at(it, queue.and_then(|queue| queue.turn_at(it.priority())))
+        let queue = self.tables.queues.get(&job.queue);
+        self.rank_at(job, queue.and_then(|queue| queue.turn_at(job.priority())))
     }
 
     /// The rank that the job gets if its queue has this turn.
-    pub(super) fn rank_at(&self, it: &Applicant, turn: Option<Turn>) -> Rank {
-        match it.quota {
-            Some(_) => Rank::tagged(self.tagged_at(it, turn), it.number()),
-            None => Rank::new(it.order, turn),
+    pub(super) fn rank_at(&self, job: &Applicant, turn: Option<Turn>) -> Rank {
+        match job.quota {
+            Some(_) => Rank::tagged(self.tagged_at(job, turn), job.number()),
+            None => Rank::new(job.order, turn),
         }
     }
 
-    fn tagged_at(&self, it: &Applicant, turn: Option<Turn>) -> Tagged {
-        let tag = self.tag_of(it);
-        let (lower, higher) = self.managed.places_around(it.clock_key(), tag);
-        let own = Rank::new(it.order, turn).place;
+    fn tagged_at(&self, job: &Applicant, turn: Option<Turn>) -> Tagged {
+        let tag = self.tag_of(job);
+        let (lower, higher) = self.managed.places_around(job.clock_key(), tag);
+        let own = Rank::new(job.order, turn).place;
         let place = own.max(lower.unwrap_or(own));
         let place = place.min(higher.unwrap_or(place));
         Tagged { place, tag }
     }
 
-    fn tag_of(&self, it: &Applicant) -> u64 {
-        match self.tables.head_tags.get(&it.number()) {
+    fn tag_of(&self, job: &Applicant) -> u64 {
+        match self.tables.head_tags.get(&job.number()) {
             Some(tagged) => tagged.tag,
-            None => self.balance_of(it).saturating_add(it.share_us(&[])),
+            None => self.balance_of(job).saturating_add(job.share_us(&[])),
         }
     }
 
     /// The account of the job's tenant, or the amount at which it would open.
-    fn balance_of(&self, it: &Applicant) -> u64 {
-        let account = self.tables.share_accounts.get(&it.account_key()).copied();
+    fn balance_of(&self, job: &Applicant) -> u64 {
+        let account = self.tables.share_accounts.get(&job.account_key()).copied();
         account.unwrap_or_else(|| {
-            let clock = self.tables.share_clocks.get(&it.clock_key());
-            clock.map_or(0, |clock| clock.opening_balance(&it.queue.tenant))
+            let clock = self.tables.share_clocks.get(&job.clock_key());
+            clock.map_or(0, |clock| clock.opening_balance(&job.queue.tenant))
         })
     }
 
     /// Stores a head's tag, and opens its tenant's account if it has none.
-    pub(super) fn tag_head(&mut self, it: &Applicant, queue: &ManagedQueue) {
-        let tagged = self.tagged_at(it, queue.turn_at(it.priority()));
+    pub(super) fn tag_head(&mut self, job: &Applicant, queue: &ManagedQueue) {
+        let tagged = self.tagged_at(job, queue.turn_at(job.priority()));
         self.tables.head_tags.insert(queue.head, tagged);
-        if self.tables.share_accounts.get(&it.account_key()).is_none() {
-            let balance = self.balance_of(it);
-            self.tables.share_accounts.insert(it.account_key(), balance);
-            self.change_clock(it.clock_key(), |clock| clock.remember(&it.queue.tenant, 0));
+        if self.tables.share_accounts.get(&job.account_key()).is_none() {
+            let balance = self.balance_of(job);
+            self.tables
+                .share_accounts
+                .insert(job.account_key(), balance);
+            self.change_clock(job.clock_key(), |clock| {
+                clock.remember(&job.queue.tenant, 0);
+            });
         }
     }
 
     /// Accounts for a start, while the job is still in its queue if it has waited.
-    pub(crate) fn account_for_start(&mut self, it: &Applicant) {
-        if !self.has_clock(it) {
+    pub(crate) fn account_for_start(&mut self, job: &Applicant) {
+        if !self.has_clock(job) {
             return;
         }
-        let tag = self.tag_of(it);
-        self.change_clock(it.clock_key(), |clock| clock.advance(tag));
-        if self.tables.share_accounts.get(&it.account_key()).is_some() {
-            self.add_to_account(it, it.share_us(&[]), 0);
+        let tag = self.tag_of(job);
+        self.change_clock(job.clock_key(), |clock| clock.advance(tag));
+        if self.tables.share_accounts.get(&job.account_key()).is_some() {
+            self.add_to_account(job, job.share_us(&[]), 0);
         }
     }
 
-    pub(crate) fn account_for_charge(&mut self, it: &Applicant) {
-        if self.has_clock(it) {
-            self.add_to_account(it, it.share_us(&[]), 0);
+    pub(crate) fn account_for_charge(&mut self, job: &Applicant) {
+        if self.has_clock(job) {
+            self.add_to_account(job, job.share_us(&[]), 0);
         }
     }
 
-    pub(crate) fn account_for_settlement(&mut self, it: &Applicant, actual: &[Cost]) {
-        if !actual.is_empty() && self.has_clock(it) {
-            self.add_to_account(it, it.share_us(actual), it.share_us(&[]));
+    pub(crate) fn account_for_settlement(&mut self, job: &Applicant, actual: &[Cost]) {
+        if !actual.is_empty() && self.has_clock(job) {
+            self.add_to_account(job, job.share_us(actual), job.share_us(&[]));
         }
     }
 
-    fn add_to_account(&mut self, it: &Applicant, added: u64, returned: u64) {
+    fn add_to_account(&mut self, job: &Applicant, added: u64, returned: u64) {
         let clock = self
             .tables
             .share_clocks
-            .get(&it.clock_key())
+            .get(&job.clock_key())
             .map_or(0, |it| it.now);
-        let lowest = clock.saturating_sub(it.credit_us_max());
+        let lowest = clock.saturating_sub(job.credit_us_max());
         let balance = self
-            .balance_of(it)
+            .balance_of(job)
             .saturating_add(added)
             .saturating_sub(returned);
         let balance = balance.clamp(lowest, clock.saturating_add(SHARE_US_MAX));
-        let key = it.account_key();
+        let key = job.account_key();
         if self
             .tables
             .share_accounts
             .change(&key, |it| *it = balance)
             .is_none()
         {
-            self.change_clock(it.clock_key(), |clock| clock.remember(&key.2, balance));
+            self.change_clock(job.clock_key(), |clock| clock.remember(&key.2, balance));
         }
     }
 
@@ -179,8 +183,8 @@ impl Waiters {
         }
     }
 
-    fn has_clock(&self, it: &Applicant) -> bool {
-        it.quota.is_some() && self.has_queued_at(it.clock_key())
+    fn has_clock(&self, job: &Applicant) -> bool {
+        job.quota.is_some() && self.has_queued_at(job.clock_key())
     }
 
     /// A clock at 0 without debts has no row.

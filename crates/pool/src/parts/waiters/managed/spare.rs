@@ -42,9 +42,10 @@ pub(crate) struct Hold {
 
 impl Hold {
     pub(crate) fn admits(&self, head: Rank, size: Size) -> bool {
-        let spare = match head.is_low() {
-            true => self.spare.low,
-            false => self.spare.normal,
+        let spare = if head.is_low() {
+            self.spare.low
+        } else {
+            self.spare.normal
         };
         head < self.holder || Some(size) <= spare
     }

@@ -6,7 +6,7 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::command::Executor;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{KindNumber, ScopeNumber};
+use crate::model::job::{ClassNumber, ScopeNumber};
 use crate::model::limits::Mode;
 use crate::model::scope::Gate;
 use alloc::boxed::Box;
@@ -18,21 +18,21 @@ use core::cmp::Ordering;
 #[derive(Clone, Debug)]
 pub(crate) struct ClassKey {
     pub(crate) interned: Arc<InternedSpec>,
-    pub(crate) put_back: bool,
+    pub(crate) is_requeued: bool,
 }
 
 impl ClassKey {
     /// Each bucket, and whether it aborts the job when exhausted.
     fn buckets(&self) -> impl Iterator<Item = (&str, bool)> {
-        let skips = |mode| mode == Mode::Skip && !self.put_back;
+        let skips = |mode| mode == Mode::Skip && !self.is_requeued;
         let buckets = self.interned.rules.buckets.iter();
         buckets.map(move |bucket| (&*bucket.name, skips(bucket.mode)))
     }
 
     /// The weight and targets, or `None` if the caller executes the job.
     fn room(&self) -> Option<(u32, &[Box<str>])> {
-        let InternedSpec { terms, rules, .. } = &*self.interned;
-        (terms.executor == Executor::Server).then_some((rules.weight, &*terms.targets))
+        let InternedSpec { spec, rules, .. } = &*self.interned;
+        (spec.executor == Executor::Server).then_some((rules.weight, &*spec.targets))
     }
 }
 
@@ -66,35 +66,35 @@ pub(crate) struct WaiterClass {
 
 #[derive(Debug, Default)]
 pub(crate) struct WaiterClasses {
-    pub(crate) numbers: SortedMap<ClassKey, KindNumber>,
-    pub(crate) classes: SortedMap<KindNumber, WaiterClass>,
+    pub(crate) numbers: SortedMap<ClassKey, ClassNumber>,
+    pub(crate) classes: SortedMap<ClassNumber, WaiterClass>,
     /// The first order of each segment, by gate.
-    pub(crate) segment_starts: SortedSet<(Gate, KindNumber, u64)>,
+    pub(crate) segment_starts: SortedSet<(Gate, ClassNumber, u64)>,
     /// The order and pool of the head that represents a class at a gate.
-    pub(crate) representatives: SortedMap<(KindNumber, Gate), (u64, ScopeNumber)>,
+    pub(crate) representatives: SortedMap<(ClassNumber, Gate), (u64, ScopeNumber)>,
     /// Pools whose head is in a class, by the head's event.
     pub(crate) pools_by_event: SortedMap<Box<str>, SortedSet<ScopeNumber>>,
 }
 
 impl WaiterClasses {
-    pub(crate) fn get(&self, class: KindNumber) -> Option<&WaiterClass> {
+    pub(crate) fn get(&self, class: ClassNumber) -> Option<&WaiterClass> {
         self.classes.get(&class)
     }
 
     pub(crate) fn has_waiters(&self, gate: Gate) -> bool {
-        let all = (gate, KindNumber(0), 0)..=(gate, KindNumber(u64::MAX), u64::MAX);
+        let all = (gate, ClassNumber(0), 0)..=(gate, ClassNumber(u64::MAX), u64::MAX);
         self.segment_starts.range(all).next().is_some()
     }
 
-    pub(crate) fn waiting_for(&self, gate: Gate) -> Vec<KindNumber> {
-        let all = (gate, KindNumber(0), 0)..=(gate, KindNumber(u64::MAX), u64::MAX);
+    pub(crate) fn waiting_for(&self, gate: Gate) -> Vec<ClassNumber> {
+        let all = (gate, ClassNumber(0), 0)..=(gate, ClassNumber(u64::MAX), u64::MAX);
         let classes = self.segment_starts.range(all).map(|(_, class, _)| *class);
-        let mut classes: Vec<KindNumber> = classes.collect();
+        let mut classes: Vec<ClassNumber> = classes.collect();
         classes.dedup();
         classes
     }
 
-    pub(crate) fn first_at(&self, class: KindNumber, gate: Gate) -> Option<u64> {
+    pub(crate) fn first_at(&self, class: ClassNumber, gate: Gate) -> Option<u64> {
         let all = (gate, class, 0)..=(gate, class, u64::MAX);
         self.segment_starts
             .range(all)
@@ -102,12 +102,12 @@ impl WaiterClasses {
             .map(|(_, _, order)| *order)
     }
 
-    pub(crate) fn first_from(&self, class: KindNumber, order: u64) -> Option<u64> {
+    pub(crate) fn first_from(&self, class: ClassNumber, order: u64) -> Option<u64> {
         self.classes.get(&class)?.heads.first_from(order)
     }
 
     /// Counts the heads in `from..until`.
-    pub(crate) fn count(&self, class: KindNumber, from: u64, until: Option<u64>) -> u64 {
+    pub(crate) fn count(&self, class: ClassNumber, from: u64, until: Option<u64>) -> u64 {
         let count = self.classes.get(&class).map_or(0, |class| {
             let until = until.map_or(class.heads.len(), |until| class.heads.rank(until));
             until.saturating_sub(class.heads.rank(from))

@@ -21,7 +21,7 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{JobNumber, KindNumber, ScopeNumber};
+use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
 use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::{Gate, Head};
 use crate::parts::waiters::Scheduler;
@@ -36,18 +36,18 @@ impl Scheduler<'_> {
         pool: ScopeNumber,
         number: JobNumber,
         gate: Gate,
-    ) -> Option<KindNumber> {
+    ) -> Option<ClassNumber> {
         let job = self.jobs.get(number)?;
         let order = order_of(number, job);
         let key = ClassKey {
             interned: self.jobs.interned(job),
-            put_back: job.put_back,
+            is_requeued: job.put_back,
         };
         let class = match self.waiters.classes.numbers.get(&key) {
             Some(class) => *class,
             None => {
                 self.header.last.kind += 1;
-                KindNumber(self.header.last.kind)
+                ClassNumber(self.header.last.kind)
             }
         };
         self.index_class_member(class, key, pool, order);
@@ -59,14 +59,14 @@ impl Scheduler<'_> {
     /// Removes a head from its class and returns its gate. The caller drops unused scopes.
     pub(super) fn leave_class(
         &mut self,
-        number: KindNumber,
+        number: ClassNumber,
         pool: ScopeNumber,
         order: u64,
         interned: &InternedSpec,
     ) -> Option<Gate> {
         let (_, gate) = self.waiters.segment_of(number, order)?;
         let classes = &mut self.waiters.classes;
-        if let Some(event) = &interned.terms.event
+        if let Some(event) = &interned.spec.event
             && let Some(pools) = classes.pools_by_event.get_mut(event)
         {
             pools.remove(&pool);
@@ -91,16 +91,16 @@ impl Scheduler<'_> {
     }
 
     /// Registers the class's first head at a gate as its representative.
-    pub(in crate::parts::waiters) fn register_class(&mut self, class: KindNumber, gate: Gate) {
+    pub(in crate::parts::waiters) fn register_class(&mut self, class: ClassNumber, gate: Gate) {
         let first = self.waiters.classes.first_at(class, gate);
         self.set_representative(class, gate, first);
     }
 
-    pub(super) fn unregister_class(&mut self, class: KindNumber, gate: Gate) {
+    pub(super) fn unregister_class(&mut self, class: ClassNumber, gate: Gate) {
         self.set_representative(class, gate, None);
     }
 
-    fn set_representative(&mut self, number: KindNumber, gate: Gate, first: Option<u64>) {
+    fn set_representative(&mut self, number: ClassNumber, gate: Gate, first: Option<u64>) {
         let job = |order: u64| self.jobs.get(job_of(order));
         let first = first.and_then(|order| Some((order, job(order)?.pool?)));
         let before = self
@@ -161,20 +161,20 @@ impl Scheduler<'_> {
                 let waiter = (interned.rules.weight, order, pool);
                 self.waiters
                     .server_waiters
-                    .update(waits, &interned.terms.targets, waiter);
+                    .update(waits, &interned.spec.targets, waiter);
             }
         }
     }
 
     fn index_class_member(
         &mut self,
-        number: KindNumber,
+        number: ClassNumber,
         key: ClassKey,
         pool: ScopeNumber,
         order: u64,
     ) {
         let classes = &mut self.waiters.classes;
-        if let Some(event) = &key.interned.terms.event {
+        if let Some(event) = &key.interned.spec.event {
             match classes.pools_by_event.get_mut(event) {
                 Some(pools) => {
                     pools.insert(pool);
@@ -198,7 +198,7 @@ impl Scheduler<'_> {
     /// Reindexes a head whose segment was restored from a snapshot.
     pub(in crate::parts::waiters) fn restore_class_member(
         &mut self,
-        class: KindNumber,
+        class: ClassNumber,
         pool: ScopeNumber,
         head: Head,
     ) {
@@ -208,7 +208,7 @@ impl Scheduler<'_> {
         let order = order_of(head.job, job);
         let key = ClassKey {
             interned: self.jobs.interned(job),
-            put_back: job.put_back,
+            is_requeued: job.put_back,
         };
         self.index_class_member(class, key, pool, order);
     }

@@ -14,7 +14,7 @@
 //! server too full for the class, for as long as another server fits.
 
 use crate::collections::violations::Required;
-use crate::model::job::{JobNumber, KindNumber, ScopeNumber, ServerNumber};
+use crate::model::job::{ClassNumber, JobNumber, ScopeNumber, ServerNumber};
 use crate::model::queue_order::job_of;
 use crate::model::scope::{Gate, Waits};
 use crate::parts::gates::Applicant;
@@ -27,7 +27,7 @@ use alloc::vec::Vec;
 /// A class that waited at `open`, and whose first head then stopped at `blocked`.
 #[derive(Clone, Copy, Debug)]
 struct ParkedClass {
-    class: KindNumber,
+    class: ClassNumber,
     open: Gate,
     blocked: Gate,
     /// Whether a hold blocks it too. Any start may then change the result (S64).
@@ -105,11 +105,11 @@ impl Scheduler<'_> {
     /// Moves a lone head to the blocking gate, or parks the head's class.
     pub(in crate::parts::waiters) fn block_plain(
         &mut self,
-        it: &Applicant,
+        job: &Applicant,
         blocked: Gate,
         pass: &mut Pass,
     ) {
-        let pool = it.pool;
+        let pool = job.pool;
         let Some(head) = self
             .windows
             .scope(pool)
@@ -129,7 +129,7 @@ impl Scheduler<'_> {
             class,
             open,
             blocked,
-            is_held: self.view().blocking_hold(it, self.header.now()).is_some(),
+            is_held: self.view().blocking_hold(job, self.header.now()).is_some(),
             open_until: self.open_until(open),
         });
     }

@@ -1,6 +1,6 @@
 //! Splits and merges segments: runs of consecutive heads of one class that wait for the same gate.
 
-use crate::model::job::KindNumber;
+use crate::model::job::ClassNumber;
 use crate::model::scope::Gate;
 use crate::parts::waiters::Waiters;
 use alloc::vec::Vec;
@@ -10,7 +10,7 @@ impl Waiters {
     /// The start and gate of the segment that contains `order`.
     pub(in crate::parts::waiters) fn segment_of(
         &self,
-        class: KindNumber,
+        class: ClassNumber,
         order: u64,
     ) -> Option<(u64, Gate)> {
         let before = self
@@ -22,27 +22,27 @@ impl Waiters {
     }
 
     /// The first segment that starts after `order`.
-    fn segment_after(&self, class: KindNumber, order: u64) -> Option<(u64, Gate)> {
+    fn segment_after(&self, class: ClassNumber, order: u64) -> Option<(u64, Gate)> {
         let from = Bound::Excluded((class, order));
         let rest = (from, Bound::Included((class, u64::MAX)));
         let next = self.tables.segments.range(rest).next();
         next.map(|((_, begin), gate)| (*begin, *gate))
     }
 
-    fn set_segment(&mut self, class: KindNumber, begin: u64, gate: Gate) {
+    fn set_segment(&mut self, class: ClassNumber, begin: u64, gate: Gate) {
         self.drop_segment(class, begin);
         self.tables.segments.insert((class, begin), gate);
         self.classes.segment_starts.insert((gate, class, begin));
     }
 
-    fn drop_segment(&mut self, class: KindNumber, begin: u64) {
+    fn drop_segment(&mut self, class: ClassNumber, begin: u64) {
         if let Some(gate) = self.tables.segments.remove(&(class, begin)) {
             self.classes.segment_starts.remove(&(gate, class, begin));
         }
     }
 
     /// Extends, splits or creates a segment for a new head.
-    pub(super) fn insert_into_segment(&mut self, class: KindNumber, order: u64, gate: Gate) {
+    pub(super) fn insert_into_segment(&mut self, class: ClassNumber, order: u64, gate: Gate) {
         let after = self.segment_after(class, order);
         match self.segment_of(class, order) {
             Some((_, around)) if around == gate => return,
@@ -64,7 +64,7 @@ impl Waiters {
 
     /// Advances a segment whose first head left. If it becomes empty, merges neighbours that have
     /// the same gate.
-    pub(super) fn remove_from_segment(&mut self, class: KindNumber, order: u64) {
+    pub(super) fn remove_from_segment(&mut self, class: ClassNumber, order: u64) {
         let Some(gate) = self.tables.segments.get(&(class, order)).copied() else {
             return;
         };
@@ -85,7 +85,7 @@ impl Waiters {
     /// how many moved.
     pub(in crate::parts::waiters) fn move_class(
         &mut self,
-        class: KindNumber,
+        class: ClassNumber,
         from: Gate,
         to: Gate,
         before: Option<u64>,

@@ -83,10 +83,10 @@ impl DemandIndex {
                 self.buckets.remove(&*bucket.name);
             }
         }
-        if interned.terms.executor != Executor::Server {
+        if interned.spec.executor != Executor::Server {
             return;
         }
-        for target in job_targets(&interned.terms.targets) {
+        for target in job_targets(&interned.spec.targets) {
             let Some(pools) = self.servers.get_mut(target) else {
                 let mut pools = PoolCounts::default();
                 pools.update(waits, pool);

@@ -87,25 +87,26 @@ impl Waiters {
     }
 
     /// Counts a job that starts, queues, or would have queued if there were room.
-    pub(crate) fn count_arrival(&mut self, it: &Applicant, decision: Decision, now: Instant) {
+    pub(crate) fn count_arrival(&mut self, job: &Applicant, decision: Decision, now: Instant) {
         let starts = match decision {
             Decision::Start(_) => true,
             Decision::Queue(_) | Decision::Abort(Reason::QueueFull) => false,
             Decision::Abort(_) | Decision::TimeOut(_) => return,
         };
-        let ahead = match (it.is_ranked() || it.priority() != 0) && !starts {
-            true => Some(
-                self.jobs_in(&it.queue)
-                    .map_or(0, |jobs| jobs.rank(it.order)),
-            ),
-            false => starts.then_some(0),
+        let ahead = if (job.is_ranked() || job.priority() != 0) && !starts {
+            Some(
+                self.jobs_in(&job.queue)
+                    .map_or(0, |jobs| jobs.rank(job.order)),
+            )
+        } else {
+            starts.then_some(0)
         };
-        let known = self.scopes.entry(it.pool).or_default();
+        let known = self.scopes.entry(job.pool).or_default();
         let waiting = known.queue.len() + known.tenant_jobs.len();
         let Some(traffic) = known.traffic.for_event(now) else {
             return;
         };
-        (0..it.count).for_each(|_| traffic.arrivals.record(now));
+        (0..job.count).for_each(|_| traffic.arrivals.record(now));
         if waiting == 0 {
             traffic.backlog_since = now;
         } else if ahead.is_some_and(|ahead| ahead * OVERTAKING_RATIO < waiting) {
@@ -113,10 +114,10 @@ impl Waiters {
         }
     }
 
-    pub(crate) fn count_start(&mut self, scope: ScopeNumber, it: &Applicant, now: Instant) {
+    pub(crate) fn count_start(&mut self, scope: ScopeNumber, job: &Applicant, now: Instant) {
         let known = self.scopes.entry(scope).or_default();
         if let Some(traffic) = known.traffic.for_event(now) {
-            (0..it.count).for_each(|_| traffic.starts.record(now));
+            (0..job.count).for_each(|_| traffic.starts.record(now));
         }
     }
 

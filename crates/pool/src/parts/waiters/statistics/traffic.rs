@@ -42,9 +42,10 @@ struct Span {
 
 impl Span {
     fn events_after(&self, from: Instant) -> f64 {
-        let share = match self.first > from {
-            true => 1.0,
-            false => self.last.since_us(from) as f64 / self.last.since_us(self.first).max(1) as f64,
+        let share = if self.first > from {
+            1.0
+        } else {
+            self.last.since_us(from) as f64 / self.last.since_us(self.first).max(1) as f64
         };
         self.events as f64 * share
     }
@@ -176,9 +177,10 @@ impl Timeline {
             None => from,
         };
         let events: u64 = later.map(|span| span.events).sum();
-        let until = match self.has_stopped(from, i64::MAX, at) {
-            true => at,
-            false => end,
+        let until = if self.has_stopped(from, i64::MAX, at) {
+            at
+        } else {
+            end
         };
         let length_us = until.since_us(from).max(SPAN_US);
         (events > 0).then(|| events as f64 * SECOND_US as f64 / length_us as f64)
