@@ -5,6 +5,8 @@
 
 pub(super) mod access;
 pub(super) mod definitions;
+#[cfg(test)]
+mod fixtures;
 pub(super) mod fleet;
 pub(super) mod gates;
 pub(super) mod jobs;

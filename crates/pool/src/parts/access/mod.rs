@@ -9,6 +9,8 @@ mod bulk_audit;
 mod keys;
 mod sessions;
 mod tables;
+#[cfg(test)]
+mod tests;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::access::{ApiKey, KeyHash};

@@ -8,6 +8,8 @@ mod events;
 mod precedence;
 mod quotas;
 mod tables;
+#[cfg(test)]
+mod tests;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{ScopeNumber, SpecNumber};

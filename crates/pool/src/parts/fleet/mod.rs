@@ -6,6 +6,8 @@ mod capacity;
 mod changes;
 mod expiry;
 mod tables;
+#[cfg(test)]
+mod tests;
 
 use crate::collections::sorted::SortedSet;
 use crate::model::access::GroupSource;

@@ -22,6 +22,8 @@ mod params;
 mod past_attempts;
 mod retention;
 mod tables;
+#[cfg(test)]
+mod tests;
 mod transitions;
 
 use crate::collections::sorted::{SortedMap, SortedSet};

@@ -10,6 +10,8 @@ mod index;
 mod periods;
 mod tables;
 mod tenants;
+#[cfg(test)]
+mod tests;
 
 use crate::collections::violations::Required;
 use crate::model::job::ScopeNumber;

@@ -33,6 +33,8 @@ mod queues;
 mod restore;
 mod statistics;
 mod tables;
+#[cfg(test)]
+mod tests;
 mod wakeups;
 
 use crate::collections::ranked::Ranked;

@@ -21,6 +21,8 @@ mod openings;
 mod overrides;
 mod scopes;
 mod tables;
+#[cfg(test)]
+mod tests;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::ScopeNumber;

@@ -279,17 +279,6 @@ fn fixed_seed_named_quotas_match_the_model() {
     run_scenarios("random_named_quotas", &scenarios, 1, NAMED_QUOTA_SCENARIOS);
 }
 
-/// This seed has a job that waits behind a holder with a queue timeout.
-#[test]
-fn holder_that_times_out_does_not_delay_the_prediction() {
-    run_scenarios(
-        "random_named_quotas",
-        &named_quota_scenarios::scenario(),
-        421,
-        20,
-    );
-}
-
 #[test]
 fn random_named_quotas_match_the_model() {
     let (seed, count) = seed_and_count(NAMED_QUOTA_SCENARIOS);

@@ -6,5 +6,6 @@ mod borrowing;
 mod costs;
 mod counted_takes;
 pub(crate) mod harness;
+mod holders;
 mod named;
 mod tenants;
