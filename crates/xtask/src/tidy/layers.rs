@@ -26,7 +26,8 @@ const CRATES: &[Crate] = &[
         layers: &[
             "collections",
             "model",
-            "state",
+            "schema",
+            "parts",
             "engine",
             "query",
             "explain",
@@ -89,6 +90,17 @@ const CRATES: &[Crate] = &[
         layers: &["text", "error", "output", "config", "process", "commands"],
         shared_types: &[],
     },
+];
+
+/// The parts of the state machine that may import others. All may use the tests' `fixtures`.
+const PART_IMPORTS: &[(&str, &[&str])] = &[
+    ("windows", &["definitions"]),
+    ("gates", &["definitions", "fleet", "jobs", "windows"]),
+    (
+        "waiters",
+        &["definitions", "fleet", "gates", "jobs", "windows"],
+    ),
+    ("fixtures", &["jobs"]),
 ];
 
 impl Crate {
@@ -166,6 +178,13 @@ fn check_paths(rules: &Crate, file: &File<'_>, findings: &mut Findings) {
         }
         at += 1;
     }
+    for (at, path) in &targets {
+        check_part_import(file, *at, path, findings);
+    }
+    let layers = targets
+        .iter()
+        .map(|(at, path)| (*at, path.first().copied().unwrap_or("self")));
+    let mut targets = Vec::from_iter(layers);
     targets.dedup_by_key(|(_, target)| *target);
     let layer = file.module[0];
     for (at, target) in targets {
@@ -175,6 +194,22 @@ fn check_paths(rules: &Crate, file: &File<'_>, findings: &mut Findings) {
             None => format!("crate::{target} is not a layer; import from the defining layer"),
         };
         file.error(at, &message, findings);
+    }
+}
+
+fn check_part_import(file: &File<'_>, at: usize, path: &[&str], findings: &mut Findings) {
+    let (["parts", from, ..], ["parts", to, ..]) = (&file.module[..], path) else {
+        return;
+    };
+    let is_listed = PART_IMPORTS
+        .iter()
+        .any(|(part, allowed)| part == from && allowed.contains(to));
+    if !is_listed && to != from && *to != "fixtures" {
+        file.error(
+            at,
+            &format!("{from} must not import the part {to}"),
+            findings,
+        );
     }
 }
 
@@ -220,12 +255,12 @@ impl<'a> File<'a> {
     }
 
     /// Parses a path or `use` tree relative to `path`, and returns the position after it. Adds the
-    /// top-level name that each branch leads to, or `self` for the crate root.
+    /// path from the crate root that each branch leads to.
     fn resolve(
         &self,
         mut at: usize,
         mut path: Vec<&'a str>,
-        targets: &mut Vec<(usize, &'a str)>,
+        targets: &mut Vec<(usize, Vec<&'a str>)>,
     ) -> usize {
         let start = at;
         while let Some(&token) = self.tokens.get(at) {
@@ -253,7 +288,7 @@ impl<'a> File<'a> {
             }
             at += 1;
         }
-        targets.push((start, path.first().copied().unwrap_or("self")));
+        targets.push((start, path));
         at
     }
 

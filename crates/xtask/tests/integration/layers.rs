@@ -2,24 +2,24 @@
 
 use crate::harness::{File, assert_error, assert_passes, tidy};
 
-const STATE_FILE: &str = "crates/pool/src/state/tables.rs";
+const SCHEMA_FILE: &str = "crates/pool/src/schema/tables.rs";
 
 #[test]
 fn layers_may_import_themselves_and_lower_layers() {
     for text in [
-        "use crate::{model::{self, engine as other}, state::Pool,};",
+        "use crate::{model::{self, engine as other}, schema::Row,};",
         "use super::{engine, super::collections::*};",
         "mod tests { use super::super::engine; }",
         "pub(crate) struct A(pub(super) u8);",
         "/// [`crate::engine`]\nconst A: &str = \"crate::engine\";",
     ] {
-        assert_passes(STATE_FILE, text);
+        assert_passes(SCHEMA_FILE, text);
     }
 }
 
 #[test]
 fn upward_imports_are_found_in_every_spelling() {
-    let expected = ":2: state must not import the higher layer engine";
+    let expected = ":2: schema must not import the higher layer engine";
     for text in [
         "\nuse crate::engine::{A, B};",
         "use crate::{model::{A, B as C},\nengine::D};",
@@ -31,9 +31,9 @@ fn upward_imports_are_found_in_every_spelling() {
         "mod tests {\nuse super::super::super::engine; }",
         "mod inner { use super::{A}; }\nuse super::super::engine;",
     ] {
-        assert_error(STATE_FILE, text, expected);
+        assert_error(SCHEMA_FILE, text, expected);
     }
-    for path in ["crates/pool/src/state/mod.rs", "crates/pool/src/state.rs"] {
+    for path in ["crates/pool/src/schema/mod.rs", "crates/pool/src/schema.rs"] {
         assert_error(path, "\nuse super::engine;", expected);
     }
 }
@@ -47,7 +47,7 @@ fn layers_must_not_import_through_the_crate_root() {
         ("use crate as root;", "self"),
         ("use crate::{self as root};", "self"),
     ] {
-        assert_error(STATE_FILE, text, &format!("crate::{name} is not a layer"));
+        assert_error(SCHEMA_FILE, text, &format!("crate::{name} is not a layer"));
     }
 }
 
@@ -73,13 +73,13 @@ fn layers_must_not_call_methods_of_higher_layers() {
         "fn a(pool: &Pool) { pool.apply(); }",
         "fn a() { b(Pool::apply); }",
     ] {
-        let found = check(STATE_FILE, text).expect_err(text);
-        let expected = ":1: state must not call Pool::apply of the higher layer engine";
+        let found = check(SCHEMA_FILE, text).expect_err(text);
+        let expected = ":1: schema must not call Pool::apply of the higher layer engine";
         assert!(found.contains(expected), "{found}");
         assert_eq!(check("crates/pool/src/query/a.rs", text), Ok(String::new()));
     }
     let other_type = "impl Table { fn a(&self) { self.apply(); } }";
-    assert_eq!(check(STATE_FILE, other_type), Ok(String::new()));
+    assert_eq!(check(SCHEMA_FILE, other_type), Ok(String::new()));
 }
 
 #[test]
@@ -89,4 +89,14 @@ fn layers_may_reexport_but_not_use_compat() {
     let text = "use crate::compat::A;".to_owned();
     let found = tidy(&[File { path, text }]).expect_err("an upward import");
     assert!(found.contains("the higher layer compat"), "{found}");
+}
+
+#[test]
+fn parts_import_only_what_they_are_allowed() {
+    let path = "crates/pool/src/parts/windows/charges.rs";
+    assert_passes(path, "use crate::parts::{definitions::A, windows::B};");
+    for text in ["use crate::parts::jobs::A;", "use super::super::jobs;"] {
+        assert_error(path, text, "windows must not import the part jobs");
+    }
+    assert_error(path, "use crate::engine::Pool;", "the higher layer engine");
 }
