@@ -10,7 +10,8 @@ use crate::schema::tables::Tables;
 fn fleet_of_one(header: &mut Header) -> (Fleet, ServerNumber) {
     let definition = &ServerDefinition {
         id: "s".into(),
-        groups: ["gpu".into()].into(),
+        // A definition may repeat a group.
+        groups: ["gpu".into(), "gpu".into()].into(),
         max_jobs: Some(4),
         enabled: true,
     };

@@ -262,7 +262,8 @@ impl CapacityIndex {
     }
 
     fn leave(&mut self, name: &Arc<str>, old: &Placed) {
-        let Some(group) = self.groups.get_mut(name).required() else {
+        // A server may list a group twice.
+        let Some(group) = self.groups.get_mut(name) else {
             return;
         };
         group.by_load.remove(&(old.class, old.jobs, old.label));
