@@ -34,7 +34,7 @@ impl ApplyContext {
         }
     }
 
-    /// The next start's position in the log, for `random` (S18).
+    /// The next start's position in the log, which seeds the `random` choice of a server (S18).
     pub(crate) fn place(&self) -> u64 {
         self.index.wrapping_add(u64::from(self.starts))
     }
@@ -44,7 +44,7 @@ impl ApplyContext {
 pub(crate) enum PendingOutcome {
     /// The outcome is final.
     Plain(Outcome),
-    /// The job whose status to report, and whether the command was a duplicate (S40).
+    /// The job whose status to report, and whether the command repeated an earlier one (S40).
     Job(JobNumber, bool),
 }
 

@@ -237,8 +237,8 @@ impl Pool {
         }
     }
 
-    /// Lists up to [`SHOWN_MAX`] heads of other pools that may use the bucket first, in S19 order.
-    /// Scans at most [`SCANNED_JOBS_MAX`] jobs ahead of this one, and as many other pools.
+    /// Lists up to [`SHOWN_MAX`] heads of other pools that may use the bucket first, by priority and
+    /// launch order (S19). Scans at most [`SCANNED_JOBS_MAX`] jobs ahead, and as many other pools.
     pub(super) fn ahead_at(
         &self,
         contender: Contender<'_>,

@@ -92,7 +92,7 @@ pub(crate) struct Forecast {
     pub(super) hold: Option<(Blocked, Option<Instant>)>,
     /// The earliest time at which that head may let go before it is woken.
     pub(super) hold_may_end: Option<Instant>,
-    /// The ends of the backoffs that a queued job outlasts (S96).
+    /// The ends of the backoffs during which a queued job waits even at a `skip` rate (S96).
     pub(super) backoffs: Vec<(Gate, Instant)>,
     /// Whether the job waits for the closed rate that opens last (S91).
     pub(super) awaits_last: bool,

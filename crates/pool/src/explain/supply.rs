@@ -27,7 +27,7 @@ pub(super) struct Supply<'a> {
 /// What the jobs cannot use of each window.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Unused {
-    /// The units that they must leave (S85).
+    /// The units that they must leave unused because their priority is negative (S85).
     pub(super) reserve: u64,
     /// The units that are too few for the next job.
     pub(super) remainder: u64,

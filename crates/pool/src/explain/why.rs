@@ -1,7 +1,7 @@
 //! Explains why a job is waiting.
 //!
-//! The report lists all gates in S12 order, and the first closed one blocks the job. The job may be
-//! registered at a later gate if an earlier one has closed since its last evaluation (S20).
+//! The report lists all gates in evaluation order (S12), and the first closed one blocks the job.
+//! The job may be registered at a later gate if an earlier one closed after its last evaluation (S20).
 
 use crate::engine::Pool;
 use crate::explain::prediction::Subject;

@@ -1,4 +1,5 @@
-//! The parts of the state machine. Each owns its tables, and keeps its own indexes up to date.
+//! The parts of the state machine. Each owns its tables and keeps its own indexes up to date, except
+//! `gates`, which only reads the others.
 //!
 //! No part knows `Pool`. A part that needs the time, the format or a sequence number is given the
 //! header, and it returns whatever another part must hear of. `ARCHITECTURE.md` shows who calls whom.

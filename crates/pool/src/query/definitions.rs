@@ -90,7 +90,7 @@ impl Pool {
         self.definitions.event_attributes(event)
     }
 
-    /// Whether an event keeps the `rate` limits of later places in S7 (S73).
+    /// Whether an event inherits the `rate` limits of its node, category and settings (S7, S73).
     #[must_use]
     pub fn inherits_rates(&self, event: &str) -> bool {
         self.definitions.inherits_rates(event)

@@ -227,7 +227,7 @@ impl Pool {
         self.jobs.queue_deadline(number)
     }
 
-    /// How often a job was requeued by a throttle (S67).
+    /// How often a job was requeued because the vendor refused it (S67).
     #[must_use]
     pub fn throttles(&self, job: JobNumber) -> u32 {
         self.jobs.throttles(job)

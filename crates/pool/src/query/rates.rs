@@ -43,11 +43,11 @@ pub struct JobRate {
     pub remaining: u64,
     /// The end of the backoff, if there is one (S66).
     pub backoff_until: Option<Instant>,
-    /// The id of an earlier job that holds the rate (S64).
+    /// The id of an earlier job that has first claim on the rate (S64).
     pub reserved_by: Option<Arc<str>>,
     /// What the rate counts, if it is a quota's.
     pub unit: Option<Box<str>>,
-    /// The units that the job must leave unused (S85).
+    /// The units that the job must leave unused because its priority is negative (S85).
     pub reserve: u64,
 }
 
@@ -92,7 +92,7 @@ impl Pool {
         self.windows.backoffs_after(after, at.max(self.now()))
     }
 
-    /// The windows of a job in S12 order. Empty until its limits are resolved.
+    /// The windows of a job in the order of its checks (S12). Empty until its limits are resolved.
     #[must_use]
     pub fn job_rates(&self, view: &JobView<'_>, at: Instant) -> Vec<JobRate> {
         let interned = self.jobs.interned(view.job);
@@ -175,7 +175,7 @@ impl Pool {
         self.windows.override_of(name)
     }
 
-    /// The count of a pool's or bucket's override, which [`Override::count`] may not hold (S68).
+    /// The full count of a pool's or bucket's override. [`Override::count`] has only 32 bits (S68).
     #[must_use]
     pub fn override_count(&self, name: &str) -> Option<u64> {
         self.windows.override_count(name)

@@ -111,17 +111,17 @@ rows! {
     ServerOwner(ServerNumber, Arc<str>) since API_KEYS;
     /// The units of a [`Row::Run`] that exceed 32 bits.
     LargeRun(u64, Instant, u64) since QUOTAS;
-    /// The count that replaces that of a scope's override (S68).
+    /// The 64-bit count that replaces the 32-bit one of a scope's override (S68).
     LargeOverride(ScopeNumber, u64) since QUOTAS;
     /// The end of a backoff. One that has ended may await its sweep (S66).
     Backoff(ScopeNumber, Instant) since QUOTAS;
     /// The costs and tenant of a job.
     JobOptions(JobNumber, Arc<LaunchOptions>) since QUOTAS;
-    /// How often a job was requeued by a throttle (S67).
+    /// How often a job was requeued because the vendor refused it (S67).
     Throttles(JobNumber, u32) since QUOTAS;
     /// A queue whose head is managed.
     Queue(QueueKey, Cow<'a, ManagedQueue>) since QUOTAS;
-    /// The number of turns taken (S69).
+    /// How often a queue has gone to the back after a start, which orders the turns (S69).
     LastTurn(u64) since QUOTAS;
     /// An event that was stored on format 2 and drops inherited rates.
     NoInheritedRates(Box<str>) since QUOTAS;
@@ -137,13 +137,13 @@ rows! {
     Quota(ScopeNumber, Cow<'a, StoredQuota>) since NAMED_QUOTAS;
     /// A calendar that a quota uses (S83).
     Calendar(Cow<'a, ZoneCalendar>) since NAMED_QUOTAS;
-    /// The gates that a managed head has cleared and keeps (S93).
+    /// The gates that a managed head has waited out, and those that it keeps from later jobs (S93).
     HeadGates(JobNumber, Cow<'a, HeadGates>) since FAIR_SCHEDULING;
-    /// The tag and place of a head in a quota's pool (S95).
+    /// The virtual finish time of a quota's head, and its place among other pools' jobs (S95).
     HeadTag(JobNumber, Tagged) since FAIR_SCHEDULING;
-    /// The clock of a quota's pool at one priority (S95).
+    /// The virtual time of fair queueing in a quota's pool, at one priority (S95).
     ShareClock(ScopeNumber, i8, Cow<'a, ShareClock>) since FAIR_SCHEDULING;
-    /// An account by pool, priority and tenant, and its balance in microseconds (S95).
+    /// What a tenant was charged in a pool at one priority, in microseconds of virtual time (S95).
     ShareAccount((ScopeNumber, i8, Option<Arc<str>>), u64) since FAIR_SCHEDULING;
     /// The number of an audit record whose sender was not an admin (S110).
     NonAdminAudit(u64) since SEPARATE_SENDERS;

@@ -1,7 +1,7 @@
-//! Decides which jobs and servers an API key may use (S58, S59).
+//! Decides which launches, takes and charges an API key may send (S58, S59).
 //!
-//! The HTTP server calls these checks before it proposes. Launches and claims are checked again
-//! when they are applied, because a concurrent command may have taken the id or the server.
+//! The HTTP server checks launches before it proposes. They are checked again when they are applied,
+//! because a concurrent command may have taken the id.
 
 use crate::engine::Pool;
 use crate::engine::jobs::resolve::PendingSpecs;
@@ -67,7 +67,7 @@ impl Pool {
             let allowed = "none, because the key is bound and lacks the `limits` right";
             return Err(InvalidField::new("targets", "targets", allowed));
         }
-        // A retry creates nothing, and must succeed even if the event has changed since.
+        // A repeated launch creates nothing, and must succeed even if the event has changed since.
         if self.is_own_job(key, "id", &launch.id)? {
             return Ok(());
         }

@@ -63,7 +63,7 @@ impl Pool {
         if definition.is_callers(launch) {
             return;
         }
-        // Another key reports the throttles of a worker's job.
+        // The worker's key reports a refusal by the vendor, so the job must carry this key's limit.
         if let Some(max_s) = restrictions.backoff_max_s {
             attributes.retain(|it| !matches!(it, Attribute::BackoffMax(_)));
             attributes.push(Attribute::BackoffMax(max_s));
@@ -84,7 +84,8 @@ impl Pool {
         }
     }
 
-    /// The checks that format 3 adds to a launch. A retry creates nothing, and so passes.
+    /// Checks the key's restrictions, and that the launch may leave the pool that it inherits. A
+    /// repeated launch creates nothing, and so passes.
     pub(super) fn authorize_isolation(
         &self,
         key: &ApiKey,

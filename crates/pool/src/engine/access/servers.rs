@@ -1,4 +1,4 @@
-//! Decides which groups a worker key may give its server (S108).
+//! Decides which servers a worker key may act for, and which groups it may give them (S108).
 //!
 //! Server ids and groups are both targets, so a worker that chose either freely could receive the
 //! jobs of another server.

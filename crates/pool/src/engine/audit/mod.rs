@@ -1,4 +1,4 @@
-//! The audit log: one record for each administrative command that succeeded (S53).
+//! Drafts the audit record of each administrative command. It is stored on success (S53).
 //!
 //! Records are replicated state. The HTTP server names the actor by wrapping a command in
 //! [`Command::By`]. Raft changes the membership itself; [`Command::MembersChanged`] only records it.

@@ -1,4 +1,4 @@
-//! Server lifecycle: online, offline, lost, draining and deleted (S42).
+//! Server lifecycle: defined, online, offline, lost, draining and deleted (S42).
 
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;

@@ -1,4 +1,4 @@
-//! Commands that confirm, complete or cancel an attempt (S14, S48).
+//! Commands that confirm, complete or cancel an attempt, or renew or end a lease (S14, S48).
 
 use crate::engine::Pool;
 use crate::engine::context::{ApplyContext, PendingOutcome};

@@ -1,4 +1,4 @@
-//! Applies what a completion reports: actual costs and throttles (S65, S67).
+//! Applies what a completion reports: actual costs, and a *throttle* by the vendor (S65, S67).
 
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
@@ -100,8 +100,8 @@ impl Pool {
         false
     }
 
-    /// Refunds a surplus or charges an overrun (S65). A cost for a unit leaves out the windows for
-    /// which `all` has one by ID (S81).
+    /// Refunds or charges the difference between an actual cost and its estimate (S65). A cost for a
+    /// unit skips the windows that another cost in `all` names by ID (S81).
     fn settle(&mut self, number: JobNumber, windows: &JobWindows, cost: &Cost, all: &[Cost]) {
         let is_meant = |window: &&JobWindow| {
             let has_own = all.iter().any(|it| *it.window == *window.name);
@@ -168,7 +168,7 @@ impl Pool {
         let retry_after_s = limits.fold(throttle.retry_after_s, u64::min);
         self.jobs
             .log(number, Note::Throttled { retry_after_s }, self.now());
-        // A key that may cause no backoff has 0, which is rejected.
+        // With a `backoff_max_s` of 0, `back_off` rejects the duration, so the job is not requeued.
         let mut is_stored = true;
         for name in names {
             is_stored &= self.back_off(name, retry_after_s, key).is_ok();

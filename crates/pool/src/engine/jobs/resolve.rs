@@ -19,7 +19,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// The specs of earlier launches in a dry run, by job id. Later launches may use them as parents.
+/// The specs of earlier launches in a batch, by job id. Later launches may use them as parents.
 pub(crate) type PendingSpecs = BTreeMap<Box<str>, Arc<JobSpec>>;
 
 /// The definition that a launch refers to.
@@ -87,7 +87,7 @@ pub(crate) struct ResolvedLaunch {
     pub(crate) timeout_s: Option<u64>,
 }
 
-/// Rejects invalid combinations of resolved limits (S4).
+/// Rejects too many limits, and a queue limit without a job, rate or quota limit (S4).
 fn check_resolved(limits: &[SourcedLimit]) -> Result<(), Refusal> {
     let count = limits
         .iter()

@@ -1,4 +1,5 @@
-//! Keeps what a key with `tenants` uses of a quota's shared rates within its tenant's rates (S118).
+//! Keeps a *confined* key, one with `tenants` or `groups`, from using more of a quota's shared rates
+//! than its tenant's rates allow (S118).
 //!
 //! Takes and permits wait for the tenant's rates. Charges and overruns wait for nothing, so they
 //! count in full against the tenant, and against the shared rates only as far as the tenant has room.
@@ -29,7 +30,8 @@ impl Pool {
         stored.is_some_and(|stored| self.is_confined(&stored.key))
     }
 
-    /// Checks that a key with `tenants` cannot use a budget without using its tenant's rate (S118).
+    /// Rejects a confined key's cost that could use up a shared rate without charging its tenant
+    /// (S118).
     ///
     /// # Errors
     /// The first cost that names a window where it must name a unit.

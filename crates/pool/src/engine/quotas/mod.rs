@@ -1,7 +1,7 @@
 //! Named quotas (S78–S86, S90).
 //!
 //! A quota is a pool whose limits come from its row instead of its jobs. Its rates are ordinary
-//! windows and its heads are managed heads, so the scheduler has no other code for it.
+//! windows, and its heads are managed heads, ranked by what their tenants have been charged.
 
 mod borrowing;
 mod calendars;

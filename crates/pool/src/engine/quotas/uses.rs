@@ -152,7 +152,7 @@ impl Pool {
         }
     }
 
-    /// How many takes the counted take with this id was granted (S114).
+    /// How many of the `count` takes that the request with this id asked for were granted (S114).
     #[must_use]
     pub fn takes_granted(&self, id: &str) -> Option<u32> {
         self.granted(self.jobs.holder_of_id(id, &self.header)?)
@@ -196,7 +196,7 @@ impl Pool {
         self.charge_start(job, context);
     }
 
-    /// Takes open windows without being jobs, so they have the bounds of S72.
+    /// The limit on jobs does not bound takes, so limit their windows and history rows (S72).
     fn check_window_room(&self, job: &Applicant) -> Result<(), Refusal> {
         self.gates().needs_of(job).try_for_each(|need| {
             self.windows
@@ -222,7 +222,7 @@ impl Pool {
     }
 }
 
-/// Leaves out the timeout, which a repeat may change (S86).
+/// Identifies a request, without its timeout, which a repeat may change (S86).
 fn fingerprint(request: &QuotaUse, count: Option<u32>) -> u64 {
     let hash = hash_of(&QuotaUse {
         timeout_s: 0,

@@ -1,4 +1,4 @@
-//! Carries a quota's windows over an edit, and resets them (S78, S82).
+//! Carries what a quota's windows have counted over an edit, and lists them for a reset (S78, S82).
 
 use crate::engine::Pool;
 use crate::model::id::QuotaWindow;

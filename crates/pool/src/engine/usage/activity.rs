@@ -156,7 +156,7 @@ impl Pool {
             let units = &units[..count];
             self.record(job.pool, when, &Activity { units, ..activity });
         } else {
-            // Only a pool with a rate has costs (S62).
+            // A cost can name the pool only if the pool has a rate. Otherwise a start counts 1 (S62).
             let name = job
                 .interned
                 .pool_rate

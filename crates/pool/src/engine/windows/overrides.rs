@@ -11,7 +11,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 impl Pool {
-    /// `large_count` replaces the override's own count (S68).
+    /// `large_count` replaces the override's own count, which has only 32 bits (S68).
     pub(crate) fn put_override(
         &mut self,
         name: &str,

@@ -34,7 +34,8 @@ impl Pool {
         Ok(Outcome::Done)
     }
 
-    /// Gives a job's settings to those of its buckets' windows that only takes use (S89).
+    /// Gives a job's settings to those of its buckets' windows that only takes have used, so that a
+    /// take cannot set the limit for jobs (S89).
     pub(crate) fn claim_take_windows(&mut self, job: &Applicant) {
         for (name, settings) in job.interned.buckets() {
             if let Some((scope, window)) = self.windows.window_of_takes(name, &self.header) {

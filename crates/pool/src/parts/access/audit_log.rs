@@ -1,4 +1,4 @@
-//! Stores audit records. Only an admin's record can displace another admin's (S53, S110).
+//! Stores audit records. From format 3, only an admin's record displaces an admin's (S53, S110).
 
 use crate::model::access::Role;
 use crate::model::audit::{

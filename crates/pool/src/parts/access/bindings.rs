@@ -51,7 +51,8 @@ impl ApiKey {
         shared_key(limit).is_some_and(|name| self.lists_key(name))
     }
 
-    /// Inherited rate keys do not count, because unrelated events share them.
+    /// Whether the key lists the capacity key or quota of these limits. Inherited rate keys do not
+    /// count, because unrelated events share them.
     pub(crate) fn has_pool_of(&self, limits: &[SourcedLimit]) -> bool {
         limits
             .iter()

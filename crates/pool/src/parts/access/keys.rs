@@ -69,7 +69,8 @@ impl Access {
         self.tables.key_restrictions.get(key?)?.backoff_max_s
     }
 
-    /// Otherwise an unbound key could take the server while its worker restarts.
+    /// Whether another owner's key is bound to the server. Without this check, an unbound key could
+    /// take the server while its worker restarts.
     pub(crate) fn is_reserved_from(&self, key: &ApiKey, server: &str) -> bool {
         self.keys("")
             .any(|it| it.key.server.as_deref() == Some(server) && it.key.owner != key.owner)

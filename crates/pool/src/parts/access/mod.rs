@@ -1,7 +1,7 @@
 //! API keys, ended browser sessions and the audit log.
 //!
-//! This part knows who a key is. What a key may do also depends on jobs, servers and definitions, so
-//! `engine/access` decides that.
+//! This part knows who a key is, and what its role and bindings allow. The checks that also depend on
+//! jobs, servers and definitions are in `engine/access`.
 
 mod audit_log;
 mod bindings;
@@ -25,7 +25,8 @@ pub(crate) use bindings::leaves_limits;
 /// Invariants:
 /// - No two keys have the same secret, and none has that of a recently revoked key.
 /// - A key's restrictions and ended sessions are removed with the key.
-/// - Admins and other senders each have at most `AUDIT_RECORDS_MAX` audit records.
+/// - Admins and other senders each have at most `AUDIT_RECORDS_MAX` audit records. Records from
+///   before format 3 all count as admins'.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     tables: AccessTables,

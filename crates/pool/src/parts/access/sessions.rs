@@ -8,7 +8,7 @@ use crate::parts::access::Access;
 use alloc::boxed::Box;
 
 impl Access {
-    /// The generation that a new session of this key gets.
+    /// The generation that a new session of this key gets. Sessions of earlier ones have ended.
     pub(crate) fn session_generation(&self, key: &str) -> u64 {
         let ended = self.tables.ended_sessions.find(key);
         ended.map_or(0, |it| it.generation)
@@ -39,7 +39,7 @@ impl Access {
             .unwrap_or_default();
         ended.ends.retain(|it| *it > now && *it != ends_at);
         ended.ends.push(ends_at);
-        // Forgetting a session would revive it.
+        // Forgetting one ended session would revive it, so end all sessions of the key instead.
         if ended.ends.len() > ENDED_SESSIONS_MAX {
             ended.generation += 1;
             ended.ends.clear();

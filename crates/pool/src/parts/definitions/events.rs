@@ -66,7 +66,7 @@ impl Definitions {
             .map_or(&[], |list| list)
     }
 
-    /// Whether an event keeps the `rate` limits of later places in S7 (S73).
+    /// Whether an event inherits the `rate` limits of its node, category and settings (S7, S73).
     pub(crate) fn inherits_rates(&self, event: &str) -> bool {
         !self
             .event_attributes(event)

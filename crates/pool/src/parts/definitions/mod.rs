@@ -1,7 +1,8 @@
 //! What admins define: events, categories, quotas and the calendars of their periods.
 //!
 //! The settings are edited here too, although the header stores them. A job copies its event's limits
-//! when it is launched, but reads its quota's at every check, so only a quota's edit reaches queued jobs.
+//! once, at launch or when it is first due. It reads its quota's at every check, so only a quota's
+//! edit changes the limits of queued jobs.
 
 mod calendars;
 mod events;

@@ -67,7 +67,7 @@ impl Definitions {
     }
 }
 
-/// Drops the `rate` limits of all places after `last` (S73).
+/// Drops the `rate` limits of all sources with a lower precedence than `last` (S73).
 fn drop_rates_after(last: Source, limits: &mut Vec<SourcedLimit>) {
     limits.retain(|it| it.source <= last || !matches!(it.limit.kind, LimitKind::Rate(_)));
 }

@@ -120,7 +120,7 @@ impl Definitions {
         )))
     }
 
-    /// Rejects another length for a quota's fixed window.
+    /// Rejects an override of the length of a quota's fixed window, which would end it early.
     pub(crate) fn check_override_length(&self, id: &str, sizes: &Override) -> Result<(), Refusal> {
         let settings = self.quota_rate_of(id).map(|rate| rate.settings());
         match settings.zip(sizes.window_s) {

@@ -32,8 +32,10 @@ pub(crate) use changes::ServerChange;
 /// Invariants:
 /// - `capacity` reflects every server's row, because load, liveness and groups change only in
 ///   [`Fleet::apply`].
-/// - A server that registered itself has an expiry row, which has a time exactly while it is idle.
-/// - Reserved weight counts as load. Waiters stores the reservations, and repeats them after a restore.
+/// - A server that registered itself has an expiry row until an admin edits or drains it. The row has
+///   a time exactly while the server is offline without jobs.
+/// - Reserved weight lowers the room in `capacity`, but is not in the server's row. Waiters stores
+///   the reservations, and repeats them after a restore.
 #[derive(Debug, Default)]
 pub(crate) struct Fleet {
     tables: FleetTables,
@@ -68,7 +70,7 @@ impl Fleet {
         found.ok_or_else(|| Refusal::unknown_server(id))
     }
 
-    /// Looks up a server, and checks that the incarnation is current (S42).
+    /// Looks up a server, and rejects a sender that is not the current run of its worker (S42).
     pub(crate) fn check_incarnation(&self, holder: &Holder) -> Result<ServerNumber, Refusal> {
         let (number, server) = self.server_named(&holder.server)?;
         if server.incarnation.as_ref() == Some(&holder.incarnation) {

@@ -1,4 +1,4 @@
-//! The stored rows of this part. Everything else in it is derived from them.
+//! The stored rows of this part. Everything else in it, except reservations, is derived from them.
 
 use crate::collections::table::Table;
 use crate::model::access::GroupSource;

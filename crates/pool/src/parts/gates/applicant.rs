@@ -21,9 +21,9 @@ pub(crate) struct Applicant {
     pub(crate) queue: QueueKey,
     /// The job's sort key in its queue.
     pub(crate) order: u64,
-    /// Whether the job was requeued (S15).
+    /// Whether the job was requeued or retried, which exempts it from queue limits and `skip` (S15).
     pub(crate) is_requeued: bool,
-    /// The quota that governs the job (S80).
+    /// The quota of the job's pool, whose limits replace the job's own concurrency and rate (S80).
     pub(crate) quota: Option<Arc<StoredQuota>>,
     /// False if its queue timeout is 0 (S88).
     pub(crate) may_wait: bool,
@@ -45,7 +45,7 @@ impl Applicant {
         !matches!(self.queue.owner, QueueOwner::Takes(_))
     }
 
-    /// Moves the job to the queue of takes if its attributes name a lender (S115).
+    /// Moves a job that borrows another's slot to the queue of takes, which needs no slot (S115).
     pub(crate) fn with_attributes(mut self, attributes: &[Attribute]) -> Self {
         if find_attribute!(attributes, Borrows).is_some() {
             // Behind jobs that wait for a slot, it would wait for its own lender.
@@ -54,7 +54,7 @@ impl Applicant {
         self
     }
 
-    /// Whether the job may be a managed head whatever else waits (S64, S80).
+    /// Whether the job has launch options, such as a cost or tenant, or a quota (S64, S80).
     pub(crate) fn is_ranked(&self) -> bool {
         self.options.is_some() || self.quota.is_some()
     }

@@ -39,7 +39,7 @@ impl Applicant {
         let overridden = overridden.map(u64::from);
         match &self.quota {
             None => overridden.or(Some(self.interned.rules.amount.into()).filter(|it| *it > 0)),
-            // A pause stops even work that needs no slot (S86).
+            // An override of 0 pauses the quota, which stops even work that needs no slot (S86).
             Some(_) if !self.needs_slot() => overridden.filter(|amount| *amount == 0),
             Some(stored) => {
                 let max = overridden.or(stored.quota.max)?;
@@ -93,14 +93,14 @@ impl<'a> Gates<'a> {
         }
     }
 
-    /// Checks the slot and rates of a governed job's tenant. They come first, so that a tenant at
+    /// Checks the per-tenant slots and rates of the job's quota. They come first, so that a tenant at
     /// its own limit holds no shared gate (S84).
     fn check_tenant_gates(self, job: &Applicant, at: Instant) -> Result<(), Blocked> {
         if !self.has_tenant_slot(job) {
             return Err(self.blocked_at(job, Gate::TenantSlot));
         }
         let closed = self.closed_tenant_rates(job, at).next();
-        // The pool's rate stands in for one without a scope.
+        // An unused tenant rate has no scope to name, so report the pool's rate instead.
         let gate = closed.map(|need| Gate::Rate(need.scope.unwrap_or(job.pool)));
         gate.map_or(Ok(()), |gate| Err(self.blocked_at(job, gate)))
     }
@@ -168,7 +168,7 @@ impl<'a> Gates<'a> {
         }
     }
 
-    /// Whether `opening_for` is `at`.
+    /// Whether `opening_for` is `Open`.
     pub(crate) fn is_open_for(self, job: &Applicant, scope: ScopeNumber, at: Instant) -> bool {
         match self.cost_at(job, scope) {
             _ if self.exceeds_quota_at(job, scope) => false,
@@ -200,7 +200,8 @@ impl<'a> Gates<'a> {
         }
     }
 
-    /// A count of 0 blocks every job, so the first one may as well hold the gate.
+    /// Whether the cost cannot fit until an override or the quota changes, so the job must not hold
+    /// the gate. A count of 0 blocks every job, so there the first one may as well hold it.
     pub(crate) fn is_oversized_at(self, job: &Applicant, number: ScopeNumber) -> bool {
         if self.is_quota_window(job, number) {
             return self.exceeds_quota_at(job, number);
@@ -209,7 +210,8 @@ impl<'a> Gates<'a> {
         count.is_some_and(|count| count > 0 && self.cost_at(job, number) > Some(count))
     }
 
-    /// Whether a queued job is aborted at this gate (S15, S20, S96).
+    /// Whether a rate in `skip` mode aborts this queued job. It spares a requeued job, and from
+    /// format 3 any job while the rate has a backoff (S15, S20, S96).
     pub(crate) fn skips_head(self, job: &Applicant, blocked: Blocked) -> bool {
         blocked.mode == Some(Mode::Skip)
             && !job.is_requeued

@@ -38,7 +38,7 @@ impl Need<'_> {
         Need { priority, ..self }
     }
 
-    /// The units that must stay unused (S85).
+    /// The units that work of negative priority must leave for others. Otherwise 0 (S85).
     pub(crate) fn reserve(&self, sizes: RateOverride) -> u64 {
         let capacity = self.rate.settings().under(sizes).capacity();
         let reserve = self.quota.reserve(capacity, self.priority);
@@ -140,7 +140,7 @@ impl<'a> Gates<'a> {
         job.quota.is_some() && (scope == job.pool || is_bucket())
     }
 
-    /// Whether a governed job can never pass this gate as things stand (S81).
+    /// Whether the job's cost and reserve exceed the whole capacity of this rate of its quota (S81).
     pub(super) fn exceeds_quota_at(self, job: &Applicant, scope: ScopeNumber) -> bool {
         let need = job.quota.as_ref().and_then(|_| self.need_at(job, scope));
         need.is_some_and(|need| {
@@ -181,8 +181,8 @@ impl<'a> Gates<'a> {
         self.applicant(number).and_then(windows).unwrap_or_default()
     }
 
-    /// The units that the job needs left in its pool's window or one of its buckets: its cost, and
-    /// any reserve (S85). `None` if it has no rate there (S34).
+    /// The units that the job needs left in its pool's window or one of its buckets: its cost, plus
+    /// the reserve at a negative priority (S85). `None` if it has no rate there (S34).
     pub(crate) fn cost_at(self, job: &Applicant, scope: ScopeNumber) -> Option<u64> {
         if self.is_quota_window(job, scope) {
             let need = self.need_at(job, scope)?;

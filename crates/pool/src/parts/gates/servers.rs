@@ -17,7 +17,7 @@ impl<'a> Gates<'a> {
             .pick(&self.server_request(interned, place))
     }
 
-    /// The server for a job that has failed before, if that limits the choice (S76).
+    /// Prefers a server on which the job has not failed. With `None`, the usual pick stands (S76).
     pub(crate) fn server_for_retry(self, job: &Applicant, place: u64) -> Option<ServerNumber> {
         let failed_on = &self.jobs.past_attempts_of(job.number())?.failed_on;
         let request = self.server_request(&job.interned, place);

@@ -44,7 +44,7 @@ impl Jobs {
         let job = self.get(number)?;
         let interned = self.interner.get(job.terms)?;
         let (result, attributes) = (JobResult::of(job), self.attributes(number));
-        // Finished takes and duplicates are kept only for their idempotency (S86, S101).
+        // Finished takes and duplicates are kept only to answer a repeated request (S86, S101).
         if result.is_some()
             && (interned.is_take || find_attribute!(attributes, DuplicateOf).is_some())
         {

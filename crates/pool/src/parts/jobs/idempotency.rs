@@ -53,7 +53,8 @@ impl Jobs {
             .filter(|row| self.holds_id(*row, header.now(), header))
     }
 
-    /// A job that is retained beyond `retention_s` does not keep others from using its id (S98).
+    /// Whether the row still reserves its id. A worker's job that did not succeed may be kept beyond
+    /// `retention_s`, but its id is free from then on (S98).
     pub(crate) fn holds_id(&self, row: JobNumber, at: Instant, header: &Header) -> bool {
         let Some(job) = self.job_behind(row).and(self.get(row)) else {
             return false;

@@ -20,7 +20,7 @@ impl Jobs {
         }
     }
 
-    /// Does nothing if the job has no caller lease (S41).
+    /// Records that the leader has heard from the job's caller, if the job has a lease (S41).
     pub(crate) fn renew_caller_lease(&mut self, number: JobNumber, header: &Header) {
         let (now, takeovers) = (header.now(), header.takeovers);
         let is_leased = self.get(number).is_some_and(|it| it.lease.is_some());

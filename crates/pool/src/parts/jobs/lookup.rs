@@ -56,7 +56,7 @@ impl Jobs {
         self.tables.job_origins.get(&job)?.owner.as_deref()
     }
 
-    /// The job with this id, or the one that the launch with this id joined (S101).
+    /// The job with this id, or the one that the launch with this id joined by `dedup_key` (S101).
     pub(crate) fn number_of_job(&self, id: &str) -> Option<JobNumber> {
         self.job_behind(self.row_with_id(id)?)
     }

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! This part records each step, and decides none but eviction. `queued` is also the state of a job
-//! between two steps of one command. Waiters knows whether it is really in a queue.
+//! between two steps of one command. Waiters knows whether it is really in a queue. Receipts, such as
+//! that of a take which passed at once, are inserted as `ended`.
 
 mod dedup_keys;
 mod filters;

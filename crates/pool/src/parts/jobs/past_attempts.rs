@@ -8,7 +8,7 @@ use crate::parts::jobs::Jobs;
 use alloc::sync::Arc;
 
 impl Jobs {
-    /// How often a job was requeued by a throttle (S67).
+    /// How often a job was requeued because the vendor refused it (S67).
     pub(crate) fn throttles(&self, job: JobNumber) -> u32 {
         self.tables.throttles.get(&job).copied().unwrap_or(0)
     }
@@ -64,7 +64,8 @@ impl Jobs {
     }
 
     pub(crate) fn link_to_rerun(&mut self, original: JobNumber, rerun: JobNumber) {
-        // Admission may still abort a job whose window only takes had used (S89).
+        // Admission may abort the rerun despite the earlier check, because it first gives the job's
+        // settings to windows that only takes had used (S89).
         let admitted = self
             .get(rerun)
             .filter(|job| !matches!(job.state, State::Ended(_)));

@@ -14,7 +14,8 @@ use crate::parts::jobs::index::finished::Ending;
 use crate::parts::jobs::index::sizes::Sizes;
 use crate::schema::header::Header;
 
-/// Dropped jobs displace failures until they are one in this many finished jobs (S98).
+/// Cancelled, rejected and skipped jobs are evicted before failures once they exceed one in this many
+/// finished jobs (S98).
 const DROPPED_SHARE: usize = 10;
 
 impl Jobs {

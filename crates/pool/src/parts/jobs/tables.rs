@@ -34,7 +34,7 @@ tables! {
         write |key, row| (*key, Cow::Borrowed(row)),
         read (key, params.into_owned());
 
-    /// The key of the parameters that a job inherited. Such a job has no [`Row::Params`].
+    /// The key of the parameters that a job inherited. Such a job has no `Row::Params`.
     params_keys: PagedTable<JobNumber, u64> as ParamsKey(job, key),
         write |job, key| (*job, *key),
         read (job, key);
@@ -54,7 +54,7 @@ tables! {
         write |job, options| (*job, Arc::clone(options)),
         read (job, options);
 
-    /// How often a job was requeued by a throttle (S67).
+    /// How often a job was requeued because the vendor refused it (S67).
     throttles: PagedTable<JobNumber, u32> as Throttles(job, count),
         write |job, count| (*job, *count),
         read (job, count);

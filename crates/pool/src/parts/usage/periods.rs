@@ -185,7 +185,7 @@ impl Usage {
             }
         }
         for _ in 0..SERIES_SWEPT_MAX {
-            // Deleted quotas can exceed the limit.
+            // The series of a deleted quota joins the others, which can put them over their limit.
             let horizon = if self.index.others.len() > OTHER_SERIES_MAX {
                 idle_horizon(now)
             } else {

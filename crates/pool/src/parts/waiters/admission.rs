@@ -51,7 +51,8 @@ impl WaitersView<'_> {
         let own_queue = job.interned.rules.queue;
         let is_at_wait =
             |blocked: Blocked| self.gates.mode_at(job, blocked.gate) == Some(Mode::Wait);
-        // Behind a head, the rate may be open for this job but not for the head's cost (S64).
+        // The rate may be open for this job but not for a costlier head in front of it, so `wait`
+        // mode at the head's gate counts too (S64).
         let chooses_to_wait = own_queue.is_some()
             || job.interned.names_quota
             || blocked.or_else(&mut head_blocker).is_some_and(is_at_wait);

@@ -178,7 +178,7 @@ impl WaitersView<'_> {
         let managed = &self.waiters.managed;
         match managed.first_in(pool) {
             Some(head) => Some((head.rank.job, managed.awaited_gate(head))),
-            // A job with its own pool waits behind an earlier job of its tenant (S69).
+            // A tenant's one-job pools share a queue, so its head may be in another pool (S69).
             None => Some((
                 job_of(self.waiters.scopes.get(&pool)?.tenant_jobs.first()?),
                 Gate::Due,

@@ -1,9 +1,9 @@
 //! The queues, and the choice of which queued job to look at next (S19, S20).
 //!
-//! A pool has a queue for each tenant and one for jobs without a tenant, and the same again for takes.
-//! A queue is sorted by *order*, one integer made of priority and launch number. Only its first job,
-//! the *head*, is ever evaluated. A head is *due* if it awaits evaluation. Otherwise it waits for one
-//! gate, and becomes due when that gate opens. So no command scans the backlog.
+//! A pool has a queue for each tenant and one for jobs without a tenant, and the same again for
+//! takes. A queue is sorted by *order*, one integer made of priority and launch number. Of the queued
+//! jobs, only the first, the *head*, is evaluated. A head is *due* if it awaits evaluation. Otherwise
+//! it waits for one gate, and becomes due when that opens. So no pass scans the backlog.
 //!
 //! There are two schedulers, and both must stay because released logs replay through them:
 //!
@@ -107,7 +107,7 @@ pub(crate) struct Waiters {
 struct ScopeWaiters {
     /// The orders of queued jobs without a tenant.
     queue: Ranked,
-    /// The orders of queued jobs with a tenant, and of takes.
+    /// The orders of queued jobs with a tenant, of takes, and of jobs that borrow a slot.
     tenant_jobs: Ranked,
     /// The number of tenant queues that the pool owns.
     tenants: u64,

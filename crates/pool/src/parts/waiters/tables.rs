@@ -1,4 +1,4 @@
-//! The stored rows of this part. Everything else in it is derived from them.
+//! The stored rows of this part. Its indexes also derive from the rows of jobs and scopes.
 
 use crate::collections::table::Table;
 use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
@@ -23,27 +23,27 @@ tables! {
         write |key, row| (key.clone(), Cow::Borrowed(row)),
         read (key, queue.into_owned());
 
-    /// The number of turns taken (S69).
+    /// How often a queue has gone to the back after a start, which orders the turns (S69).
     last_turn: Table<(), u64> as LastTurn(turn),
         write |(), turn| (*turn),
         read ((), turn);
 
-    /// The gates that a managed head has cleared and keeps (S93).
+    /// The gates that a managed head has waited out, and those that it keeps from later jobs (S93).
     head_gates: Table<JobNumber, HeadGates> as HeadGates(job, gates),
         write |job, row| (*job, Cow::Borrowed(row)),
         read (job, gates.into_owned());
 
-    /// The tag and place of a head in a quota's pool (S95).
+    /// The virtual finish time of a quota's head, and its place among other pools' jobs (S95).
     head_tags: Table<JobNumber, Tagged> as HeadTag(job, tagged),
         write |job, row| (*job, *row),
         read (job, tagged);
 
-    /// The clock of a quota's pool at one priority (S95).
+    /// The virtual time of fair queueing in a quota's pool, at one priority (S95).
     share_clocks: Table<(ScopeNumber, i8), ShareClock> as ShareClock(pool, priority, clock),
         write |(pool, priority), row| (*pool, *priority, Cow::Borrowed(row)),
         read ((pool, priority), clock.into_owned());
 
-    /// An account by pool, priority and tenant, and its balance in microseconds (S95).
+    /// What a tenant was charged in a pool at one priority, in microseconds of virtual time (S95).
     share_accounts: Table<(ScopeNumber, i8, Option<Arc<str>>), u64> as ShareAccount(key, balance),
         write |key, balance| (key.clone(), *balance),
         read (key, balance);

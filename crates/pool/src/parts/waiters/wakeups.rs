@@ -129,7 +129,7 @@ impl Waiters {
             .extend(reserver.map(|head| head.job));
     }
 
-    /// Has a tenant's heads rechecked, because one of its own gates may have closed (S84).
+    /// Rechecks a tenant's heads, which must give up shared gates if it is now at its limit (S84).
     pub(crate) fn recheck_tenant(&mut self, pool: ScopeNumber, tenant: &Arc<str>) {
         for key in queues_of(pool, Some(tenant)) {
             let waiting = self
@@ -147,7 +147,7 @@ impl Waiters {
 impl WaitersView<'_> {
     /// When a rate opens for the plain head with this order and pool, apart from any hold.
     fn waiter_opening(self, scope: ScopeNumber, (order, pool): (u64, ScopeNumber)) -> Opening {
-        // A head without a rate waits at its pool's rate gate during a backoff (S66).
+        // A backoff stops every job of the pool, including jobs that have no rate (S66).
         let own = (scope == pool).then(|| self.gates.applicant(job_of(order)));
         match own.flatten() {
             Some(head) => self
@@ -160,7 +160,7 @@ impl WaitersView<'_> {
         }
     }
 
-    /// Plain heads pass a rate only if their order is below the result (S64).
+    /// The order from which plain heads must wait behind the rate's holder, if it blocks any (S64).
     pub(super) fn hold_bound(self, scope: ScopeNumber) -> Option<u64> {
         let holder = self.blocking_holder(scope, 1, self.gates.header.now())?;
         Some(holder.rank.order_bound())

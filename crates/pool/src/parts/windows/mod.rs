@@ -13,7 +13,8 @@
 //! | `backoffs` | Closes a scope until a time, whatever its window has left |
 //!
 //! A charge is never refused: the caller asks first, unless it reports use that has already happened.
-//! This part does not know who waits. After any change, the caller tells the scheduler.
+//! This part stores a pool's plain head, but wakes nobody: after any change, the caller tells the
+//! scheduler.
 
 mod backoffs;
 mod charges;

@@ -55,7 +55,7 @@ impl Windows {
         Some((number, self.live_window(number, self.scope(number)?, now)?))
     }
 
-    /// The open window of a bucket, if the next job's settings will replace its own.
+    /// The open window of a bucket that only takes have used. A job's settings replace its own.
     pub(crate) fn window_of_takes(
         &self,
         bucket: &str,
@@ -67,8 +67,8 @@ impl Windows {
         is_replaced.then(|| self.named_window(bucket, header.now()))?
     }
 
-    /// When the scope's rate next allows a start of this cost. Without a window, the job's own
-    /// rate applies, which fits its cost unless overridden (S62).
+    /// When the scope's rate next allows a start of this cost. Without a window, only an override or
+    /// backoff blocks it, since the cost was checked against the job's own rate (S62).
     pub(crate) fn rate_opening(&self, number: ScopeNumber, cost: u64, at: Instant) -> Opening {
         let Some(scope) = self.scope(number) else {
             return Opening::Open;
@@ -84,7 +84,7 @@ impl Windows {
         opening.not_before(self.backoff_of(number, at))
     }
 
-    /// Whether `rate_opening` is `at`, which is cheaper to tell than a later time.
+    /// Whether `rate_opening` is `Open`, which is cheaper to tell than a later time.
     pub(crate) fn is_rate_open(&self, number: ScopeNumber, cost: u64, at: Instant) -> bool {
         let Some(scope) = self.scope(number) else {
             return true;

@@ -20,7 +20,7 @@ impl Windows {
         self.scope(self.number(name)?)?.sizes.as_ref()
     }
 
-    /// The count of a pool's or bucket's override, which [`Override::count`] may not hold (S68).
+    /// The full count of a pool's or bucket's override. [`Override::count`] has only 32 bits (S68).
     pub(crate) fn override_count(&self, name: &str) -> Option<u64> {
         self.named_rate_override(name).count
     }

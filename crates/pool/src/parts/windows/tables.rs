@@ -24,12 +24,12 @@ tables! {
         write |(window, at), starts| (*window, *at, *starts),
         read ((window, at), starts);
 
-    /// The units of a [`Row::Run`] that exceed 32 bits.
+    /// The units of a `Row::Run` that exceed 32 bits.
     history.large_runs as LargeRun(window, at, units),
         write |(window, at), units| (*window, *at, *units),
         read ((window, at), units);
 
-    /// The count that replaces that of a scope's override (S68).
+    /// The 64-bit count that replaces the 32-bit one of a scope's override (S68).
     large_overrides: Table<ScopeNumber, u64> as LargeOverride(scope, count),
         write |scope, count| (*scope, *count),
         read (scope, count);

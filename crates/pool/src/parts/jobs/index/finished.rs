@@ -1,4 +1,4 @@
-//! Finished jobs by tier and end time (S47, S98).
+//! Finished jobs by end time and by tier, which decides how long they are kept (S47, S98).
 
 use crate::collections::sorted::SortedSet;
 use crate::model::job::JobNumber;

@@ -149,7 +149,8 @@ impl<'a> WaitersView<'a> {
         let capacity = match (self.gates.need_at(job, number), window) {
             (Some(need), _) => need.rate.settings().under(sizes).capacity(),
             (None, Some(window)) if used > 0 => window.settings.under(sizes).capacity(),
-            // An unused window admits any cost that its override allows (S62).
+            // An unused window admits any cost, even above its capacity, up to an override's count
+            // (S62).
             (None, _) => sizes.count.unwrap_or(u64::MAX),
         };
         let left = capacity.checked_sub(used + self.gates.reserve_at(job, number, priority));

@@ -1,7 +1,7 @@
 //! Stores and indexes managed heads: those with a cost or quota, and those that take turns (S64).
 //!
 //! A queue's row has its head, that head's gate and its turns. The head may also have rows for its
-//! tag (S95) and for the gates that it has cleared (S93). Everything else is an index.
+//! fair-queueing tag (S95) and for the gates that it has waited out (S93). The rest is an index.
 
 use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
@@ -111,7 +111,7 @@ impl Scheduler<'_> {
         self.waiters.tables.head_gates.remove(&job);
     }
 
-    /// Indexes all heads again, because format 3 divides their gates differently (S91).
+    /// Indexes all heads again, because from format 3 a pool's slots and window are held apart (S91).
     pub(crate) fn reindex_heads(&mut self) {
         let queues: Vec<ManagedQueue> = self
             .waiters

@@ -3,8 +3,9 @@
 //! Only the first head that a gate blocks waits for it, and *holds* it. Later heads that need the
 //! gate stay due, and are not evaluated unless they pass the hold (see `backfill`).
 //!
-//! A head normally holds that one gate, so it keeps nothing idle. It holds more only once it has gone
-//! round in a circle, which is what starvation looks like.
+//! A head normally holds that one gate, so it leaves nothing idle. It *clears* the gate when that
+//! opens for it. Being sent back to a gate that it cleared earlier is what starvation looks like, so
+//! the head then also holds, or *keeps*, others that it has cleared.
 
 use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
@@ -109,7 +110,8 @@ impl Scheduler<'_> {
         last_to_open(others).unwrap_or(first)
     }
 
-    /// What a head keeps while it waits for `gate` (S93).
+    /// The cleared gates that a head keeps if it is sent back to `gate`: all others while it waits
+    /// for a rate, and only a server while it waits for a slot (S93).
     fn resources_to_keep(&self, job: &Applicant, rank: Rank, gate: Gate) -> Vec<Resource> {
         let Some((HeadGates { cleared, .. }, awaited)) = self
             .waiters
@@ -203,7 +205,7 @@ impl Scheduler<'_> {
         self.set_status(job, Status::Due, Vec::new());
     }
 
-    /// Makes a head due because of this gate, which is contended if the head waited for it (S70).
+    /// Makes a head due. If it waited for this gate, notes that in `Contended` (S70).
     pub(in crate::parts::waiters) fn wake_managed(&mut self, job: JobNumber, gate: Gate) {
         if let Some(Status::Holds(awaited, resource)) =
             self.waiters.managed.get(job).map(|it| &it.status)
@@ -271,7 +273,8 @@ impl WaitersView<'_> {
         }
     }
 
-    /// Whether a holder is due although its gate is still closed (S84, S93, S94).
+    /// Whether a holder must let go although its gate is still closed: it keeps other gates idle
+    /// during a backoff, its tenant is at a limit, or it must pick a server again (S84, S93, S94).
     fn must_release(self, head: &ManagedHead) -> bool {
         let Status::Holds(gate, _) = head.status else {
             return false;

@@ -21,7 +21,7 @@ pub(crate) enum Status {
     Due,
     /// It waits for this gate, and holds back later heads.
     Holds(Gate, Resource),
-    /// Its cost exceeds this rate's override (S62).
+    /// Its cost cannot fit this rate until an override or quota changes, so it holds nothing (S62).
     Oversized(ScopeNumber),
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct ManagedHead {
     pub(crate) status: Status,
     /// The slots and rates that it holds besides the awaited gate (S93).
     pub(crate) kept: Vec<(Gate, Resource)>,
-    /// When a head that it holds back may come to fit (S92).
+    /// When time alone may let a later head pass one of its holds (S92).
     pub(crate) next_fit: Option<Instant>,
 }
 
@@ -76,7 +76,8 @@ pub(crate) struct ManagedHeads {
     pub(in crate::parts::waiters) contended: Contended,
 }
 
-/// The shared gates that woke their holder during the current entry (S70).
+/// The buckets and server gate that woke their holder during the current entry. A start through one
+/// of them also uses the turn of the tenant's other queues that compete for it (S70).
 #[derive(Debug, Default)]
 pub(crate) struct Contended {
     buckets: SortedSet<Arc<str>>,
@@ -263,7 +264,8 @@ impl ManagedHeads {
         self.reservations.iter().copied()
     }
 
-    /// The places of the nearest heads of a quota and priority with a lower and a higher tag (S95).
+    /// The places of the nearest heads of a quota and priority with a lower and a higher tag. A new
+    /// head is placed between them, so that ranks follow tags (S95).
     pub(crate) fn places_around(
         &self,
         key: (ScopeNumber, i8),

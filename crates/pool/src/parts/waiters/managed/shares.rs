@@ -1,8 +1,10 @@
 //! Ranks the heads of a quota by what their tenants have been charged (S95).
 //!
-//! This is self-clocked fair queueing. A head's tag is the virtual time at which its tenant will have
-//! paid for it, and the lowest tag goes first. A job pays before it starts, so a tenant that sends
-//! one request at a time gets the same share as one with a backlog, and needs no row in between.
+//! This is self-clocked fair queueing. A job's *share* is the time that the quota needs to supply its
+//! cost, and a tenant's *account* sums its shares. A head's *tag* is the account plus its own share.
+//! The lowest tag goes first, and its start advances the *clock*, at which new accounts open. A job
+//! pays before it starts, so a tenant that sends one request at a time gets as much as one with a
+//! backlog, and needs no row in between.
 
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::QuotaRate;

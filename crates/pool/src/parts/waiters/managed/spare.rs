@@ -28,7 +28,7 @@ impl Size {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Spare {
     pub(crate) normal: Option<Size>,
-    /// For negative priorities, which leave a reserve (S85). At most `normal`.
+    /// For negative priorities, which must leave the quota's reserve unused (S85). At most `normal`.
     pub(crate) low: Option<Size>,
 }
 

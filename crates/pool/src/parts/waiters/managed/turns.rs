@@ -44,7 +44,8 @@ impl Scheduler<'_> {
         }
     }
 
-    /// The tenant's other queues that compete for a contended gate that the start used (S70).
+    /// The tenant's other queues that compete for a scarce bucket or server that the start used. They
+    /// go to the back too, so that using more pools gains a tenant no more turns (S70).
     fn queues_sharing_turn(&self, started: &Applicant, rank: Rank) -> Option<Vec<QueueKey>> {
         let tenant = started.queue.tenant.as_ref()?;
         let managed = &self.waiters.managed;

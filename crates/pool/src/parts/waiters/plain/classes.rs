@@ -4,13 +4,13 @@
 //! and its weight. Heads that agree on these form a class. If 100,000 heads wait for a bucket and a
 //! scarce server, the scheduler evaluates only the first of each class.
 //!
-//! A class keeps its heads in S19 order, divided into segments of consecutive heads that wait for
-//! the same gate. Segments are stored rows, because the heads' own rows do not record the gate. At
-//! each gate, the first head represents the class (`register_class`). A reset or override
+//! A class keeps its heads by priority and launch order (S19), in segments of consecutive heads that
+//! wait for the same gate. Segments are stored rows, because the heads' own rows do not record the
+//! gate. At each gate, the first head represents the class (`register_class`). A reset or override
 //! makes all its heads at that gate due in the same entry (`wake_rate_waiters`).
 //!
-//! Invariant: a head in a class has its own gates open, and its event exists. A charge, backoff
-//! or override in its pool (`recheck_own_gates`) or an event deletion (`detach_event_heads`)
+//! Invariant: a head in a class has its own gates open, and its event exists. A start, overrun,
+//! backoff or override in its pool (`recheck_plain_head`) or an event deletion (`detach_event_heads`)
 //! can break this. The head then waits alone at the same gate until its next evaluation.
 //!
 //! With two or more buckets, a class can have one segment per head, and each moves separately. With

@@ -30,7 +30,7 @@ struct ParkedClass {
     class: ClassNumber,
     open: Gate,
     blocked: Gate,
-    /// Whether a hold blocks it too. Any start may then change the result (S64).
+    /// Whether a managed head's hold blocks it too. Any start may then change the result (S64).
     is_held: bool,
     /// The order from which a hold keeps `open` closed.
     open_until: Option<u64>,
@@ -192,7 +192,7 @@ impl Scheduler<'_> {
         change: &StartEffect,
         budget: &mut usize,
     ) -> bool {
-        // The start may have used up what a hold left spare (S92).
+        // The start may have used up the units that a rate's holder could leave to others (S92).
         let is_held = parked.is_held || self.open_until(parked.open) != parked.open_until;
         let class = self.waiters.classes.get(parked.class);
         let Some(class) = class.filter(|_| !is_held) else {

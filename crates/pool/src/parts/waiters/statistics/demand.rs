@@ -59,7 +59,7 @@ impl BucketDemand {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct DemandIndex {
     pub(crate) buckets: SortedMap<Box<str>, BucketDemand>,
-    /// Demand for servers by target, or under [`ANY_SERVER`] for jobs without targets.
+    /// Demand for servers by target, or under `ANY_SERVER` for jobs without targets.
     pub(crate) servers: SortedMap<Box<str>, PoolCounts>,
 }
 
