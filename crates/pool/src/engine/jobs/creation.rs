@@ -66,15 +66,7 @@ impl Pool {
         (job.priority, job.unresolved) = (priority, unresolved);
         job.parent = launch.parent.clone().map(Box::new);
         let interned = self.jobs.interned(&job);
-        if interned.spec.executor == Executor::Caller && !interned.is_take {
-            job.lease = Some(
-                self.new_lease(
-                    launch
-                        .lease_s
-                        .map_or(self.header.settings.lease_s, saturate),
-                ),
-            );
-        }
+        job.lease = self.first_lease(launch, &interned);
         let pool = job
             .unresolved
             .is_none()
@@ -82,12 +74,7 @@ impl Pool {
         // Only a job with options can be in a queue other than its pool's.
         let options = (borrows || !options.is_default()).then(|| Arc::new(options.clone()));
         let delay_s = launch.delay_s.unwrap_or(0);
-        let mut attributes = Cow::Borrowed(submission.attributes);
-        if timeout_s.is_some() {
-            let list = attributes.to_mut();
-            list.retain(|attribute| !matches!(attribute, Attribute::QueueTimeout(_)));
-            list.extend(self.timeout_attributes(timeout_s, delay_s));
-        }
+        let attributes = self.with_timeout(submission.attributes, timeout_s, delay_s);
         let params = params_for(launch, &interned.spec, &self.definitions);
         let new = NewJob {
             job,
@@ -113,6 +100,29 @@ impl Pool {
             self.notify(number, context);
         }
         Ok(number)
+    }
+
+    /// The lease of a new job, if its caller executes it (S46).
+    fn first_lease(&self, launch: &Launch, interned: &InternedSpec) -> Option<Box<Lease>> {
+        let is_permit = interned.spec.executor == Executor::Caller && !interned.is_take;
+        let default_s = self.header.settings.lease_s;
+        is_permit.then(|| self.new_lease(launch.lease_s.map_or(default_s, saturate)))
+    }
+
+    /// A launch's attributes with the queue timeout in effect, which may be its event's.
+    fn with_timeout<'a>(
+        &self,
+        attributes: &'a [Attribute],
+        timeout_s: Option<u64>,
+        delay_s: u64,
+    ) -> Cow<'a, [Attribute]> {
+        if timeout_s.is_none() {
+            return Cow::Borrowed(attributes);
+        }
+        let mut list = attributes.to_vec();
+        list.retain(|attribute| !matches!(attribute, Attribute::QueueTimeout(_)));
+        list.extend(self.timeout_attributes(timeout_s, delay_s));
+        Cow::Owned(list)
     }
 
     pub(crate) fn new_lease(&self, lease_s: u32) -> Box<Lease> {

@@ -222,9 +222,8 @@ fn quota_units<'a>(
             } else {
                 (window, unit)
             };
-            let cost_in = |costs: &[Cost]| LaunchOptions::named_cost(costs, preferred, fallback);
-            let estimate = cost_in(&job.options().costs).unwrap_or(1) * u64::from(job.count);
-            let actual = cost_in(actual);
+            let estimate = job.cost_of_rate(preferred, fallback);
+            let actual = LaunchOptions::named_cost(actual, preferred, fallback);
             units[count] = (unit, amount(estimate, actual));
             count += 1;
         }
