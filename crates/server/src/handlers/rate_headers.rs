@@ -18,6 +18,7 @@ use fermata_pool::named_quota::UNIT_DEFAULT;
 use fermata_pool::query::{JobRate, JobView};
 use fermata_pool::quota;
 use fermata_pool::time::{Calendar, Instant};
+use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::convert::named_quotas::WindowLabel;
@@ -129,6 +130,10 @@ fn requests_left(remaining: u64, (cost, reserve): (u64, u64)) -> u64 {
         .saturating_sub(reserve)
         .checked_div(cost)
         .unwrap_or(u64::MAX)
+}
+
+fn retry_after_s(headers: &HeaderMap) -> Option<u64> {
+    headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok()
 }
 
 fn backing_off(name: &str, until: Instant) -> String {
@@ -265,7 +270,7 @@ impl Rate {
         })
     }
 
-    /// Sets both headers.
+    /// Sets both headers. The response must already have its `Retry-After`, if any.
     pub(crate) fn write(&self, headers: &mut HeaderMap) {
         let name = encode(&self.name);
         let (quota, window_s) = self.pace();
@@ -284,6 +289,9 @@ impl Rate {
         let policy_bytes = text.len();
         let _ = write!(text, "\"{name}\";r={}", self.remaining);
         if let Some(seconds) = self.resets_in_s {
+            // The IETF draft says that `t` should not outlast `Retry-After`, which may come from
+            // something else: waiting work, a slot or another rate.
+            let seconds = seconds.min(retry_after_s(headers).unwrap_or(u64::MAX));
             let _ = write!(text, ";t={seconds}");
         }
         let (policy, limit) = text.split_at(policy_bytes);
