@@ -31,6 +31,7 @@ use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{self, ApiError, json};
 use crate::state::AppState;
+use crate::state::budget::Share;
 
 /// How many unknown quota names of one list get a suggestion, which costs a search.
 const SUGGESTIONS_MAX: usize = 4;
@@ -281,12 +282,16 @@ impl<'a> Runner<'a> {
         }
     }
 
+    pub(super) fn reserve_commands(&self, count: usize) -> Result<Option<Share>, ApiError> {
+        let capacity = &self.app.capacity;
+        capacity.reserve_commands(self.principal, count, self.body_bytes)
+    }
+
     async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ApiError> {
-        let (app, count, bytes) = (self.app, commands.len(), self.body_bytes);
-        let share = app
-            .capacity
-            .reserve_commands(self.principal, count, bytes)?;
-        app.propose_reserved(self.deadline, commands, share).await
+        let share = self.reserve_commands(commands.len())?;
+        self.app
+            .propose_reserved(self.deadline, commands, share)
+            .await
     }
 
     /// Returns whether the commands were applied.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use fermata_api::auth::Denial;
-use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, Role};
 use fermata_pool::attribute::Attribute;
@@ -14,7 +13,6 @@ use fermata_pool::outcome::Refusal;
 use fermata_pool::quota::Report;
 
 use crate::convert::rejections::{self, unknown_job};
-use crate::convert::submission::NewJob;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
@@ -78,21 +76,8 @@ impl AppState {
             .then(|| self.sender_attribute(principal))?
     }
 
-    /// Gives launches the tenant, priority and targets that the sender's key implies (S106).
-    pub(crate) fn restrict<'a>(
-        &self,
-        principal: &Principal,
-        jobs: impl IntoIterator<Item = &'a mut NewJob>,
-    ) {
-        if let (Some(key), Some(_)) = (&principal.key, &principal.restrictions) {
-            let mut batch = Vec::from_iter(jobs.into_iter().map(NewJob::parts_mut));
-            self.replica
-                .read(|pool| pool.restrict_launches(key, &mut batch));
-        }
-    }
-
     /// Clients do not retry a denial, so a quorum confirms the state before one is returned.
-    async fn authorize(
+    pub(super) async fn authorize(
         &self,
         principal: &Principal,
         confirmation: &mut Confirmation,
@@ -106,41 +91,6 @@ impl AppState {
         }
         confirmation.wait(self).await?;
         self.replica.read(|pool| check(pool, key))
-    }
-
-    pub(crate) async fn authorize_launch(
-        &self,
-        principal: &Principal,
-        confirmation: &mut Confirmation,
-        job: &NewJob,
-    ) -> Result<(), ApiError> {
-        let check = |pool: &Pool, key: &ApiKey| {
-            pool.authorize_submissions(key, &[(0, job.submission())])
-                .map_err(|(_, fault)| ApiError::forbidden_field(key, fault))
-        };
-        self.authorize(principal, confirmation, check).await
-    }
-
-    /// One forbidden item rejects the whole batch.
-    pub(crate) async fn authorize_batch(
-        &self,
-        principal: &Principal,
-        deadline: Deadline,
-        items: &[Result<NewJob, ProblemDetails>],
-    ) -> Result<(), ApiError> {
-        let check = |pool: &Pool, key: &ApiKey| {
-            let items = items.iter().enumerate();
-            let valid: Vec<_> = items
-                .filter_map(|(at, it)| Some((at, it.as_ref().ok()?)))
-                .map(|(at, job)| (at, job.submission()))
-                .collect();
-            pool.authorize_submissions(key, &valid)
-                .map_err(|(at, fault)| {
-                    ApiError::forbidden_field(key, fault.under(&format!("jobs[{at}]")))
-                })
-        };
-        self.authorize(principal, &mut Confirmation::new(deadline), check)
-            .await
     }
 
     /// Checks that the sender may take from a quota or charge it, and repeats only its own request.

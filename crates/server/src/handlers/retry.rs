@@ -23,7 +23,7 @@ use http::StatusCode;
 use super::attempts::EmptyBody;
 use super::bulk::{self, JOBS_MAX, ROWS_MAX};
 use super::hidden::hidden;
-use super::ownership::Confirmation;
+use super::operation::Runner;
 use crate::convert::rejections::{self, unknown_job};
 use crate::convert::submission::NewJob;
 use crate::idempotency::job_id;
@@ -55,8 +55,9 @@ pub(crate) async fn one(
     OptionalJson(EmptyBody {}): OptionalJson<EmptyBody>,
 ) -> Result<Response, ApiError> {
     let visibility = &principal.visibility();
+    let mut runner = Runner::new(&app, &principal, deadline, 0);
     // A new leader may not have applied the job's end yet.
-    let confirmation = &mut Confirmation::new(deadline);
+    let confirmation = &mut runner.confirmation;
     confirmation.wait(&app).await?;
     app.authorize_cancel(&principal, confirmation, &id).await?;
     let (earlier, job) = app.replica.read(|pool| {
@@ -80,13 +81,8 @@ pub(crate) async fn one(
         Refusal::UnknownJob => unknown_job(&id),
         other => app.rejection(other, visibility),
     };
-    let mut job = job.map_err(explain)?;
-    app.restrict(&principal, [&mut job]);
-    app.reject_hidden_in_launch(visibility, confirmation, &job)
-        .await?;
-    app.authorize_launch(&principal, confirmation, &job).await?;
-    let sender = app.owning_key(&principal).map(Attribute::Key);
-    let command = job.into_command(sender.as_slice());
+    let job = runner.authorize_launch(job.map_err(explain)?).await?;
+    let command = job.into_command(runner.owner.as_slice());
     let outcome = match app.propose_with(deadline, command, explain).await? {
         Outcome::Job(outcome) => outcome,
         outcome => return Err(unexpected(&outcome)),

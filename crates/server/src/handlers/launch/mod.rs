@@ -1,5 +1,6 @@
 //! Validates and proposes single launches and batches.
 
+mod authorize;
 mod lease;
 pub(crate) mod response;
 pub(super) mod single;
@@ -8,8 +9,8 @@ use axum::response::Response;
 use fermata_api::headers;
 use fermata_api::jobs::{LaunchBody, LaunchQuery, ParsedLaunch};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_pool::attribute::Attribute;
 use fermata_pool::outcome::{Outcome, Refusal};
+use fermata_pool::trace::TraceContext;
 use tokio::time::Instant;
 
 use self::response::Form;
@@ -17,7 +18,6 @@ use self::single::{IdSource, SingleLaunch};
 use super::operation::{Operation, Runner};
 use crate::convert::rejections;
 use crate::convert::submission::NewJob;
-use crate::convert::visibility::Visibility;
 use crate::idempotency::fingerprint;
 use crate::idempotency::job_id::{self, IdSeed};
 use crate::protocol::deadline::Deadline;
@@ -25,7 +25,6 @@ use crate::protocol::extract;
 use crate::protocol::principal::Principal;
 use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::ApiError;
-use crate::state::budget::Share;
 use crate::state::{AppState, unexpected};
 use crate::telemetry::trace_context;
 
@@ -53,6 +52,7 @@ pub(crate) async fn launch(app: &AppState, request: &BoxedRequest) -> Result<Res
         false => Form::Full,
     };
     extract::is_json(&parts.headers)?;
+    let mut runner = Runner::new(app, &principal, deadline, body.len());
     match LaunchBody::decode(body)? {
         LaunchBody::One(request) => {
             let source = match key {
@@ -61,32 +61,21 @@ pub(crate) async fn launch(app: &AppState, request: &BoxedRequest) -> Result<Res
             };
             // The body parsed as JSON, so it is UTF-8.
             let json = std::str::from_utf8(body).unwrap_or_default();
-            let mut launch = SingleLaunch::new(app, *request, json, source, trace)?;
-            let mut runner = Runner::new(app, &principal, deadline, body.len());
+            let launch = SingleLaunch::new(app, *request, json, source, trace)?;
             if is_dry {
-                runner.authorize_launch(&mut launch).await?;
-                return Box::pin(app.dry_run_one(&principal, launch.job)).await;
+                let job = runner.authorize_launch(runner.scoped_job(launch)).await?;
+                return Box::pin(app.dry_run_one(&principal, job)).await;
             }
             runner.run_alone(Operation::Launch(launch), form).await
         }
         LaunchBody::Batch(items) => {
-            let visibility = &principal.visibility();
-            let owner = app.owning_key(&principal).map(Attribute::Key);
-            let sender = Vec::from_iter(owner.into_iter().chain(trace.map(Attribute::Trace)));
             let key = key.map(|key| app.canonical_key(key, items.len()));
-            let mut checked = app.check_batch(&principal, items, key.as_deref(), seed)?;
-            app.restrict(&principal, checked.iter_mut().flatten());
-            app.reject_hidden_in_batch(visibility, deadline, &mut checked)
-                .await?;
-            app.authorize_batch(&principal, deadline, &checked).await?;
+            let mut launches = app.check_batch(&principal, items, key.as_deref(), seed)?;
+            runner.authorize_launches(&mut launches, in_batch).await?;
             if is_dry {
-                Box::pin(app.dry_run_all(&principal, checked)).await
-            } else {
-                let share = app
-                    .capacity
-                    .reserve_commands(&principal, checked.len(), body.len())?;
-                Box::pin(app.launch_all(deadline, &sender, checked, share, form, visibility)).await
+                return Box::pin(app.dry_run_all(&principal, launches)).await;
             }
+            Box::pin(runner.launch_all(launches, trace, form)).await
         }
     }
 }
@@ -144,19 +133,23 @@ impl AppState {
         self.replica
             .read(|pool| pool.job(id).is_some_and(|it| *it.job.id != *id))
     }
+}
 
+impl Runner<'_> {
+    /// Proposes authorized launches. Unlike in [`Self::run`], a failed proposal or an unknown outcome
+    /// fails the whole request.
     async fn launch_all(
         &self,
-        deadline: Deadline,
-        sender: &[Attribute],
         launches: Vec<Result<NewJob, ProblemDetails>>,
-        share: Option<Share>,
+        trace: Option<TraceContext>,
         form: Form,
-        visibility: &Visibility,
     ) -> Result<Response, ApiError> {
+        let (app, deadline, visibility) = (self.app, self.deadline, &self.visibility);
+        let sender = self.sender(trace);
+        let share = self.reserve_commands(launches.len())?;
         // The response repeats each job's parameters, so it can be far larger than the request.
         // A minimal one repeats those of aborted jobs, and any job may be aborted.
-        let params_bytes = self.replica.read(|pool| {
+        let params_bytes = app.replica.read(|pool| {
             launches
                 .iter()
                 .flatten()
@@ -166,20 +159,20 @@ impl AppState {
         // Leave half of the time for the commit.
         let now = Instant::now();
         let until = now + deadline.at.saturating_duration_since(now) / 2;
-        let reservation = self.capacity.reserve_response(params_bytes, until).await?;
+        let reservation = app.capacity.reserve_response(params_bytes, until).await?;
         let dedup_id = |(index, job): (usize, &Result<NewJob, _>)| {
             Some((index, job.as_ref().ok()?.dedup_id()?))
         };
         let dedup_ids = Vec::from_iter(launches.iter().enumerate().filter_map(dedup_id));
         let mut commands = Vec::with_capacity(launches.len());
-        let mut add = |job: NewJob| commands.push(job.into_command(sender));
+        let mut add = |job: NewJob| commands.push(job.into_command(&sender));
         let checked = Vec::from_iter(launches.into_iter().map(|launch| launch.map(&mut add)));
-        let mut outcomes = self
+        let mut outcomes = app
             .propose_reserved(deadline, commands, share)
             .await?
             .into_iter();
         let mut items = Vec::with_capacity(checked.len());
-        let mut reject = self.batch_rejections(visibility);
+        let mut reject = app.batch_rejections(visibility);
         for (index, item) in checked.into_iter().enumerate() {
             items.push(match item.map(|()| outcomes.next()) {
                 Err(problem) => Err(problem),
@@ -190,19 +183,19 @@ impl AppState {
             });
         }
         let repeated = items.iter_mut().flatten();
-        let repeated = Vec::from_iter(repeated.filter(|outcome| self.needs_renewal(outcome)));
+        let repeated = Vec::from_iter(repeated.filter(|outcome| app.needs_renewal(outcome)));
         if !repeated.is_empty()
-            && self
+            && app
                 .renew_repeated(deadline, repeated)
                 .await
                 .contains(&false)
         {
             return Err(ApiError::unknown());
         }
-        let joined = dedup_ids.iter().filter(|(_, id)| self.has_joined(id));
+        let joined = dedup_ids.iter().filter(|(_, id)| app.has_joined(id));
         let joined = Vec::from_iter(joined.map(|(index, _)| *index));
         reservation
-            .attach(self.respond_to_batch(items, &joined, params_bytes, form, visibility))
+            .attach(app.respond_to_batch(items, &joined, params_bytes, form, visibility))
             .await
     }
 }

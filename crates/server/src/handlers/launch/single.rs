@@ -58,31 +58,28 @@ impl SingleLaunch {
 }
 
 impl Runner<'_> {
-    /// Gives the launch what the sender's key implies, and checks that the sender may make it.
-    pub(super) async fn authorize_launch(
-        &mut self,
-        launch: &mut SingleLaunch,
-    ) -> Result<(), ApiError> {
-        let (app, principal, job) = (self.app, self.principal, &mut launch.job);
+    /// The launch's job, with the id that it has for the sender's owner (S111).
+    pub(super) fn scoped_job(&self, mut launch: SingleLaunch) -> NewJob {
         if launch.is_derived {
-            app.scope_job(principal, job);
+            self.app.scope_job(self.principal, &mut launch.job);
         }
-        app.restrict(principal, [&mut *job]);
-        app.reject_hidden_in_launch(&self.visibility, &mut self.confirmation, job)
-            .await?;
-        app.authorize_launch(principal, &mut self.confirmation, job)
-            .await
+        launch.job
+    }
+
+    /// The attributes that every job of a request gets from its sender.
+    pub(super) fn sender(&self, trace: Option<TraceContext>) -> Vec<Attribute> {
+        let trace = trace.map(Attribute::Trace);
+        Vec::from_iter(self.owner.clone().into_iter().chain(trace))
     }
 
     pub(in crate::handlers) async fn prepare_launch(
         &mut self,
         mut launch: SingleLaunch,
     ) -> Result<Step, ApiError> {
-        self.authorize_launch(&mut launch).await?;
-        let pending = Pending::Launch(launch.job.dedup_id());
-        let trace = launch.trace.map(Attribute::Trace);
-        let sender = Vec::from_iter(self.owner.clone().into_iter().chain(trace));
-        Ok(Step::Propose(launch.job.into_command(&sender), pending))
+        let sender = self.sender(launch.trace.take());
+        let job = self.authorize_launch(self.scoped_job(launch)).await?;
+        let pending = Pending::Launch(job.dedup_id());
+        Ok(Step::Propose(job.into_command(&sender), pending))
     }
 
     pub(in crate::handlers) fn finish_launch(
