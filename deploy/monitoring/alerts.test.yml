@@ -421,3 +421,17 @@ tests:
             exp_annotations:
               summary: Scrapes lack a viewer key, so pool metrics and their alerts are missing.
               runbook: docs/runbook.md#pool-metrics-are-hidden
+
+  - interval: 1m
+    input_series:
+      - series: fermata_invariant_violations_total{job="fermata",instance="a"}
+        values: 0x20 1x60
+    alert_rule_test:
+      - {alertname: FermataInvariantViolated, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataInvariantViolated
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
+            exp_annotations:
+              summary: a has found its state inconsistent.
+              runbook: docs/runbook.md#an-invariant-is-violated

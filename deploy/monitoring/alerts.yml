@@ -122,6 +122,15 @@ groups:
           summary: "{{ $labels.instance }} cannot load its new certificate files."
           runbook: docs/runbook.md#a-certificate-is-expiring
 
+      - alert: FermataInvariantViolated
+        # Not increase(): a node may count one before its first scrape, and the damage stays.
+        expr: fermata_invariant_violations_total > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has found its state inconsistent."
+          runbook: docs/runbook.md#an-invariant-is-violated
+
       - alert: FermataMixedVersions
         # Nodes of the first release have no build_info, and count as one more version.
         expr: |

@@ -49,6 +49,9 @@ pub struct ClusterStatus {
     /// The nodes that run with `--auth optional` although the cluster requires keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub security_warnings: Vec<SecurityWarning>,
+    /// Present if the responding node has found its state inconsistent since it started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub invariant_violations: Option<InvariantViolations>,
 }
 
 impl ClusterStatus {
@@ -60,6 +63,7 @@ impl ClusterStatus {
             network,
             certificates: Vec::new(),
             security_warnings: Vec::new(),
+            invariant_violations: None,
         }
     }
 }
@@ -122,6 +126,18 @@ pub struct SecurityWarning {
     pub detail: String,
     /// Whether it has lasted longer than a rolling restart should, which degrades the cluster.
     pub overdue: bool,
+}
+
+/// Steps that a node's state machine skipped because its state was inconsistent, which is a bug.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct InvariantViolations {
+    /// How many there were since the node started.
+    pub count: u64,
+    /// The source location of the first, as `FILE:LINE`.
+    pub first_location: String,
+    /// A human-readable message.
+    pub detail: String,
 }
 
 /// A warning about a node.

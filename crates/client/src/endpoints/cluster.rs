@@ -2,8 +2,8 @@
 
 use fermata_api::audit::AuditRecord;
 use fermata_api::cluster::{
-    CertificateView, ClusterStatus, ClusterView, MemberBody, NetworkView, SecurityWarning,
-    TransferRequest,
+    CertificateView, ClusterStatus, ClusterView, InvariantViolations, MemberBody, NetworkView,
+    SecurityWarning, TransferRequest,
 };
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
@@ -52,6 +52,7 @@ impl Client {
             certificates: Vec<CertificateView>,
             #[serde(default)]
             security_warnings: Vec<SecurityWarning>,
+            invariant_violations: Option<InvariantViolations>,
         }
 
         // Decoded in two parts, because `flatten` would bypass the fallbacks for unknown values.
@@ -61,10 +62,12 @@ impl Client {
             network,
             certificates,
             security_warnings,
+            invariant_violations,
         } = response.value()?;
         let mut status = ClusterStatus::new(response.value()?, network);
         status.certificates = certificates;
         status.security_warnings = security_warnings;
+        status.invariant_violations = invariant_violations;
         Ok(status)
     }
 

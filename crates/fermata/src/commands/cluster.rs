@@ -134,6 +134,8 @@ fn health(report: &ClusterStatus, strict: bool, printer: Printer) -> Result<(), 
         .iter()
         .filter_map(|it| it.warning.as_ref())
         .chain(open_nodes(false).map(|it| &it.detail))
+        // Not a problem, because `--strict` gates the roll-out that would bring the fix.
+        .chain(report.invariant_violations.iter().map(|it| &it.detail))
         .collect();
     let voters = || view.nodes.iter().filter(|node| node.voter);
     let reachable = voters()
@@ -217,6 +219,7 @@ fn details(status: &ClusterStatus, printer: Printer) -> String {
         .iter()
         .map(|warning| &warning.detail)
         .chain(status.security_warnings.iter().map(|it| &it.detail))
+        .chain(status.invariant_violations.iter().map(|it| &it.detail))
         .chain(peers.iter().filter_map(|peer| peer.warning.as_ref()))
         .chain(
             certificates

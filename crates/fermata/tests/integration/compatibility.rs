@@ -51,6 +51,15 @@ fn exchange(address: &str, head: &str, body: &str) -> io::Result<(String, String
 
 /// Starts a proxy that adds a field to every object and renames two enum values. Returns its URL.
 fn newer_server(cluster: &Cluster) -> String {
+    proxy(cluster, |body| {
+        body.replace(r#"{""#, r#"{"novel":[1],""#)
+            .replace(r#""type":"time""#, r#""type":"budget""#)
+            .replace(r#""reason":"no_server""#, r#""reason":"no_region""#)
+    })
+}
+
+/// Starts a proxy that rewrites the bodies of responses. Returns its URL.
+fn proxy(cluster: &Cluster, rewrite: fn(&str) -> String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("bound"));
     let address = cluster.node.address.clone();
@@ -60,11 +69,7 @@ fn newer_server(cluster: &Cluster) -> String {
             thread::spawn(move || {
                 let (head, body) = receive(&client)?;
                 let (head, body) = exchange(&address, &head, &body)?;
-                let body = body
-                    .replace(r#"{""#, r#"{"novel":[1],""#)
-                    .replace(r#""type":"time""#, r#""type":"budget""#)
-                    .replace(r#""reason":"no_server""#, r#""reason":"no_region""#);
-                send(&client, &head, &body)
+                send(&client, &head, &rewrite(&body))
             });
         }
     });
@@ -103,6 +108,18 @@ fn exec_and_a_worker_run_against_a_newer_server() {
         cluster.wait_for_state("j", "complete")["description"],
         params
     );
+}
+
+#[test]
+fn violated_invariant_warns_without_failing_health() {
+    let cluster = Cluster::start();
+    let url = proxy(&cluster, |body| {
+        let with_violations = r#""invariant_violations":
+            {"count": 1, "first_location": "a.rs:7", "detail": "at a.rs:7"}, "nodes":"#;
+        body.replace(r#""nodes":"#, with_violations)
+    });
+    run_at(&url, &["cluster", "health", "--strict"]).assert_exit(0, "warning: at a.rs:7");
+    run_at(&url, &["cluster", "status"]).assert_exit(0, "warning: at a.rs:7");
 }
 
 #[test]

@@ -25,6 +25,7 @@ use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, OptionalJson, PathNode, Query};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
+use crate::telemetry::violations;
 
 /// Timeout for writing the audit record of a membership change.
 const RECORD_MS_MAX: u64 = 10_000;
@@ -181,6 +182,7 @@ impl AppState {
         };
         let mut response = ClusterStatus::new(cluster, Some(network(&self.replica)));
         response.certificates = certificates;
+        response.invariant_violations = violations::summary(status.node);
         if self.replica.read(Pool::requires_keys) {
             let nodes = self.replica.nodes_with_optional_auth().await;
             response.security_warnings = nodes.into_iter().map(optional_auth).collect();

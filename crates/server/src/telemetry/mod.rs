@@ -5,3 +5,4 @@ pub(crate) mod audit_log;
 pub(crate) mod health;
 pub(crate) mod metrics;
 pub(crate) mod trace_context;
+pub(crate) mod violations;

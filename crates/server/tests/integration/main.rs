@@ -38,5 +38,6 @@ mod stream;
 mod threads;
 mod trace_context;
 mod upgrade;
+mod violations;
 mod watches;
 mod why;

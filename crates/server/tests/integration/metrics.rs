@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 
 use crate::harness::{self, Node};
 
-async fn scrape(node: &Node) -> String {
+pub(crate) async fn scrape(node: &Node) -> String {
     String::from_utf8_lossy(&node.get("/metrics").await.bytes).into_owned()
 }
 
-fn value(text: &str, series: &str) -> Option<f64> {
+pub(crate) fn value(text: &str, series: &str) -> Option<f64> {
     let prefix = format!("fermata_{series} ");
     text.lines()
         .find_map(|line| line.strip_prefix(&prefix)?.parse().ok())

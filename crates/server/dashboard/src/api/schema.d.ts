@@ -1573,6 +1573,7 @@ export interface components {
         ClusterStatus: components["schemas"]["ClusterView"] & {
             /** @description The responding node's certificate and CA, and the certificates that its peers present. */
             certificates?: components["schemas"]["CertificateView"][];
+            invariant_violations?: components["schemas"]["InvariantViolations"] | null;
             network?: components["schemas"]["NetworkView"] | null;
             /** @description The nodes that run with `--auth optional` although the cluster requires keys. */
             security_warnings?: components["schemas"]["SecurityWarning"][];
@@ -2020,6 +2021,18 @@ export interface components {
             used?: number | null;
             /** @description Why the id looks wrong, or the override in the query cannot help, for humans. */
             warnings?: string[];
+        };
+        /** @description Steps that a node's state machine skipped because its state was inconsistent, which is a bug. */
+        InvariantViolations: {
+            /**
+             * Format: int64
+             * @description How many there were since the node started.
+             */
+            count: number;
+            /** @description A human-readable message. */
+            detail: string;
+            /** @description The source location of the first, as `FILE:LINE`. */
+            first_location: string;
         };
         /** @description One `POST` in a batch. */
         ItemRequest: {

@@ -1,6 +1,6 @@
 //! Metrics that describe this node: HTTP load, Raft, disk and certificates.
 
-use fermata_pool::Pool;
+use fermata_pool::{Pool, violations};
 use fermata_replica::store::DiskUsage;
 use fermata_replica::{Health, Role, Status};
 use fermata_tls::Identity;
@@ -43,6 +43,11 @@ pub(super) fn collect(app: &AppState, health: Health, scrape: &Scrape) {
         "raft_leader_changes_total",
         "Elections won by any node.",
         elections,
+    );
+    scrape.counter(
+        "invariant_violations_total",
+        "Steps that the state machine skipped because its state was inconsistent.",
+        violations::count(),
     );
     let version = [(env!("CARGO_PKG_VERSION"), 1.0)];
     scrape.gauges("build_info", "The binary's version.", "version", version);

@@ -1,4 +1,4 @@
-//! Records what happens between scrapes: job starts and disk activity.
+//! Records what happens between scrapes: job starts, disk activity and violated invariants.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use super::seconds;
 use crate::state::AppState;
+use crate::telemetry::violations;
 
 const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Jobs read per acquisition of the state lock, which blocks applying entries.
@@ -24,7 +25,11 @@ pub(crate) fn follow(app: AppState) -> impl Future<Output = ()> {
         disk.observe_syncs(move |time| histogram.observe(time.as_secs_f64()));
     }
     async move {
-        tokio::join!(starts(&app, events), disk_usage(&app));
+        tokio::join!(
+            starts(&app, events),
+            disk_usage(&app),
+            violations::log_first()
+        );
     }
 }
 
