@@ -18,6 +18,7 @@ mod servers;
 pub(crate) mod submit;
 mod upgrade;
 mod usage;
+pub(crate) mod window_id;
 
 use std::fmt::Display;
 

@@ -6,9 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fermata_api::bounds::{
-    BACKOFF_S_MAX, COSTS_MAX, COUNT_MAX, ID_BYTES_MAX, KEY_BYTES_MAX, LONG_BACKOFF_S_MAX,
-};
+use fermata_api::bounds::{BACKOFF_S_MAX, COSTS_MAX, COUNT_MAX, LONG_BACKOFF_S_MAX};
 use fermata_api::excerpt::excerpt;
 use fermata_api::problem::ErrorCode;
 use fermata_api::quotas::{CODE_THROTTLED, Throttled};
@@ -16,10 +14,8 @@ use fermata_api::servers::CompletedAttempt;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
+use crate::endpoints::window_id::{is_unit, is_window_id};
 use crate::transport::request::seconds_rounded_up;
-
-/// The longest name of a unit (S78).
-const UNIT_BYTES_MAX: usize = 32;
 
 /// What an attempt actually cost, and whether a vendor throttled it.
 ///
@@ -145,50 +141,4 @@ pub(crate) fn reduce(
         *code = CODE_THROTTLED.into();
     }
     was_throttled
-}
-
-/// Whether the text can name a unit of a quota (S78).
-pub(crate) fn is_unit(text: &str) -> bool {
-    let is_part = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
-    text.len() <= UNIT_BYTES_MAX
-        && text.starts_with(|first: char| first.is_ascii_lowercase())
-        && text.bytes().all(is_part)
-}
-
-/// Whether the text can name a pool or bucket (S11, S78).
-fn is_window_id(text: &str) -> bool {
-    let is_id = |id: &str| {
-        let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"._:-".contains(&byte);
-        (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_part)
-    };
-    match text.split_once(':') {
-        Some(("cap" | "rate", key)) => {
-            (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.contains(char::is_control)
-        }
-        Some(("quota", rate)) => is_quota_rate(rate),
-        Some(("event" | "job", id)) => is_id(id),
-        Some(("node", name)) => name
-            .split_once('@')
-            .is_some_and(|(node, job)| is_id(node) && is_id(job)),
-        _ => false,
-    }
-}
-
-/// Whether the text is `NAME/UNIT/LENGTH[/TENANT]`.
-fn is_quota_rate(text: &str) -> bool {
-    let is_key =
-        |key: &str| (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.contains(char::is_control);
-    let is_length = |length: &str| {
-        let seconds = length.strip_suffix('s').filter(|digits| digits.len() <= 6);
-        matches!(length, "day" | "week" | "month")
-            || seconds.is_some_and(|it| it.parse::<u32>().is_ok())
-    };
-    let parts: Vec<&str> = text.splitn(4, '/').collect();
-    let [name, unit, length, tenant @ ..] = &parts[..] else {
-        return false;
-    };
-    is_key(&name.replace("%2F", "/").replace("%25", "%"))
-        && is_unit(unit)
-        && is_length(length)
-        && tenant.iter().all(|it| is_key(it))
 }

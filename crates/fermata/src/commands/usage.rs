@@ -9,6 +9,7 @@ use fermata_api::usage::{
 use fermata_client::{Client, ClientError};
 
 use crate::config::remote::RemoteArgs;
+use crate::config::scope::ScopeKind;
 use crate::config::time::{now_us, past};
 use crate::error::CommandError;
 use crate::output::printer::{Format, Printer, Tone, print_document};
@@ -97,19 +98,15 @@ async fn fetch(
     name: &str,
     query: &UsageQuery,
 ) -> Result<UsageHistory, ClientError> {
-    let prefix = name.split_once(':').map(|(prefix, _)| prefix);
-    if matches!(
-        prefix,
-        Some("cap" | "event" | "rate" | "job" | "node" | "quota")
-    ) {
+    if ScopeKind::of(name).is_some() {
         return client.usage(name, query).await;
     }
-    match client.usage(&format!("cap:{name}"), query).await {
+    match client.usage(&ScopeKind::Capacity.id(name), query).await {
         Err(error) if error.code() == Some(ErrorCode::UnknownPool) => {
             if client.get_event(name).await.is_err() {
                 return Err(error);
             }
-            client.usage(&format!("event:{name}"), query).await
+            client.usage(&ScopeKind::Event.id(name), query).await
         }
         response => response,
     }

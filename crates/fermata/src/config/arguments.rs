@@ -9,6 +9,8 @@ use std::str::FromStr;
 use fermata_api::bounds::{ID_BYTES_MAX, KEY_BYTES_MAX};
 use fermata_api::jobs::Priority;
 
+use crate::config::scope::ScopeKind;
+
 const UNIT_BYTES_MAX: usize = 32;
 
 /// Parses a limit key (S11).
@@ -44,15 +46,17 @@ pub(crate) fn unit(text: &str) -> Result<String, String> {
 
 /// Parses a pool or rate bucket id, including its prefix.
 pub(crate) fn pool(text: &str) -> Result<String, String> {
-    let is_allowed = match text.split_once(':') {
-        Some(("cap" | "rate", name)) => key(name).is_ok(),
-        Some(("event" | "job", name)) => id(name).is_ok(),
-        Some(("node", name)) => name
+    let is_allowed = match ScopeKind::split(text) {
+        Some((ScopeKind::Capacity | ScopeKind::Rate, name)) => key(name).is_ok(),
+        Some((ScopeKind::Event | ScopeKind::Job, name)) => id(name).is_ok(),
+        Some((ScopeKind::Node, name)) => name
             .split_once('@')
             .is_some_and(|(node, job)| id(node).is_ok() && id(job).is_ok()),
         // The server checks the parts.
-        Some(("quota", path)) => path.split('/').count() >= 3 && !path.contains(char::is_control),
-        _ => false,
+        Some((ScopeKind::QuotaRate, path)) => {
+            path.split('/').count() >= 3 && !path.contains(char::is_control)
+        }
+        None => false,
     };
     is_allowed.then(|| text.to_owned()).ok_or_else(|| {
         "expected cap:KEY, event:ID, node:NODE@JOB, job:ID, rate:KEY or quota:NAME/UNIT/LENGTH"

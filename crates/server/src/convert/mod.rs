@@ -13,6 +13,7 @@ pub(crate) mod quotas;
 pub(crate) mod rates;
 mod redact;
 pub(crate) mod rejections;
+pub(crate) mod scope_prefix;
 pub(crate) mod selector;
 pub(crate) mod status;
 pub(crate) mod submission;

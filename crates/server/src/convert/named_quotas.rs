@@ -8,7 +8,7 @@ use fermata_api::named_quotas::{
 };
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
-use fermata_pool::id::parse_quota_bucket;
+use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::{InvalidField, Style};
 use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate, QuotaUse, pool_of};
 use fermata_pool::query::{self, Stored};
@@ -215,12 +215,12 @@ pub(crate) struct WindowLabel {
 impl WindowLabel {
     pub(crate) fn of(pool: &Pool, id: &str) -> Self {
         // The window of a removed rate stays until it expires, so the id is the better source.
-        if let Some((quota, unit, tenant)) = parse_quota_bucket(id) {
+        if let Some(window) = QuotaWindow::parse(id) {
             return Self {
-                quota: Some(quota),
-                unit: Some(unit.to_owned()),
+                quota: Some(window.quota.into_owned()),
+                unit: Some(window.unit.to_owned()),
                 period: pool.quota_rate_of(id).and_then(period),
-                tenant: tenant.map(str::to_owned),
+                tenant: window.tenant.map(str::to_owned),
             };
         }
         pool.quota_of_pool(id)

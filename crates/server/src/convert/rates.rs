@@ -2,6 +2,7 @@
 
 use fermata_api::pools::{self, Gate, LimitsInForce, Override, OverrideView, RateInForce, Window};
 use fermata_api::stats::{JobCounts, RateOutcomes, StatsView};
+use fermata_pool::id::ScopeId;
 use fermata_pool::limits::Style;
 use fermata_pool::outcome::Reason;
 use fermata_pool::query::WindowUsage;
@@ -131,7 +132,9 @@ pub(super) fn nested_window(
     let (count, max) = usage.map_or(narrow, |it| (it.count, it.max));
     let mut shown = Window::default();
     shown.id = name.to_owned();
-    shown.event = name.strip_prefix("event:").map(str::to_owned);
+    shown.event = ScopeId::parse(name)
+        .and_then(ScopeId::event)
+        .map(str::to_owned);
     shown.count = count;
     shown.max = max;
     shown.window_s = view.settings.window_s.into();

@@ -11,6 +11,7 @@ use fermata_api::why::{Explanation, GateDetail};
 use fermata_pool::Pool;
 
 use super::audit::REDACTED;
+use super::scope_prefix;
 use super::status::scope_of;
 use super::visibility::Visibility;
 
@@ -35,7 +36,7 @@ impl Visibility {
     pub(crate) fn redact_status(&self, pool: &Pool, id: &str, detail: &mut Option<String>) {
         let Some(text) = detail
             .as_deref()
-            .filter(|it| !self.is_all() && it.contains("rate:"))
+            .filter(|it| !self.is_all() && it.contains(scope_prefix::RATE))
         else {
             return;
         };

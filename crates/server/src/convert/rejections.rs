@@ -3,6 +3,7 @@
 use fermata_api::jobs::{AbortReason, Job, MetaLine};
 use fermata_api::limits::Limit;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_pool::id::ScopeId;
 use fermata_pool::job::{self, Note, State};
 use fermata_pool::limits::Mode;
 use fermata_pool::outcome::{Reason, Refusal};
@@ -196,7 +197,10 @@ pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut Job) {
 
 /// The count of one of the job's windows in 64 bits, which its resolved rules do not have.
 fn declared_count(job: &Job, window: &str) -> Option<u64> {
-    let key = window.strip_prefix("rate:");
+    let key = match ScopeId::parse(window) {
+        Some(ScopeId::Rate(key)) => Some(key),
+        _ => None,
+    };
     job.limits.iter().find_map(|it| match (&it.limit, key) {
         (Limit::Job(job), None) if job.enabled => Some(job.rate),
         (Limit::Rate(rate), Some(key)) if rate.enabled && rate.key == key => Some(rate.count),

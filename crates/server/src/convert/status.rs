@@ -4,7 +4,7 @@ use fermata_api::flow::{Drain, Flow, PoolStatus};
 use fermata_api::pools;
 use fermata_api::time::Timestamp;
 use fermata_pool::Pool;
-use fermata_pool::id::parse_quota_bucket;
+use fermata_pool::id::{QuotaWindow, ScopeId};
 use fermata_pool::outlook::{self, Stall};
 use fermata_pool::time::{Calendar, Instant};
 
@@ -92,10 +92,8 @@ pub(crate) fn scope_of(stall: &Stall) -> Option<&str> {
 
 /// The id of a tenant's window contains the tenant.
 fn name(window: &str) -> &str {
-    match parse_quota_bucket(window) {
-        Some((_, _, Some(_))) => "its tenant's rate",
-        _ => window,
-    }
+    let tenant = QuotaWindow::parse(window).and_then(|window| window.tenant);
+    tenant.map_or(window, |_| "its tenant's rate")
 }
 
 /// Adds the status, the recent failures and the events.
@@ -140,7 +138,7 @@ pub(crate) fn flow(
     id: &str,
     (at, calendar): (Instant, Calendar<'_>),
 ) -> Option<Flow> {
-    if id.starts_with("job:") {
+    if matches!(ScopeId::parse(id), Some(ScopeId::Job(_))) {
         return None;
     }
     let flow = state.flow(id, at, calendar)?;

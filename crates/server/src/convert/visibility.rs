@@ -9,9 +9,8 @@ use std::sync::Arc;
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::command::Event;
-use fermata_pool::id::parse_quota_bucket;
+use fermata_pool::id::ScopeId;
 use fermata_pool::limits::{Limit, LimitKind};
-use fermata_pool::named_quota::pool_of;
 use fermata_pool::query::JobView;
 
 /// The names that a list may show, or `None` for all.
@@ -94,23 +93,21 @@ impl Visibility {
 
     pub(crate) fn sees_quota(&self, pool: &Pool, name: &str) -> bool {
         self.allows(|own| {
-            lists(&own.key.capacity_keys, name) || own.has_event_with(pool, &pool_of(name))
+            lists(&own.key.capacity_keys, name) || own.has_event_with(pool, ScopeId::Capacity(name))
         })
     }
 
     /// Whether a pool or bucket is visible, with its window, override, backoff and history.
     pub(crate) fn sees_scope(&self, pool: &Pool, id: &str) -> bool {
-        self.allows(|own| match id.split_once(':') {
-            Some(("cap" | "rate", key)) => {
-                lists(&own.key.capacity_keys, key) || own.has_event_with(pool, id)
+        self.allows(|own| match ScopeId::parse(id) {
+            Some(scope @ (ScopeId::Capacity(key) | ScopeId::Rate(key))) => {
+                lists(&own.key.capacity_keys, key) || own.has_event_with(pool, scope)
             }
-            Some(("event", event)) => self.sees_event(pool, event),
-            Some(("job", job)) => self.sees_job_id(pool, job),
-            Some(("node", rest)) => rest
-                .split_once('@')
-                .is_some_and(|(_, job)| self.sees_job_id(pool, job)),
-            _ => parse_quota_bucket(id).is_some_and(|(quota, _, tenant)| {
-                tenant.is_none_or(|it| self.sees_tenant(it)) && self.sees_quota(pool, &quota)
+            Some(ScopeId::Event(event)) => self.sees_event(pool, event),
+            Some(ScopeId::Job(job) | ScopeId::Node { job, .. }) => self.sees_job_id(pool, job),
+            other => other.and_then(ScopeId::quota_window).is_some_and(|window| {
+                window.tenant.is_none_or(|tenant| self.sees_tenant(tenant))
+                    && self.sees_quota(pool, &window.quota)
             }),
         })
     }
@@ -174,9 +171,9 @@ impl Visibility {
     pub(crate) fn scopes(&self, pool: &Pool) -> Names {
         let own = self.0.as_ref()?;
         let mut ids: BTreeSet<String> = own.scopes_of_events(pool).collect();
-        ids.extend(own.key.events.iter().map(|id| format!("event:{id}")));
+        ids.extend(own.key.events.iter().map(|id| ScopeId::Event(id).name()));
         for key in &own.key.capacity_keys {
-            ids.extend([pool_of(key), format!("rate:{key}")]);
+            ids.extend([ScopeId::Capacity(key).name(), ScopeId::Rate(key).name()]);
         }
         let quotas = Vec::from_iter(ids.iter().filter_map(|id| pool.quota_of_pool(id)));
         for quota in quotas {
@@ -210,8 +207,9 @@ impl Own {
         scopes.map(|(id, _)| id)
     }
 
-    fn has_event_with(&self, pool: &Pool, scope: &str) -> bool {
-        self.scopes_of_events(pool).any(|id| id == scope)
+    fn has_event_with(&self, pool: &Pool, scope: ScopeId<'_>) -> bool {
+        self.scopes_of_events(pool)
+            .any(|id| ScopeId::parse(&id) == Some(scope))
     }
 
     /// Whether the event or its category puts its jobs into the pool of a listed capacity key.
@@ -228,7 +226,10 @@ impl Own {
             return false;
         }
         let own = pool.scopes_of_event(event).into_iter().next();
-        own.is_some_and(|(id, _)| id.strip_prefix("cap:").is_some_and(is_listed))
+        let key = own
+            .as_ref()
+            .and_then(|(id, _)| ScopeId::parse(id)?.capacity_key());
+        key.is_some_and(is_listed)
     }
 
     /// The events that other owners' submitter keys list, which a shared quota must not reveal.

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::incidents::{ImpactQuery, ImpactView};
 use fermata_pool::Pool;
-use fermata_pool::id::is_bucket_name;
+use fermata_pool::id::{ScopeId, is_bucket_name};
 use fermata_pool::named_quota::pool_of;
 use fermata_pool::query::PoolView;
 use fermata_pool::time::Instant;
@@ -16,6 +16,7 @@ use tokio::task::yield_now;
 use super::override_warnings::warnings;
 use crate::convert::named_quotas::WindowLabel;
 use crate::convert::rates;
+use crate::convert::scope_prefix;
 use crate::protocol::extract::{Query, Scope};
 use crate::protocol::response::json;
 use crate::state::AppState;
@@ -65,7 +66,7 @@ fn current_use(replica: &Replica, id: &str) -> ImpactView {
             impact.has_rate = view.pool.rate.is_some() || view.pool.window.is_some();
         }
         add_quota(pool, id, at, &mut impact);
-        if let Some(event) = id.strip_prefix("event:").and_then(|it| pool.event(it)) {
+        if let Some(event) = ScopeId::parse(id).and_then(|scope| pool.event(scope.event()?)) {
             let own = pool.scopes_of_event(event.definition).into_iter().next();
             impact.suggestion = own.map(|(name, _)| name).filter(|name| name != id);
         }
@@ -148,7 +149,7 @@ async fn search_events(replica: &Replica, impact: &mut ImpactView, nearest: &mut
                     impact.in_use = true;
                     impact.has_rate |= has_rate;
                 }
-                nearest.consider(key(name), name);
+                nearest.consider(scope_prefix::strip(name), name);
             }
             if scopes.iter().any(|(name, _)| name == nearest.id) {
                 match impact.events.len() < EVENTS_MAX {
@@ -168,7 +169,7 @@ async fn search_events(replica: &Replica, impact: &mut ImpactView, nearest: &mut
 /// Considers quotas, and the keys that launches brought with them.
 async fn search_keys(replica: &Replica, nearest: &mut Nearest<'_>) {
     let at = replica.now();
-    for prefix in ["cap:", "rate:"] {
+    for prefix in [scope_prefix::CAPACITY, scope_prefix::RATE] {
         let mut after = prefix.to_owned();
         for _ in 0..STEPS_MAX {
             let names: Vec<_> = replica.read(|pool| {
@@ -185,7 +186,7 @@ async fn search_keys(replica: &Replica, nearest: &mut Nearest<'_>) {
             }
             for (name, is_in_use) in names {
                 if is_in_use {
-                    nearest.consider(key(&name), &name);
+                    nearest.consider(scope_prefix::strip(&name), &name);
                 }
                 after = name;
             }
@@ -203,15 +204,11 @@ struct Nearest<'a> {
 impl Nearest<'_> {
     /// Suggests `name` if `spelling` is the closest so far.
     fn consider(&mut self, spelling: &str, name: &str) {
-        let given = key(self.id).to_lowercase();
+        let given = scope_prefix::strip(self.id).to_lowercase();
         let edits = strsim::osa_distance(&given, &spelling.to_lowercase());
         let is_best = self.best.as_ref().is_none_or(|(best, _)| edits < *best);
         if is_best && edits <= given.chars().count() / 3 {
             self.best = Some((edits, name.to_owned()));
         }
     }
-}
-
-fn key(name: &str) -> &str {
-    name.split_once(':').map_or(name, |(_, key)| key)
 }

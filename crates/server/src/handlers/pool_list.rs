@@ -9,11 +9,13 @@ use fermata_api::flow::{PoolSort, PoolsQuery};
 use fermata_api::pools;
 use fermata_api::query::{Page, PageQuery};
 use fermata_pool::Pool;
+use fermata_pool::id::ScopeId;
 use fermata_pool::time::Instant;
 use http::StatusCode;
 use tokio::task::yield_now;
 
 use super::pagination::{self, Numbered, items_max};
+use crate::convert::scope_prefix::{CAPACITY, EVENT, JOB, NODE};
 use crate::convert::visibility::{Visibility, select};
 use crate::convert::{rates, status};
 use crate::protocol::extract::Query;
@@ -77,7 +79,7 @@ fn exists(pool: &Pool, id: &str, at: Instant) -> bool {
 }
 
 fn place(pool: &Pool, id: String, at: Instant) -> Place {
-    if id.starts_with("job:") {
+    if matches!(ScopeId::parse(&id), Some(ScopeId::Job(_))) {
         return (UNRANKED, Reverse(0), id);
     }
     let (status, _) = status::status(pool, &id, at);
@@ -123,7 +125,7 @@ async fn by_status(
             consider(pool, ids.collect());
         });
     } else {
-        for prefix in ["cap:", "event:", "node:"] {
+        for prefix in [CAPACITY, EVENT, NODE] {
             let mut after = prefix.to_owned();
             for _ in 0..STEPS_MAX {
                 let last = app.replica.read(|pool| {
@@ -138,9 +140,9 @@ async fn by_status(
             }
         }
         let unranked = cursor.as_ref().filter(|(rank, ..)| *rank == UNRANKED);
-        let after = unranked.map_or("job:", |(_, _, id)| id.as_str());
+        let after = unranked.map_or(JOB, |(_, _, id)| id.as_str());
         app.replica
-            .read(|pool| consider(pool, of_kind(pool, "job:", after, most, at)));
+            .read(|pool| consider(pool, of_kind(pool, JOB, after, most, at)));
     }
     let has_more = first.len() == most && first.pop_last().is_some();
     let last = first.last().filter(|_| has_more);

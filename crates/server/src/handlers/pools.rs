@@ -12,7 +12,7 @@ use fermata_api::routes;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::format::QUOTAS;
-use fermata_pool::id::is_bucket_name;
+use fermata_pool::id::ScopeId;
 use http::StatusCode;
 
 use crate::convert::visibility::{Visibility, select};
@@ -41,10 +41,11 @@ pub(crate) async fn get(
 }
 
 fn unknown_pool(app: &AppState, visibility: &Visibility, id: &str) -> ProblemDetails {
-    let detail = if is_bucket_name(id) {
+    let scope = ScopeId::parse(id);
+    let detail = if scope.is_some_and(ScopeId::is_bucket) {
         let window = routes::path(routes::WINDOW, id);
         format!("\"{id}\" is a rate bucket, not a pool; use GET {window}")
-    } else if let Some(event) = id.strip_prefix("event:")
+    } else if let Some(ScopeId::Event(event)) = scope
         && app.replica.read(|pool| visibility.sees_event(pool, event))
         && let Some(used) = pool_of_event(app, event).filter(|used| used != id)
     {

@@ -11,6 +11,7 @@ use fermata_api::query::CallQuery;
 use fermata_api::quotas::{TakeRequest, TakeView};
 use fermata_pool::command::Command;
 use fermata_pool::format::QUOTAS;
+use fermata_pool::id::ScopeId;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::quota::Take;
 use http::StatusCode;
@@ -75,7 +76,7 @@ pub(super) fn contended_if_zero(wait_ms: u64) -> u64 {
 }
 
 fn bucket_id(take: &Take) -> String {
-    format!("rate:{}", take.limit.key)
+    ScopeId::Rate(&take.limit.key).name()
 }
 
 impl AppState {

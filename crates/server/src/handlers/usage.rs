@@ -6,6 +6,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::usage::{UsageFormat, UsageQuery};
 use fermata_pool::Pool;
 use fermata_pool::format::USAGE_HISTORY;
+use fermata_pool::id::ScopeId;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::query::TenantFilter;
 use fermata_pool::series::has_history;
@@ -64,7 +65,7 @@ pub(crate) async fn get(
 
 /// A pool without a history is reported as empty if it exists, or is that of an idle event.
 fn check_exists(pool: &Pool, id: &str, now: Instant) -> Result<(), ProblemDetails> {
-    let event = id.strip_prefix("event:").and_then(|it| pool.event(it));
+    let event = ScopeId::parse(id).and_then(|scope| pool.event(scope.event()?));
     let own = event.and_then(|it| pool.scopes_of_event(it.definition).into_iter().next());
     let used = own.map(|(name, _)| name);
     let exists = used.as_deref() == Some(id)

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use fermata_pool::id::{is_bucket_name, parse_quota_bucket};
+use fermata_pool::id::{ScopeId, is_bucket_name};
 use fermata_pool::time::Instant;
 use fermata_replica::Replica;
 use serde::Serialize;
@@ -91,8 +91,11 @@ impl History {
 
     fn count_start(&mut self, id: &str, at_s: i64) {
         // Single-job pools and the windows of tenants would crowd out the others.
-        let is_numerous = || {
-            id.starts_with("job:") || parse_quota_bucket(id).is_some_and(|(_, _, it)| it.is_some())
+        let is_numerous = || match ScopeId::parse(id) {
+            Some(ScopeId::Job(_)) => true,
+            other => other
+                .and_then(|scope| scope.quota_window()?.tenant)
+                .is_some(),
         };
         if self.0.len() < SERIES_MAX && !self.0.contains_key(id) && !is_numerous() {
             self.0.insert(id.into(), Series::default());

@@ -8,6 +8,7 @@ use fermata_api::named_quotas::Period;
 use fermata_api::pools::{self, Gate, LimitsInForce, Override};
 use fermata_api::time::Timestamp;
 use fermata_pool::Pool;
+use fermata_pool::id::ScopeId;
 use fermata_pool::query::ScopeView;
 use fermata_pool::time::{Boundaries, Calendar, Instant};
 use serde::Serialize;
@@ -130,7 +131,9 @@ impl Row {
     fn of_pool(state: &Pool, pool: pools::Pool) -> Self {
         let backoff_key = pool.backoff_until.and_then(|_| state.backoff_key(&pool.id));
         Self {
-            event: pool.id.strip_prefix("event:").map(str::to_owned),
+            event: ScopeId::parse(&pool.id)
+                .and_then(ScopeId::event)
+                .map(str::to_owned),
             events: pool.events,
             more_events: pool.more_events,
             status: pool.status.unwrap_or(PoolStatus::Ok),

@@ -11,12 +11,13 @@ use tokio::task::yield_now;
 
 use super::row::Row;
 use crate::convert::named_quotas::further_windows;
+use crate::convert::scope_prefix::{CAPACITY, EVENT, JOB, NODE, RATE};
 use crate::convert::visibility::Visibility;
 
 pub(super) const ROWS_MAX: usize = 50_000;
 const ROWS_PER_STEP: usize = 250;
 /// Per-job pools can be as numerous as jobs, so they are the first to be left out.
-const SCAN_ORDER: [&str; 5] = ["event:", "cap:", "rate:", "node:", "job:"];
+const SCAN_ORDER: [&str; 5] = [EVENT, CAPACITY, RATE, NODE, JOB];
 
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Selection {

@@ -11,6 +11,7 @@ use self::create::{CreateArgs, create};
 use self::revoke::revoke;
 use super::pagination::{ListArgs, show_page};
 use crate::config::remote::RemoteArgs;
+use crate::config::scope::ScopeKind;
 use crate::error::CommandError;
 use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, maybe, table};
@@ -80,8 +81,11 @@ async fn list(client: &Client, args: &ListArgs, printer: Printer) -> Result<(), 
 }
 
 fn row(key: &KeyView) -> [Cell; 7] {
-    let events = key.events.iter().map(|id| format!("event:{id}"));
-    let capacity_keys = key.capacity_keys.iter().map(|key| format!("cap:{key}"));
+    let events = key.events.iter().map(|id| ScopeKind::Event.id(id));
+    let capacity_keys = key
+        .capacity_keys
+        .iter()
+        .map(|key| ScopeKind::Capacity.id(key));
     let server = key.server.iter().map(|id| format!("server:{id}"));
     let bindings: Vec<_> = events.chain(capacity_keys).chain(server).collect();
     [

@@ -11,6 +11,7 @@ use super::impact::{Impact, count};
 use super::pagination::ListArgs;
 use crate::config::arguments::{key, pool};
 use crate::config::remote::RemoteArgs;
+use crate::config::scope::ScopeKind;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::process::runtime::block_on;
@@ -91,14 +92,8 @@ enum TenantOrder {
     Name,
 }
 
-/// The prefix of an id. `None` for the name of a quota or event.
-fn kind(id: &str) -> Option<&str> {
-    let (prefix, _) = id.split_once(':')?;
-    matches!(prefix, "cap" | "event" | "rate" | "job" | "node" | "quota").then_some(prefix)
-}
-
 fn pool_or_name(text: &str) -> Result<String, String> {
-    match kind(text) {
+    match ScopeKind::of(text) {
         None => key(text).or_else(|_| pool(text)),
         Some(_) => pool(text),
     }
@@ -110,7 +105,7 @@ pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError>
         match &args.action {
             PoolAction::List { sort, list } => view::show_list(&client, *sort, list, printer).await,
             PoolAction::Windows(list) => view::show_windows(&client, list, printer).await,
-            PoolAction::Show { id } if matches!(kind(id), Some("rate" | "quota")) => {
+            PoolAction::Show { id } if ScopeKind::of(id).is_some_and(ScopeKind::is_bucket) => {
                 window::show(&client, id, printer).await
             }
             PoolAction::Show { id } => view::show(&client, id, printer).await,
@@ -145,7 +140,7 @@ async fn reset(client: &Client, id: &str, printer: Printer) -> Result<(), Comman
     impact.warn(printer);
     let effect = impact.view.as_ref().map_or_else(String::new, |view| {
         let discarded = match (view.used, &view.unit) {
-            _ if view.quota.is_some() && id.starts_with("cap:") => {
+            _ if view.quota.is_some() && ScopeKind::of(id) == Some(ScopeKind::Capacity) => {
                 "the usage of all its rates".to_owned()
             }
             (Some(used), Some(unit)) => format!("{used} {unit}"),

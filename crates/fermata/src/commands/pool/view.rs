@@ -10,9 +10,10 @@ use fermata_api::quotas::TenantView;
 use fermata_api::time::Timestamp;
 use fermata_client::{Client, ClientError};
 
-use super::{PoolOrder, TenantOrder, kind};
+use super::{PoolOrder, TenantOrder};
 use crate::commands::impact::{count, unless_refused};
 use crate::commands::pagination::{ListArgs, quoted, show_page};
+use crate::config::scope::ScopeKind;
 use crate::config::time::after_s;
 use crate::error::CommandError;
 use crate::output::flow;
@@ -73,7 +74,9 @@ pub(super) async fn show_list(
 /// Replaces the first window of a quota with the one that its head waits for.
 async fn use_blocking_windows(client: &Client, pools: &mut [Pool]) -> Result<(), ClientError> {
     let blocked = pools.iter_mut().filter_map(|pool| match &pool.waits_for {
-        Some(Gate::Rate { id }) if kind(id) == Some("quota") => Some((id, &mut pool.window)),
+        Some(Gate::Rate { id }) if ScopeKind::of(id) == Some(ScopeKind::QuotaRate) => {
+            Some((id, &mut pool.window))
+        }
         _ => None,
     });
     for (id, window) in blocked.take(WINDOWS_READ_MAX) {
@@ -84,15 +87,15 @@ async fn use_blocking_windows(client: &Client, pools: &mut [Pool]) -> Result<(),
 
 /// A name without the prefix of an id is a quota or capacity key, or else an event.
 async fn find(client: &Client, name: &str) -> Result<Pool, ClientError> {
-    if kind(name).is_some() {
+    if ScopeKind::of(name).is_some() {
         return client.get_pool(name).await;
     }
-    match client.get_pool(&format!("cap:{name}")).await {
+    match client.get_pool(&ScopeKind::Capacity.id(name)).await {
         Err(error) if error.is_refused() => {
             if client.get_event(name).await.is_err() {
                 return Err(error);
             }
-            client.get_pool(&format!("event:{name}")).await
+            client.get_pool(&ScopeKind::Event.id(name)).await
         }
         response => response,
     }
@@ -111,7 +114,7 @@ pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<
         let page = unless_refused(client.tenants_by_backlog(id, &query).await)?;
         tenants.extend(page.into_iter().flat_map(|page| page.items));
     }
-    if is_text && id.starts_with("cap:") {
+    if is_text && ScopeKind::of(id) == Some(ScopeKind::Capacity) {
         impact = unless_refused(client.impact(id).await)?;
     }
     printer.show(&pool, |printer| {

@@ -8,6 +8,7 @@ use fermata_api::query::PageQuery;
 use fermata_client::{Client, ClientError};
 
 use crate::commands::impact::unless_refused;
+use crate::config::scope::ScopeKind;
 
 /// The overrides of pools and quota windows, by the name of the quota that they would affect.
 #[derive(Default)]
@@ -42,10 +43,11 @@ impl Overrides {
 
 /// The name in a pool or window id (S78).
 fn quota_name(id: &str) -> Option<String> {
-    if let Some(name) = id.strip_prefix("cap:") {
-        return Some(name.to_owned());
-    }
-    let (encoded, _) = id.strip_prefix("quota:")?.split_once('/')?;
+    let (encoded, _) = match ScopeKind::split(id)? {
+        (ScopeKind::Capacity, name) => return Some(name.to_owned()),
+        (ScopeKind::QuotaRate, path) => path.split_once('/')?,
+        _ => return None,
+    };
     let name = percent_encoding::percent_decode_str(encoded).decode_utf8_lossy();
     Some(name.into_owned())
 }

@@ -9,6 +9,7 @@ use fermata_client::{Client, ClientError};
 
 use super::overrides::Overrides;
 use crate::commands::impact::unless_refused;
+use crate::config::scope::ScopeKind;
 use crate::output::logging::warn;
 use crate::output::printer::Format;
 
@@ -38,7 +39,7 @@ async fn check(
     if quota.usage.as_ref().is_some_and(|usage| usage.queued == 0) {
         return Ok(());
     }
-    for job in heads(client, &format!("cap:{name}")).await? {
+    for job in heads(client, &ScopeKind::Capacity.id(name)).await? {
         let why = unless_refused(client.explain_job(&job).await)?;
         let gates = why.map(|why| why.gates).unwrap_or_default();
         if let Some(excess) = gates.iter().find_map(excess) {

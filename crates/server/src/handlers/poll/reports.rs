@@ -11,7 +11,7 @@ use fermata_api::servers::{AttemptRef, AttemptResult, CompletedAttempt};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::Features;
-use fermata_pool::id::{check_scope_name, is_unit, parse_quota_bucket};
+use fermata_pool::id::{QuotaWindow, check_scope_name, is_unit};
 use fermata_pool::job::CODE_INTERRUPTED;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::quota::{CODE_THROTTLED, Report};
@@ -232,7 +232,7 @@ fn storable(mut report: Report, code: i32, features: Features) -> (Report, i32) 
     }
     // No job uses a malformed window id, so dropping it has the same effect (S65, S67).
     let is_valid = |window: &str| {
-        let needs_named_quotas = parse_quota_bucket(window).is_some();
+        let needs_named_quotas = QuotaWindow::parse(window).is_some();
         check_scope_name("window", window).is_ok()
             && (features.has_named_quotas() || !needs_named_quotas)
     };
