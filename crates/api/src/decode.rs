@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::error::Category;
 
 use crate::excerpt::excerpt;
+use crate::integer::NOT_INTEGER;
 use crate::object::Object;
 use crate::problem::{ErrorCode, ProblemDetails};
 
@@ -31,9 +32,6 @@ const NUMBERS: [(&str, &str); 4] = [
 
 /// The prefix of serde's unknown-field error. The name follows, up to a backtick.
 const UNKNOWN: &str = "unknown field `";
-
-/// The prefix of the error for a non-integer field of a limit. The name follows in the same way.
-pub(crate) const NOT_INTEGER: &str = "invalid field `";
 
 /// The text before and after the input in each serde message that quotes it.
 const QUOTES: [(&str, &str); 5] = [

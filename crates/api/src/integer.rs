@@ -10,6 +10,9 @@ use serde::de::{
 
 use crate::excerpt::excerpt;
 
+/// The prefix of the error for a non-integer field of a limit. The name and a backtick follow.
+pub(crate) const NOT_INTEGER: &str = "invalid field `";
+
 /// Parses an integer in `MIN..=MAX`:
 /// `#[serde(deserialize_with = "integer::number::<_, _, 1, 100>")]`.
 pub(crate) fn number<'de, D, T, const MIN: u64, const MAX: u64>(

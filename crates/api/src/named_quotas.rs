@@ -12,10 +12,10 @@ use crate::bounds::{
     self, AMOUNT_MAX, COUNT_MAX, QUOTA_RATES_MAX, RESERVE_PERCENT_MAX, TAKE_COUNT_MAX, WAIT_S_MAX,
     WINDOW_S_MAX,
 };
+use crate::costs::costs;
 use crate::flow::{Flow, PoolStatus};
-use crate::jobs::Priority;
 use crate::limits::Style;
-use crate::quotas::costs;
+use crate::priority::Priority;
 use crate::time::Timestamp;
 use crate::{integer, object};
 

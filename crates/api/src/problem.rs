@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use utoipa::ToSchema;
 
 use crate::excerpt::sanitize;
-use crate::jobs::Job;
+use crate::job_view::Job;
 
 pub use crate::compat::problem::*;
 

@@ -25,10 +25,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::bounds::{self, GROUPS_MAX, POLL_ENTRIES_MAX};
+use crate::costs::costs;
 use crate::jobs::{JobState, LogPlace, Priority};
 use crate::params::Params;
 use crate::problem::ErrorCode;
-use crate::quotas::{Throttled, costs};
+use crate::quotas::Throttled;
 use crate::time::Timestamp;
 use crate::{integer, object};
 

@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::problem::Problem;
 use crate::jobs::{
     AbortReason, CompletionReport, Executor, Job, JobState, LogPlace, MetaLine, Priority,
     WorkflowNode,
@@ -94,17 +93,6 @@ impl JobView {
     #[must_use]
     pub fn has_succeeded(&self) -> bool {
         self.state == JobState::Complete && self.code == Some(0)
-    }
-
-    /// Converts the job to the result of its launch.
-    ///
-    /// # Errors
-    /// See [`Job::launched`].
-    pub fn launched(self) -> Result<Self, Box<Problem>> {
-        match Job::from(self).launched() {
-            Ok(job) => Ok(job.into()),
-            Err(problem) => Err(Box::new((*problem).into())),
-        }
     }
 }
 

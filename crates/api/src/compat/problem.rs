@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use super::boxed;
 use super::jobs::JobView;
+use crate::jobs::Job;
 use crate::problem::{ErrorCode, ProblemDetails, RetryWith};
 
 /// An error response (RFC 9457).
@@ -87,6 +88,19 @@ impl From<ProblemDetails> for Problem {
             job: boxed(from.job),
             retry_with: from.retry_with,
             retry_after_ms: from.retry_after_ms,
+        }
+    }
+}
+
+impl JobView {
+    /// Converts the job to the result of its launch.
+    ///
+    /// # Errors
+    /// See [`Job::launched`].
+    pub fn launched(self) -> Result<Self, Box<Problem>> {
+        match Job::from(self).launched() {
+            Ok(job) => Ok(job.into()),
+            Err(problem) => Err(Box::new((*problem).into())),
         }
     }
 }

@@ -10,11 +10,11 @@ use utoipa::ToSchema;
 
 use super::{Executor, Job, JobState, Priority, Wait, WorkflowNode};
 use crate::bounds::{self, BATCH_JOBS_MAX, LIMITS_MAX, TARGETS_MAX};
+use crate::costs::costs;
 use crate::decode::{parse, parse_item};
 use crate::limits::Limit;
 use crate::params::Params;
 use crate::problem::{ProblemDetails, split_result};
-use crate::quotas::costs;
 use crate::{integer, object};
 
 /// One job to launch.

@@ -3,25 +3,10 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{AbortReason, JobState, JobsQuery};
+use super::{AbortReason, JobResult, JobState, JobsQuery};
 use crate::query::Consistency;
 use crate::time::Timestamp;
 use crate::{bounds, integer};
-
-/// How a job ended (S98).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum JobResult {
-    /// It completed with code 0.
-    Succeeded,
-    /// It completed with another code, or was aborted after it was admitted.
-    Failed,
-    /// It was cancelled.
-    Cancelled,
-    /// Admission aborted it, so it never queued or started.
-    Rejected,
-}
 
 /// The query of `GET /v1/jobs`. A job must match all filters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

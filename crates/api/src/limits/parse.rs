@@ -7,8 +7,7 @@ use super::{Align, JobLimit, Limit, Mode, QueueLimit, RateLimit, RetryLimit, Sty
 use crate::bounds::{
     AMOUNT_MAX, BACKOFF_MAX, COUNT_MAX, DURATION_S_MAX, RETRIES_MAX, WEIGHT_MAX, WINDOW_S_MAX,
 };
-use crate::decode::NOT_INTEGER;
-use crate::integer::MaybeInteger;
+use crate::integer::{MaybeInteger, NOT_INTEGER};
 
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "snake_case")]

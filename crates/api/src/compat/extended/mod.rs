@@ -16,11 +16,12 @@ pub use self::batches::{
 };
 use self::define::extended;
 use crate::bounds::{self, POLL_ENTRIES_MAX};
+use crate::costs::costs;
 use crate::events::Event;
 use crate::jobs::{CompletedRequest, JobView, LaunchRequest};
 use crate::object;
 use crate::pools::{PoolView, WindowView};
-use crate::quotas::{Throttled, costs};
+use crate::quotas::Throttled;
 use crate::servers::{Completion, Offer, PollAnswer, PollRequest};
 use crate::time::Timestamp;
 use crate::why::{GateView, WhyView};
