@@ -107,7 +107,7 @@ fn leader_transfers_leadership_on_shutdown() {
             let outcome = cluster.run(&["cluster", "transfer", "--to", node]);
             (outcome.code == Some(0)).then_some(outcome)
         });
-        outcome.assert_exit(0, &format!("node {node} is the leader"));
+        outcome.assert_exit(0, &format!("node {node} is the leader, quorum confirmed"));
     }
     cluster
         .run(&["cluster", "transfer", "--to", "9"])

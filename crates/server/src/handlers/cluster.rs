@@ -17,7 +17,7 @@ use fermata_replica::{
     self as replica, Member, MemberStatus, MembershipError, NodeId, Status, WarningKind,
 };
 use http::StatusCode;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::upgrade::hold_warnings;
 use crate::protocol::actor::Actor;
@@ -32,6 +32,7 @@ const RECORD_MS_MAX: u64 = 10_000;
 /// Turning keys on or off leaves nodes at `--auth optional` for a while, and each restart waits for
 /// a healthy cluster.
 const ROLLOUT_S_MAX: u64 = 15 * 60;
+const QUORUM_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) async fn get(
     State(app): State<AppState>,
@@ -113,10 +114,24 @@ pub(crate) async fn transfer(
             return Err(ProblemDetails::new(ErrorCode::UnknownOutcome, detail).into());
         }
     }
+    app.wait_for_quorum(deadline).await;
     Ok(json(StatusCode::OK, &app.cluster().await))
 }
 
 impl AppState {
+    /// A new leader is known before it has committed its first entry, and confirms no quorum until
+    /// then. Waits for at most half of the remaining time, so that the response is still in time.
+    async fn wait_for_quorum(&self, deadline: Deadline) {
+        let confirmed = async {
+            while !self.replica.health().await.has_quorum() {
+                sleep(QUORUM_POLL_INTERVAL).await;
+            }
+        };
+        let remaining = deadline.at.saturating_duration_since(Instant::now());
+        // The response reports a quorum that is still missing.
+        let _ = timeout(remaining / 2, confirmed).await;
+    }
+
     /// Applies and audits a membership change. The record distinguishes removed node ids from new
     /// ones, so both steps continue past the request's deadline. No record is written if leadership
     /// is lost and the outcome is unknown.
