@@ -100,8 +100,8 @@ pub struct ItemResponse<'a> {
     #[serde(borrow)]
     #[schema(value_type = Object)]
     pub body: &'a RawValue,
-    /// For a granted or denied take from a quota without a timeout: the rate that allows the fewest
-    /// more such takes. Absent if the quota has no rate.
+    /// For a granted or denied take from a quota without a timeout: the rate that would run out
+    /// first if the take were repeated. Absent if the quota has no rate.
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<TightestRate<'a>>,
 }

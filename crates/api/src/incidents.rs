@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::jobs::{AbortReason, JobResult, JobState};
+use crate::jobs::{AbortReason, JobResult, JobSearch, JobState};
 use crate::problem::ErrorCode;
 use crate::query::Consistency;
 use crate::time::Timestamp;
@@ -157,6 +157,22 @@ pub struct RetryRequest {
     /// The last launch number to consider, from the previous step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub through: Option<u64>,
+}
+
+impl From<&RetryRequest> for JobSearch {
+    /// Copies the filters as given, without the default of `result`.
+    fn from(request: &RetryRequest) -> Self {
+        Self {
+            pool: request.pool.clone(),
+            event: request.event.clone(),
+            tenant: request.tenant.clone(),
+            result: request.result,
+            reason: request.reason,
+            since: request.since,
+            until: request.until,
+            ..Self::default()
+        }
+    }
 }
 
 /// The result of one step of a bulk retry. Each matching job is in one of the first five counts.

@@ -47,7 +47,7 @@ pub(crate) struct Rate {
     resets_in_s: Option<u64>,
 }
 
-/// Returns the rate limit with the fewest remaining units. The latest reset breaks ties.
+/// Returns the rate limit that would run out first. The latest reset breaks ties.
 pub(crate) fn tightest<'a>(
     pool: &Pool,
     jobs: impl Iterator<Item = JobView<'a>>,
@@ -212,7 +212,7 @@ impl Rate {
     }
 
     /// Sorts the tightest rate limit first. A quota's rates have different units, so they compare by
-    /// how many more such requests they allow.
+    /// which would run out first if the request were repeated.
     fn slack(&self) -> (u64, Reverse<u64>) {
         let resets_in_s = self.resets_in_s.unwrap_or(u64::MAX);
         (

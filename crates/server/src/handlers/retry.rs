@@ -157,13 +157,7 @@ fn filter(body: &RetryRequest) -> Result<JobSelector, ProblemDetails> {
         let allowed = "failed, cancelled or rejected";
         return Err(bulk::invalid("result", "succeeded", allowed));
     }
-    let mut search = JobSearch::default();
-    search.pool.clone_from(&body.pool);
-    search.event.clone_from(&body.event);
-    search.tenant.clone_from(&body.tenant);
-    (search.result, search.reason) = (body.result, body.reason);
-    (search.since, search.until) = (body.since, body.until);
-    bulk::filter(&search)
+    bulk::filter(&JobSearch::from(body))
 }
 
 /// Counts the jobs of a step that need no launch, and returns the others with their reruns.

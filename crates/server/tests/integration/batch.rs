@@ -114,7 +114,7 @@ async fn minimal_bodies_are_summaries_of_the_jobs() {
 }
 
 #[tokio::test]
-async fn take_reports_the_rate_that_allows_the_fewest_more_takes() {
+async fn take_reports_the_rate_that_would_run_out_first() {
     let node = harness::single_node().await;
     let rate = |unit: &str, count: u64| json!({"unit": unit, "count": count, "per_seconds": 3600, "style": "sliding"});
     let rates = [rate("requests", 10), rate("tokens", 1_000)];

@@ -13,15 +13,15 @@ pub(super) fn check(observed: &mut Observations) {
         let Some(key) = tenant_of(&moved.job) else {
             continue;
         };
-        let is_twin = |job: &str, standing: &Standing| {
+        let waits_with_key = |job: &str, standing: &Standing| {
             *standing == Standing::Queued && tenant_of(job) == Some(key)
         };
         if !standings.contains_key(&*moved.job)
             && original_of(&moved.job).is_none()
-            && let Some((twin, _)) = standings.iter().find(|(job, it)| is_twin(job, it))
+            && let Some((waiting, _)) = standings.iter().find(|(job, it)| waits_with_key(job, it))
         {
             let job = &moved.job;
-            violations.push(format!("entry {index} added {job} while {twin} waited"));
+            violations.push(format!("entry {index} added {job} while {waiting} waited"));
         }
         standings.insert(&moved.job, &moved.standing);
     }

@@ -139,12 +139,7 @@ async fn retry_matching(
 }
 
 fn not_yet_rerun(request: &RetryRequest) -> JobSearch {
-    let mut search = JobSearch::default();
-    search.pool.clone_from(&request.pool);
-    search.event.clone_from(&request.event);
-    search.tenant.clone_from(&request.tenant);
-    (search.result, search.reason) = (request.result, request.reason);
-    (search.since, search.until) = (request.since, request.until);
+    let mut search = JobSearch::from(request);
     search.retried = Some(false);
     search
 }

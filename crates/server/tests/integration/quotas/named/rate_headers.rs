@@ -58,14 +58,29 @@ async fn reset_does_not_exceed_retry_after_behind_waiting_work() {
 }
 
 #[tokio::test]
-async fn batch_item_reports_the_rate_of_the_field() {
-    let node = node_with(llm()).await;
-    let alone = node.post(TAKE, tokens(300)).await;
-    assert_eq!(parameter(&alone, "r"), 700);
-    let batch = json!({"requests": [{"path": TAKE, "body": tokens(300)}]});
-    let rate = &ok(node.post("/v1/batch", batch).await)["responses"][0]["rate"];
-    assert_fields(
-        rate,
-        &json!({"unit": "tokens", "limit": 1000, "remaining": 400}),
-    );
+async fn rate_of_batch_item_matches_headers() {
+    for (cost, unit, status) in [
+        (1, "requests", 200),
+        (300, "tokens", 200),
+        (600, "tokens", 429),
+    ] {
+        let (first, second) = (node_with(llm()).await, node_with(llm()).await);
+        for node in [&first, &second] {
+            ok(node.post(TAKE, tokens(500)).await);
+        }
+        let alone = first.post(TAKE, tokens(cost)).await;
+        let item = &send(&second, [keyed_item("quotas/llm/take", "k", tokens(cost))]).await[0];
+        assert_eq!((alone.status, &item["status"]), (status, &json!(status)));
+
+        let (rate, policy) = (&item["rate"], alone.header("ratelimit-policy").unwrap());
+        assert_fields(
+            rate,
+            &json!({"unit": unit, "remaining": parameter(&alone, "r")}),
+        );
+        assert!(
+            policy.contains(&format!(";q={};", rate["limit"])),
+            "{policy}"
+        );
+        assert_eq!(policy.ends_with(r#";qu="tokens""#), unit == "tokens");
+    }
 }
