@@ -473,7 +473,10 @@ impl Cluster {
             "{rejected:?}"
         );
         self.wait_until_all_applied().await;
-        let ids: Vec<u64> = self.nodes.iter().map(|node| node.id).collect();
+        // The leader goes last, or the others could elect a new one, which writes entries.
+        let leader = self.leader().await;
+        let mut ids: Vec<u64> = self.nodes.iter().map(|node| node.id).collect();
+        ids.sort_by_key(|id| *id == leader);
         let mut states = Vec::new();
         for id in &ids {
             self.kill(*id).await;

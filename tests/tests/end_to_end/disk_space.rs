@@ -72,6 +72,12 @@ async fn cancelled_jobs_free_the_disk_of_every_idle_node() {
         .await;
     }
 
+    // The disks may be small enough while the leader still logs the expiry of the last jobs.
+    wait_for("every cancelled job has expired", DEADLINE, async || {
+        let stats = client.stats().await.ok()?;
+        (stats.jobs.finished == 0).then_some(())
+    })
+    .await;
     cluster.assert_same_state().await;
     for node in 1..=3 {
         cluster.start_node(node).await;
