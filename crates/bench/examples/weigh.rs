@@ -14,7 +14,7 @@ use fermata_pool::command::{
     Claim, Command, Entry, Event, Holder, Launch, ServerDefinition, Settings,
 };
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
-use fermata_pool::outcome::{Applied, Outcome, Standing};
+use fermata_pool::outcome::{Applied, JobStatus, Outcome};
 use fermata_pool::time::{Instant, Stamp};
 use std::sync::Arc;
 use std::time::{Duration, Instant as Clock};
@@ -194,7 +194,7 @@ fn starts_of(applied: &Applied) -> Vec<(Arc<str>, Arc<str>)> {
         .iter()
         .filter_map(|outcome| match outcome {
             Outcome::Job(job) => match &job.standing {
-                Standing::Starting { server, .. } => Some((job.job.clone(), server.clone()?)),
+                JobStatus::Starting { server, .. } => Some((job.job.clone(), server.clone()?)),
                 _ => None,
             },
             _ => None,

@@ -8,7 +8,7 @@ use crate::users::User;
 use fermata_audit::{Answer as OperationResult, Answered, Ask, Operation, Ration, Record};
 use fermata_pool::command::{Command, Executor, Launch};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Style};
-use fermata_pool::outcome::{Outcome, Reason, Refusal, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::time::Duration;
@@ -168,8 +168,8 @@ fn launch_result(response: &Response) -> Option<OperationResult> {
     };
     match job.standing {
         // Without a queue limit, a queued job must have started and been requeued.
-        Standing::Starting { .. } | Standing::Queued => Some(OperationResult::Started),
-        Standing::Aborted {
+        JobStatus::Starting { .. } | JobStatus::Queued => Some(OperationResult::Started),
+        JobStatus::Aborted {
             reason: Reason::RateLimited,
         } => Some(OperationResult::Aborted),
         _ => None,

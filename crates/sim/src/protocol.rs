@@ -12,7 +12,7 @@ use fermata_pool::Pool;
 use fermata_pool::command::{Command, Holder};
 use fermata_pool::job::{Attempt, State};
 use fermata_pool::named_quota::{Quota, pool_of};
-use fermata_pool::outcome::{Outcome, Refusal, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::query::JobView;
 use fermata_replica::environment::{Stream, Transport};
 use fermata_replica::{HeardError, Leadership, ProposeError, Replica};
@@ -128,7 +128,7 @@ impl Offer {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JobInfo {
-    pub(crate) standing: Standing,
+    pub(crate) standing: JobStatus,
     pub(crate) attempt: u32,
     pub(crate) number: u64,
     pub(crate) launched_us: i64,

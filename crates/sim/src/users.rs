@@ -15,7 +15,7 @@ use fermata_pool::command::{
     Command, Event, Executor, Launch, Override, ServerDefinition, Settings,
 };
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
-use fermata_pool::outcome::{Outcome, Reason, Refusal, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::time::Duration;
@@ -318,8 +318,8 @@ impl User {
 
     pub(crate) fn record_end(&self, job: &str, info: &JobInfo) {
         let (code, aborted) = match info.standing {
-            Standing::Complete { code } => (Some(code), None),
-            Standing::Aborted { reason } => (None, Some(reason)),
+            JobStatus::Complete { code } => (Some(code), None),
+            JobStatus::Aborted { reason } => (None, Some(reason)),
             _ => return,
         };
         let lost = match aborted {
@@ -415,7 +415,7 @@ impl User {
 
     /// Confirms a start, and begins the execution only if the lease still holds.
     async fn begin(&self, job: &str, info: &JobInfo, lease_end: Instant) -> bool {
-        let (Standing::Starting { attempt, .. }, Some(offer)) = (&info.standing, &info.offer)
+        let (JobStatus::Starting { attempt, .. }, Some(offer)) = (&info.standing, &info.offer)
         else {
             return false;
         };

@@ -10,7 +10,7 @@ use super::warnings::Warning;
 use super::{divergence, upgrade};
 use crate::core::Core;
 use crate::format::raft::NodeId;
-use crate::format::wire::Standing;
+use crate::format::wire::PeerStatus;
 use crate::model::config::Member;
 use crate::model::status::{MemberStatus, Report, Role, RoundTrip, Status};
 use crate::platform::time::to_us;
@@ -28,10 +28,10 @@ const CLOCK_ROUNDS_MAX: u32 = 4;
 pub(super) const FRESH_US_MAX: i64 = 500_000;
 
 /// The status that this node reports to peers.
-pub(crate) fn local_status(core: &Core) -> Standing {
+pub(crate) fn local_status(core: &Core) -> PeerStatus {
     let metrics = core.raft.metrics().borrow_watched().clone();
     let (applied, digest) = core.state.read_applied(fermata_pool::Pool::digest);
-    Standing {
+    PeerStatus {
         wall_us: core.time.wall_us(),
         term: metrics.current_term,
         last_log: metrics.last_log_index,

@@ -122,9 +122,12 @@ impl Arriving {
     }
 }
 
+// The released name.
+pub use self::RollbackMarker as PutBack;
+
 /// Marks a data directory that was found to be rolled back to an earlier state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PutBack {
+pub struct RollbackMarker {
     /// The last log index, if any.
     pub last: Option<u64>,
     /// The highest index that the node acknowledged.
@@ -134,7 +137,7 @@ pub struct PutBack {
 const ROLLBACK_KEY: &[u8] = b"put_back";
 const ROLLBACK_BYTES_MAX: u64 = 64;
 
-impl PutBack {
+impl RollbackMarker {
     /// Encodes the record.
     ///
     /// # Errors
@@ -149,7 +152,7 @@ impl PutBack {
     ///
     /// # Errors
     /// Unknown version or corrupt data.
-    pub fn from_bytes(bytes: &[u8]) -> Result<PutBack, FormatError> {
+    pub fn from_bytes(bytes: &[u8]) -> Result<RollbackMarker, FormatError> {
         let (_version, body) = open(Kind::PutBack, ROLLBACK_KEY, bytes)?;
         decode(Kind::PutBack.name(), body, ROLLBACK_BYTES_MAX)
     }

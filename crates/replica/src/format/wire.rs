@@ -13,7 +13,7 @@
 //!
 //! The frame and the existing messages are frozen, so binaries of any two releases can talk. The
 //! protocol grows by appended variants. A peer closes the connection on a variant that it does not
-//! know, so send one only to peers whose [`Standing::format_max`] covers it.
+//! know, so send one only to peers whose [`PeerStatus::format_max`] covers it.
 
 use super::log::{LogId, MemberRecord, MembershipRecord, Vote, payload_bytes};
 use super::{FormatError, raft};
@@ -209,9 +209,12 @@ pub struct SnapshotOutline {
     pub checksum: u32,
 }
 
+// The released name.
+pub use self::PeerStatus as Standing;
+
 /// A node's self-reported status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct PeerStatus {
     /// The wall clock in Unix microseconds.
     pub wall_us: i64,
     /// The current term.
@@ -293,7 +296,7 @@ pub enum Answer {
         number: u64,
     },
     /// The response to [`Request::Standing`].
-    Stands(Standing),
+    Stands(PeerStatus),
     /// The response to [`Request::Seek`].
     Cluster {
         /// The cluster id.

@@ -2,7 +2,7 @@
 
 use super::config::Member;
 use crate::format::raft::NodeId;
-use crate::format::wire::Standing;
+use crate::format::wire::PeerStatus;
 use fermata_pool::command::Claim;
 use std::time::Duration;
 
@@ -175,17 +175,17 @@ pub struct Report {
 
 impl Report {
     /// Converts a status sampled when the local wall clock read `wall_us`.
-    pub(crate) fn of(standing: Standing, wall_us: i64) -> Report {
+    pub(crate) fn of(status: PeerStatus, wall_us: i64) -> Report {
         Report {
-            term: standing.term,
-            last_log: standing.last_log,
-            applied: standing.applied,
-            time_zone: standing.time_zone,
-            tzdb: standing.tzdb,
-            version: standing.version,
-            digest: standing.digest,
-            format_max: standing.format_max,
-            clock_ahead_us: standing.wall_us.saturating_sub(wall_us),
+            term: status.term,
+            last_log: status.last_log,
+            applied: status.applied,
+            time_zone: status.time_zone,
+            tzdb: status.tzdb,
+            version: status.version,
+            digest: status.digest,
+            format_max: status.format_max,
+            clock_ahead_us: status.wall_us.saturating_sub(wall_us),
         }
     }
 }

@@ -10,7 +10,7 @@ use super::presence::Presence;
 use crate::format::log::MembershipRecord;
 use crate::format::raft::{DataMetrics, Membership, Node, NodeId, TypeConfig, Vote};
 use crate::format::wire::{
-    Answer, Candidacy, Purpose, Request, SNAPSHOT_PART_BYTES_MAX, SnapshotOutline, Standing,
+    Answer, Candidacy, PeerStatus, Purpose, Request, SNAPSHOT_PART_BYTES_MAX, SnapshotOutline,
 };
 use crate::store::snapshot::SnapshotReader;
 use crate::store::state_machine::Snapshot;
@@ -147,7 +147,7 @@ impl Network {
         &self,
         to: NodeId,
         node: &Node,
-    ) -> Result<(Standing, Duration), PeerError> {
+    ) -> Result<(PeerStatus, Duration), PeerError> {
         let reply = self.query(to, node, Request::Standing).await?;
         match reply.answer {
             Answer::Stands(standing) => Ok((standing, reply.round_trip)),

@@ -4,7 +4,7 @@
 
 use crate::core::Core;
 use crate::format::raft::Vote;
-use crate::format::snapshot::PutBack;
+use crate::format::snapshot::RollbackMarker;
 use crate::format::wire::Answer;
 
 /// Verifies the leader's report of lost entries, and stops permanently if it is true.
@@ -17,7 +17,10 @@ pub(super) async fn handle(core: &Core, vote: Vote, acknowledged: u64, lacks: u6
     });
     let why = match state.await {
         Ok((own, last)) if own == vote && last.is_none_or(|last| last < lacks) => {
-            let cause = core.recovery.put_back(PutBack { last, acknowledged }).await;
+            let cause = core
+                .recovery
+                .mark_rolled_back(RollbackMarker { last, acknowledged })
+                .await;
             let why = cause.to_string();
             core.state.halt(cause);
             // Raft has stopped either way.

@@ -6,7 +6,7 @@
 use super::data_dir::DirectoryLock;
 use super::database::Database;
 use super::partial_snapshot::{PartialSlot, WritePermit};
-use crate::format::snapshot::{Arriving, CHUNK_BYTES, Manifest, PutBack};
+use crate::format::snapshot::{Arriving, CHUNK_BYTES, Manifest, RollbackMarker};
 use crate::format::wire::SnapshotOutline;
 use crate::model::error::ReplicaError;
 use std::fmt::Debug;
@@ -49,8 +49,8 @@ pub(super) enum Request {
         responder: Responder<Vec<u8>>,
     },
     Remove(u64),
-    PutBack {
-        found: PutBack,
+    MarkRolledBack {
+        found: RollbackMarker,
         responder: Responder<ReplicaError>,
     },
 }
@@ -89,8 +89,8 @@ impl Request {
                 responder,
             } => drop(responder.send(generations.read(generation, offset, bytes_max))),
             Request::Remove(generation) => generations.remove(generation),
-            Request::PutBack { found, responder } => {
-                drop(responder.send(Ok(generations.put_back(&found))));
+            Request::MarkRolledBack { found, responder } => {
+                drop(responder.send(Ok(generations.mark_rolled_back(&found))));
             }
         }
     }
@@ -138,7 +138,7 @@ pub trait Generations: Debug + Send {
 
     /// The error that stops a rolled-back node. By default no marker is stored, since only real
     /// directories get restored.
-    fn put_back(&self, found: &PutBack) -> ReplicaError {
+    fn mark_rolled_back(&self, found: &RollbackMarker) -> ReplicaError {
         ReplicaError::NotWhole {
             file: "the disk".into(),
             why: found.why(),
@@ -329,8 +329,8 @@ impl Recovery {
     }
 
     /// Durably marks the directory as rolled back, and returns the error that stops the node.
-    pub(crate) async fn put_back(&self, found: PutBack) -> ReplicaError {
-        let mark = |responder| Request::PutBack { found, responder };
+    pub(crate) async fn mark_rolled_back(&self, found: RollbackMarker) -> ReplicaError {
+        let mark = |responder| Request::MarkRolledBack { found, responder };
         // If the marker cannot be written, the disk error stops the node instead.
         self.backend.ask(mark).await.unwrap_or_else(|fault| fault)
     }

@@ -1,7 +1,7 @@
 //! Renders the lines of a job's meta log.
 
 use fermata_api::jobs;
-use fermata_pool::job::{Difference, Failure, MetaLine, Note, PutBackCause};
+use fermata_pool::job::{Difference, Failure, MetaLine, Note, RequeueCause};
 
 use super::to_api::time;
 
@@ -25,12 +25,12 @@ fn note(note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
         Note::Confirmed { attempt } => format!("attempt {attempt} confirmed"),
         Note::PutBack { attempt, cause } => {
             let cause = match cause {
-                PutBackCause::StartTimeout => "it was not confirmed in time",
-                PutBackCause::Takeover => "a new leader took over",
-                PutBackCause::ServerOffline => "its server went offline",
-                PutBackCause::ServerDraining => "its server is draining",
-                PutBackCause::Throttled => "it was throttled",
-                PutBackCause::Interrupted => "its worker interrupted it",
+                RequeueCause::StartTimeout => "it was not confirmed in time",
+                RequeueCause::Takeover => "a new leader took over",
+                RequeueCause::ServerOffline => "its server went offline",
+                RequeueCause::ServerDraining => "its server is draining",
+                RequeueCause::Throttled => "it was throttled",
+                RequeueCause::Interrupted => "its worker interrupted it",
             };
             format!("attempt {attempt} requeued: {cause}")
         }

@@ -5,7 +5,7 @@ use fermata_api::jobs::{JobResult, LogPlace};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::job::State;
-use fermata_pool::outcome::{Reason, Standing};
+use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::query::JobView;
 use fermata_pool::time::Instant;
 
@@ -52,18 +52,18 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
 }
 
 /// What the last move of an admitted job says about it, for when it is no longer retained.
-pub(crate) fn removed_job(id: &str, attempt: u32, end: &Standing, at: Instant) -> JobSummary {
+pub(crate) fn removed_job(id: &str, attempt: u32, end: &JobStatus, at: Instant) -> JobSummary {
     let mut shown = JobSummary::default();
     (shown.id, shown.state, shown.attempt) = (id.to_owned(), standing(end), attempt);
     shown.ended_at = Some(time(at));
     match end {
-        Standing::Complete { code } => shown.code = Some(*code),
-        Standing::Aborted { reason: why } => shown.reason = Some(reason(*why)),
+        JobStatus::Complete { code } => shown.code = Some(*code),
+        JobStatus::Aborted { reason: why } => shown.reason = Some(reason(*why)),
         _ => {}
     }
     shown.result = Some(match end {
-        Standing::Complete { code: 0 } => JobResult::Succeeded,
-        Standing::Aborted {
+        JobStatus::Complete { code: 0 } => JobResult::Succeeded,
+        JobStatus::Aborted {
             reason: Reason::Cancelled,
         } => JobResult::Cancelled,
         _ => JobResult::Failed,

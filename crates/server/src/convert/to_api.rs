@@ -14,7 +14,7 @@ use fermata_pool::command::{
 };
 use fermata_pool::job::{Attempt, State};
 use fermata_pool::limits::{Align, Limit, LimitKind, Mode, Style};
-use fermata_pool::outcome::{Reason, Standing};
+use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::query::{JobView, Stored};
 use fermata_pool::server::Server;
 use fermata_pool::terms::{Source, SourcedLimit};
@@ -188,14 +188,14 @@ pub(crate) fn state(state: &State) -> JobState {
     }
 }
 
-pub(crate) fn standing(standing: &Standing) -> JobState {
+pub(crate) fn standing(standing: &JobStatus) -> JobState {
     match standing {
-        Standing::Delayed => JobState::Delayed,
-        Standing::Queued => JobState::Queued,
-        Standing::Starting { .. } => JobState::Starting,
-        Standing::Active { .. } => JobState::Active,
-        Standing::Complete { .. } => JobState::Complete,
-        Standing::Aborted { .. } => JobState::Aborted,
+        JobStatus::Delayed => JobState::Delayed,
+        JobStatus::Queued => JobState::Queued,
+        JobStatus::Starting { .. } => JobState::Starting,
+        JobStatus::Active { .. } => JobState::Active,
+        JobStatus::Complete { .. } => JobState::Complete,
+        JobStatus::Aborted { .. } => JobState::Aborted,
     }
 }
 

@@ -4,7 +4,7 @@ use fermata_api::jobs::AbortReason;
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom, Turn};
 use fermata_pool::Pool;
 use fermata_pool::command::Submission;
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 use fermata_pool::outlook::JobOutlook;
 use fermata_pool::query::{JobRate, JobView};
 use fermata_pool::quota::LaunchOptions;
@@ -112,7 +112,7 @@ fn explain(
     });
     let tenant = subject.options.tenant.as_deref();
     let tenant_slot = tenant.and_then(|tenant| tenant_slot(pool, why, tenant));
-    let is_waiting = matches!(why.standing, Standing::Delayed | Standing::Queued);
+    let is_waiting = matches!(why.standing, JobStatus::Delayed | JobStatus::Queued);
     let mut shown = outcome(subject.id, why);
     shown.tenant = tenant.map(Into::into);
     shown.quota = quota.map(|it| it.name.to_string());
@@ -191,18 +191,18 @@ fn outcome(id: &str, why: &Why<'_>) -> Explanation {
     shown.earliest_is_exact = why.earliest.map(|_| why.is_exact);
     shown.aborts_at = why.aborts.map(|(at, _)| time(at));
     match &why.standing {
-        Standing::Delayed | Standing::Queued => {
+        JobStatus::Delayed | JobStatus::Queued => {
             shown.reason = match why.aborts {
                 Some((_, why)) => Some(reason(why)),
                 None => why.event_is_missing.then_some(AbortReason::EventMissing),
             };
         }
-        Standing::Starting { attempt, server } | Standing::Active { attempt, server } => {
+        JobStatus::Starting { attempt, server } | JobStatus::Active { attempt, server } => {
             shown.attempt = Some(*attempt);
             shown.server = server.as_deref().map(str::to_owned);
         }
-        Standing::Complete { code } => shown.code = Some(*code),
-        Standing::Aborted { reason: why } => shown.reason = Some(reason(*why)),
+        JobStatus::Complete { code } => shown.code = Some(*code),
+        JobStatus::Aborted { reason: why } => shown.reason = Some(reason(*why)),
     }
     shown
 }

@@ -19,7 +19,7 @@ use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::named_quota::{QuotaUse, pool_of};
-use fermata_pool::outcome::{Outcome, Refusal, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use http::{HeaderMap, StatusCode};
 
 use super::operation::{Operation, Pending, Reply, Runner, Step};
@@ -256,7 +256,7 @@ impl Runner<'_> {
                 self.app.replica.caller_came(&it.job);
                 Step::Done(Reply::Waiting(it.job))
             }
-            Outcome::Job(it) if matches!(it.standing, Standing::Aborted { .. }) => {
+            Outcome::Job(it) if matches!(it.standing, JobStatus::Aborted { .. }) => {
                 let problem = self.app.deny_use(&shared.request, &self.visibility);
                 Step::Done(Reply::Denied(shared, Arc::new(problem)))
             }
@@ -285,8 +285,8 @@ impl Runner<'_> {
         id: &str,
     ) -> Result<Step, ApiError> {
         match self.app.replica.read(|pool| pool.standing(id)) {
-            Some(Standing::Complete { .. }) => Ok(Step::Done(Reply::Charged(shared, None))),
-            Some(Standing::Aborted { .. }) => Ok(self.deny(shared)),
+            Some(JobStatus::Complete { .. }) => Ok(Step::Done(Reply::Charged(shared, None))),
+            Some(JobStatus::Aborted { .. }) => Ok(self.deny(shared)),
             _ => Err(ApiError::unknown()),
         }
     }

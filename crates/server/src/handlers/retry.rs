@@ -15,7 +15,7 @@ use fermata_pool::Pool;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::format::FAILED_JOBS;
 use fermata_pool::job::JobNumber;
-use fermata_pool::outcome::{Outcome, Refusal, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::query::{JobSelector, JobView};
 use fermata_pool::rerun::BulkKind;
 use http::StatusCode;
@@ -135,10 +135,10 @@ pub(crate) async fn step(
         match outcome {
             Outcome::Job(job) if job.repeated => progress.already_retried += 1,
             Outcome::Job(job) => match job.standing {
-                Standing::Aborted { reason } => {
+                JobStatus::Aborted { reason } => {
                     count_refusal(&mut progress, original, Refusal::NotAdmitted { reason });
                 }
-                Standing::Queued => {
+                JobStatus::Queued => {
                     progress.retried += 1;
                     progress.may_time_out += u64::from(has_timeout);
                 }

@@ -30,7 +30,7 @@ use fermata_api::servers::StartNotification;
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, OnFailure, StartAction};
 use fermata_pool::job::State;
-use fermata_pool::outcome::{Applied, Standing};
+use fermata_pool::outcome::{Applied, JobStatus};
 use fermata_pool::query::JobView;
 use fermata_replica::{CopyEvent, Leadership};
 use tokio::sync::broadcast::error::RecvError;
@@ -155,7 +155,7 @@ impl Runner {
         if self.claim.is_none() {
             return;
         }
-        let starts = |standing: &Standing| matches!(standing, Standing::Starting { .. });
+        let starts = |standing: &JobStatus| matches!(standing, JobStatus::Starting { .. });
         let mut tracked = self.app.start_actions.lock();
         if !tracked.attempts.is_empty() {
             for moved in applied.moves.iter().filter(|it| !starts(&it.standing)) {

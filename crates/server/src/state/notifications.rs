@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use fermata_pool::outcome::{Applied, Standing};
+use fermata_pool::outcome::{Applied, JobStatus};
 use fermata_replica::{CopyEvent, Replica};
 use tokio::sync::Notify;
 use tokio::sync::broadcast::error::RecvError;
@@ -118,13 +118,13 @@ impl Notifications {
         // Wake a worker when one of its attempts starts, must stop or is taken away.
         self.servers.wake_each(moves.iter().flat_map(|moved| {
             let holds = match &moved.standing {
-                Standing::Starting { server, .. } | Standing::Active { server, .. } => {
+                JobStatus::Starting { server, .. } | JobStatus::Active { server, .. } => {
                     server.as_deref()
                 }
-                Standing::Delayed
-                | Standing::Queued
-                | Standing::Complete { .. }
-                | Standing::Aborted { .. } => None,
+                JobStatus::Delayed
+                | JobStatus::Queued
+                | JobStatus::Complete { .. }
+                | JobStatus::Aborted { .. } => None,
             };
             holds.into_iter().chain(moved.left.as_deref())
         }));
@@ -138,7 +138,7 @@ mod tests {
 
     use super::*;
 
-    fn applied(moves: &[(&str, Standing)]) -> Applied {
+    fn applied(moves: &[(&str, JobStatus)]) -> Applied {
         Applied {
             index: 1,
             at: Instant::EPOCH,
@@ -155,8 +155,8 @@ mod tests {
         }
     }
 
-    fn starting(server: &str) -> Standing {
-        Standing::Starting {
+    fn starting(server: &str) -> JobStatus {
+        JobStatus::Starting {
             attempt: 1,
             server: Some(server.into()),
         }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 use fermata_pool::time::Instant;
 use fermata_replica::CopyEvent;
 use tokio::sync::broadcast::Receiver;
@@ -30,7 +30,7 @@ impl Starts {
             match event {
                 Ok(CopyEvent::Applied(applied)) if pending.starts.len() < PENDING_MAX => {
                     for moved in &applied.moves {
-                        if matches!(moved.standing, Standing::Starting { .. }) {
+                        if matches!(moved.standing, JobStatus::Starting { .. }) {
                             pending.starts.push((applied.at, Arc::clone(&moved.job)));
                         }
                     }

@@ -3,18 +3,18 @@
 
 use super::Observations;
 use crate::quotas::reruns::{original_of, tenant_of};
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 use std::collections::BTreeMap;
 
 pub(super) fn check(observed: &mut Observations) {
-    let mut standings: BTreeMap<&str, &Standing> = BTreeMap::new();
+    let mut standings: BTreeMap<&str, &JobStatus> = BTreeMap::new();
     let mut violations = Vec::new();
     for (index, moved) in observed.moves() {
         let Some(key) = tenant_of(&moved.job) else {
             continue;
         };
-        let waits_with_key = |job: &str, standing: &Standing| {
-            *standing == Standing::Queued && tenant_of(job) == Some(key)
+        let waits_with_key = |job: &str, standing: &JobStatus| {
+            *standing == JobStatus::Queued && tenant_of(job) == Some(key)
         };
         if !standings.contains_key(&*moved.job)
             && original_of(&moved.job).is_none()

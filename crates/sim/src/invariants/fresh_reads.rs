@@ -5,7 +5,7 @@ use super::Observations;
 use crate::clock::true_us;
 use crate::protocol::{JobInfo, Request, Response};
 use fermata_pool::command::Command;
-use fermata_pool::outcome::{Outcome, Refusal, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The number of recently changed jobs to remember.
@@ -40,12 +40,12 @@ impl Progress {
         }
     }
 
-    fn of(standing: &Standing) -> Progress {
+    fn of(standing: &JobStatus) -> Progress {
         match standing {
-            Standing::Delayed | Standing::Queued => Progress::LAUNCHED,
-            Standing::Starting { attempt, .. } => Progress::started(*attempt, false),
-            Standing::Active { attempt, .. } => Progress::started(*attempt, true),
-            Standing::Complete { .. } | Standing::Aborted { .. } => Progress::ENDED,
+            JobStatus::Delayed | JobStatus::Queued => Progress::LAUNCHED,
+            JobStatus::Starting { attempt, .. } => Progress::started(*attempt, false),
+            JobStatus::Active { attempt, .. } => Progress::started(*attempt, true),
+            JobStatus::Complete { .. } | JobStatus::Aborted { .. } => Progress::ENDED,
         }
     }
 
@@ -99,7 +99,7 @@ pub(super) fn observe(
             let mut progress = info.as_ref().map(Progress::of_job);
             // After a throttle or a retry, a job waits again although its attempt was confirmed.
             if let Some(JobInfo {
-                standing: Standing::Queued | Standing::Delayed,
+                standing: JobStatus::Queued | JobStatus::Delayed,
                 attempt,
                 ..
             }) = info

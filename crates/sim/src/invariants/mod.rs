@@ -27,7 +27,7 @@ use crate::protocol::{Request, Response};
 use crate::quotas::fair::Timeline;
 use fermata_audit::{History, Record, quota};
 use fermata_pool::Pool;
-use fermata_pool::outcome::{Applied, Move, Standing};
+use fermata_pool::outcome::{Applied, JobStatus, Move};
 use fermata_replica::{Leadership, Status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -304,10 +304,10 @@ impl Observations {
                 .filter(|moved| moved.job.starts_with(pool))
             {
                 match moved.standing {
-                    Standing::Starting { attempt, .. } => {
+                    JobStatus::Starting { attempt, .. } => {
                         starts.insert((&moved.job, attempt), applied.at.us());
                     }
-                    Standing::Active { attempt, .. } => {
+                    JobStatus::Active { attempt, .. } => {
                         confirmed.extend(starts.remove(&(&moved.job, attempt)));
                     }
                     _ => {}

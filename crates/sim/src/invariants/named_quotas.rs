@@ -5,7 +5,7 @@
 use super::Observations;
 use fermata_audit::LogPlace;
 use fermata_audit::quota::named::{self, Grant, History};
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 
 pub(super) fn check(observed: &mut Observations) {
     for (name, mut history) in std::mem::take(&mut observed.named_quotas) {
@@ -26,7 +26,7 @@ fn grants(observed: &Observations, history: &History) -> Vec<Grant> {
                 continue;
             };
             match (&moved.standing, request.is_take) {
-                (Standing::Starting { .. }, false) | (Standing::Complete { .. }, true) => {
+                (JobStatus::Starting { .. }, false) | (JobStatus::Complete { .. }, true) => {
                     let place = LogPlace { index, ordinal };
                     grants.push(Grant::new(&moved.job, applied.at.us(), place));
                 }

@@ -6,7 +6,7 @@ use super::Observations;
 use crate::quotas::{expected_quotas, is_metered};
 use fermata_audit::LogPlace;
 use fermata_audit::quota::{self, Start};
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 use std::collections::BTreeMap;
 
 pub(super) fn check(observed: &mut Observations) {
@@ -27,7 +27,7 @@ fn starts(observed: &Observations) -> Vec<Start> {
         let moves = (0..).zip(&applied.moves);
         for (ordinal, moved) in moves.filter(|(_, moved)| is_metered(&moved.job)) {
             match moved.standing {
-                Standing::Starting { attempt, .. } => {
+                JobStatus::Starting { attempt, .. } => {
                     starts.entry((&moved.job, attempt)).or_insert(Start {
                         job: moved.job.to_string(),
                         attempt,
@@ -36,7 +36,7 @@ fn starts(observed: &Observations) -> Vec<Start> {
                         is_confirmed: false,
                     });
                 }
-                Standing::Active { attempt, .. } => {
+                JobStatus::Active { attempt, .. } => {
                     let start = starts.entry((&moved.job, attempt));
                     start.and_modify(|start| start.is_confirmed = true);
                 }

@@ -6,7 +6,7 @@ use crate::coverage::Counter;
 use crate::quotas::reruns;
 use fermata_pool::Pool;
 use fermata_pool::named_quota::pool_of;
-use fermata_pool::outcome::{Reason, Standing};
+use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::query::Resolution;
 use fermata_pool::series::Counts;
 use fermata_pool::time::Instant;
@@ -130,14 +130,14 @@ fn tally(observed: &Observations, sample: &Sample) -> (Tallies, Option<Instant>)
         let tally = tallies.entry(demand.tenant.to_owned()).or_default();
         let is_admitted = !admitted.insert(&moved.job);
         let starts = match (&moved.standing, demand.is_take) {
-            (Standing::Complete { .. }, true) => true,
-            (Standing::Active { attempt, .. }, false) => confirmed.insert((&moved.job, *attempt)),
-            (Standing::Complete { code }, false) => {
+            (JobStatus::Complete { .. }, true) => true,
+            (JobStatus::Active { attempt, .. }, false) => confirmed.insert((&moved.job, *attempt)),
+            (JobStatus::Complete { code }, false) => {
                 tally.tokens -= demand.estimate - demand.actual;
                 tally.failures += u64::from(*code != 0);
                 false
             }
-            (Standing::Aborted { reason }, false) => {
+            (JobStatus::Aborted { reason }, false) => {
                 tally.failures += u64::from(is_admitted && *reason != Reason::Cancelled);
                 false
             }

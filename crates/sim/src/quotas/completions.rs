@@ -5,7 +5,7 @@ use crate::worker::{PROPOSAL_TIMEOUT, Worker};
 use fermata_audit::quota::{Completion, Disposition, Span, Throttle};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::outcome::{Outcome, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::quota::{self, Cost};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
@@ -88,9 +88,9 @@ fn disposition_of(response: &Response) -> Option<Disposition> {
         return None;
     };
     match outcome.standing {
-        Standing::Complete { .. } => Some(Disposition::Complete),
-        Standing::Delayed => Some(Disposition::Retried),
-        Standing::Queued | Standing::Starting { .. } => Some(Disposition::Requeued),
-        Standing::Active { .. } | Standing::Aborted { .. } => None,
+        JobStatus::Complete { .. } => Some(Disposition::Complete),
+        JobStatus::Delayed => Some(Disposition::Retried),
+        JobStatus::Queued | JobStatus::Starting { .. } => Some(Disposition::Requeued),
+        JobStatus::Active { .. } | JobStatus::Aborted { .. } => None,
     }
 }

@@ -11,7 +11,7 @@ use fermata_pool::command::{Command, Event, Launch};
 use fermata_pool::format::FAILED_JOBS;
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{Length, Quota, QuotaRate};
-use fermata_pool::outcome::{Outcome, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::quota::Cost;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -101,7 +101,7 @@ async fn launch_and_rerun(user: User, tenant: &str, client: u32) {
         // The job that the launch joined has ended, but a repeat must still find it.
         let repeated = job_of(&user, user.commit(command).await);
         expect_same(&user, Some(&job), repeated.as_ref());
-        if info.standing != (Standing::Complete { code: 0 }) {
+        if info.standing != (JobStatus::Complete { code: 0 }) {
             let (one, other) = tokio::join!(
                 rerun(&user, (&job, info.number), 2 * client),
                 rerun(&user, (&job, info.number), 2 * client + 1)

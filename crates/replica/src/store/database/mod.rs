@@ -26,7 +26,7 @@ use super::data_dir;
 use super::restore::restore_in_parallel;
 use crate::format::record::{Kind, open, seal};
 use crate::format::snapshot::{
-    CHUNK_BYTES, Identity, Manifest, PutBack, STORED_CHUNK_BYTES_MAX, stream_format,
+    CHUNK_BYTES, Identity, Manifest, RollbackMarker, STORED_CHUNK_BYTES_MAX, stream_format,
 };
 use crate::format::wire::SnapshotOutline;
 use crate::model::error::ReplicaError;
@@ -152,12 +152,12 @@ impl Database {
         let mark = self.db.get(KEY_ROLLBACK);
         match mark.map_err(|cause| self.failed(cause))? {
             None => Ok(()),
-            Some(bytes) => Err(self.rollback_error(&PutBack::from_bytes(&bytes)?)),
+            Some(bytes) => Err(self.rollback_error(&RollbackMarker::from_bytes(&bytes)?)),
         }
     }
 
     /// Durably marks the directory as rolled back, and returns the error that stops the node.
-    fn put_back(&self, found: &PutBack) -> Result<ReplicaError, ReplicaError> {
+    fn mark_rolled_back(&self, found: &RollbackMarker) -> Result<ReplicaError, ReplicaError> {
         self.db
             .insert(KEY_ROLLBACK, found.to_bytes()?)
             .map_err(|cause| self.failed(cause))?;
@@ -165,7 +165,7 @@ impl Database {
         Ok(self.rollback_error(found))
     }
 
-    fn rollback_error(&self, found: &PutBack) -> ReplicaError {
+    fn rollback_error(&self, found: &RollbackMarker) -> ReplicaError {
         ReplicaError::NotWhole {
             file: self.folder.parent().unwrap_or(&self.folder).to_path_buf(),
             why: found.why(),

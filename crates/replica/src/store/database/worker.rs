@@ -112,7 +112,9 @@ impl Database {
                 removals.extend(removed.is_ok().then_some(generation));
                 removed.is_ok()
             }
-            Request::PutBack { found, responder } => respond(responder, self.put_back(&found)),
+            Request::MarkRolledBack { found, responder } => {
+                respond(responder, self.mark_rolled_back(&found))
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::cluster::harness::{
 };
 use fermata_pool::command::{Command, Executor, Holder, Launch, Settings};
 use fermata_pool::limits::{Limit, LimitKind, RetryLimit};
-use fermata_pool::outcome::{Outcome, Reason, Refusal, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
 use fermata_pool::time::Instant;
 use fermata_replica::{HeardError, ProposeError, Replica};
 use std::time::Duration;
@@ -34,7 +34,7 @@ fn online(replica: &Replica, server: &str) -> bool {
     replica.read(|pool| pool.server(server).is_some_and(|row| row.online))
 }
 
-fn job_status(replica: &Replica, job: &str) -> Option<Standing> {
+fn job_status(replica: &Replica, job: &str) -> Option<JobStatus> {
     replica.read(|pool| pool.standing(job))
 }
 
@@ -122,7 +122,7 @@ async fn reports_renew_worker_lease() {
     let old = reported("i1", "j2").await;
     assert_eq!(old, Err(HeardError::Refused(Refusal::Superseded)));
     assert!(
-        matches!(job_status(&leader, "j2"), Some(Standing::Starting { .. })),
+        matches!(job_status(&leader, "j2"), Some(JobStatus::Starting { .. })),
         "the report must be ignored"
     );
 }
@@ -226,7 +226,7 @@ async fn start(cluster: &Cluster, job: &str) {
     let Outcome::Job(job) = propose(cluster, &started).await else {
         panic!("the start must be confirmed");
     };
-    assert!(matches!(job.standing, Standing::Active { .. }));
+    assert!(matches!(job.standing, JobStatus::Active { .. }));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -243,9 +243,9 @@ async fn silent_server_goes_offline_and_loses_jobs() {
     eventually("the server is offline", || !online(&leader, "s1")).await;
     assert!(matches!(
         job_status(&leader, "j1"),
-        Some(Standing::Active { .. })
+        Some(JobStatus::Active { .. })
     ));
-    let lost = Standing::Aborted {
+    let lost = JobStatus::Aborted {
         reason: Reason::ServerLost,
     };
     eventually("its job is lost", || {
@@ -400,7 +400,7 @@ async fn confirmation_renews_lease() {
     let to = node_id(&cluster.follower().await);
     assert_eq!(leader.transfer(Some(to)).await, Ok(to));
     let leader = cluster.leader().await;
-    let Some(Standing::Starting { attempt, .. }) = job_status(&leader, "j") else {
+    let Some(JobStatus::Starting { attempt, .. }) = job_status(&leader, "j") else {
         panic!("the job must be requeued and start again");
     };
     let started = Command::Started {
@@ -442,7 +442,7 @@ async fn retried_job_lease_expires() {
     let leader = cluster.leader().await;
     assert_eq!(leader.transfer(Some(to)).await, Ok(to));
     let leader = cluster.leader().await;
-    let expired = Standing::Aborted {
+    let expired = JobStatus::Aborted {
         reason: Reason::LeaseExpired,
     };
     eventually("the lease expires", || {
@@ -468,7 +468,7 @@ async fn caller_keeps_job_while_renewing() {
         before,
         "launching was the first renewal"
     );
-    let expired = Standing::Aborted {
+    let expired = JobStatus::Aborted {
         reason: Reason::LeaseExpired,
     };
     while job_status(&leader, "left") != Some(expired.clone()) {

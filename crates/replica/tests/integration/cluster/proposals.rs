@@ -4,7 +4,7 @@ use crate::cluster::harness::{
     Cluster, DEADLINE, applied, eventually, is_leader, launch, node_id, propose,
 };
 use fermata_pool::command::{Command, Launch};
-use fermata_pool::outcome::{Outcome, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_replica::{Leadership, ProposeError, Replica, Start, Timers};
 use futures_util::FutureExt;
 use std::collections::BTreeSet;
@@ -45,7 +45,7 @@ async fn single_node_keeps_state_across_restart() {
     let Outcome::Job(job) = propose(&cluster, &launch("j1")).await else {
         panic!("a launch has a job");
     };
-    assert_eq!((&*job.job, job.standing), ("j1", Standing::Queued));
+    assert_eq!((&*job.job, job.standing), ("j1", JobStatus::Queued));
     let before = cluster.leader().await.status();
     cluster.shut_down(1).await;
 
@@ -200,10 +200,10 @@ async fn delayed_job_becomes_due_without_requests() {
     let Outcome::Job(job) = propose(&cluster, &Command::Launch(Box::new(delayed))).await else {
         panic!("a launch has a job");
     };
-    assert_eq!(job.standing, Standing::Delayed);
+    assert_eq!(job.standing, JobStatus::Delayed);
     for replica in cluster.running.values() {
         eventually("the job is due on every member", || {
-            replica.read(|pool| pool.standing("later")) == Some(Standing::Queued)
+            replica.read(|pool| pool.standing("later")) == Some(JobStatus::Queued)
         })
         .await;
     }

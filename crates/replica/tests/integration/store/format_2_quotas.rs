@@ -5,7 +5,7 @@ use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Event, Executor, Launch, Override};
 use fermata_pool::job::Note;
 use fermata_pool::limits::{COUNT_MAX, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
-use fermata_pool::outcome::{Outcome, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::quota::{Cost, LaunchOptions, Report, Take, Throttle};
 use fermata_pool::snapshot::Restore;
 use fermata_pool::time::{Instant, Stamp};
@@ -207,7 +207,7 @@ fn a_snapshot_with_tenants_and_reports() {
     let moves = pool.apply(2, &next_window).moves;
     let starts = moves
         .iter()
-        .filter(|it| matches!(it.standing, Standing::Starting { .. }));
+        .filter(|it| matches!(it.standing, JobStatus::Starting { .. }));
     let position = |id: &str| starts.clone().position(|it| *it.job == *id).unwrap();
     assert!(position("bolt-1") < position("acme-2"));
 }

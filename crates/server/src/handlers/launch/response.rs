@@ -10,7 +10,7 @@ use fermata_api::jobs::{
 };
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::Pool;
-use fermata_pool::outcome::{JobOutcome, Standing};
+use fermata_pool::outcome::{JobOutcome, JobStatus};
 use http::{HeaderValue, StatusCode};
 use serde::{Serialize, Serializer};
 
@@ -167,7 +167,7 @@ impl AppState {
         (outcome, has_joined): Launched<'_>,
         visibility: &Visibility,
     ) -> Result<MinimalJob, ProblemDetails> {
-        if matches!(outcome.standing, Standing::Aborted { .. }) {
+        if matches!(outcome.standing, JobStatus::Aborted { .. }) {
             self.explain(self.job(&outcome.job, visibility)?, outcome, visibility)?;
         }
         let state = to_api::standing(&outcome.standing);

@@ -9,7 +9,7 @@ use fermata_api::batch::JobSummary;
 use fermata_api::jobs::{Job, Wait};
 use fermata_pool::Pool;
 use fermata_pool::job::JobNumber;
-use fermata_pool::outcome::{Applied, Move, Standing};
+use fermata_pool::outcome::{Applied, JobStatus, Move};
 use fermata_pool::time::Instant;
 
 use crate::convert::to_api::Detail;
@@ -37,7 +37,7 @@ struct Tracked {
     /// The log index of the check. `None` if moves were missed since, so that the next one may be
     /// a later job's.
     checked_at: Option<u64>,
-    end: Option<(Standing, Instant)>,
+    end: Option<(JobStatus, Instant)>,
 }
 
 /// The state as one sender sees it.
@@ -81,11 +81,11 @@ impl Entry {
             && tracked.checked_at.is_some_and(|at| at < applied.index)
         {
             match &moved.standing {
-                Standing::Delayed | Standing::Queued => {}
-                Standing::Starting { attempt, .. } | Standing::Active { attempt, .. } => {
+                JobStatus::Delayed | JobStatus::Queued => {}
+                JobStatus::Starting { attempt, .. } | JobStatus::Active { attempt, .. } => {
                     tracked.attempt = *attempt;
                 }
-                end @ (Standing::Complete { .. } | Standing::Aborted { .. }) => {
+                end @ (JobStatus::Complete { .. } | JobStatus::Aborted { .. }) => {
                     tracked.end = Some((end.clone(), applied.at));
                 }
             }

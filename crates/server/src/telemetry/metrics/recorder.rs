@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fermata_pool::outcome::{Applied, Standing};
+use fermata_pool::outcome::{Applied, JobStatus};
 use fermata_replica::{CopyEvent, Leadership};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
@@ -51,7 +51,7 @@ fn record_waits(app: &AppState, applied: &Applied) {
         .moves
         .iter()
         .filter_map(|moved| match moved.standing {
-            Standing::Starting { attempt, .. } => Some((&*moved.job, attempt)),
+            JobStatus::Starting { attempt, .. } => Some((&*moved.job, attempt)),
             _ => None,
         });
     let mut starts = starts.peekable();

@@ -8,7 +8,7 @@ use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor, Launch};
 use fermata_pool::limits::Limit;
 use fermata_pool::named_quota::QuotaUse;
-use fermata_pool::outcome::{Outcome, Refusal, Standing};
+use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::quota::Cost;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -43,7 +43,7 @@ pub(super) async fn hold_permits(user: User, name: &str, tenant: &str) {
         ]);
         let standing = acquire(&user, EDITED, &id, record, &command).await;
         sleep(Duration::from_millis(random.random_range(100..500))).await;
-        if let Some(Standing::Active { attempt, .. }) = standing {
+        if let Some(JobStatus::Active { attempt, .. }) = standing {
             if random.random_bool(REPEAT_SHARE) {
                 user.commit(command).await;
             }
@@ -79,7 +79,8 @@ pub(super) async fn take(user: User, quota: &str, name: &str, tenant: Option<&st
         take.timeout_s = timeout_s;
         let command = Command::UseQuota(Box::new(take));
         let standing = acquire(&user, quota, &id, record, &command).await;
-        if matches!(standing, Some(Standing::Complete { .. })) && random.random_bool(REPEAT_SHARE) {
+        if matches!(standing, Some(JobStatus::Complete { .. })) && random.random_bool(REPEAT_SHARE)
+        {
             user.commit(command).await;
         }
     }
@@ -109,7 +110,7 @@ async fn acquire(
     id: &str,
     mut record: named::Request,
     command: &Command,
-) -> Option<Standing> {
+) -> Option<JobStatus> {
     let earliest_us = user.observer.committed_us();
     let mut standing = match user.commit(command.clone()).await {
         Response::Done(Outcome::Job(outcome)) => Some(outcome.standing),
@@ -119,7 +120,7 @@ async fn acquire(
             return None;
         }
     };
-    while standing == Some(Standing::Queued) {
+    while standing == Some(JobStatus::Queued) {
         record.has_waited = true;
         sleep(POLL_INTERVAL).await;
         match user.send(Request::Show(id.to_owned())).await {
@@ -133,12 +134,12 @@ async fn acquire(
         }
     }
     match standing {
-        Some(Standing::Starting { .. }) => {
+        Some(JobStatus::Starting { .. }) => {
             user.observer
                 .violate(format!("{id} started without being confirmed"));
         }
         // A permit can also be aborted after its start, when a clock step ends its lease.
-        None | Some(Standing::Aborted { .. }) if record.is_take => {
+        None | Some(JobStatus::Aborted { .. }) if record.is_take => {
             record.denied = Some(Span::new(earliest_us, user.observer.committed_us()));
         }
         _ => {}
