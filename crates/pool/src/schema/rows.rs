@@ -85,7 +85,7 @@ rows! {
     Job(JobNumber, Cow<'a, Job>) since FORMAT_FIRST;
     /// The parameters of a job.
     Params(JobNumber, Cow<'a, Params>) since FORMAT_FIRST;
-    /// Sliding window history: window number, time and number of starts.
+    /// Sliding window history: window number, time and units charged.
     Run(u64, Instant, u32) since FORMAT_FIRST;
     /// A waiter class segment: class, order of the first head, and gate.
     Stretch(ClassNumber, u64, Gate) since FORMAT_FIRST;

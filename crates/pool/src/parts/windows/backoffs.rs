@@ -1,4 +1,4 @@
-//! Backoffs, which close a scope until a time, usually because the vendor refused a call (S66).
+//! Backoffs, which block a scope until a time, usually because the vendor refused a call (S66).
 
 use crate::collections::violations::Required;
 use crate::model::job::ScopeNumber;

@@ -44,7 +44,7 @@ impl Windows {
     }
 
     /// Returns units to a window, unless the one that the attempt paid into has ended (S31, S65). Returns
-    /// the scope if it changed.
+    /// the scope of the refunded window.
     pub(crate) fn refund(
         &mut self,
         name: &str,
@@ -106,6 +106,7 @@ impl Windows {
         };
         let sizes = self.rate_override(number, scope);
         let stamp = definitions.stamp_for(&scope.name, sizes, header.stamp);
+        // Another style needs a new window, which is charged what the old one had used.
         let continued = old.continued(
             settings,
             (sizes_before, sizes),

@@ -1,8 +1,21 @@
 //! Rate windows, with the overrides and backoffs that modify them.
 //!
 //! A *scope* is a named row with at most one open window. It is a *pool*, which also has jobs, or a
-//! *bucket*, which is only a rate. A window is opened by its first charge, and takes its settings from
-//! that charge. `Meter` does the arithmetic of the three styles: fixed, sliding and token bucket.
+//! *bucket*, which is only a rate. A quota's first rate is the window of its pool, `cap:NAME`. Each
+//! other rate has a bucket, and so has each per-tenant rate of each tenant. Tenants have no pools.
+//!
+//! A window is opened by its first *charge*: a job's start, or a *take*, which uses a rate and runs
+//! nothing. It gets that charge's settings. `Meter` does the arithmetic of the three styles:
+//!
+//! | Style | Expires | A job with other settings |
+//! |---|---|---|
+//! | Fixed | At its boundary | Changes nothing |
+//! | Sliding | When its last charge has aged out | Replaces them, if it has this style and is the `newest` job to start |
+//! | Token bucket | When it is full, unless its rate is overridden | The same |
+//!
+//! A window is *converted* to other settings when its quota is edited, or when a job comes to a bucket
+//! that only takes have used. An admin's *reset* closes it, which forgets what was used, and leaves any
+//! override and backoff in place.
 //!
 //! | File | Job |
 //! |---|---|
@@ -10,11 +23,14 @@
 //! | `openings` | Whether a cost fits now, and if not, when |
 //! | `charges` | Charges, refunds, converts, closes and expires windows |
 //! | `overrides` | An admin's replacement for a scope's count, window length or concurrency |
-//! | `backoffs` | Closes a scope until a time, whatever its window has left |
+//! | `backoffs` | Blocks a scope until a time, whatever its window has left |
 //!
-//! A charge is never refused: the caller asks first, unless it reports use that has already happened.
-//! This part stores a pool's plain head, but wakes nobody: after any change, the caller tells the
-//! scheduler.
+//! This part refuses no charge and wakes nobody, so the caller must:
+//!
+//! - ask whether a cost fits before charging it, unless the use has already happened;
+//! - check for room before it adds an override, a backoff or the window of a take;
+//! - tell the scheduler after every change;
+//! - begin each entry by removing what has ended: backoffs, windows, their history, and overrides.
 
 mod backoffs;
 mod charges;
@@ -39,8 +55,8 @@ use alloc::vec::Vec;
 
 /// Invariants:
 /// - Scope and window numbers are never reused, so a refund cannot reach a later window.
-/// - An expired window or backoff is ignored from that instant, although its row is swept later. An
-///   override applies until its row is removed, which each entry does before it decides anything.
+/// - An expired window or backoff blocks nothing. Until its row is swept, it still keeps its scope and
+///   counts toward the limits on rows. An override applies until its row is removed.
 /// - `expiries` has each stored window that will expire, because only `set_window` stores one.
 /// - Between commands, every history row belongs to a stored window or to one in `closed_windows`.
 #[derive(Debug, Default)]
@@ -90,7 +106,7 @@ impl Windows {
             .extend(with_history.filter(|window| !stored_windows.contains(window)));
     }
 
-    /// The rows that belong to a scope besides its own, for the partial copy of a dry run.
+    /// The other rows that decide a scope's rate, for the partial copy of a dry run.
     pub(crate) fn dependent_rows(&self, number: ScopeNumber) -> Vec<Row<'_>> {
         let WindowsTables {
             history,

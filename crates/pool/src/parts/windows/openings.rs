@@ -49,13 +49,14 @@ impl Windows {
         (!window.is_expired(sizes, at, &self.tables.history)).then_some(window)
     }
 
-    /// The open window with this ID, and its scope.
+    /// The scope with this name, and its open window.
     pub(crate) fn named_window(&self, name: &str, now: Instant) -> Option<(ScopeNumber, Meter)> {
         let number = self.number(name)?;
         Some((number, self.live_window(number, self.scope(number)?, now)?))
     }
 
-    /// The open window of a bucket that only takes have used. A job's settings replace its own.
+    /// The open window of a bucket that only takes have used. From format 3, the caller converts
+    /// it before a job uses it. No job has number 0.
     pub(crate) fn window_of_takes(
         &self,
         bucket: &str,
@@ -68,7 +69,8 @@ impl Windows {
     }
 
     /// When the scope's rate next allows a start of this cost. Without a window, only an override or
-    /// backoff blocks it, since the cost was checked against the job's own rate (S62).
+    /// backoff blocks it, since the cost was checked against the job's own rate (S62). `Never` means not
+    /// while the current override lasts.
     pub(crate) fn rate_opening(&self, number: ScopeNumber, cost: u64, at: Instant) -> Opening {
         let Some(scope) = self.scope(number) else {
             return Opening::Open;

@@ -1,6 +1,7 @@
 //! Overrides: an admin's replacement for a scope's count, window length or concurrency (S33).
 //!
-//! A scope's row calls its override `sizes`. What its window has counted stays counted.
+//! A scope's row calls its override `sizes`. What its window has counted stays counted. A count
+//! or concurrency of 0 is a pause.
 
 use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;

@@ -1,6 +1,6 @@
 //! Creates pools and buckets on first use, finds them, and removes them when unused.
 //!
-//! The stored format also puts a pool's job counts and its plain head (see Waiters) in this row. They
+//! The stored format also puts a pool's job counts and the head of its queue in this row. They
 //! are set from outside. This part reads only `members`, to tell whether the scope is idle.
 
 use crate::collections::violations::Required;
@@ -89,7 +89,7 @@ impl Windows {
         })
     }
 
-    /// Removes an idle scope. The scheduler decides that, since a head or quota may still need it.
+    /// Removes a scope. The caller has checked that it is idle, and that no head or quota needs it.
     pub(crate) fn remove_scope(&mut self, number: ScopeNumber) {
         if let Some(scope) = self.tables.scopes.remove(&number).required() {
             self.scope_names.remove(&*scope.name);

@@ -19,7 +19,7 @@ tables! {
         write |number, row| (*number, Cow::Borrowed(row)),
         read (number, Box::new(scope.into_owned()));
 
-    /// Sliding window history: window number, time and number of starts.
+    /// Sliding window history: window number, time and units charged.
     history.runs as Run(window, at, starts),
         write |(window, at), starts| (*window, *at, *starts),
         read ((window, at), starts);
