@@ -77,7 +77,8 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Must follow an override, backoff or overrun, which can close an own gate of a waiting head.
+    /// Must follow an override, a backoff or a cost above its estimate. Each can close a gate of the
+    /// pool or tenant of a head that waits elsewhere.
     pub(crate) fn recheck_own_gates(&mut self, scope: ScopeNumber) {
         match self.gates().tenant_at(scope) {
             Some((pool, tenant)) => self.waiters.recheck_tenant(pool, &tenant),

@@ -1,15 +1,18 @@
 //! The queues, and the choice of which queued job to look at next (S19, S20).
 //!
-//! A pool has a queue for each tenant and one for jobs without a tenant, and the same again for
-//! takes. A queue is sorted by *order*, one integer made of priority and launch number. Of the queued
-//! jobs, only the first, the *head*, is evaluated. A head is *due* if it awaits evaluation. Otherwise
-//! it waits for one gate, and becomes due when that opens. So no pass scans the backlog.
+//! A pool has a queue for each tenant and one for jobs without a tenant. It has the same again for what
+//! needs no slot: *takes*, which only use rates, and nested permits, which *borrow* their caller's slot.
+//! A tenant's jobs that each have a pool to themselves share one queue for their spec.
 //!
-//! There are two schedulers, and both must stay because released logs replay through them:
+//! A queue is sorted by *order*, one integer made of priority and launch number. Only its first job, the
+//! *head*, is evaluated, so no pass scans the backlog. A blocked head waits for one gate, and is *due* when
+//! that opens. A due head is evaluated in the next pass, unless an earlier head *holds it back*.
+//!
+//! Two schedulers serve different heads. Merging them would change how released logs replay.
 //!
 //! | Folder | Heads | Across queues |
 //! |---|---|---|
-//! | `managed` | Those with a cost, tenant or quota, and all heads of a pool where a tenant's job waits | By rank. A blocked head *holds* its gate against later jobs of either kind |
+//! | `managed` | Those with a cost or tenant, and all heads of a pool with a quota or a tenant's queue | By rank. A blocked head *holds* its gate against later jobs of either kind |
 //! | `plain` | All others | By order. They hold nothing, and those alike move together |
 //!
 //! | File | Job |
@@ -18,6 +21,21 @@
 //! | `queues` | Adds and removes jobs, and keeps each head up to date |
 //! | `wakeups`, `changes` | What other parts' changes mean for the heads |
 //! | `pass` | Hands out due heads one at a time. The caller starts or aborts them |
+//!
+//! The caller reports everything that can affect a head:
+//!
+//! | When | Call |
+//! |---|---|
+//! | An entry begins | `begin_entry`, and `advance_time` once windows have expired |
+//! | A job arrives | `decide_now`. If it queues, `enqueue`, and for a new head `block_arrival` |
+//! | A job starts | `account_for_start` and `dequeue` before, `recheck_tenant` and `recheck_plain_head` after |
+//! | A slot is freed | `offer_slot` |
+//! | A server changes | `server_changed`, and `offer_server` if it may have more room |
+//! | A rate changes | `refresh_rate`, and `recheck_own_gates` if something other than a start may have closed it |
+//! | An admin resets or overrides | Also `wake_rate_waiters` or `wake_all_waiters` |
+//! | A quota is edited | `suspend_heads` before, `resume_heads` after |
+//! | An event is deleted | `detach_event_heads` |
+//! | A command ends | A pass |
 //!
 //! Methods are on three types, by what they need: [`Waiters`] alone, [`WaitersView`] to read other parts
 //! too, and [`Scheduler`] to change them.

@@ -7,7 +7,7 @@ use crate::model::quota::LaunchOptions;
 use crate::parts::fixtures::{header, new_job, reloaded, second};
 use alloc::string::String;
 
-/// One pool with one slot, and the least that a caller of the scheduler must do.
+/// One pool with one slot, and a minimal caller of the scheduler.
 #[derive(Default)]
 struct Parts {
     waiters: Waiters,

@@ -284,7 +284,7 @@ impl WaitersView<'_> {
             || self.must_reserve_again(head)
     }
 
-    /// Whether a head waits for a shared gate while one of its tenant's is closed (S84).
+    /// Whether a head waits for a gate of all tenants while one of its tenant's is closed (S84).
     fn is_at_own_limit(self, ManagedHead { job, status, .. }: &ManagedHead) -> bool {
         if job.quota.is_none() || job.queue.tenant.is_none() || status.gate() == Gate::TenantSlot {
             return false;

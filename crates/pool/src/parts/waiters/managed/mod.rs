@@ -1,22 +1,28 @@
 //! The scheduler for managed heads, which have a *rank* and hold what they wait for (S64).
 //!
+//! Ranks compare by *place*, then tag, then job number. A place is the head's order, or after a *turn* the
+//! position behind all jobs launched so far. Within a quota, places are adjusted to follow the tags. A
+//! plain head goes before a managed one if its order is below that rank's `order_bound`.
+//!
 //! Take a quota of 10,000 tokens per fixed second, where tenant A has a backlog of cost 4,000 and B
 //! one of cost 1,000. Three rules decide among the heads:
 //!
 //! 1. **The lowest rank goes next** (`shares`, `turns`). Priority comes first. Within a quota, the lowest
 //!    *tag* then wins: a virtual finish time that grows with the tenant's total cost, this job included.
-//!    B's tags grow by 1,000 and A's by 4,000, so A starts once while B starts four times. Outside quotas,
+//!    B's tags grow by 0.1 s and A's by 0.4 s, so A starts once while B starts four times. Outside quotas,
 //!    a tenant goes to the back after each start.
 //! 2. **A blocked head holds its gate** (`holds`), and later jobs pass only if they cannot delay it
 //!    (`backfill`). When A is next but fewer than 4,000 tokens are left, A holds the window. B's jobs still
 //!    start, because the window resets before A can start. In a token bucket they would wait, since each
 //!    would take tokens that A needs.
-//! 3. **A head that is sent back to a gate that it has already waited for keeps the others** (`holds`,
+//! 3. **A head that is sent back to a gate that it cleared before another keeps the others** (`holds`,
 //!    `reservations`). Suppose that A's job also needs a busy slot. It waits for the tokens, then for the
 //!    slot, and finds the tokens gone. It now keeps the slot while it waits for them, and so starts.
 //!
 //! Gates are kept only in the order server, slot, rates. Rates return with time alone, so no head waits
 //! for a running job while it keeps a rate that this job may need.
+//!
+//! Tags, passing and keeping began with format 3 (`schedules_fairly`). Before it, a hold stops every later job.
 //!
 //! `heads` stores the heads, `index` finds them, and `lines` skips those that are held back.
 

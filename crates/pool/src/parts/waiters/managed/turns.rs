@@ -1,4 +1,4 @@
-//! Sends a tenant to the back of the line after one of its jobs starts (S69, S70).
+//! Sends a tenant behind the others after one of its jobs starts (S69, S70).
 
 use crate::model::job::JobNumber;
 use crate::model::queue::{QueueKey, Rank, Turn};

@@ -3,6 +3,8 @@
 //! A plain head waits for the one gate that last blocked it: alone at a gate of its own pool, and in a
 //! *waiter class* at a bucket or server. When a gate may have opened, only its first waiter becomes a
 //! candidate, and the next one follows once that has been evaluated.
+//!
+//! Released enum variants call a class a kind (`Waits::InKind`), and a segment a stretch (`Row::Stretch`).
 
 pub(super) mod class_index;
 mod classes;

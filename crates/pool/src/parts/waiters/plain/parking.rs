@@ -1,6 +1,6 @@
 //! Lets one evaluation stand for a whole waiter class during a pass (S20).
 //!
-//! During a pass, gates only close, and only when a job starts. So when the first head of a class
+//! While plain heads are evaluated, gates only close, and only when a job starts. So when the first head of a class
 //! is blocked, the whole class is parked. If a later start changes that result, the heads ordered
 //! before the started job move to the gate that blocked them, and the rest are evaluated again.
 //! Classes still parked at the end move as a whole. Every head thus ends at the gate that
