@@ -15,7 +15,6 @@ use crate::model::job::JobNumber;
 use crate::model::legacy::commands::{legacy_command, upgrade};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
-use crate::model::stats::Stats;
 use crate::schema::tables::Tables;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -181,13 +180,7 @@ impl Pool {
                 self.definitions
                     .put_event(event, *if_revision, attributes, &self.header)
             }
-            Command::DeleteEvent { event, if_revision } => {
-                let outcome =
-                    self.definitions
-                        .delete_event(event, *if_revision, &mut self.header)?;
-                self.scheduler().detach_event_heads(event);
-                Ok(outcome)
-            }
+            Command::DeleteEvent { event, if_revision } => self.delete_event(event, *if_revision),
             Command::PutCategory {
                 category,
                 if_revision,
@@ -231,15 +224,9 @@ impl Pool {
                 self.back_off(scope, *for_s, find_attribute!(attributes, Key))
             }
             Command::ClearBackoff { scope } => self.clear_backoff(scope),
-            Command::Take(take) => self.take(take, context),
+            Command::Take(take) => self.take_from_bucket(take, context),
             Command::DeleteOverride { scope } => Ok(self.delete_override(scope)),
-            Command::ResetStats => {
-                self.header.stats = Stats {
-                    since: self.now(),
-                    ..Stats::default()
-                };
-                Ok(Outcome::Done)
-            }
+            Command::ResetStats => Ok(self.reset_stats()),
             Command::RaiseFormat { to } => Ok(self.raise_format(*to)),
             Command::SetFailedRetention { seconds } => self.jobs.set_failed_retention(*seconds),
             Command::SetMemoryBudget { bytes } => self.jobs.set_memory_budget(*bytes),

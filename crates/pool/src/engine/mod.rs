@@ -1,6 +1,7 @@
 //! `Pool` and its commands. Every change starts at [`Pool::apply`], and is a sequence of calls to the parts.
 
 mod access;
+mod admin;
 mod apply;
 mod audit;
 pub(super) mod context;
@@ -9,7 +10,6 @@ mod invariants;
 pub(super) mod jobs;
 mod quotas;
 pub(super) mod restore;
-mod settings;
 pub(super) mod snapshot;
 mod takeover;
 mod timers;

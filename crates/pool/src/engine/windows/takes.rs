@@ -9,7 +9,7 @@ use crate::model::window::meter::Charge;
 use crate::parts::gates::Applicant;
 
 impl Pool {
-    pub(crate) fn take(
+    pub(crate) fn take_from_bucket(
         &mut self,
         take: &Take,
         context: &mut ApplyContext,

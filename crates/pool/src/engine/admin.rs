@@ -1,11 +1,32 @@
-//! Changes the settings and the format, which affect every part.
+//! Admin commands that change the header, or a definition that waiting jobs depend on.
 
 use crate::engine::Pool;
 use crate::model::definitions::Settings;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::preconditions::check_revision;
+use crate::model::stats::Stats;
 
 impl Pool {
+    pub(super) fn delete_event(
+        &mut self,
+        event: &str,
+        if_revision: Option<u64>,
+    ) -> Result<Outcome, Refusal> {
+        let outcome = self
+            .definitions
+            .delete_event(event, if_revision, &mut self.header)?;
+        self.scheduler().detach_event_heads(event);
+        Ok(outcome)
+    }
+
+    pub(super) fn reset_stats(&mut self) -> Outcome {
+        self.header.stats = Stats {
+            since: self.now(),
+            ..Stats::default()
+        };
+        Outcome::Done
+    }
+
     pub(super) fn put_settings(
         &mut self,
         settings: &Settings,
