@@ -534,9 +534,7 @@ fn a_snapshot_of_version_1() {
         let mut writer = restored.machine.recovery().begin().await.unwrap();
         writer.write(&frozen).await.unwrap();
         let received = writer.finish().await.unwrap();
-        restored
-            .machine
-            .install_snapshot(&meta, received)
+        Box::pin(restored.machine.install_snapshot(&meta, received))
             .await
             .unwrap();
     });

@@ -187,9 +187,7 @@ async fn snapshot_is_point_in_time_under_writes() {
     let other = TempDir::new().unwrap();
     let mut receiver = open(other.path());
     let received = transfer(&snapshot.snapshot, &receiver.machine, 10_007).await;
-    receiver
-        .machine
-        .install_snapshot(&snapshot.meta, received)
+    Box::pin(receiver.machine.install_snapshot(&snapshot.meta, received))
         .await
         .unwrap();
     assert_eq!(digest(&receiver.machine), initial_digest);
