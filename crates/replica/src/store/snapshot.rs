@@ -90,7 +90,7 @@ impl Request {
             } => drop(responder.send(generations.read(generation, offset, bytes_max))),
             Request::Remove(generation) => generations.remove(generation),
             Request::MarkRolledBack { found, responder } => {
-                drop(responder.send(Ok(generations.mark_rolled_back(&found))));
+                drop(responder.send(Ok(generations.put_back(&found))));
             }
         }
     }
@@ -138,7 +138,7 @@ pub trait Generations: Debug + Send {
 
     /// The error that stops a rolled-back node. By default no marker is stored, since only real
     /// directories get restored.
-    fn mark_rolled_back(&self, found: &RollbackMarker) -> ReplicaError {
+    fn put_back(&self, found: &RollbackMarker) -> ReplicaError {
         ReplicaError::NotWhole {
             file: "the disk".into(),
             why: found.why(),
