@@ -304,7 +304,13 @@ tests:
       - series: fermata_raft_is_leader{job="fermata",instance="a"}
         values: 1x90
       - series: fermata_memory_unfinished_bytes{job="fermata",instance="a"}
-        values: 79x20 81x60
+        values: 49x20 51x60
+      - series: fermata_memory_tenant_bytes{job="fermata",instance="a"}
+        values: 20x80
+      - series: fermata_memory_receipt_bytes{job="fermata",instance="a"}
+        values: 10x80
+      - series: fermata_tenant_memory_ratio{job="fermata",instance="a"}
+        values: 0.79x20 0.81x60
       - series: fermata_memory_budget_bytes{job="fermata",instance="a"}
         values: 100x80
     alert_rule_test:
@@ -314,8 +320,16 @@ tests:
         exp_alerts:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
-              summary: Unfinished jobs use over 80% of the memory budget.
+              summary: Unfinished jobs, tenants and receipts use over 80% of the memory budget.
               runbook: docs/runbook.md#the-cluster-is-full
+      - {alertname: FermataTenantMemoryAlmostUsed, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataTenantMemoryAlmostUsed
+        eval_time: 23m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: The tenants of a quota use over 80% of their memory.
+              runbook: docs/runbook.md#a-quota-has-too-many-tenants
 
   - interval: 1m
     input_series:

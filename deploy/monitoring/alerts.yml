@@ -184,14 +184,26 @@ groups:
       - alert: FermataMemoryBudgetAlmostUsed
         expr: |
           max by (job) (
-            fermata_memory_unfinished_bytes / fermata_memory_budget_bytes and fermata_raft_is_leader == 1
+            (
+              fermata_memory_unfinished_bytes + fermata_memory_tenant_bytes + fermata_memory_receipt_bytes
+              or fermata_memory_unfinished_bytes
+            ) / fermata_memory_budget_bytes and fermata_raft_is_leader == 1
           ) > 0.8
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Unfinished jobs use over 80% of the memory budget."
+          summary: "Unfinished jobs, tenants and receipts use over 80% of the memory budget."
           runbook: docs/runbook.md#the-cluster-is-full
+
+      - alert: FermataTenantMemoryAlmostUsed
+        expr: max by (job) (fermata_tenant_memory_ratio and fermata_raft_is_leader == 1) > 0.8
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The tenants of a quota use over 80% of their memory."
+          runbook: docs/runbook.md#a-quota-has-too-many-tenants
 
       - alert: FermataBudgetRunningOut
         # Needs --metrics-pools. The series exists only while the rate runs out before it resets.

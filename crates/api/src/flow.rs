@@ -29,7 +29,7 @@ pub enum PoolStatus {
     Saturated,
     /// It has recent failures.
     Failing,
-    /// The window is used up, but no job waits.
+    /// No job waits, but the window is used up, or the quota's tenants nearly fill their memory.
     AtLimit,
     /// None of the others.
     Ok,

@@ -270,6 +270,21 @@ pub struct QuotaUsage {
     /// Its worker jobs that failed in the last 24 hours and were not rerun.
     #[serde(default, skip_serializing_if = "integer::is_zero")]
     pub recent_failures: u64,
+    /// The memory of its tenants. Absent while they use none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant_memory: Option<TenantMemory>,
+}
+
+/// What the tenants of a quota take of the memory budget (S121).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TenantMemory {
+    /// The tenants with usage that still counts, except those that wait or have an override or backoff.
+    pub tenants: u64,
+    /// Their size.
+    pub used_bytes: u64,
+    /// The size from which new tenants get `too_many`.
+    pub limit_bytes: u64,
 }
 
 /// The current usage of one rate.

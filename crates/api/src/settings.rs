@@ -129,8 +129,14 @@ pub struct MemoryView {
     /// The budget. Absent while the cluster is on format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget_bytes: Option<u64>,
-    /// The size of all jobs. Above the budget, finished jobs are evicted.
+    /// The size of all jobs, tenants and receipts. Above the budget, finished jobs are evicted.
     pub used_bytes: u64,
-    /// The size of unfinished jobs. At the budget, launches get `cluster_full`.
+    /// The size of unfinished jobs. If they fill what the next two leave, launches get `cluster_full`.
     pub unfinished_bytes: u64,
+    /// The size of the tenants of all quotas.
+    #[serde(default, skip_serializing_if = "crate::integer::is_zero")]
+    pub tenant_bytes: u64,
+    /// The size of the receipts that make takes and charges safe to repeat.
+    #[serde(default, skip_serializing_if = "crate::integer::is_zero")]
+    pub receipt_bytes: u64,
 }

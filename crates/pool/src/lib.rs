@@ -94,9 +94,12 @@ pub mod command {
 
 /// Named quotas and their calendars.
 pub mod named_quota {
+    pub use crate::explain::scarcest_rate::RateLeft;
     pub use crate::model::calendar::*;
     pub use crate::model::named_quota::*;
+    pub use crate::model::receipt::Receipt;
     pub use crate::model::share::ShareClock;
+    pub use crate::model::tenant::{TenantRow, TenantSet};
 }
 
 /// Writes the state as rows and restores it from them.

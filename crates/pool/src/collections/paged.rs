@@ -71,6 +71,11 @@ impl<V> PagedMap<V> {
         self.len
     }
 
+    pub(crate) fn last_key(&self) -> Option<u64> {
+        let page = self.page(*self.order.last()?)?;
+        Some(page.number * PAGE_KEYS + u64::from(page.present.checked_ilog2()?))
+    }
+
     fn page(&self, number: u64) -> Option<&Page<V>> {
         count(1);
         self.pages.find(hash(number), |page| page.number == number)

@@ -92,6 +92,11 @@ impl<K: Ord, V> Table<K, V> {
 }
 
 impl<K: Copy + From<u64> + Into<u64>, V> PagedTable<K, V> {
+    /// The key after the greatest one in use.
+    pub(crate) fn next_key(&self) -> K {
+        K::from(self.rows.last_key().map_or(0, |last| last + 1))
+    }
+
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (K, &V)> {
         self.range(..)
     }

@@ -40,7 +40,7 @@ impl Pool {
                 .preserve_granted_leases(self.now().plus_s(told_s));
         }
         let revision = self.definitions.store_settings(settings, &mut self.header);
-        self.jobs.evict_finished(&self.header);
+        self.evict();
         Ok(Outcome::Stored { revision })
     }
 
@@ -49,7 +49,11 @@ impl Pool {
         let had_budget = self.features().has_memory_budget();
         let was_fair = self.features().schedules_fairly();
         let had_history = self.features().records_usage();
+        let was_compact = self.features().compacts_tenants();
         self.header.format = self.header.format.max(to);
+        if !was_compact && self.features().compacts_tenants() {
+            self.windows.begin_migration(&self.header);
+        }
         if !had_history && self.features().records_usage() {
             self.begin_history();
         }

@@ -37,7 +37,8 @@ impl Pool {
                 self.take_over(entry, &mut context);
             }
             let outcomes = self.execute_all(&entry.commands, &mut context);
-            self.jobs.evict_finished(&self.header);
+            self.compact_tenants();
+            self.evict();
             self.finish_history();
             if !self.is_partial && !self.totals_agree() {
                 violations::report();

@@ -86,7 +86,10 @@ impl Pool {
     #[cfg(debug_assertions)]
     pub(super) fn assert_invariants_if_small(&self, context: &super::context::ApplyContext) {
         const ROWS_MAX: usize = 64;
-        let size = self.jobs.len() + self.fleet.len() + self.definitions.quota_count();
+        let size = self.jobs.len()
+            + self.fleet.len()
+            + self.definitions.quota_count()
+            + self.windows.tenant_count();
         if !self.is_partial && size <= ROWS_MAX && context.budget > 0 {
             let holds = self.check_invariants();
             assert!(holds.is_ok(), "{holds:?}");

@@ -26,12 +26,14 @@ use crate::parts::definitions::Definitions;
 use crate::parts::fleet::Fleet;
 use crate::parts::gates::Gates;
 use crate::parts::jobs::Jobs;
+use crate::parts::receipts::Receipts;
 use crate::parts::usage::Usage;
 use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
 use crate::schema::rows::RowKind;
 use crate::schema::tables::Tables;
+use alloc::boxed::Box;
 
 /// The replicated state machine, which holds all pools of a cluster.
 #[derive(Debug, Default)]
@@ -43,7 +45,9 @@ pub struct Pool {
     pub(crate) jobs: Jobs,
     pub(crate) usage: Usage,
     pub(crate) waiters: Waiters,
-    pub(crate) windows: Windows,
+    // Boxed, because futures hold a `Pool` by value.
+    pub(crate) windows: Box<Windows>,
+    pub(crate) receipts: Box<Receipts>,
     walk: Option<WalkState>,
     records_rate_checks: bool,
     /// Set on the partial copy of a dry run, whose counts include jobs that it lacks.
@@ -108,10 +112,11 @@ impl Pool {
         }
     }
 
-    fn parts(&self) -> [&dyn Tables; 7] {
+    fn parts(&self) -> [&dyn Tables; 8] {
         [
             &self.jobs,
-            &self.windows,
+            &*self.receipts,
+            &*self.windows,
             &self.waiters,
             &self.usage,
             &self.fleet,
@@ -120,10 +125,11 @@ impl Pool {
         ]
     }
 
-    fn parts_mut(&mut self) -> [&mut dyn Tables; 7] {
+    fn parts_mut(&mut self) -> [&mut dyn Tables; 8] {
         [
             &mut self.jobs,
-            &mut self.windows,
+            &mut *self.receipts,
+            &mut *self.windows,
             &mut self.waiters,
             &mut self.usage,
             &mut self.fleet,

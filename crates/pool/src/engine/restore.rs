@@ -98,6 +98,8 @@ impl Restore {
         pool.jobs.rebuild_indexes();
         pool.usage.rebuild_indexes();
         pool.windows.rebuild_indexes();
+        pool.receipts.rebuild_indexes();
+        pool.share_budget();
         pool.scheduler().rebuild_indexes();
     }
 }

@@ -20,8 +20,10 @@ impl Pool {
         self.sweep_backoffs();
         self.sweep_windows();
         self.end_overrides();
+        self.windows.sweep_tenants(now);
         self.sweep_windows();
-        self.jobs.evict_finished(&self.header);
+
+        self.evict();
         self.fleet.expire_servers(&mut self.header);
         self.time_out_starts(now, context);
         self.enforce_time_limits(now, context);
@@ -30,6 +32,23 @@ impl Pool {
         self.consider_due(now, context);
         self.schedule(context);
         self.time_out_queued(context);
+    }
+
+    /// Removes the receipts and finished jobs that exceed their bounds.
+    pub(super) fn evict(&mut self) {
+        // A partial copy was told the sizes of the whole state.
+        if !self.is_partial
+            && let Some(budget) = self.jobs.budget_bytes(self.features())
+        {
+            self.receipts.evict(&self.header, budget);
+            self.share_budget();
+        }
+        self.jobs.evict_finished(&self.header);
+    }
+
+    pub(super) fn share_budget(&mut self) {
+        self.jobs
+            .set_other_bytes(self.windows.tenants_size().bytes + self.receipts.bytes());
     }
 
     fn time_out_starts(&mut self, now: Instant, context: &mut ApplyContext) {

@@ -27,6 +27,7 @@ use crate::model::queue_order::job_of;
 use crate::model::scope::{Gate, Head, Scope, Waits};
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant, Stamp};
+use crate::parts::gates::Applicant;
 use crate::parts::jobs::Timer;
 use crate::schema::rows::Row;
 use alloc::borrow::Cow;
@@ -82,6 +83,8 @@ struct WorkingSet {
     /// Pools from which only individual jobs are copied.
     others: BTreeSet<ScopeNumber>,
     buckets: BTreeSet<ScopeNumber>,
+    /// Quotas, each with a tenant.
+    tenants: BTreeSet<(Box<str>, Arc<str>)>,
     servers: BTreeSet<ServerNumber>,
     jobs: BTreeSet<JobNumber>,
     specs: BTreeSet<SpecNumber>,
@@ -103,9 +106,15 @@ impl Pool {
     ) -> Result<Rehearsal<'a>, RehearsalError> {
         let at = at.max(self.now());
         let (touched, is_uncontended) = self.working_set(batch)?;
-        let pool = self
+        let mut pool = self
             .copy_of(&touched)
             .map_err(RehearsalError::Inconsistent)?;
+        for receipt in batch
+            .iter()
+            .filter_map(|one| self.receipt_of(&one.launch.id, one.attributes))
+        {
+            pool.receipts.insert(*receipt);
+        }
         let mut rehearsal = Rehearsal {
             pool,
             at,
@@ -162,9 +171,7 @@ impl Pool {
                     .managed_head_of(&job.queue)
                     .map(|head| head.rank.job),
             );
-            touched
-                .buckets
-                .extend(self.gates().needs_of(&job).filter_map(|need| need.scope));
+            self.touch_needs(&job, &mut touched);
             self.touch_buckets(interned, &mut touched);
             self.touch_holders(interned, &mut touched);
             self.touch_servers(interned, &mut touched)?;
@@ -190,9 +197,7 @@ impl Pool {
             touched.others.extend(pool);
             self.touch_buckets(&interned, &mut touched);
             if let Some(job) = self.gates().applicant(number) {
-                touched
-                    .buckets
-                    .extend(self.gates().needs_of(&job).filter_map(|need| need.scope));
+                self.touch_needs(&job, &mut touched);
             }
         }
         Ok((touched, is_uncontended))
@@ -212,6 +217,14 @@ impl Pool {
             spec.to_mut().limits.clear();
         }
         self.jobs.interner().find(&spec)
+    }
+
+    fn touch_needs(&self, job: &Applicant, touched: &mut WorkingSet) {
+        touched
+            .buckets
+            .extend(self.gates().needs_of(job).filter_map(|need| need.scope));
+        let quota = job.quota.as_ref().map(|stored| stored.quota.name.clone());
+        touched.tenants.extend(quota.zip(job.queue.tenant.clone()));
     }
 
     fn touch_buckets(&self, interned: &InternedSpec, touched: &mut WorkingSet) {
@@ -349,6 +362,9 @@ impl Pool {
             let quota = self.definitions.quota_at(scope);
             rows.extend(quota.map(|stored| Row::Quota(scope, Cow::Borrowed(&**stored))));
             rows.extend(self.windows.dependent_rows(scope));
+        }
+        for (quota, tenant) in &touched.tenants {
+            rows.extend(self.windows.rows_of_tenant(quota, tenant));
         }
         for &job in &touched.jobs {
             rows.extend(self.jobs.rows_of(job));

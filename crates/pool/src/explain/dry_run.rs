@@ -33,6 +33,9 @@ impl Pool {
             .jobs
             .row_with_id(&launch.id)
             .filter(|row| self.jobs.holds_id(*row, at, &self.header));
+        if holder.is_none() {
+            self.check_no_receipt(submission, at)?;
+        }
         let existing = match holder {
             Some(row) => Some(self.jobs.repeated_job(row, fingerprint(submission))?),
             None => self.job_to_join(submission, owner)?,

@@ -12,6 +12,7 @@ pub mod outlook;
 mod prediction;
 pub mod report;
 mod retry_after;
+pub(crate) mod scarcest_rate;
 mod stall;
 mod supply;
 mod why;

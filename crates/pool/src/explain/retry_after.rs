@@ -35,7 +35,10 @@ impl Pool {
         let at = at.max(self.now());
         match self.windows.number(name) {
             Some(number) => self.rate_opens(number, units, at, calendar).next(at),
-            None => Some(at),
+            None => self
+                .windows
+                .read_named(name, at)
+                .map_or(Some(at), |window| window.opening(units, at).time(at)),
         }
     }
 
@@ -105,7 +108,9 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> Option<Instant> {
         let at = at.max(self.now());
-        let number = self.windows.number(name)?;
+        let Some(number) = self.windows.number(name) else {
+            return self.windows.read_named(name, at)?.replenished_at();
+        };
         let scope = self.windows.scope(number)?;
         let sizes = self.windows.rate_override(number, scope);
         let closed = sizes.count == Some(0);

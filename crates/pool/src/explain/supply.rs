@@ -4,8 +4,10 @@ use crate::engine::Pool;
 use crate::model::limits::{Align, Style};
 use crate::model::rate::{Rate, RateOverride};
 use crate::model::time::{Calendar, Instant, Stamp};
+use crate::model::window::history::History;
 use crate::model::window::meter::{Charge, Meter};
 use crate::parts::gates::JobWindow;
+use crate::parts::windows::Reading;
 
 /// The boundaries of a fixed window that are looked up. Later ones are extrapolated.
 const BOUNDARIES_MAX: u64 = 8;
@@ -18,6 +20,8 @@ pub(super) struct Supply<'a> {
     from: Instant,
     sizes: RateOverride,
     meter: Option<Meter>,
+    /// Set if the window is in a tenant's row.
+    of_tenant: Option<Reading<'a>>,
     /// The settings in effect.
     pub(super) rate: Rate,
     /// When the override of the rate expires. The results ignore that.
@@ -47,12 +51,15 @@ impl<'a> Supply<'a> {
             from,
             sizes: RateOverride::default(),
             meter: None,
+            of_tenant: None,
             rate: window.rate,
             override_ends: None,
         };
         let number = pool.windows.number(&window.name);
         let Some((number, scope)) = number.and_then(|it| Some((it, pool.windows.scope(it)?)))
         else {
+            supply.of_tenant = pool.windows.read_named(&window.name, from);
+            supply.meter = supply.of_tenant.as_ref().map(|window| window.meter);
             return supply;
         };
         let sizes = pool.windows.rate_override(number, scope);
@@ -82,6 +89,12 @@ impl<'a> Supply<'a> {
             Style::TokenBucket => self.rate.count,
         };
         units as f64 / f64::from(self.rate.window_s.max(1))
+    }
+
+    fn history(&self) -> &History {
+        self.of_tenant
+            .as_ref()
+            .map_or(self.pool.windows.history(), Reading::history)
     }
 
     fn usable(&self, unused: Unused) -> u64 {
@@ -136,7 +149,7 @@ impl<'a> Supply<'a> {
     }
 
     fn opening(&self, units: u64) -> Option<Instant> {
-        let history = self.pool.windows.history();
+        let history = self.history();
         self.meter.map_or(Some(self.from), |meter| {
             let opening = meter.opening(units, self.sizes, self.from, history);
             opening.time(self.from)
@@ -158,7 +171,7 @@ impl<'a> Supply<'a> {
         unused: Unused,
         length_percent: u64,
     ) -> Option<Instant> {
-        let (sizes, history) = (self.sizes, self.pool.windows.history());
+        let (sizes, history) = (self.sizes, self.history());
         let used = self
             .meter
             .map_or(0, |it| it.used(sizes, self.from, history));
@@ -192,7 +205,6 @@ impl<'a> Supply<'a> {
             settings: self.window.rate,
             cost: 0,
         };
-        Meter::open(0, &first, self.sizes, &stamp)
-            .expires_at(self.sizes, self.pool.windows.history())
+        Meter::open(0, &first, self.sizes, &stamp).expires_at(self.sizes, self.history())
     }
 }

@@ -4,10 +4,13 @@ use crate::model::command::{Executor, Parent};
 use crate::model::id::ScopeId;
 use crate::model::job::Job;
 use crate::model::job_spec::{JobSpec, Rules};
+use crate::model::job_spec::{Source, SourcedLimit};
+use crate::model::limits::Limit;
 use crate::model::limits::LimitKind;
 use crate::model::memory::spec_bytes;
 use crate::model::rate::Rate;
 use crate::model::resource::Resource;
+use crate::model::retention::RetentionGroup;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -33,6 +36,7 @@ pub(crate) struct InternedSpec {
     pub(crate) names_quota: bool,
     /// Whether this is the spec of a take or charge (S86).
     pub(crate) is_take: bool,
+    pub(crate) group: RetentionGroup,
 }
 
 impl InternedSpec {
@@ -59,6 +63,7 @@ impl InternedSpec {
             .then(|| Resource::Servers(Arc::from(&*spec.targets), rules.weight));
         InternedSpec {
             bytes: spec_bytes(&spec),
+            group: RetentionGroup::of(&spec),
             shared: buckets.chain(servers).collect(),
             spec,
             rules,
@@ -68,6 +73,18 @@ impl InternedSpec {
             names_quota,
             is_take,
         }
+    }
+
+    pub(crate) fn of_take(quota: &str) -> InternedSpec {
+        let limit = SourcedLimit {
+            limit: Limit::of_quota(quota, true),
+            source: Source::Launch,
+        };
+        InternedSpec::of(Arc::new(JobSpec {
+            limits: Vec::from([limit]),
+            executor: Executor::Caller,
+            ..JobSpec::default()
+        }))
     }
 
     /// Whether a job with this parent is in a `job:ID` pool (S9).

@@ -1,13 +1,15 @@
 //! The memory budget, and the sizes that count toward it (S57).
 //!
 //! Sizes are nominal, because `size_of` differs between binaries and replicas must agree. Every
-//! constant here is part of format 2.
+//! constant here is part of a format.
 
 use crate::model::attribute::Attribute;
 use crate::model::definitions::{Node, StartAction};
 use crate::model::job::{Job, State};
 use crate::model::job_spec::{JobSpec, Rules};
 use crate::model::quota::LaunchOptions;
+use crate::model::tenant::TenantRow;
+use crate::model::window::history::History;
 
 /// The budget until an operator sets one.
 pub const BUDGET_BYTES_DEFAULT: u64 = 2 << 30;
@@ -41,16 +43,120 @@ const OPTION_BYTES: usize = 256;
 /// The queue and head that an unfinished job with options may need.
 const QUEUE_BYTES: usize = 1_024;
 
+/// A receipt with its index entries.
+pub(crate) const RECEIPT_BYTES: u64 = 96;
+
+/// Receipts may take this much under any budget, so that a retry after a failover still finds its own.
+const RECEIPTS_BYTES_MIN: u64 = 4 << 20;
+
+/// A tenant's row and index entries, without its name and windows.
+const TENANT_BYTES: u64 = 176;
+
+/// A window in a tenant's row, and one that does not fit in it.
+const WINDOW_BYTES: u64 = 32;
+const LARGE_WINDOW_BYTES: u64 = 200;
+
+/// One stored time of a sliding window.
+const RUN_BYTES: u64 = 64;
+
 /// The memory budget and its use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemoryUsage {
     /// The budget. Format 1 has none.
     pub budget_bytes: Option<u64>,
-    /// The size of all jobs.
+    /// The size of all jobs, tenants and receipts.
     pub used_bytes: u64,
-    /// The part that eviction cannot free.
+    /// The size of the unfinished jobs.
     pub unfinished_bytes: u64,
+    /// The size of the tenants of all quotas (S121).
+    pub tenant_bytes: u64,
+    /// The size of the receipts of takes and charges (S119).
+    pub receipt_bytes: u64,
+}
+
+/// The memory of one quota's tenants (S121).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TenantMemory {
+    /// The tenants that have an open window, other than those that wait or have an override or backoff.
+    pub tenants: u64,
+    /// Their size.
+    pub used_bytes: u64,
+    /// The size from which new tenants are rejected.
+    pub limit_bytes: u64,
+}
+
+impl TenantMemory {
+    /// A quota gets a fifth of the budget. Only once the others hold more than two fifths does that
+    /// shrink, by half of the excess, so that the total stays bounded and the next quota still has room.
+    pub(crate) fn new(tenants: u64, used_bytes: u64, all_bytes: u64, budget_bytes: u64) -> Self {
+        let (others, share) = (all_bytes.saturating_sub(used_bytes), budget_bytes / 5);
+        let excess = others.saturating_sub(2 * share);
+        // The floor matters after an upgrade or a cut of the budget, when one quota may hold it all.
+        let limit_bytes = share.saturating_sub(excess / 2).max(budget_bytes / 1_024);
+        Self {
+            tenants,
+            used_bytes,
+            limit_bytes,
+        }
+    }
+
+    /// Whether 80% of the limit is used.
+    #[must_use]
+    pub fn is_nearly_full(&self) -> bool {
+        self.used_bytes >= self.limit_bytes - self.limit_bytes / 5
+    }
+
+    /// Whether new tenants are rejected.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.used_bytes >= self.limit_bytes
+    }
+
+    /// How far one tenant may grow while the quota is full: to an equal part of 4/3 of the limit.
+    pub(crate) fn tenant_bytes_max(&self) -> u64 {
+        (self.limit_bytes + self.limit_bytes / 3) / self.tenants.max(1)
+    }
+}
+
+/// The size of some tenant rows, and how many stored times of sliding windows that includes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TenantSize {
+    pub(crate) bytes: u64,
+    pub(crate) runs: u64,
+}
+
+impl TenantSize {
+    /// A row without windows is being created or removed, and does not count.
+    pub(crate) fn of(row: &TenantRow, history: &History) -> Self {
+        if row.windows.is_empty() {
+            return Self::default();
+        }
+        let (mut bytes, mut runs) = (TENANT_BYTES + row.name.len() as u64, 0);
+        for window in &row.windows {
+            bytes += if window.is_small() {
+                WINDOW_BYTES
+            } else {
+                LARGE_WINDOW_BYTES
+            };
+            runs += window.history_key().map_or(0, |key| history.len_of(key));
+        }
+        Self {
+            bytes: bytes + runs * RUN_BYTES,
+            runs,
+        }
+    }
+
+    pub(crate) fn replace(&mut self, before: Self, after: Self) {
+        self.bytes = (self.bytes + after.bytes).saturating_sub(before.bytes);
+        self.runs = (self.runs + after.runs).saturating_sub(before.runs);
+    }
+}
+
+/// How many receipts fit in their eighth of the budget.
+pub(crate) fn receipts_max(budget_bytes: u64) -> u64 {
+    (budget_bytes / 8).max(RECEIPTS_BYTES_MIN) / RECEIPT_BYTES
 }
 
 /// The size of a job without its parameters and spec.

@@ -2,14 +2,17 @@
 //!
 //! These types are stored since format 3.
 
+use crate::collections::digest::hash_of;
 use crate::model::calendar::Period;
 use crate::model::id::{QuotaWindow, ScopeId, check_id, check_key, check_unit};
+use crate::model::job::ScopeNumber;
 use crate::model::limits::{
     AMOUNT_MAX, Align, DURATION_S_MAX, InvalidField, Style, validate_size, within,
 };
 use crate::model::quota::{Cost, LaunchOptions};
 use crate::model::rate::{Rate, saturate};
 use crate::model::validation::check_priority;
+use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -30,6 +33,9 @@ pub const QUEUE_DEFAULT: u64 = 10_000;
 
 /// The unit of a rate that names none.
 pub const UNIT_DEFAULT: &str = "requests";
+
+/// Marks the number of a per-tenant rate. No scope has this bit.
+pub(crate) const TENANT_GATE: u64 = 1 << 63;
 
 /// A set of limits that governs the pool `cap:NAME` (S78).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -252,16 +258,54 @@ impl QuotaRate {
         self.unit == other.unit && length(self) == length(other)
     }
 
+    fn length_text(&self) -> Cow<'static, str> {
+        match &self.length {
+            Length::Seconds { per_seconds, .. } => format!("{per_seconds}s").into(),
+            Length::Period { period, .. } => period.word().into(),
+        }
+    }
+
+    /// Whether the ID has this rate's unit and length.
+    pub(crate) fn is_named_by(&self, id: &QuotaWindow<'_>) -> bool {
+        *self.unit == *id.unit && self.length_text() == id.length
+    }
+
+    /// The rate of an open window, which may have left the quota. The window knows its end, and so needs
+    /// no time zone.
+    pub(crate) fn of_window(id: &QuotaWindow<'_>, settings: Rate) -> QuotaRate {
+        let mut periods = [Period::Day, Period::Week, Period::Month].into_iter();
+        let length = match periods.find(|period| period.word() == id.length) {
+            Some(period) => Length::Period {
+                period,
+                time_zone: "".into(),
+            },
+            None => Length::Seconds {
+                per_seconds: settings.window_s.into(),
+                style: settings.style,
+                burst: Some(settings.burst),
+            },
+        };
+        QuotaRate::new(id.unit, settings.count, length)
+    }
+
+    /// Stands for this per-tenant rate in a job's gates and tickets, since a tenant's row has no scopes.
+    pub(crate) fn tenant_gate(&self) -> ScopeNumber {
+        ScopeNumber(
+            TENANT_GATE
+                | hash_of(&(
+                    &self.unit,
+                    self.period().is_some(),
+                    self.settings().window_s,
+                )),
+        )
+    }
+
     /// The ID of the rate's window, unless that is the pool's.
     pub(crate) fn bucket_id(&self, quota: &str, tenant: Option<&str>) -> String {
-        let length = match &self.length {
-            Length::Seconds { per_seconds, .. } => format!("{per_seconds}s"),
-            Length::Period { period, .. } => period.word().into(),
-        };
         let window = QuotaWindow {
             quota: quota.into(),
             unit: &self.unit,
-            length: &length,
+            length: &self.length_text(),
             tenant,
         };
         window.name()

@@ -300,6 +300,11 @@ pub enum Refusal {
         /// The reason for which it would be aborted.
         reason: Reason,
     },
+    /// The quota's tenants have reached their share of the memory budget (S121). Since format 4.
+    TenantsFull {
+        /// The quota's name.
+        quota: Box<str>,
+    },
 }
 
 impl Refusal {
@@ -324,7 +329,7 @@ impl Refusal {
             Refusal::UnknownParent { .. } => "unknown_parent",
             Refusal::UnknownNode { .. } => "unknown_node",
             Refusal::ClusterFull => "cluster_full",
-            Refusal::TooMany { .. } => "too_many",
+            Refusal::TooMany { .. } | Refusal::TenantsFull { .. } => "too_many",
             Refusal::UnknownServer { .. } => "unknown_server",
             Refusal::Superseded => "superseded",
             Refusal::UnknownCategory { .. } => "unknown_category",

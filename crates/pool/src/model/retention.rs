@@ -4,6 +4,7 @@ use crate::model::command::Executor;
 use crate::model::job::{Job, Note, State};
 use crate::model::job_spec::JobSpec;
 use crate::model::outcome::Reason;
+use alloc::sync::Arc;
 
 /// How long failed jobs are kept until an operator sets it: 7 days.
 pub const FAILED_RETENTION_S_DEFAULT: u64 = 7 * 86_400;
@@ -55,6 +56,26 @@ impl JobResult {
 
 fn has_note(job: &Job, predicate: impl Fn(&Note) -> bool) -> bool {
     job.meta.iter().any(|line| predicate(&line.note))
+}
+
+/// The finished jobs that make room for each other (S122).
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RetentionGroup {
+    is_callers: bool,
+    quota: Option<Arc<str>>,
+}
+
+impl RetentionGroup {
+    pub(crate) fn of(spec: &JobSpec) -> Self {
+        Self {
+            is_callers: spec.executor == Executor::Caller,
+            quota: spec
+                .limits
+                .iter()
+                .find_map(|sourced| sourced.limit.quota_name())
+                .map(Arc::from),
+        }
+    }
 }
 
 /// Decides how long a finished job is kept, and when it is evicted to make room.

@@ -23,7 +23,8 @@ pub const IDLE_S_MIN: u64 = 600;
 /// The number of tenants that a closed point names.
 pub const TENANTS_KEPT_MAX: usize = 20;
 
-/// Maximum number of tenants that one open point tracks.
+/// Maximum number of tenants that one open point tracks. From format 4 it tracks four times as many
+/// while half of [`TENANT_ROWS_MAX`] is free.
 pub const TENANTS_TRACKED_MAX: u32 = 512;
 
 /// Maximum number of tenants that all open points track together.
@@ -153,6 +154,9 @@ impl Counts {
         self.backoffs += activity.backoffs;
         self.wait_us = self.wait_us.saturating_add(activity.wait_us);
         self.wait_max_us = self.wait_max_us.max(activity.wait_us);
+        if self.units.is_empty() {
+            self.units.reserve_exact(activity.units.len());
+        }
         for (unit, change) in activity.units {
             if let Some(amount) = slot_of(&mut self.units, unit) {
                 *amount = amount.saturating_add_signed(*change);

@@ -41,6 +41,24 @@ impl Pool {
         deadlines.into_iter().flatten().min()
     }
 
+    /// When an entry could next free a finished job, a receipt or a tenant. No decision waits for it.
+    #[must_use]
+    pub fn next_sweep(&self) -> Option<Instant> {
+        let times = [
+            self.jobs.next_expiry(&self.header),
+            self.receipts.next_expiry(&self.header),
+            self.windows.next_tenant_check(),
+        ];
+        times.into_iter().flatten().min()
+    }
+
+    /// Whether tenants are being migrated, removed after a reset, or adjusted to many edits. Each entry
+    /// does a bounded part of that (S120).
+    #[must_use]
+    pub fn has_upkeep(&self) -> bool {
+        self.windows.has_urgent_upkeep()
+    }
+
     /// The format version of the state and its rules. It starts at
     /// [`FORMAT_FIRST`](crate::state::FORMAT_FIRST) and never decreases.
     #[must_use]

@@ -16,6 +16,7 @@ mod selection;
 mod series;
 mod tenants;
 mod usage;
+mod windows;
 
 pub use crate::model::retention::{FAILED_RETENTION_S_DEFAULT, JobResult, RECENT_FAILURES_S};
 pub use crate::model::stats::Stats;

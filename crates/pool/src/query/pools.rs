@@ -1,4 +1,4 @@
-//! Views of pools, windows and overrides.
+//! Views of pools and overrides.
 
 use crate::engine::Pool;
 use crate::model::definitions::Override;
@@ -124,37 +124,6 @@ impl Pool {
     pub fn pools(&self, after: &str, at: Instant) -> impl Iterator<Item = PoolView<'_>> {
         let names = self.windows.names_after(after);
         names.filter_map(move |(_, number)| self.pool_view(number, at))
-    }
-
-    pub(super) fn window_view(&self, number: ScopeNumber, at: Instant) -> Option<WindowView<'_>> {
-        let at = at.max(self.now());
-        let scope = self.windows.scope(number)?;
-        let sizes = self.windows.rate_override(number, scope);
-        let window = self.windows.live_window(number, scope, at)?;
-        let shown = window.summary(sizes, at, self.windows.history())?;
-        Some(WindowView {
-            name: &scope.name,
-            number: window.number,
-            count: saturate(shown.count),
-            max: saturate(shown.max),
-            settings: window.settings.under(sizes).narrow(),
-            expires_at: shown.expires_at,
-            sizes: scope.sizes.as_ref(),
-            settings_differ: self.definitions.quota_at(number).is_none()
-                && self.jobs.members().rates_differ(number, window.settings),
-        })
-    }
-
-    /// A scope's open window as of `at`, or the state's timestamp if that is later.
-    #[must_use]
-    pub fn window(&self, name: &str, at: Instant) -> Option<WindowView<'_>> {
-        self.window_view(self.windows.number(name)?, at)
-    }
-
-    /// Lists open windows after the cursor, in name order.
-    pub fn windows(&self, after: &str, at: Instant) -> impl Iterator<Item = WindowView<'_>> {
-        let names = self.windows.names_after(after);
-        names.filter_map(move |(_, number)| self.window_view(number, at))
     }
 
     /// Lists overrides after the cursor, in name order.

@@ -108,13 +108,10 @@ impl Pool {
     ) -> RateUsage {
         let sizes = self.windows.named_rate_override(&window);
         let number = self.windows.number(&window).unwrap_or_default();
-        let meter = self
-            .windows
-            .scope(number)
-            .and_then(|it| self.windows.live_window(number, it, at));
-        let used = meter.map_or(0, |it| it.used(sizes, at, self.windows.history()));
+        let open = self.windows.read_named(&window, at);
+        let used = open.as_ref().map_or(0, |open| open.used(at));
         let limit = rate.settings().under(sizes).capacity();
-        let replenished = meter.and_then(|it| it.replenished_at(sizes, self.windows.history()));
+        let replenished = open.and_then(|open| open.replenished_at());
         let period_end = || Some(self.definitions.period_end(rate.period()?, at));
         RateUsage {
             window,
@@ -156,6 +153,12 @@ impl Pool {
         });
         waiting
             .chain(running)
+            .chain(
+                self.windows
+                    .tenant_after(&quota.name, after)
+                    .filter(|_| !quota.per_tenant.rates.is_empty())
+                    .cloned(),
+            )
             .chain(charged.map(|(it, _)| it.into()))
             .min()
     }

@@ -56,11 +56,9 @@ impl Pool {
     #[must_use]
     pub fn window_usage(&self, name: &str, at: Instant) -> Option<WindowUsage> {
         let at = at.max(self.now());
-        let number = self.windows.number(name)?;
-        let scope = self.windows.scope(number)?;
-        let sizes = self.windows.rate_override(number, scope);
-        let window = self.windows.live_window(number, scope, at)?;
-        let shown = window.summary(sizes, at, self.windows.history())?;
+        let reading = self.windows.read_named(name, at)?;
+        let (window, sizes) = (reading.meter, reading.sizes);
+        let shown = window.summary(sizes, at, reading.history())?;
         Some(WindowUsage {
             count: shown.count,
             max: shown.max,
@@ -152,7 +150,6 @@ impl Pool {
             let usage = self.window_usage(name, at);
             let rate = usage.map_or_else(|| self.rate_under_override(name, declared), |it| it.rate);
             JobRate {
-                window: name.into(),
                 cost: window.cost,
                 rate,
                 remaining: usage.map_or(rate.capacity(), |it| it.remaining),
@@ -160,6 +157,7 @@ impl Pool {
                 reserved_by: reserved_by(name, window.cost),
                 unit: window.unit,
                 reserve: window.reserve,
+                window: window.name,
             }
         };
         self.gates()

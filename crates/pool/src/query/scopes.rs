@@ -10,6 +10,7 @@ use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::query::jobs::JobView;
 use crate::query::pools::PoolView;
+use crate::query::pools::WindowView;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
@@ -30,7 +31,28 @@ pub struct ScopeView<'a> {
     pub allowance_after_reset: Option<u32>,
 }
 
-impl ScopeView<'_> {
+impl<'a> ScopeView<'a> {
+    fn of_bucket(name: &'a str, window: Option<WindowView<'a>>) -> Self {
+        let pool = PoolView {
+            name,
+            running: 0,
+            waiting: 0,
+            delayed: 0,
+            head: None,
+            amount: None,
+            queue: None,
+            rate: None,
+            sizes: None,
+            window,
+        };
+        Self {
+            pool,
+            event: None,
+            differences: Vec::new(),
+            allowance_after_reset: None,
+        }
+    }
+
     /// The starts counted by the open window, or the tokens missing from a token bucket.
     #[must_use]
     pub fn used(&self) -> Option<u32> {
@@ -46,14 +68,20 @@ impl Pool {
     /// Looks up a pool or bucket.
     #[must_use]
     pub fn scope_view(&self, name: &str, at: Instant) -> Option<ScopeView<'_>> {
-        self.view_of_scope(self.windows.number(name)?, at)
+        if let Some(number) = self.windows.number(name) {
+            return self.view_of_scope(number, at);
+        }
+        let window = self.window(name, at)?;
+        Some(ScopeView::of_bucket(window.name, Some(window)))
     }
 
     /// Lists pools and buckets after the cursor, in name order. Idle ones that await removal are
     /// included, so each item takes bounded time.
     pub fn scope_views(&self, after: &str, at: Instant) -> impl Iterator<Item = ScopeView<'_>> {
-        let names = self.windows.names_after(after);
-        names.filter_map(move |(_, number)| self.view_of_scope(number, at))
+        self.window_ids(after).map(move |id| {
+            self.scope_view(&id, at)
+                .unwrap_or_else(|| ScopeView::of_bucket(self.windows.lend_name(&id), None))
+        })
     }
 
     /// Up to `events_max` events of a pool's unfinished jobs by name, and whether there may be more.
@@ -101,16 +129,8 @@ impl Pool {
     fn view_of_scope(&self, number: ScopeNumber, at: Instant) -> Option<ScopeView<'_>> {
         let scope = self.windows.scope(number)?;
         let pool = self.pool_view(number, at).unwrap_or_else(|| PoolView {
-            name: &scope.name,
-            running: 0,
-            waiting: 0,
-            delayed: 0,
-            head: None,
-            amount: None,
-            queue: None,
-            rate: None,
             sizes: scope.sizes.as_ref(),
-            window: self.window_view(number, at),
+            ..ScopeView::of_bucket(&scope.name, self.window_view(number, at)).pool
         });
         let mut view = ScopeView {
             pool,

@@ -7,9 +7,9 @@ use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET,
-    NAMED_QUOTAS, QUOTAS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, USAGE_HISTORY,
-    WORKER_CHURN,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
+    FORMAT_FIRST, MEMORY_BUDGET, NAMED_QUOTAS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS,
+    SHARED_PARAMS, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, Job, JobNumber, Params, PastAttempts, ScopeNumber, ServerNumber, SpecNumber,
@@ -17,11 +17,13 @@ use crate::model::job::{
 use crate::model::job_spec::JobSpec;
 use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::quota::LaunchOptions;
+use crate::model::receipt::Receipt;
 use crate::model::scope::{Gate, Scope};
 use crate::model::series::{Point, PointKey, Series, SeriesNumber, Step, TrackedTenant};
 use crate::model::server::Server;
 use crate::model::session::EndedSessions;
 use crate::model::share::ShareClock;
+use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::schema::header::{Header, StoredCategory, StoredEvent, StoredQuota};
 use alloc::borrow::Cow;
@@ -163,4 +165,12 @@ rows! {
     SeriesTenant((SeriesNumber, Step, Arc<str>), Cow<'a, TrackedTenant>) since USAGE_HISTORY;
     /// How long failed jobs are kept, in seconds. Without this row, the default applies (S98).
     FailedRetention(u64) since FAILED_JOBS;
+    /// The receipt of a take or charge (S119).
+    Receipt(u64, Receipt) since RECEIPTS;
+    /// What the tenant rows of a quota share (S120).
+    TenantSet(u64, Cow<'a, TenantSet>) since COMPACT_TENANTS;
+    /// The windows of a tenant (S120).
+    Tenant(u64, Cow<'a, TenantRow>) since COMPACT_TENANTS;
+    /// The newest scope of format 3 that may still have to move into a tenant's row (S120).
+    TenantMigration(ScopeNumber) since COMPACT_TENANTS;
 }

@@ -29,7 +29,6 @@ pub(crate) trait Tables {
 /// is declared as:
 ///
 /// ```text
-/// /// What it holds.
 /// name: TableType as RowVariant(fields),
 ///     write |key, value| (field values),
 ///     read (key, value);
@@ -40,7 +39,6 @@ macro_rules! tables {
     (
         struct $name:ident of $part:ty { $($other:ident: $other_type:ty),* }
         $(
-            $(#[$doc:meta])*
             $table:ident $(.$nested:ident)? $(: $table_type:ty)? as $variant:ident($($field:ident),+),
                 write |$key:pat_param, $value:pat_param| ($($written:expr),+),
                 read ($read_key:expr, $read_value:expr);

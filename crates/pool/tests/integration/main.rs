@@ -10,6 +10,7 @@ mod estimates;
 mod failed_jobs;
 mod fairness;
 mod leader_terms;
+mod many_tenants;
 mod model;
 mod predictions;
 mod quotas;

@@ -1,12 +1,12 @@
 //! Decides when an otherwise idle leader proposes an entry.
 //!
-//! Only applying an entry evicts finished jobs (S47). Without one, an idle cluster would keep them
-//! in memory and on disk forever.
+//! Only applying an entry frees finished jobs, receipts and tenants (S47). Without one, an idle cluster
+//! would keep them in memory and on disk forever.
 
 use fermata_pool::Pool;
 use fermata_pool::time::Instant;
 
-/// Finished jobs that take less than this wait for the next write.
+/// While they take less than this, they wait for the next write.
 const FINISHED_BYTES_MIN: u64 = 1 << 20;
 /// Jobs that expire in quick succession share one entry.
 const SWEEP_INTERVAL_S: u64 = 1;
@@ -20,11 +20,14 @@ pub(super) fn next_entry(pool: &Pool) -> Option<Instant> {
 }
 
 fn next_sweep(pool: &Pool) -> Option<Instant> {
+    if pool.has_upkeep() {
+        return Some(pool.stamp().at);
+    }
     let memory = pool.memory();
     if memory.used_bytes.saturating_sub(memory.unfinished_bytes) < FINISHED_BYTES_MIN {
         return None;
     }
-    let (expiry, last) = (pool.next_expiry()?, pool.stamp().at);
+    let (expiry, last) = (pool.next_sweep()?, pool.stamp().at);
     // An entry evicts a bounded number of jobs, and the rest follow at once.
     Some(match expiry <= last {
         true => last,

@@ -361,7 +361,11 @@ pub(super) fn counted(pool: &Pool, applied: Option<LogId>) -> StateFound {
         digest: pool.digest(),
         jobs: pool.job_counts(),
         pools: count(pool.pools("", now).count()),
-        windows: count(pool.windows("", now).count()),
+        windows: count(
+            pool.window_ids("")
+                .filter(|id| pool.window_usage(id, now).is_some())
+                .count(),
+        ),
         overrides: count(pool.overrides("").count()),
         servers: count(pool.servers("").count()),
         events: count(pool.events("").count()),

@@ -117,6 +117,16 @@ pub(crate) fn view(
         (usage.status, usage.status_detail) = (Some(status), detail);
         usage.flow = status::flow(pool, &id, (at, calendar));
         usage.recent_failures = pool.recent_failures(&id, at);
+        usage.tenant_memory = pool
+            .tenant_memory(name)
+            .filter(|memory| memory.tenants > 0)
+            .map(|memory| {
+                let mut shown = api::TenantMemory::default();
+                shown.tenants = memory.tenants;
+                shown.used_bytes = memory.used_bytes;
+                shown.limit_bytes = memory.limit_bytes;
+                shown
+            });
     }
     shown
 }

@@ -45,7 +45,7 @@ pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
         Refusal::UnknownNode { .. } => ErrorCode::UnknownNode,
         Refusal::ClusterFull => ErrorCode::ClusterFull,
         Refusal::OwnerFull { .. } => ErrorCode::QueueFull,
-        Refusal::TooMany { .. } => ErrorCode::TooMany,
+        Refusal::TooMany { .. } | Refusal::TenantsFull { .. } => ErrorCode::TooMany,
         Refusal::UnknownServer { .. } => ErrorCode::UnknownServer,
         Refusal::Superseded => ErrorCode::Superseded,
         Refusal::UnknownCategory { .. } => ErrorCode::UnknownCategory,
@@ -130,6 +130,14 @@ pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
             )
         }
         Refusal::InUse { by } => (None, format!("still in use by {by}")),
+        Refusal::TenantsFull { quota } => {
+            let detail = format!(
+                "the tenants of quota \"{quota}\" have filled their share of the memory budget; \
+                 raise budget_bytes with PUT /v1/settings/memory, or wait until their usage \
+                 expires (a sliding rate stores every take, and the other styles do not)"
+            );
+            (Some("tenant"), detail)
+        }
         Refusal::TooMany { most } => (None, format!("at most {most} are allowed")),
         Refusal::UnknownJob
         | Refusal::StaleAttempt

@@ -15,6 +15,32 @@ const EVENTS_MAX: usize = 16;
 
 /// The status of a pool or bucket, and the reason unless it is `ok`.
 pub(crate) fn status(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option<String>) {
+    let (status, reason) = status_of_work(state, id, at);
+    match (reason, tenant_warning(state, id)) {
+        (reason, None) => (status, reason),
+        (Some(reason), Some(warning)) => (status, Some(format!("{reason}; {warning}"))),
+        (None, warning) => (PoolStatus::AtLimit, warning),
+    }
+}
+
+fn tenant_warning(state: &Pool, id: &str) -> Option<String> {
+    let quota = state
+        .quota_of_pool(id)
+        .filter(|quota| !quota.per_tenant.rates.is_empty())?;
+    let memory = state.tenant_memory(&quota.name)?;
+    if memory.is_full() {
+        return Some(
+            "tenants have filled their memory, so some are rejected; raise the memory budget"
+                .to_owned(),
+        );
+    }
+    let percent = memory.used_bytes * 100 / memory.limit_bytes;
+    memory
+        .is_nearly_full()
+        .then(|| format!("tenants use {percent}% of their memory; raise the memory budget"))
+}
+
+fn status_of_work(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option<String>) {
     let failing = match state.recent_failures(id, at) {
         0 => None,
         1 => Some("1 job failed in the last 24 hours".to_owned()),

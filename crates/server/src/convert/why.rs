@@ -210,9 +210,7 @@ fn outcome(id: &str, why: &Why<'_>) -> Explanation {
 fn is_waited_for(pool: &Pool, waits_for: Option<Gate>, what: &What<'_>) -> bool {
     match (waits_for, what) {
         (Some(Gate::Slot), What::Slot { .. }) | (Some(Gate::Server), What::Server { .. }) => true,
-        (Some(Gate::Rate(number)), What::Rate { name, .. }) => {
-            pool.scope_name(number) == Some(name)
-        }
+        (Some(Gate::Rate(number)), What::Rate { name, .. }) => pool.is_gate_of(number, name),
         // A job that is due is not blocked by any gate.
         (
             Some(Gate::Due | Gate::Slot | Gate::TenantSlot | Gate::Server | Gate::Rate(_)) | None,

@@ -43,5 +43,7 @@ fn memory_response(app: &AppState) -> Response {
     view.budget_bytes = usage.budget_bytes;
     view.used_bytes = usage.used_bytes;
     view.unfinished_bytes = usage.unfinished_bytes;
+    view.tenant_bytes = usage.tenant_bytes;
+    view.receipt_bytes = usage.receipt_bytes;
     json(StatusCode::OK, &view)
 }

@@ -1,5 +1,6 @@
 //! Pools and their tenants, windows, overrides and counters.
 
+use crate::handlers::pagination::items_max;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
@@ -14,6 +15,8 @@ use fermata_pool::command::Command;
 use fermata_pool::format::QUOTAS;
 use fermata_pool::id::ScopeId;
 use http::StatusCode;
+use std::borrow::Cow;
+use tokio::task::yield_now;
 
 use crate::convert::visibility::{Visibility, select};
 use crate::convert::{from_api, quotas, rates};
@@ -103,16 +106,34 @@ pub(crate) async fn list_windows(
     visibility: Visibility,
     Query(query): Query<PageQuery>,
 ) -> Response {
-    let at = app.replica.now();
-    let windows = |pool: &Pool, after: &str, most| {
-        let (names, all) = (visibility.scopes(pool), pool.windows(after, at));
-        let windows = select(names, after, all, |id| pool.window(id, at)).take(most);
-        let calendar = app.calendar();
-        windows
-            .map(|view| rates::window(pool, &view, (at, &calendar)))
-            .collect()
-    };
-    let page = app.page(&query, windows, |window: &Window| window.id.clone());
+    /// Many tenants in a row may have no open window, so the state is read in short steps.
+    const IDS_PER_STEP: usize = 1_000;
+
+    let (at, most) = (app.replica.now(), items_max(query.limit));
+    let (mut items, mut cursor) = (Vec::new(), Some(query.after.clone().unwrap_or_default()));
+    while let Some(after) = cursor {
+        cursor = app.replica.read(|pool| {
+            let named = |id: &str| Some(Cow::Owned(id.to_owned()));
+            let ids = select(
+                visibility.scopes(pool),
+                &after,
+                pool.window_ids(&after),
+                named,
+            );
+            let mut last = None;
+            for id in ids.take(IDS_PER_STEP) {
+                let view = pool.window_with_id(&id, at);
+                items.extend(view.map(|view| rates::window(pool, &view, (at, &app.calendar()))));
+                if items.len() > most {
+                    return None;
+                }
+                last = Some(id);
+            }
+            last.map(Cow::into_owned)
+        });
+        yield_now().await;
+    }
+    let page = app.page(&query, |_, _, _| items, |window: &Window| window.id.clone());
     json(StatusCode::OK, &page)
 }
 

@@ -5,6 +5,8 @@
 //! still being committed. It is denied only if its id is unused once earlier proposals are applied,
 //! and otherwise goes through the log.
 
+use fermata_api::batch::TightestRate;
+use fermata_pool::time::Instant;
 use std::sync::{Arc, OnceLock};
 
 use axum::Extension;
@@ -18,7 +20,7 @@ use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::named_quota::{QuotaUse, pool_of};
+use fermata_pool::named_quota::{QuotaUse, RateLeft, pool_of};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use http::{HeaderMap, StatusCode};
 
@@ -37,7 +39,7 @@ use crate::protocol::response::{self, ApiError, json};
 use crate::state::AppState;
 
 /// How many distinct takes of a batch are remembered.
-const SHARED_USES_MAX: usize = 32;
+const SHARED_USES_MAX: usize = 8;
 
 /// Responds 202 if the take waits. The node with the client's connection then does the waiting.
 pub(crate) async fn take(
@@ -143,25 +145,35 @@ pub(super) struct SharedUse {
     pub(super) request: QuotaUse,
     is_ruled_out: bool,
     denial: OnceLock<Arc<ProblemDetails>>,
-    tightest_rate: OnceLock<Option<Rate>>,
+    /// Also has the time at which it was read.
+    tightest_rate: OnceLock<Option<(RateLeft, Instant)>>,
 }
 
 impl SharedUse {
     /// Only a take that does not wait reports what is left.
-    pub(super) fn tightest_rate(&self, app: &AppState) -> Option<&Rate> {
+    pub(super) fn tightest_rate(&self, app: &AppState) -> Option<TightestRate<'_>> {
         let request = &self.request;
         if request.is_charge || request.timeout_s > 0 {
             return None;
         }
-        let rate = self
-            .tightest_rate
-            .get_or_init(|| app.tightest_rate_of_use(request));
-        rate.as_ref()
+        let read = || {
+            let at = app.replica.now();
+            Some((
+                app.replica
+                    .read(|pool| pool.scarcest_rate(request, at, &app.calendar()))?,
+                at,
+            ))
+        };
+        let (rate, at) = self.tightest_rate.get_or_init(read).as_ref()?;
+        let mut shown = TightestRate::default();
+        (shown.unit, shown.limit, shown.remaining) = (&rate.unit, rate.limit, rate.remaining);
+        shown.resets_in_ms = rate.full_at.map(|end| to_api::millis_until(end, *at));
+        Some(shown)
     }
 
     fn covers(&self, other: &QuotaUse) -> bool {
         let it = &self.request;
-        (&it.quota, &it.costs, &it.tenant) == (&other.quota, &other.costs, &other.tenant)
+        (&it.tenant, &it.costs, &it.quota) == (&other.tenant, &other.costs, &other.quota)
             && (it.priority, it.timeout_s, it.is_charge)
                 == (other.priority, other.timeout_s, other.is_charge)
     }
@@ -185,7 +197,7 @@ impl Runner<'_> {
         app.authorize_use(principal, &mut self.confirmation, request)
             .await?;
         let shared = self.share(request);
-        if !shared.is_ruled_out || self.may_free_quota || app.is_repeat(request) {
+        if !shared.is_ruled_out || self.may_free_quota || self.is_repeat(request) {
             return Ok(self.propose_use(it, shared));
         }
         // Built now, while the state still shows the cause.
@@ -193,6 +205,15 @@ impl Runner<'_> {
         Ok(match it.is_derived {
             true => Step::Verify(it, shared),
             false => Step::Done(Reply::Denied(shared, denial)),
+        })
+    }
+
+    fn is_repeat(&self, request: &QuotaUse) -> bool {
+        request.id.as_deref().is_some_and(|id| {
+            self.app.replica.read(|pool| {
+                pool.holder_of_id(id).is_some()
+                    || pool.takes_granted_to(id, self.owner.as_slice()).is_some()
+            })
         })
     }
 
@@ -233,7 +254,7 @@ impl Runner<'_> {
     /// Requires that earlier proposals are applied. The state is not asked again, so that of two
     /// concurrent attempts that it ruled out, neither is charged.
     pub(super) fn finish_denial(&self, take: QuotaRequest, shared: Arc<SharedUse>) -> Step {
-        match self.app.is_repeat(&take.request) {
+        match self.is_repeat(&take.request) {
             true => self.propose_use(take, shared),
             false => self.deny(shared),
         }
@@ -271,7 +292,10 @@ impl Runner<'_> {
             }
             Outcome::Job(it) if count.is_some() => {
                 // Only some passed. If the row is evicted already, at least one did.
-                let granted = self.app.replica.read(|pool| pool.takes_granted(&it.job));
+                let granted = self
+                    .app
+                    .replica
+                    .read(|pool| pool.takes_granted_to(&it.job, self.owner.as_slice()));
                 Step::Done(Reply::Charged(shared, granted.or(Some(1))))
             }
             _ => Step::Done(Reply::Charged(shared, count)),
@@ -308,11 +332,6 @@ impl Runner<'_> {
 }
 
 impl AppState {
-    fn is_repeat(&self, request: &QuotaUse) -> bool {
-        let id = request.id.as_deref();
-        id.is_some_and(|id| self.replica.read(|pool| pool.holder_of_id(id).is_some()))
-    }
-
     /// The response to a take that waited and has ended. One whose time is up is withdrawn by
     /// cancelling it, so only an early cancellation is somebody else's.
     pub(crate) fn ended_take_response(

@@ -6,11 +6,11 @@
 //! - The values are a snapshot; other clients may use the remaining units.
 //! - Pool and bucket names are percent-encoded, because header strings cannot hold arbitrary UTF-8.
 
+use fermata_api::named_quotas::Period;
 use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::fmt::Write;
 
-use fermata_api::batch::TightestRate;
 use fermata_api::routes::encode;
 use fermata_pool::Pool;
 use fermata_pool::limits::Style;
@@ -34,14 +34,15 @@ const INTEGER_MAX: u64 = 999_999_999_999_999;
 pub(crate) struct Rate {
     name: String,
     settings: quota::Rate,
-    label: WindowLabel,
+    unit: Option<Box<str>>,
+    /// Set only to describe a shortfall.
+    period: Option<Period>,
     /// For a quota's rate: the cost of the request, and the units that it must leave unused (S85).
     need: (u64, u64),
     /// Units that are left; 0 during a backoff.
     remaining: u64,
     backoff_until: Option<Instant>,
-    /// Time until the whole limit is available.
-    full_in_ms: Option<u64>,
+
     /// Time until more units are available, and at least enough for the request. It takes override
     /// expiry into account.
     resets_in_s: Option<u64>,
@@ -50,10 +51,13 @@ pub(crate) struct Rate {
 /// Returns the rate limit that would run out first. The latest reset breaks ties.
 pub(crate) fn tightest<'a>(
     pool: &Pool,
-    jobs: impl Iterator<Item = JobView<'a>>,
+    mut jobs: impl Iterator<Item = JobView<'a>>,
     at: Instant,
     calendar: Calendar<'_>,
 ) -> Option<Rate> {
+    if jobs.size_hint().1 == Some(1) {
+        return tightest_of(pool, pool.job_rates(&jobs.next()?, at), at, calendar);
+    }
     // Jobs in a batch usually share their rate limits, so evaluate each once.
     let (mut seen, mut previous) = (HashSet::new(), None);
     let is_new = |view: &JobView<'_>| {
@@ -106,7 +110,14 @@ pub(crate) fn blocking(
     });
     let short = rates.into_iter().filter_map(|rate| {
         let cost = rate.cost;
-        let rate = Rate::of_job(pool, rate, at, calendar);
+        let period = rate
+            .unit
+            .as_ref()
+            .and_then(|_| WindowLabel::of(pool, &rate.window).period);
+        let rate = Rate {
+            period,
+            ..Rate::of_job(pool, rate, at, calendar)
+        };
         Some((rate.slack(), rate.shortfall(cost)?))
     });
     // A pool can back off without having a rate.
@@ -144,9 +155,7 @@ impl Rate {
     fn of_job(pool: &Pool, rate: JobRate, at: Instant, calendar: Calendar<'_>) -> Self {
         let (units, need) = ((rate.remaining, rate.cost + rate.reserve), need_of(&rate));
         let mut shown = Self::new(pool, rate.window, rate.rate, units, at, calendar);
-        if rate.unit.is_some() {
-            shown.label = WindowLabel::of(pool, &shown.name);
-        }
+        shown.unit = rate.unit;
         shown.need = need;
         shown
     }
@@ -179,36 +188,28 @@ impl Rate {
     ) -> Self {
         let backoff_until = pool.backoff_until(&name, at);
         let remaining = backoff_until.map_or(remaining, |_| 0);
-        let full_at = pool.rate_resets_at(&name, at, calendar);
+
         let is_full = remaining > 0 && remaining >= settings.capacity();
         let resets_at = if is_full {
-            full_at
+            pool.rate_resets_at(&name, at, calendar)
         } else {
             pool.rate_allows_at(&name, needed.max(remaining + 1), at, calendar)
         };
         Self {
             name,
             settings,
-            label: WindowLabel::default(),
+            unit: None,
+            period: None,
             need: (1, 0),
             remaining,
             backoff_until,
-            full_in_ms: full_at.max(backoff_until).map(|end| millis_until(end, at)),
+
             resets_in_s: resets_at.map(|end| millis_until(end, at).div_ceil(1_000)),
         }
     }
 
     pub(crate) fn remaining(&self) -> u64 {
         self.remaining
-    }
-
-    pub(crate) fn summary(&self) -> TightestRate<'_> {
-        let mut summary = TightestRate::default();
-        summary.unit = self.label.unit.as_deref().unwrap_or(UNIT_DEFAULT);
-        summary.limit = self.settings.capacity();
-        summary.remaining = self.remaining;
-        summary.resets_in_ms = self.full_in_ms;
-        summary
     }
 
     /// Sorts the tightest rate limit first. A quota's rates have different units, so they compare by
@@ -248,12 +249,12 @@ impl Rate {
             style,
             ..
         } = self.settings;
-        let per = match (self.label.period, style) {
+        let per = match (self.period, style) {
             (Some(period), _) => format!("per {}", period.as_str()),
             (None, Style::Fixed | Style::Sliding) => format!("per {window_s} s"),
             (None, Style::TokenBucket) => format!("per {window_s} s, burst {burst}"),
         };
-        let ((_, reserve), unit) = (self.need, self.label.unit.as_deref());
+        let ((_, reserve), unit) = (self.need, self.unit.as_deref());
         if cost == 0 || remaining >= cost + reserve {
             return None;
         }
@@ -278,12 +279,7 @@ impl Rate {
         // Writing to a string cannot fail.
         let _ = write!(text, "\"{name}\";q={quota};w={window_s}");
         // Without it, clients take the quota to count requests.
-        if let Some(unit) = self
-            .label
-            .unit
-            .as_deref()
-            .filter(|unit| *unit != UNIT_DEFAULT)
-        {
+        if let Some(unit) = self.unit.as_deref().filter(|unit| *unit != UNIT_DEFAULT) {
             let _ = write!(text, ";qu=\"{}\"", encode(unit));
         }
         let policy_bytes = text.len();

@@ -212,7 +212,10 @@ fn restricted(pool: &Pool, principal: &Principal, mut job: NewJob) -> Result<New
 
 fn count_refusal(progress: &mut RetryProgress, job: String, refusal: Refusal) {
     match refusal {
-        Refusal::NotAdmitted { .. } | Refusal::ClusterFull | Refusal::OwnerFull { .. } => {
+        Refusal::NotAdmitted { .. }
+        | Refusal::ClusterFull
+        | Refusal::OwnerFull { .. }
+        | Refusal::TenantsFull { .. } => {
             progress.rejected += 1;
         }
         _ => progress.not_retryable += 1,

@@ -96,3 +96,44 @@ async fn format_1_keeps_the_budget_out_of_the_log() {
     node.post("/v1/cluster/upgrade", json!({})).await;
     assert_eq!(node.put(MEMORY, budget).await.status, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quota_warns_before_it_rejects_new_tenants() {
+    let node = harness::single_node().await;
+    node.put(MEMORY, json!({"budget_bytes": MIB})).await;
+    let limits = json!({"per_tenant": {"rates": [{"count": 5, "per_seconds": 3600}]}});
+    node.put("/v1/quotas/q", limits).await;
+    let fill = async |tenants: std::ops::Range<u32>| {
+        let take = |tenant| json!({"path": "/v1/quotas/q/take", "body": {"tenant": format!("t{tenant:03}")}});
+        let requests = Vec::from_iter(tenants.map(take));
+        node.post("/v1/batch", json!({"requests": requests}))
+            .await
+            .json()
+    };
+
+    assert_eq!(fill(0..640).await["responses"][639]["rate"]["remaining"], 4);
+    let usage = &node.get("/v1/quotas/q").await.json()["usage"];
+    assert_eq!(
+        usage["tenant_memory"],
+        json!({"tenants": 640, "used_bytes": 176_640, "limit_bytes": MIB / 5})
+    );
+    assert_eq!(
+        usage["status_detail"],
+        "tenants use 84% of their memory; raise the memory budget"
+    );
+    let metrics = node.get("/metrics").await;
+    assert!(String::from_utf8_lossy(&metrics.bytes).contains("\nfermata_tenant_memory_ratio 0.84"));
+
+    let problem = &fill(640..840).await["responses"][199]["body"];
+    assert_eq!(
+        [&problem["code"], &problem["field"]],
+        ["too_many", "tenant"]
+    );
+    assert_eq!(fill(0..1).await["responses"][0]["rate"]["remaining"], 3);
+    let page = node
+        .get("/v1/windows?limit=2&after=quota:q/requests/3600s/t007")
+        .await
+        .json();
+    assert_eq!(page["items"][0]["id"], "quota:q/requests/3600s/t008");
+    assert_eq!(page["after"], "quota:q/requests/3600s/t009");
+}

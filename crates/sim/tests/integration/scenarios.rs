@@ -32,6 +32,12 @@ fn costs_settlements_backoffs_and_turns_survive_failovers() {
     assert_passes("quotas", 2);
 }
 
+/// Seed 3 starts on format 3, where takes are jobs and tenants have no rows.
+#[test]
+fn takes_and_tenants_count_once_across_the_upgrade_from_format_3() {
+    assert_passes("quotas", 3);
+}
+
 #[test]
 fn reruns_and_usage_count_once_across_failovers() {
     let output = assert_passes("quotas", 1);

@@ -164,6 +164,13 @@ fn details(shown: &Shown, printer: Printer) -> String {
         ("reserve", reserve),
         ("tenant max", each.max.map(cell)),
         ("tenant queue", each.queue.map(cell)),
+        (
+            "tenants",
+            usage.tenant_memory.map(|memory| {
+                let percent = memory.used_bytes * 100 / memory.limit_bytes.max(1);
+                cell(format!("{}, in {percent}% of their memory", memory.tenants))
+            }),
+        ),
     ];
     let of_tenants = each.rates.iter();
     let of_tenants = of_tenants.map(|rate| ("tenant rate", Some(cell(format_rate(rate)))));

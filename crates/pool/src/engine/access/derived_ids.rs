@@ -74,6 +74,12 @@ impl Pool {
     }
 }
 
+/// An id without the suffix of its owner, if it has one.
+pub(crate) fn shared_form(id: &str) -> &str {
+    let parts = (id.len() > PREFIX.len() + HASH_DIGITS).then(|| split(id));
+    parts.flatten().map_or(id, |(shared, _)| shared)
+}
+
 /// Splits a derived id into its shared form and the hash of its owner, if it has one.
 fn split(id: &str) -> Option<(&str, Option<u64>)> {
     let is_hex = |text: &str| {

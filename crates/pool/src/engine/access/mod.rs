@@ -1,7 +1,7 @@
 //! Decides what an API key may do.
 
 mod authorization;
-mod derived_ids;
+pub(super) mod derived_ids;
 mod ownership;
 mod restrictions;
 mod servers;

@@ -35,7 +35,7 @@ impl Pool {
             }
             Decision::Queue(blocked) => {
                 if let Some(blocked) = blocked {
-                    self.record_blocked(blocked, &job.interned, RateOutcome::Throttled, context);
+                    self.record_blocked(blocked, job, RateOutcome::Throttled, context);
                 }
                 self.queue_arrival(job, blocked, context);
             }
@@ -62,7 +62,7 @@ impl Pool {
                 .waiters_view()
                 .check_gates(job, context.place(), self.now())
             {
-                self.record_blocked(blocked, &job.interned, RateOutcome::Skipped, context);
+                self.record_blocked(blocked, job, RateOutcome::Skipped, context);
                 return;
             }
         }

@@ -35,10 +35,13 @@ impl Pool {
         let definition = self.check_launch(submission, None)?;
         self.check_sender_room(submission.attributes)?;
         let borrows = find_attribute!(submission.attributes, Borrows).is_some();
-        if borrows || !options.costs.is_empty() {
-            // Checks the costs and the lender against the limits before anything is stored.
-            self.resolve_launch(submission, None)?;
-        }
+        // Checks the costs, the lender and the tenant against the limits before anything is stored.
+        let needs_check = borrows
+            || !options.costs.is_empty()
+            || (options.tenant.is_some() && self.windows.has_tenant_rows());
+        let resolved = needs_check
+            .then(|| self.resolve_checked(submission, &definition))
+            .transpose()?;
         let priority = definition.priority(launch);
         let timeout_s = self.queue_timeout_of(submission, definition.event);
         let unresolved = definition.unresolved(launch);
@@ -49,12 +52,15 @@ impl Pool {
         let spec = match cached.filter(|spec| self.jobs.interner().get(*spec).is_some()) {
             Some(cached) => cached,
             None => {
-                let mut spec = self.resolve_spec(submission, &definition)?;
+                let mut spec = match &resolved {
+                    Some(resolved) => Cow::Borrowed(&*resolved.interned.spec),
+                    None => Cow::Owned(self.resolve_spec(submission, &definition)?),
+                };
                 if unresolved.is_some() {
-                    spec.limits.clear();
+                    spec.to_mut().limits.clear();
                 }
                 let event = inherits_all.map(|event| event.id.clone());
-                let spec = self.jobs.intern(Cow::Owned(spec), &mut self.header);
+                let spec = self.jobs.intern(spec, &mut self.header);
                 if let Some(event) = event {
                     self.definitions.cache_inherited_spec(event, spec);
                 }
@@ -72,7 +78,8 @@ impl Pool {
             .is_none()
             .then(|| self.assign_pool(&mut job, &interned));
         // Only a job with options can be in a queue other than its pool's.
-        let options = (borrows || !options.is_default()).then(|| Arc::new(options.clone()));
+        let own = || (borrows || !options.is_default()).then(|| Arc::new(options.clone()));
+        let options = resolved.and_then(|resolved| resolved.options).or_else(own);
         let delay_s = launch.delay_s.unwrap_or(0);
         let attributes = self.with_timeout(submission.attributes, timeout_s, delay_s);
         let params = params_for(launch, &interned.spec, &self.definitions);

@@ -22,6 +22,7 @@ impl Pool {
                 .repeated_job(row, fingerprint)
                 .map(PendingOutcome::repeated);
         }
+        self.check_no_receipt(submission, self.now())?;
         if let Some(original) = find_attribute!(submission.attributes, RetryOf) {
             return self.rerun(submission, original.number, (fingerprint, owner), context);
         }

@@ -7,11 +7,13 @@ impl Pool {
     /// Returns whether the job became the first of its queue.
     pub(super) fn enqueue(&mut self, number: JobNumber, pool: ScopeNumber) -> bool {
         self.touch_history(pool);
+        self.expand_tenant_of(number, pool);
         self.scheduler().enqueue(number, pool)
     }
 
     pub(super) fn dequeue(&mut self, number: JobNumber, pool: ScopeNumber) {
         if self.scheduler().dequeue(number, pool) {
+            self.release_tenant_of(number, pool);
             self.touch_history(pool);
         }
     }

@@ -112,15 +112,7 @@ impl Pool {
         for window in windows.rates.iter().filter(is_meant) {
             first_charged.get_or_insert(window.cost);
             if cost.amount > window.cost {
-                self.claim_take_windows(&windows.job);
-                let scope = self.windows.ensure_scope(&window.name, &mut self.header);
-                let overrun = Charge {
-                    job: Some(number),
-                    settings: window.rate,
-                    cost: cost.amount - window.cost,
-                };
-                self.charge(scope, &overrun);
-                self.scheduler().recheck_own_gates(scope);
+                self.charge_overrun(&windows.job, window, cost.amount - window.cost);
             } else if let Some(attempt) = attempt.as_ref().filter(|_| cost.amount < window.cost) {
                 self.refund(&window.name, attempt, window.cost - cost.amount);
             }
@@ -137,6 +129,25 @@ impl Pool {
         };
         self.jobs
             .log(number, Note::Settled(Box::new(settlement)), self.now());
+    }
+
+    fn charge_overrun(&mut self, job: &Applicant, window: &JobWindow, cost: u64) {
+        self.claim_take_windows(job);
+        let of_tenant = job.tenant_costs().find(|need| need.window() == window.name);
+        if let Some((need, tenant)) = of_tenant.zip(job.queue.tenant.as_ref()) {
+            self.charge_tenant(job, core::iter::once((need.rate, cost)));
+            return self.waiters.recheck_tenant(job.pool, tenant);
+        }
+        let scope = self.windows.ensure_scope(&window.name, &mut self.header);
+        self.charge(
+            scope,
+            &Charge {
+                job: Some(job.number()),
+                settings: window.rate,
+                cost,
+            },
+        );
+        self.scheduler().recheck_own_gates(scope);
     }
 
     /// Backs off the windows that a throttle concerns. Returns whether all backoffs were stored.

@@ -10,6 +10,7 @@ use crate::model::job_spec::{JobSpec, Source, SourcedLimit};
 use crate::model::limits::{InvalidField, LIMITS_MAX, LimitKind};
 use crate::model::outcome::Refusal;
 use crate::model::queue_order::order;
+use crate::model::quota::LaunchOptions;
 use crate::model::submission::Submission;
 use crate::parts::gates::Applicant;
 use alloc::boxed::Box;
@@ -79,6 +80,8 @@ impl Definition<'_> {
 /// A launch with defaults and inherited limits applied.
 pub(crate) struct ResolvedLaunch {
     pub(crate) interned: Arc<InternedSpec>,
+    /// `None` if it has none.
+    pub(crate) options: Option<Arc<LaunchOptions>>,
     pub(crate) priority: i8,
     pub(crate) pool_name: String,
     /// Whether limits are resolved only when the job is due (S8).
@@ -192,15 +195,23 @@ impl Pool {
         submission: &Submission<'_>,
         pending: Option<&PendingSpecs>,
     ) -> Result<ResolvedLaunch, Refusal> {
+        self.resolve_checked(submission, &self.check_launch(submission, pending)?)
+    }
+
+    pub(super) fn resolve_checked(
+        &self,
+        submission: &Submission<'_>,
+        definition: &Definition<'_>,
+    ) -> Result<ResolvedLaunch, Refusal> {
         let Submission {
             launch, options, ..
         } = submission;
-        let definition = self.check_launch(submission, pending)?;
-        let spec = self.resolve_spec(submission, &definition)?;
+        let spec = self.resolve_spec(submission, definition)?;
         let interned = self.jobs.interner().describe(spec);
         let pool_name = pool_name(&interned, launch.parent.as_ref(), &launch.id).into_owned();
         let resolved = ResolvedLaunch {
             interned,
+            options: (!options.is_default()).then(|| Arc::new(options.clone())),
             priority: definition.priority(launch),
             pool_name,
             is_late: definition.is_late(launch),
@@ -218,6 +229,11 @@ impl Pool {
                 .and_then(|()| self.gates().check_capacities(&job, pool))
                 .map_err(Refusal::Invalid)?;
         }
+        if options.tenant.is_some()
+            && let Some(quota) = self.definitions.quota_of_pool(&resolved.pool_name)
+        {
+            self.check_tenant_room(quota, options.tenant.as_deref())?;
+        }
         Ok(resolved)
     }
 
@@ -227,9 +243,7 @@ impl Pool {
         submission: &Submission<'_>,
         resolved: &ResolvedLaunch,
     ) -> Applicant {
-        let Submission {
-            launch, options, ..
-        } = submission;
+        let launch = submission.launch;
         let interned = Arc::clone(&resolved.interned);
         // No scope or spec has number 0, so a new one looks empty.
         let pool = self.windows.number(&resolved.pool_name);
@@ -237,7 +251,7 @@ impl Pool {
             let spec = self.jobs.interner().find(&interned.spec);
             spec.unwrap_or_default()
         });
-        let options = (!options.is_default()).then(|| Arc::new(options.clone()));
+        let options = resolved.options.clone();
         let order = order(resolved.priority, JobNumber(self.header.last.job + 1));
         Applicant {
             may_wait: resolved.timeout_s != Some(0),

@@ -37,12 +37,12 @@ impl Pool {
             }
             Err(blocked) if self.gates().skips_head(job, blocked) => {
                 self.header.stats.skipped += 1;
-                self.record_blocked(blocked, &job.interned, RateOutcome::Skipped, context);
+                self.record_blocked(blocked, job, RateOutcome::Skipped, context);
                 self.end(number, Err(Reason::RateLimited), "".into(), context);
                 Verdict::Aborted
             }
             Err(blocked) => {
-                self.record_blocked(blocked, &job.interned, RateOutcome::Throttled, context);
+                self.record_blocked(blocked, job, RateOutcome::Throttled, context);
                 Verdict::Blocked(blocked.gate)
             }
         }

@@ -9,7 +9,6 @@ use crate::model::window::meter::Charge;
 use crate::parts::fleet::ServerChange;
 use crate::parts::gates::Applicant;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 impl Pool {
     /// Charges the job's costs to its quota's rates or its pool's window, and then its buckets.
@@ -21,12 +20,11 @@ impl Pool {
         };
         let mut taken = Tickets::default();
         if job.quota.is_some() {
-            let needs = self.gates().needs_of(job).filter(|need| need.cost > 0);
-            let charges =
-                needs.map(|it| (it.window.into_owned(), charge(it.rate.settings(), it.cost)));
-            for (window, charge) in Vec::from_iter(charges) {
-                let scope = self.windows.ensure_scope(&window, &mut self.header);
-                taken.push(self.charge(scope, &charge));
+            taken = self.charge_tenant(job, job.tenant_costs().map(|need| (need.rate, need.cost)));
+            for need in job.quota_needs().filter(|need| need.cost > 0) {
+                if let Some(scope) = need.scope {
+                    taken.push(self.charge(scope, &charge(need.rate.settings(), need.cost)));
+                }
             }
             if let Some(tenant) = &job.queue.tenant {
                 self.waiters.recheck_tenant(job.pool, tenant);
@@ -46,8 +44,7 @@ impl Pool {
         self.record_charge(job);
         self.header.stats.acquired += taken.as_slice().len() as u64 * u64::from(job.count);
         for ticket in taken.as_slice() {
-            let declared = |name: &str| job.interned.rate_at(name);
-            self.record_rate_check(ticket.scope, declared, RateOutcome::Acquired, context);
+            self.record_gate(job, ticket.scope, RateOutcome::Acquired, context);
         }
         taken
     }

@@ -48,19 +48,22 @@ impl Pool {
         let has_period = |rate: &QuotaRate| rate.period() == Some(period);
         let mut scopes: Vec<ScopeNumber> = Vec::new();
         for (_, stored) in self.definitions.quotas_by_pool() {
+            let of_tenants = &stored.quota.per_tenant.rates;
+            if of_tenants.iter().any(has_period) {
+                self.windows.edit_tenants(
+                    &stored.quota.name,
+                    (of_tenants, of_tenants),
+                    &mut self.header,
+                    &self.definitions,
+                );
+            }
             let rates = stored.quota.rates.iter().zip(&stored.windows);
             scopes.extend(
                 rates
                     .filter(|(rate, _)| has_period(rate))
                     .map(|(_, it)| it.0),
             );
-            for rate in stored
-                .quota
-                .per_tenant
-                .rates
-                .iter()
-                .filter(|it| has_period(it))
-            {
+            for rate in of_tenants.iter().filter(|rate| has_period(rate)) {
                 let tenants = self
                     .windows
                     .tenants_with_window(&stored.quota.name, rate, "");

@@ -89,7 +89,7 @@ impl Pool {
         let mut costs = reported.to_vec();
         costs.retain(|cost| self.required_unit(cost).is_none());
         for need in job.quota_needs() {
-            let actual = LaunchOptions::named_cost(&costs, &need.window, &need.rate.unit);
+            let actual = LaunchOptions::named_cost(&costs, &need.window(), &need.rate.unit);
             let most = self
                 .tenant_room(job, need.rate)
                 .map(|room| need.cost + room);
@@ -105,18 +105,11 @@ impl Pool {
     fn tenant_room(&self, job: &Applicant, shared: &QuotaRate) -> Option<u64> {
         let now = self.now();
         let room = |need: Need<'_>| {
-            let (rate, sizes) = (
-                need.rate.settings(),
-                self.windows.named_rate_override(&need.window),
-            );
-            let live = |number| {
-                self.windows
-                    .live_window(number, self.windows.scope(number)?, now)
-            };
-            let used = need
-                .scope
-                .and_then(live)
-                .map_or(0, |meter| meter.used(sizes, now, self.windows.history()));
+            let (rate, sizes) = (need.rate.settings(), self.gates().override_of(&need));
+            let used = self
+                .gates()
+                .read(&need, now)
+                .map_or(0, |window| window.used(now));
             // An honest overrun of a short rate must still reach a longer one, which tracks the bill.
             let limits = if rate.window_s < shared.settings().window_s {
                 2
@@ -140,9 +133,9 @@ fn limits_tenants(quota: &Quota, rate: &QuotaRate) -> bool {
 
 /// Sets the cost of one window, which prevails over that of its unit.
 fn set_cost(costs: &mut Vec<Cost>, need: &Need<'_>, amount: u64) {
-    costs.retain(|cost| *cost.window != *need.window);
+    costs.retain(|cost| *cost.window != *need.window());
     costs.push(Cost {
-        window: (*need.window).into(),
+        window: (*need.window()).into(),
         amount,
     });
 }

@@ -3,6 +3,7 @@
 use crate::engine::Pool;
 use crate::model::calendar::ZoneCalendar;
 use crate::model::job::ScopeNumber;
+use crate::model::limits::InvalidField;
 use crate::model::named_quota::{QUOTAS_MAX, Quota, pool_of};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::preconditions::{check_count, check_revision};
@@ -32,6 +33,18 @@ impl Pool {
         if let Some(old) = &old {
             self.check_overrides_stay(&old.quota, quota)?;
         }
+        let edits_tenants = old
+            .as_ref()
+            .is_none_or(|old| old.quota.per_tenant.rates != quota.per_tenant.rates);
+        if edits_tenants && !self.windows.can_edit_tenants(&quota.name) {
+            let allowed =
+                "no change until the earlier ones have reached every tenant; try again in a minute";
+            return Err(Refusal::Invalid(InvalidField::new(
+                "per_tenant.rates",
+                "another change",
+                allowed,
+            )));
+        }
 
         let pool = self
             .windows
@@ -50,6 +63,9 @@ impl Pool {
             windows,
         });
         self.definitions.pin_scopes(pool, &stored);
+        if old.is_none() {
+            self.expand_waiting_tenants(pool, &quota.name);
+        }
         let suspended = self.scheduler().suspend_heads(pool);
         // Calendars retime the windows of the old rates, so they precede the new row.
         for calendar in calendars {

@@ -8,5 +8,7 @@ mod calendars;
 mod confinement;
 mod definitions;
 mod overrides;
+mod receipts;
+mod tenants;
 mod uses;
 mod windows;

@@ -1,17 +1,15 @@
 //! Takes from a quota and charges it (S86).
 //!
-//! A take or charge with an id is stored as a job that ends when it starts. That gives it a job's
-//! queue, timeout and idempotency.
+//! A take that waits is stored as a job that ends when it starts, which gives it a queue and a timeout.
+//! One that passes at once leaves a receipt if it has an id. Format 3 stores that as a job too.
 
 use crate::collections::digest::hash_of;
 use crate::engine::Pool;
 use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::engine::quotas::receipts::KeyedUse;
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::Executor;
 use crate::model::job::{End, Job, JobNumber, Note, State};
-use crate::model::job_spec::{JobSpec, Source, SourcedLimit};
-use crate::model::limits::Limit;
-use crate::model::named_quota::{QuotaUse, pool_of};
+use crate::model::named_quota::QuotaUse;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::queue_order::order;
 use crate::parts::gates::Applicant;
@@ -19,22 +17,13 @@ use crate::parts::jobs::NewJob;
 use crate::parts::waiters::Decision;
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 impl Pool {
     /// Validates a take or charge, and describes it as the next job.
     pub(crate) fn applicant_of_use(&self, request: &QuotaUse) -> Result<Applicant, Refusal> {
         request.check().map_err(Refusal::Invalid)?;
         let (pool, _) = self.definitions.quota_named(&request.quota)?;
-        let limit = SourcedLimit {
-            limit: Limit::of_quota(&request.quota, true),
-            source: Source::Launch,
-        };
-        let spec = self.jobs.interner().describe(JobSpec {
-            limits: Vec::from([limit]),
-            executor: Executor::Caller,
-            ..JobSpec::default()
-        });
+        let spec = self.definitions.take_spec(pool, &request.quota);
         let options = Some(Arc::new(request.options()));
         let order = order(request.priority, JobNumber(self.header.last.job + 1));
         let job = Applicant {
@@ -43,7 +32,7 @@ impl Pool {
         };
         if !request.costs.is_empty() {
             self.gates()
-                .check_cost_names(&job, &pool_of(&request.quota))
+                .check_cost_names(&job, job.interned.pool_name.as_deref().unwrap_or_default())
                 .map_err(Refusal::Invalid)?;
         }
         if !request.is_charge {
@@ -64,13 +53,19 @@ impl Pool {
         let count = find_attribute!(attributes, Takes).copied();
         let checked = count.map_or(Ok(()), |count| request.check_count(count));
         checked.map_err(Refusal::Invalid)?;
-        let fingerprint = fingerprint(request, count);
+        let keyed = KeyedUse::new(request, count, owner.as_deref())
+            .filter(|_| self.features().keeps_receipts());
+        if let Some(keyed) = &keyed
+            && let Some(outcome) = self.repeat_of(keyed)?
+        {
+            return Ok(PendingOutcome::Plain(outcome));
+        }
         let earlier = request
             .id
             .as_ref()
             .and_then(|id| self.jobs.holder_of_id(id, &self.header));
         if let Some((number, job)) = earlier.and_then(|it| Some((it, self.jobs.get(it)?))) {
-            if job.fingerprint != fingerprint {
+            if job.fingerprint != fingerprint(request, count) {
                 return Err(Refusal::IdConflict);
             }
             if !matches!(&job.state, State::Ended(end) if end.result.is_err()) {
@@ -92,26 +87,18 @@ impl Pool {
         if let Some(count) = count {
             applicant.count = self.most_that_pass(&applicant, count, context);
         }
-        let Some(id) = &request.id else {
+        if request.id.is_none() {
             self.charge_use(request, &applicant, context);
             return Ok(PendingOutcome::Plain(Outcome::Done));
-        };
-        self.jobs.check_cluster_room(&self.header)?;
+        }
+        let keyed = keyed.filter(|_| !waits);
+        if keyed.is_none() {
+            self.jobs.check_cluster_room(&self.header)?;
+        }
         if let Some(aborted) = earlier {
             self.jobs.evict(aborted);
         }
-        let spec = self
-            .jobs
-            .intern(Cow::Borrowed(&applicant.interned.spec), &mut self.header);
-        let mut job = Job::new(id, spec, fingerprint, self.now());
-        job.priority = request.priority;
-        let mut stored = self.timeout_attributes(Some(request.timeout_s).filter(|it| *it > 0), 0);
-        stored.extend(count.map(|_| Attribute::Takes(applicant.count)));
-
-        if waits {
-            job.lease = find_attribute!(attributes, Lease).map(|lease_s| self.new_lease(*lease_s));
-            self.assign_pool(&mut job, &applicant.interned);
-        } else {
+        if !waits {
             if !request.is_charge {
                 self.waiters
                     .count_arrival(&applicant, Decision::Start(None), self.now());
@@ -120,7 +107,44 @@ impl Pool {
                 .count_start(applicant.pool, &applicant, self.now());
             self.charge_use(request, &applicant, context);
             context.starts += 1;
+        }
+        if let Some(keyed) = keyed {
+            return Ok(PendingOutcome::Plain(self.store_receipt(
+                &keyed,
+                applicant.count,
+                context,
+            )));
+        }
+        let number = self.store_take((request, attributes), &applicant, owner, waits);
+        if waits {
+            self.consider_now(&applicant, context);
+        } else {
+            self.notify(number, context);
+        }
+        Ok(self.outcome_of_use(PendingOutcome::first(number), count))
+    }
 
+    fn store_take(
+        &mut self,
+        (request, attributes): (&QuotaUse, &[Attribute]),
+        applicant: &Applicant,
+        owner: Option<Arc<str>>,
+        waits: bool,
+    ) -> JobNumber {
+        let count = find_attribute!(attributes, Takes).copied();
+        let spec = self
+            .jobs
+            .intern(Cow::Borrowed(&applicant.interned.spec), &mut self.header);
+        let id = request.id.as_deref().unwrap_or_default();
+        let mut job = Job::new(id, spec, fingerprint(request, count), self.now());
+        job.priority = request.priority;
+        let mut stored = self.timeout_attributes(Some(request.timeout_s).filter(|it| *it > 0), 0);
+        stored.extend(count.map(|_| Attribute::Takes(applicant.count)));
+
+        if waits {
+            job.lease = find_attribute!(attributes, Lease).map(|lease_s| self.new_lease(*lease_s));
+            self.assign_pool(&mut job, &applicant.interned);
+        } else {
             // Joining the pool and leaving it again would give the same row, at twice the cost.
             job.log(self.now(), Note::Ended);
             job.state = State::Ended(End::receipt(self.now()));
@@ -132,13 +156,7 @@ impl Pool {
             params: None,
             attributes: &stored,
         };
-        let number = self.jobs.insert(new, &mut self.header);
-        if waits {
-            self.consider_now(&applicant, context);
-        } else {
-            self.notify(number, context);
-        }
-        Ok(self.outcome_of_use(PendingOutcome::first(number), count))
+        self.jobs.insert(new, &mut self.header)
     }
 
     /// A counted take that passed in full is `Done`, so that its result does not depend on a row
@@ -155,7 +173,7 @@ impl Pool {
     /// How many of the `count` takes that the request with this id asked for were granted (S114).
     #[must_use]
     pub fn takes_granted(&self, id: &str) -> Option<u32> {
-        self.granted(self.jobs.holder_of_id(id, &self.header)?)
+        self.takes_granted_to(id, &[])
     }
 
     fn granted(&self, job: JobNumber) -> Option<u32> {
@@ -196,8 +214,15 @@ impl Pool {
         self.charge_start(job, context);
     }
 
-    /// The limit on jobs does not bound takes, so limit their windows and history rows (S72).
+    /// The limit on jobs does not bound takes, so limit their windows and history rows (S72, S121).
     fn check_window_room(&self, job: &Applicant) -> Result<(), Refusal> {
+        if let Some(stored) = job
+            .quota
+            .as_ref()
+            .filter(|_| self.features().compacts_tenants())
+        {
+            return self.check_tenant_room(&stored.quota, job.queue.tenant.as_deref());
+        }
         self.gates().needs_of(job).try_for_each(|need| {
             self.windows
                 .check_room(need.scope, need.rate.settings().style)

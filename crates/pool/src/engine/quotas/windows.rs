@@ -3,21 +3,12 @@
 use crate::engine::Pool;
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
-use crate::model::limits::Style;
 use crate::model::named_quota::{Length, Quota, QuotaRate, UNIT_DEFAULT, pool_of};
-use crate::model::rate::RateOverride;
-use crate::model::window::meter::{Charge, Meter};
+use crate::model::window::carry_over::{Detached, Inheritance, added, carry_over};
+use crate::model::window::meter::Charge;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
-
-/// A window that was taken out of its scope.
-#[derive(Clone, Copy)]
-struct Detached {
-    meter: Meter,
-    sizes: RateOverride,
-    used: u64,
-}
 
 impl Pool {
     /// Gives the windows of a quota's old rates to its new ones. The new row must be stored.
@@ -37,6 +28,13 @@ impl Pool {
         if before == after {
             return;
         }
+        self.windows.edit_tenants(
+            &new.name,
+            (before, after),
+            &mut self.header,
+            &self.definitions,
+        );
+        // Only expanded tenants have scopes.
         let rates = before.iter().chain(after);
         let tenants = rates.flat_map(|rate| self.windows.tenants_with_window(&new.name, rate, ""));
         let tenants: BTreeSet<String> = tenants.map(|(tenant, _)| tenant.into()).collect();
@@ -95,41 +93,21 @@ impl Pool {
         (new, after): (&Quota, &[QuotaRate]),
         tenant: Option<&str>,
     ) {
-        let is_in = |rates: &[QuotaRate], rate| rates.iter().any(|it| it.has_window_of(rate));
-        let mut windows: Vec<(&QuotaRate, Option<Detached>)> = Vec::new();
+        let mut windows = Vec::new();
         for rate in before {
             windows.push((rate, self.detach_window(&old.window_id(rate, tenant))));
         }
-        let used = Vec::from_iter(windows.iter().map(|(_, it)| it.map_or(0, |it| it.used)));
-        let known = Vec::from_iter(after.iter().map(|rate| {
-            if is_in(before, rate) {
-                0
-            } else {
-                self.known_usage(rate, &windows)
-            }
-        }));
-        // A rate that was removed earlier may have left a window.
-        for rate in after.iter().filter(|rate| !is_in(before, rate)) {
+        for rate in added(before, after) {
             windows.push((rate, self.detach_window(&rate.bucket_id(&new.name, tenant))));
         }
-        for (rate, mut used_min) in after.iter().zip(known) {
-            let own = windows.iter_mut().find(|(it, _)| it.has_window_of(rate));
-            let mut own = own.and_then(|(_, window)| window.take());
-            let is_replaced =
-                |it| !is_in(before, rate) && !is_in(after, it) && it.unit == rate.unit;
-            if let Some(replaced) = before.iter().position(is_replaced) {
-                let slides = |it: &mut Detached| {
-                    [it.meter.settings.style, rate.settings().style] == [Style::Sliding; 2]
-                };
-                match windows[replaced]
-                    .1
-                    .take_if(|it| own.is_none() && slides(it))
-                {
-                    Some(continued) => own = Some(continued),
-                    None => used_min = used_min.max(used[replaced]),
-                }
-            }
-            self.attach_window(&new.window_id(rate, tenant), rate, own, used_min);
+        let inherited = carry_over(
+            (before, after),
+            &mut windows,
+            self.now(),
+            self.windows.history(),
+        );
+        for (rate, inherited) in after.iter().zip(&inherited) {
+            self.attach_window(&new.window_id(rate, tenant), rate, inherited);
         }
         for (rate, window) in windows {
             if let Some(window) = window {
@@ -149,39 +127,19 @@ impl Pool {
         }
     }
 
-    /// The most that an earlier rate of its unit is known to have used within an added rate's length.
-    fn known_usage(&self, added: &QuotaRate, earlier: &[(&QuotaRate, Option<Detached>)]) -> u64 {
-        let (length_us, now) = (added.settings().length_us(), self.now());
-        let of_unit = earlier.iter().filter(|(rate, _)| rate.unit == added.unit);
-        let windows = of_unit.filter_map(|(_, window)| *window);
-        let used = windows.map(|it| {
-            it.meter
-                .used_within(length_us, it.sizes, now, self.windows.history())
-        });
-        used.max().unwrap_or(0)
-    }
-
     fn detach_window(&mut self, name: &str) -> Option<Detached> {
         let (scope, meter) = self.windows.named_window(name, self.now())?;
         self.windows.detach(scope);
-        let sizes = self.windows.named_rate_override(name);
-        let used = meter.used(sizes, self.now(), self.windows.history());
-        Some(Detached { meter, sizes, used })
+        Some((meter, self.windows.named_rate_override(name)))
     }
 
-    /// Gives a rate its window, and charges it up to `used_min`.
-    fn attach_window(
-        &mut self,
-        name: &str,
-        rate: &QuotaRate,
-        own: Option<Detached>,
-        used_min: u64,
-    ) {
+    /// Gives a rate its window, and charges what else it inherits.
+    fn attach_window(&mut self, name: &str, rate: &QuotaRate, inherited: &Inheritance) {
         let (now, settings) = (self.now(), rate.settings());
         let sizes = self.windows.named_rate_override(name);
-        if let Some(own) = own {
+        if let Some(own) = inherited.window {
             let scope = self.windows.ensure_scope(name, &mut self.header);
-            self.convert_window(scope, (own.meter, own.sizes), settings, None);
+            self.convert_window(scope, own, settings, None);
         }
         if let Some(period) = rate
             .period()
@@ -190,11 +148,7 @@ impl Pool {
         {
             self.end_window_at(scope, self.definitions.period_end(period, now));
         }
-        let used_min = match settings.style {
-            // A month's usage would leave a small bucket in debt for weeks.
-            Style::TokenBucket => used_min.min(settings.under(sizes).capacity()),
-            Style::Fixed | Style::Sliding => used_min,
-        };
+        let used_min = inherited.used_min(rate, sizes);
         let used = self
             .windows
             .named_window(name, self.now())
@@ -216,12 +170,12 @@ impl Pool {
     }
 
     /// Keeps the window of a removed rate until it expires.
-    fn park_window(&mut self, name: &str, Detached { meter, sizes, .. }: Detached) {
+    fn park_window(&mut self, name: &str, (meter, sizes): Detached) {
         let scope = self.windows.ensure_scope(name, &mut self.header);
         self.convert_window(scope, (meter, sizes), meter.settings, None);
     }
 
-    /// The buckets of the quota of a pool, including those of its tenants.
+    /// The buckets of the quota of a pool, including those of its expanded tenants.
     pub(crate) fn quota_buckets(&self, pool: ScopeNumber) -> Vec<ScopeNumber> {
         let Some(stored) = self.definitions.quota_at(pool) else {
             return Vec::new();

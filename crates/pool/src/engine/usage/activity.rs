@@ -177,7 +177,8 @@ impl Pool {
         activity: &Activity<'_>,
     ) {
         if let Some(series) = self.touch_history(scope) {
-            self.usage.add_activity(series, when, activity);
+            self.usage
+                .add_activity(series, when, activity, self.features());
         }
     }
 
@@ -196,7 +197,8 @@ impl Pool {
             None => {
                 if let Some((series, _)) = self.usage.series_named(name) {
                     self.usage.open_periods(series, self.now());
-                    self.usage.add_activity(series, when, activity);
+                    self.usage
+                        .add_activity(series, when, activity, self.features());
                 }
             }
         }

@@ -101,18 +101,17 @@ impl Pool {
                 let name = (UNIT_UNNAMED, Span::Seconds(meter.settings.window_s));
                 self.rate_level(scope, name, meter.settings)
             };
-            return Vec::from_iter(self.meter_of(scope).and_then(level));
+            return Vec::from_iter(
+                self.windows
+                    .read(scope, self.now())
+                    .and_then(|window| level(window.meter)),
+            );
         };
         let rates = stored.quota.rates.iter().zip(stored.scopes(scope));
         let levels = rates.filter_map(|(rate, window)| {
             self.rate_level(window, (&rate.unit, Span::of(rate)), rate.settings())
         });
         levels.collect()
-    }
-
-    fn meter_of(&self, scope: ScopeNumber) -> Option<Meter> {
-        self.windows
-            .live_window(scope, self.windows.scope(scope)?, self.now())
     }
 
     fn rate_level(

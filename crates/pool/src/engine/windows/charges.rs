@@ -17,7 +17,10 @@ impl Pool {
     }
 
     pub(crate) fn refund(&mut self, name: &str, attempt: &Attempt, units: u64) {
-        if let Some(scope) = self.windows.refund(name, attempt, units, self.now()) {
+        if let Some(scope) =
+            self.windows
+                .refund(name, attempt, units, &self.header, &self.definitions)
+        {
             self.window_changed(scope);
         }
     }

@@ -54,6 +54,10 @@ impl Pool {
     pub(crate) fn reset(&mut self, name: &str) -> Result<Outcome, Refusal> {
         check_scope_name("id", name).map_err(Refusal::Invalid)?;
         self.definitions.check_window_id(name)?;
+        self.windows.expand_for(name, &mut self.header);
+        if let Some(quota) = self.definitions.quota_of_pool(name) {
+            self.windows.reset_tenants(&quota.name);
+        }
         if let Some(scope) = self.windows.number(name) {
             for bucket in self.quota_buckets(scope) {
                 self.reset_scope(bucket);
@@ -65,6 +69,7 @@ impl Pool {
 
     /// Discards all windows, including those that an override keeps alive (S32).
     pub(crate) fn reset_all(&mut self) -> Outcome {
+        self.windows.reset_all_tenants();
         let open: Vec<_> = self
             .windows
             .iter()

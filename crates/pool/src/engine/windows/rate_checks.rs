@@ -2,11 +2,11 @@
 
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
-use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ScopeNumber;
 use crate::model::outcome::{RATE_CHECKS_PER_ENTRY_MAX, RateCheck, RateOutcome};
 use crate::model::rate::{Rate, saturate};
 use crate::model::scope::Gate;
+use crate::parts::gates::Applicant;
 use crate::parts::gates::Blocked;
 
 impl Pool {
@@ -18,7 +18,7 @@ impl Pool {
         outcome: RateOutcome,
         context: &mut ApplyContext,
     ) {
-        if !self.records_rate_checks || context.checks.len() >= RATE_CHECKS_PER_ENTRY_MAX {
+        if !self.may_record(context) {
             return;
         }
         let Some(scope) = self.windows.scope(number) else {
@@ -30,25 +30,65 @@ impl Pool {
             return;
         };
         let settings = settings.under(self.windows.rate_override(number, scope));
-        context.checks.push(RateCheck {
-            key: scope.name.clone(),
-            count: saturate(settings.count),
-            window_s: settings.window_s,
-            style: settings.style,
-            outcome,
-        });
+        context
+            .checks
+            .push(rate_check(&scope.name, settings, outcome));
     }
 
     /// Records a rate check if the blocking gate is a rate.
     pub(crate) fn record_blocked(
         &self,
         blocked: Blocked,
-        interned: &InternedSpec,
+        job: &Applicant,
         outcome: RateOutcome,
         context: &mut ApplyContext,
     ) {
         if let Gate::Rate(scope) = blocked.gate {
-            self.record_rate_check(scope, |name| interned.rate_at(name), outcome, context);
+            self.record_gate(job, scope, outcome, context);
         }
+    }
+
+    /// Records the decision at one of a job's rates, which may be in its tenant's row.
+    pub(crate) fn record_gate(
+        &self,
+        job: &Applicant,
+        scope: ScopeNumber,
+        outcome: RateOutcome,
+        context: &mut ApplyContext,
+    ) {
+        if !scope.is_tenant_gate() {
+            return self.record_rate_check(
+                scope,
+                |name| job.interned.rate_at(name),
+                outcome,
+                context,
+            );
+        }
+        if self.may_record(context)
+            && let Some(need) = job
+                .tenant_costs()
+                .find(|need| need.rate.tenant_gate() == scope)
+        {
+            let id = need.window();
+            let settings = need
+                .rate
+                .settings()
+                .under(self.windows.named_rate_override(&id));
+            context.checks.push(rate_check(&id, settings, outcome));
+        }
+    }
+
+    fn may_record(&self, context: &ApplyContext) -> bool {
+        self.records_rate_checks && context.checks.len() < RATE_CHECKS_PER_ENTRY_MAX
+    }
+}
+
+fn rate_check(id: &str, settings: Rate, outcome: RateOutcome) -> RateCheck {
+    RateCheck {
+        key: id.into(),
+        count: saturate(settings.count),
+        window_s: settings.window_s,
+        style: settings.style,
+        outcome,
     }
 }

@@ -1,9 +1,9 @@
 //! Every rule that differs by format, as a named predicate (S52).
 
 use super::{
-    ABANDONED_WORK, API_KEYS, ATTRIBUTES, AUDIT_VALUES, CONFINED_COSTS, FAILED_JOBS,
-    FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS, QUOTAS,
-    SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT,
+    ABANDONED_WORK, API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS,
+    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS, QUOTAS,
+    RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT,
     URGENT_DUPLICATES, USAGE_BY_UNIT, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
@@ -193,5 +193,20 @@ impl Features {
     /// Commands, jobs and definitions have attribute lists (S74).
     pub(crate) fn has_attributes(self) -> bool {
         self.format >= ATTRIBUTES
+    }
+
+    /// A take or charge that does not wait leaves a receipt instead of a job (S119).
+    pub(crate) fn keeps_receipts(self) -> bool {
+        self.format >= RECEIPTS
+    }
+
+    /// Finished jobs are evicted from the group that has the most (S122).
+    pub(crate) fn evicts_by_group(self) -> bool {
+        self.format >= RECEIPTS
+    }
+
+    /// A tenant's windows are one row, and each quota has its own bound on them (S120, S121).
+    pub(crate) fn compacts_tenants(self) -> bool {
+        self.format >= COMPACT_TENANTS
     }
 }

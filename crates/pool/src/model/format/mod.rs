@@ -92,6 +92,13 @@ const CONFINED_COSTS: u32 = 4;
 /// From this format on, a job takes the time and priority of a more urgent duplicate (S101).
 const URGENT_DUPLICATES: u32 = 4;
 
+/// From this format on, a take that does not wait leaves a receipt, and the busiest source of finished
+/// jobs loses its own first (S119, S122).
+pub(crate) const RECEIPTS: u32 = 4;
+
+/// From this format on, a tenant's windows are one row, which counts toward the memory budget (S120, S121).
+pub(crate) const COMPACT_TENANTS: u32 = 4;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

@@ -1,5 +1,6 @@
 //! The history of all sliding windows: the units charged, by window number and time.
 
+use crate::collections::paged::PagedMap;
 use crate::collections::table::Table;
 use crate::model::time::Instant;
 use core::ops::Bound::{Excluded, Included};
@@ -16,6 +17,8 @@ pub(crate) struct History {
     pub(crate) runs: Table<(u64, Instant), u32>,
     /// Since format 2.
     pub(crate) large_runs: Table<(u64, Instant), u64>,
+    /// The number of runs of each window that has any.
+    lengths: PagedMap<u64>,
 }
 
 impl History {
@@ -56,9 +59,39 @@ impl History {
             self.large_runs.remove(&key);
         }
         if units == 0 {
-            self.runs.remove(&key);
-        } else if self.runs.change(&key, |it| *it = stored).is_none() {
+            if self.runs.remove(&key).is_some() {
+                count_run(&mut self.lengths, window, -1);
+            }
+        } else if self.runs.change(&key, |units| *units = stored).is_none() {
             self.runs.insert(key, stored);
+            count_run(&mut self.lengths, window, 1);
         }
     }
+
+    pub(crate) fn len_of(&self, window: u64) -> u64 {
+        self.lengths.get(window).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn rebuild_index(&mut self) {
+        for ((window, _), _) in self.runs.iter() {
+            count_run(&mut self.lengths, *window, 1);
+        }
+    }
+
+    pub(crate) fn copy_of(&self, windows: impl Iterator<Item = u64>) -> History {
+        let mut copy = History::default();
+        for window in windows {
+            for (key, stored) in self.runs.range((window, Instant::EPOCH)..=(window, END)) {
+                copy.set(window, key.1, self.units(*key, *stored));
+            }
+        }
+        copy
+    }
+}
+
+fn count_run(lengths: &mut PagedMap<u64>, window: u64, by: i64) {
+    match lengths.get(window).unwrap_or(&0).saturating_add_signed(by) {
+        0 => lengths.remove(window),
+        length => lengths.insert(window, length),
+    };
 }

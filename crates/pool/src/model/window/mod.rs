@@ -10,10 +10,12 @@
 //! it. Sliding window history is in a separate table, so that a start changes one small row and a
 //! closed window can be swept incrementally.
 
+pub(crate) mod carry_over;
 mod conversion;
 pub mod fixed;
 pub(crate) mod history;
 pub(crate) mod meter;
+pub(crate) mod packed;
 pub mod sliding;
 pub mod token_bucket;
 

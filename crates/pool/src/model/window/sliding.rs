@@ -83,6 +83,19 @@ impl SlidingCounter {
         })
     }
 
+    /// The count and horizon, if the window retains only what it counts.
+    pub(super) fn pack(self) -> Option<(u64, Instant)> {
+        (self.horizon == self.forgotten).then_some((self.counted, self.horizon))
+    }
+
+    pub(super) fn unpack((counted, horizon): (u64, Instant)) -> SlidingCounter {
+        SlidingCounter {
+            counted,
+            horizon,
+            forgotten: horizon,
+        }
+    }
+
     /// The latest retained run.
     pub(super) fn newest(&self, window: u64, history: &History) -> Option<Instant> {
         let newest = history.between(window, self.forgotten, END).next_back();
@@ -112,6 +125,9 @@ impl SlidingCounter {
         history: &History,
     ) -> u64 {
         let horizon = now.plus_us(-effective.length_us());
+        if horizon <= self.horizon {
+            return self.counted;
+        }
         let left = history.between(window, self.horizon, horizon);
         self.counted.saturating_sub(sum(left))
     }

@@ -1,4 +1,4 @@
-//! The stored rows of this part. Everything else in it is derived from them.
+//! The stored rows of this part, which `schema/rows.rs` describes. Everything else is derived from them.
 
 use crate::collections::table::Table;
 use crate::model::access::{KeyHash, Restrictions, StoredKey};
@@ -13,42 +13,34 @@ use alloc::sync::Arc;
 tables! {
     struct AccessTables of Access {}
 
-    /// An audit record and its number.
     audit: Table<u64, Box<AuditRecord>> as Audit(number, record),
         write |number, row| (*number, Cow::Borrowed(row)),
         read (number, Box::new(record.into_owned()));
 
-    /// The before and after values of the audit record with this number.
     audit_values: Table<u64, AuditValues> as AuditValues(number, values),
         write |number, row| (*number, Cow::Borrowed(row)),
         read (number, values.into_owned());
 
-    /// An API key.
     keys: Table<Box<str>, StoredKey> as Key(stored),
         write |_, stored| (stored.clone()),
         read (Box::from(&*stored.key.id), stored);
 
-    /// The number of a revocation, from 1, and the hash of the revoked key (S58).
     revoked_keys: Table<u64, KeyHash> as RevokedKey(number, hash),
         write |number, hash| (*number, *hash),
         read (number, hash);
 
-    /// Whether nodes without a bootstrap key require keys. Without this row, they do not.
     keys_required: Table<(), bool> as KeysRequired(required),
         write |(), required| (*required),
         read ((), required);
 
-    /// The number of an audit record whose sender was not an admin (S110).
     non_admin_audit: Table<u64, ()> as NonAdminAudit(number),
         write |number, ()| (*number),
         read (number, ());
 
-    /// The ended sessions of an API key or the bootstrap key (S112).
     ended_sessions: Table<Box<str>, EndedSessions> as EndedSessions(key, ended),
         write |key, row| (key.clone(), Cow::Borrowed(row)),
         read (key, ended.into_owned());
 
-    /// The restrictions of an API key (S106).
     key_restrictions: Table<Arc<str>, Arc<Restrictions>> as KeyRestrictions(key, restrictions),
         write |key, row| (Arc::clone(key), Arc::clone(row)),
         read (key, restrictions);

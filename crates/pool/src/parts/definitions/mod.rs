@@ -13,11 +13,14 @@ mod tables;
 mod tests;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{ScopeNumber, SpecNumber};
 use crate::parts::definitions::tables::DefinitionsTables;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
+use alloc::sync::Arc;
+use once_cell::race::OnceBox;
 
 /// Invariants:
 /// - An event's category exists, and so does every quota that it names.
@@ -30,6 +33,8 @@ pub(crate) struct Definitions {
     quota_names: SortedMap<Box<str>, ScopeNumber>,
     /// The pools and buckets of quotas, which exist even while they are idle.
     quota_scopes: SortedSet<ScopeNumber>,
+    /// The spec of each quota's takes, built on first use.
+    take_specs: SortedMap<ScopeNumber, OnceBox<Arc<InternedSpec>>>,
     /// By event, the spec of a launch that inherits everything. An edit that could change one clears it.
     inherited_specs: SortedMap<Box<str>, SpecNumber>,
 }
@@ -39,6 +44,7 @@ impl Definitions {
         for (pool, stored) in self.tables.quotas.iter() {
             self.quota_names.insert(stored.quota.name.clone(), *pool);
             self.quota_scopes.extend(stored.scopes(*pool));
+            self.take_specs.insert(*pool, OnceBox::new());
         }
     }
 

@@ -6,12 +6,14 @@
 use crate::collections::violations::Required;
 use crate::model::definitions::{Event, Override};
 use crate::model::id::{QuotaWindow, ScopeId};
+use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::{InvalidField, Limit, Style};
 use crate::model::named_quota::{Quota, QuotaRate, pool_of};
 use crate::model::outcome::Refusal;
 use crate::parts::definitions::Definitions;
 use crate::schema::header::{Header, StoredQuota};
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::sync::Arc;
 use core::ops::Bound;
@@ -37,6 +39,14 @@ impl Definitions {
         let pool = self.quota_names.get(name);
         let found = pool.and_then(|pool| Some((*pool, self.tables.quotas.get(pool)?)));
         found.ok_or_else(|| Refusal::UnknownQuota { quota: name.into() })
+    }
+
+    pub(crate) fn take_spec(&self, pool: ScopeNumber, quota: &str) -> Arc<InternedSpec> {
+        let build = || Arc::new(InternedSpec::of_take(quota));
+        let cached = self.take_specs.get(&pool).required();
+        cached.map_or_else(build, |cached| {
+            Arc::clone(cached.get_or_init(|| Box::new(build())))
+        })
     }
 
     /// The quota that governs a pool.
@@ -147,11 +157,13 @@ impl Definitions {
     pub(crate) fn store_quota(&mut self, pool: ScopeNumber, stored: Arc<StoredQuota>) {
         self.quota_names.insert(stored.quota.name.clone(), pool);
         self.tables.quotas.insert(pool, stored);
+        self.take_specs.entry(pool).or_default();
     }
 
     pub(crate) fn remove_quota(&mut self, pool: ScopeNumber, header: &mut Header) {
         if let Some(old) = self.tables.quotas.remove(&pool).required() {
             self.quota_names.remove(&old.quota.name);
+            self.take_specs.remove(&pool);
             header.retire_revision(old.revision);
         }
     }

@@ -39,8 +39,7 @@ impl Fleet {
 
     pub(crate) fn expire_servers(&mut self, header: &mut Header) {
         for _ in 0..SWEPT_PER_ENTRY_MAX {
-            let next = self.server_expiries.first();
-            if next.is_none_or(|(at, _)| *at > header.now()) {
+            if self.server_expiries.first_due(header.now()).is_none() {
                 break;
             }
             self.expire_next_server(header);

@@ -14,22 +14,18 @@ use alloc::sync::Arc;
 tables! {
     struct FleetTables of Fleet {}
 
-    /// A server.
     servers: Table<ServerNumber, Box<Server>> as Server(number, server),
         write |number, row| (*number, Cow::Borrowed(row)),
         read (number, Box::new(server.into_owned()));
 
-    /// The owner of a server.
     server_owners: Table<ServerNumber, Arc<str>> as ServerOwner(server, owner),
         write |server, owner| (*server, Arc::clone(owner)),
         read (server, owner);
 
-    /// A server that no admin configured, and when it expires if it is idle (S77).
     server_expiries: Table<ServerNumber, Option<Instant>> as ServerExpiry(server, at),
         write |server, at| (*server, *at),
         read (server, at);
 
-    /// Who chose the groups of a server (S108).
     group_sources: Table<ServerNumber, GroupSource> as GroupSource(server, source),
         write |server, source| (*server, *source),
         read (server, source);

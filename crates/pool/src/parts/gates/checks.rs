@@ -111,10 +111,22 @@ impl<'a> Gates<'a> {
         at: Instant,
     ) -> impl Iterator<Item = Need<'a>> {
         self.tenant_needs_of(job)
-            .filter(move |need| match need.scope {
-                Some(scope) => !self.is_open_for(job, scope, at),
-                None => need.exceeds_unused_rate(),
-            })
+            .filter(move |need| !self.admits(need, at))
+    }
+
+    /// Whether a rate of a quota has what is needed.
+    fn admits(self, need: &Need<'a>, at: Instant) -> bool {
+        let Some(units) = need.units(self.override_of(need)) else {
+            return false;
+        };
+        match need.scope.filter(|_| need.row.is_none()) {
+            Some(scope) => self.windows.is_rate_open(scope, units, at),
+            None => self.read(need, at).is_none_or(|window| {
+                window
+                    .meter
+                    .is_open(units, window.sizes, at, window.history())
+            }),
+        }
     }
 
     /// Checks the rates of a job's quota after the first, which is its pool's window.
@@ -163,6 +175,12 @@ impl<'a> Gates<'a> {
     pub(crate) fn opening_for(self, job: &Applicant, scope: ScopeNumber, at: Instant) -> Opening {
         match self.cost_at(job, scope) {
             _ if self.exceeds_quota_at(job, scope) => Opening::Never,
+            Some(cost) if scope.is_tenant_gate() => {
+                let window = self
+                    .need_at(job, scope)
+                    .and_then(|need| self.read(&need, at));
+                window.map_or(Opening::Open, |window| window.opening(cost, at))
+            }
             Some(cost) => self.windows.rate_opening(scope, cost, at),
             None => Opening::Open.not_before(self.windows.backoff_of(scope, at)),
         }
@@ -170,8 +188,10 @@ impl<'a> Gates<'a> {
 
     /// Whether `opening_for` is `Open`.
     pub(crate) fn is_open_for(self, job: &Applicant, scope: ScopeNumber, at: Instant) -> bool {
+        if let Some(need) = job.quota.as_ref().and_then(|_| self.need_at(job, scope)) {
+            return self.admits(&need, at);
+        }
         match self.cost_at(job, scope) {
-            _ if self.exceeds_quota_at(job, scope) => false,
             Some(cost) => self.windows.is_rate_open(scope, cost, at),
             None => self.windows.backoff_of(scope, at).is_none(),
         }

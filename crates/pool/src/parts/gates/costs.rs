@@ -20,6 +20,17 @@ use alloc::vec::Vec;
 impl Gates<'_> {
     /// Rejects a cost of the job for a window or unit that it does not use (S62, S81).
     pub(crate) fn check_cost_names(self, job: &Applicant, pool: &str) -> Result<(), InvalidField> {
+        let is_counted = |cost: &Cost| {
+            job.quota.as_ref().is_some_and(|stored| {
+                stored
+                    .quota
+                    .all_rates()
+                    .any(|rate| rate.unit == cost.window)
+            })
+        };
+        if job.options().costs.iter().all(is_counted) {
+            return Ok(());
+        }
         let windows = self.windows_of(job, pool);
         check_names(job, (pool, &windows), job.options().costs.iter())
     }
@@ -27,6 +38,9 @@ impl Gates<'_> {
     /// Rejects a cost above the declared capacity of its window (S62, S81).
     pub(crate) fn check_capacities(self, job: &Applicant, pool: &str) -> Result<(), InvalidField> {
         self.check_quota_capacities(job)?;
+        if job.quota.is_some() && job.interned.rules.buckets.is_empty() {
+            return Ok(());
+        }
         for window in self.windows_of(job, pool) {
             let capacity = window.rate.capacity();
             if window.cost > capacity {
@@ -40,26 +54,19 @@ impl Gates<'_> {
     /// Rejects a cost that can never fit a rate of the job's quota.
     pub(crate) fn check_quota_capacities(self, job: &Applicant) -> Result<(), InvalidField> {
         let declared = RateOverride::default();
-        let Some(need) = self
-            .needs_of(job)
+        let Some(need) = job
+            .tenant_costs()
+            .chain(job.quota_needs())
             .find(|need| need.units(declared).is_none())
         else {
             return Ok(());
         };
-        let reserve = need.reserve(declared);
+        let (window, reserve) = (need.window(), need.reserve(declared));
         let most = need.rate.settings().capacity() - reserve;
         let less = if reserve > 0 { " less its reserve" } else { "" };
-        let allowed = format!("at most {most}, the capacity of {:?}{less}", need.window);
-        let is_by_id = job
-            .options()
-            .costs
-            .iter()
-            .any(|it| *it.window == *need.window);
-        let field = if is_by_id {
-            &*need.window
-        } else {
-            &need.rate.unit
-        };
+        let allowed = format!("at most {most}, the capacity of {window:?}{less}");
+        let is_by_id = job.options().costs.iter().any(|it| *it.window == *window);
+        let field = if is_by_id { &*window } else { &need.rate.unit };
         Err(InvalidField::new(field, need.cost, allowed).under("cost"))
     }
 }

@@ -6,8 +6,10 @@ use crate::model::limits::Mode;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::rate::{Rate, RateOverride};
 use crate::model::scope::Gate;
+use crate::model::time::Instant;
 use crate::parts::gates::Gates;
 use crate::parts::gates::applicant::Applicant;
+use crate::parts::windows::{Reading, Tenant};
 use crate::schema::header::StoredQuota;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -18,9 +20,11 @@ use alloc::vec::Vec;
 /// What a job or take needs from one rate of its quota.
 #[derive(Clone, Debug)]
 pub(crate) struct Need<'a> {
-    pub(crate) window: Cow<'a, str>,
-    /// `None` for a tenant's rate that is unused.
+    /// The window ID of a shared rate, or the name of the tenant.
+    name: &'a str,
+    /// A stand-in if the tenant has a row. `None` for an unused rate of a tenant that has none.
     pub(crate) scope: Option<ScopeNumber>,
+    pub(crate) row: Option<Tenant<'a>>,
     pub(crate) rate: &'a QuotaRate,
     pub(crate) cost: u64,
     pub(crate) is_tenants: bool,
@@ -28,7 +32,17 @@ pub(crate) struct Need<'a> {
     priority: i8,
 }
 
-impl Need<'_> {
+impl<'a> Need<'a> {
+    pub(crate) fn window(&self) -> Cow<'a, str> {
+        if self.is_tenants {
+            self.rate
+                .bucket_id(&self.quota.name, Some(self.name))
+                .into()
+        } else {
+            self.name.into()
+        }
+    }
+
     /// Whether this exceeds a tenant's rate that has no scope, and so no gate of its own.
     pub(crate) fn exceeds_unused_rate(&self) -> bool {
         self.scope.is_none() && self.units(RateOverride::default()).is_none()
@@ -65,6 +79,32 @@ pub(crate) struct JobWindow {
 }
 
 impl Applicant {
+    /// What the job needs from its tenant's rates, without looking up their windows.
+    pub(crate) fn tenant_costs(&self) -> impl Iterator<Item = Need<'_>> {
+        let limited = self.quota.as_deref().zip(self.queue.tenant.as_deref());
+        let rates = limited.map_or(&[][..], |(stored, _)| &stored.quota.per_tenant.rates);
+        rates.iter().filter_map(move |rate| {
+            let (StoredQuota { quota, .. }, name) = limited?;
+            // Composing the ID is slow, and few costs name one.
+            let may_name_it = self
+                .options()
+                .costs
+                .iter()
+                .any(|cost| cost.window.ends_with(name));
+            let window = may_name_it.then(|| rate.bucket_id(&quota.name, Some(name)));
+            Some(Need {
+                name,
+                scope: None,
+                row: None,
+                rate,
+                cost: self.cost_of_rate(window.as_deref().unwrap_or(&rate.unit), &rate.unit),
+                is_tenants: true,
+                quota,
+                priority: self.priority(),
+            })
+        })
+    }
+
     /// What the job needs from the rates that all tenants of its quota share.
     pub(crate) fn quota_needs(&self) -> impl Iterator<Item = Need<'_>> {
         let stored = self.quota.as_deref().into_iter();
@@ -74,7 +114,8 @@ impl Applicant {
                 .iter()
                 .zip(windows)
                 .map(move |(rate, (scope, window))| Need {
-                    window: Cow::Borrowed(window),
+                    name: window,
+                    row: None,
                     scope: Some(*scope),
                     rate,
                     cost: self.cost_of_rate(window, &rate.unit),
@@ -93,23 +134,31 @@ impl<'a> Gates<'a> {
     }
 
     pub(crate) fn tenant_needs_of(self, job: &'a Applicant) -> impl Iterator<Item = Need<'a>> {
-        let limited = job.quota.as_deref().zip(job.queue.tenant.as_deref());
-        limited
-            .into_iter()
-            .flat_map(move |(StoredQuota { quota, .. }, tenant)| {
-                quota.per_tenant.rates.iter().map(move |rate| {
-                    let window = rate.bucket_id(&quota.name, Some(tenant));
-                    Need {
-                        scope: self.windows.number(&window),
-                        cost: job.cost_of_rate(&window, &rate.unit),
-                        window: Cow::Owned(window),
-                        rate,
-                        is_tenants: true,
-                        quota,
-                        priority: job.priority(),
-                    }
-                })
-            })
+        let mut found = None;
+        job.tenant_costs().map(move |need| {
+            let row =
+                *found.get_or_insert_with(|| self.windows.tenant(&need.quota.name, need.name));
+            let scope = match row {
+                Some(_) => Some(need.rate.tenant_gate()),
+                None if self.windows.has_tenant_scopes() => self.windows.number(&need.window()),
+                None => None,
+            };
+            Need { scope, row, ..need }
+        })
+    }
+
+    pub(crate) fn override_of(self, need: &Need<'_>) -> RateOverride {
+        need.scope
+            .map(|scope| self.windows.rate_override_at(scope))
+            .unwrap_or_default()
+    }
+
+    /// The open window of the need's rate.
+    pub(crate) fn read(self, need: &Need<'a>, at: Instant) -> Option<Reading<'a>> {
+        match need.row {
+            Some(row) => row.read(|rate| rate.has_window_of(need.rate), at),
+            None => self.windows.read(need.scope?, at),
+        }
     }
 
     /// The scopes of a job's pool, its quota's other rates and its buckets, in gate order. An unused
@@ -126,8 +175,12 @@ impl<'a> Gates<'a> {
 
     /// What a job needs from one window, if that is a rate of its quota.
     pub(crate) fn need_at(self, job: &'a Applicant, scope: ScopeNumber) -> Option<Need<'a>> {
-        let needs = job.quota_needs().chain(self.tenant_needs_of(job));
-        needs.into_iter().find(|need| need.scope == Some(scope))
+        let is_at = |need: &Need<'_>| need.scope == Some(scope);
+        let shared = job.quota_needs().find(is_at);
+        if shared.is_some() || scope == job.pool {
+            return shared;
+        }
+        self.tenant_needs_of(job).find(is_at)
     }
 
     /// Whether one of a job's rate gates is its quota's, and not a bucket of its own.
@@ -137,14 +190,14 @@ impl<'a> Gates<'a> {
                 .scope(scope)
                 .is_some_and(|it| is_quota_bucket(&it.name))
         };
-        job.quota.is_some() && (scope == job.pool || is_bucket())
+        job.quota.is_some() && (scope == job.pool || scope.is_tenant_gate() || is_bucket())
     }
 
     /// Whether the job's cost and reserve exceed the whole capacity of this rate of its quota (S81).
     pub(super) fn exceeds_quota_at(self, job: &Applicant, scope: ScopeNumber) -> bool {
         let need = job.quota.as_ref().and_then(|_| self.need_at(job, scope));
         need.is_some_and(|need| {
-            let sizes = self.windows.named_rate_override(&need.window);
+            let sizes = self.override_of(&need);
             // A count of 0 blocks every job, so the first one may as well hold the gate.
             need.units(sizes).is_none() && sizes.count != Some(0)
         })
@@ -156,8 +209,8 @@ impl<'a> Gates<'a> {
             rate: need.rate.settings(),
             cost: need.cost,
             unit: Some(need.rate.unit.clone()),
-            reserve: need.reserve(self.windows.named_rate_override(&need.window)),
-            name: need.window.into_owned(),
+            reserve: need.reserve(self.override_of(&need)),
+            name: need.window().into_owned(),
         });
         let own = job.interned.pool_rate.filter(|_| job.quota.is_none());
         let declared = own
@@ -186,7 +239,7 @@ impl<'a> Gates<'a> {
     pub(crate) fn cost_at(self, job: &Applicant, scope: ScopeNumber) -> Option<u64> {
         if self.is_quota_window(job, scope) {
             let need = self.need_at(job, scope)?;
-            return Some(need.cost + need.reserve(self.windows.named_rate_override(&need.window)));
+            return Some(need.cost + need.reserve(self.override_of(&need)));
         }
         if scope == job.pool && job.interned.pool_rate.is_none() {
             return None;
@@ -204,7 +257,7 @@ impl<'a> Gates<'a> {
     /// The reserve that work of this priority leaves in one of the job's windows (S85).
     pub(crate) fn reserve_at(self, job: &Applicant, scope: ScopeNumber, priority: i8) -> u64 {
         self.need_at(job, scope).map_or(0, |need| {
-            let sizes = self.windows.named_rate_override(&need.window);
+            let sizes = self.override_of(&need);
             need.at_priority(priority).reserve(sizes)
         })
     }

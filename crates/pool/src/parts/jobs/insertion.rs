@@ -92,7 +92,10 @@ impl Jobs {
         self.states
             .update(number, Placement::default(), Placement::of(job), tenant);
         if let State::Ended(end) = &job.state {
-            self.finished.insert(self.tier_of(job), (end.at, number));
+            let tier = self.tier_of(job);
+            self.finished.insert(tier, (end.at, number));
+            self.finished_groups
+                .insert(&self.interned(job).group, tier, (end.at, number));
         }
         if let Some(pool) = job.pool
             && let Some(spec) = self.interner.get(job.terms).required()

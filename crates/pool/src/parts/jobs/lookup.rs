@@ -53,7 +53,7 @@ impl Jobs {
 
     /// The owner of the key that launched a job.
     pub(crate) fn job_owner(&self, job: JobNumber) -> Option<&str> {
-        self.tables.job_origins.get(&job)?.owner.as_deref()
+        self.owner(job).map(|owner| &**owner)
     }
 
     /// The job with this id, or the one that the launch with this id joined by `dedup_key` (S101).

@@ -19,10 +19,17 @@ use alloc::vec::Vec;
 
 impl Jobs {
     /// The memory budget and its use.
-    pub(crate) fn memory(&self, features: Features) -> MemoryUsage {
+    pub(crate) fn memory(
+        &self,
+        features: Features,
+        tenant_bytes: u64,
+        receipt_bytes: u64,
+    ) -> MemoryUsage {
         MemoryUsage {
             budget_bytes: self.budget_bytes(features),
-            used_bytes: self.sizes.all.bytes,
+            used_bytes: self.sizes.all.bytes + tenant_bytes + receipt_bytes,
+            tenant_bytes,
+            receipt_bytes,
             unfinished_bytes: self.sizes.unfinished.bytes,
         }
     }
@@ -32,6 +39,16 @@ impl Jobs {
         features
             .has_memory_budget()
             .then(|| stored().unwrap_or(BUDGET_BYTES_DEFAULT))
+    }
+
+    /// What tenants and receipts leave of the budget, but at least half, so that they cannot stop all jobs.
+    pub(super) fn budget_for_jobs(&self, features: Features) -> Option<u64> {
+        self.budget_bytes(features)
+            .map(|budget| budget - self.other_bytes.min(budget / 2))
+    }
+
+    pub(crate) fn set_other_bytes(&mut self, bytes: u64) {
+        self.other_bytes = bytes;
     }
 
     pub(crate) fn set_memory_budget(&mut self, bytes: u64) -> Result<Outcome, Refusal> {
@@ -72,7 +89,7 @@ impl Jobs {
 
     /// Whether launches must be rejected, because eviction cannot make room.
     fn is_memory_full(&self, features: Features) -> bool {
-        self.budget_bytes(features)
+        self.budget_for_jobs(features)
             .is_some_and(|budget| self.sizes.unfinished.bytes >= budget)
     }
 
@@ -120,6 +137,7 @@ impl Jobs {
                 rows.push(SharedRow::Params(*key));
             }
         }
+        self.other_bytes = whole.other_bytes;
         self.sizes = Sizes {
             all: whole.sizes.all.partial(&rows),
             unfinished: whole.sizes.unfinished.partial(&rows),
@@ -180,7 +198,7 @@ impl Jobs {
                 Some((SharedRow::Spec(job.terms), interned.bytes)),
                 shared_params,
             ],
-            is_finished: matches!(job.state, State::Ended(_)),
+            group: matches!(job.state, State::Ended(_)).then(|| interned.group.clone()),
             owner: self
                 .tables
                 .job_origins

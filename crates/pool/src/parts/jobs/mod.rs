@@ -8,8 +8,8 @@
 //! ```
 //!
 //! This part records each step, and decides none but eviction. `queued` is also the state of a job
-//! between two steps of one command. Waiters knows whether it is really in a queue. Receipts, such as
-//! that of a take which passed at once, are inserted as `ended`.
+//! between two steps of one command. Waiters knows whether it is really in a queue. A row that
+//! only records a request, such as a launch that joined another job, is inserted as `ended`.
 
 mod dedup_keys;
 mod filters;
@@ -30,7 +30,7 @@ mod transitions;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
 use crate::model::job::{JobNumber, State};
-use crate::parts::jobs::index::finished::Finished;
+use crate::parts::jobs::index::finished::{Finished, FinishedGroups};
 use crate::parts::jobs::index::interner::Interner;
 use crate::parts::jobs::index::job_ids::JobIds;
 use crate::parts::jobs::index::listing::{Listing, OpenFailures};
@@ -69,11 +69,14 @@ pub(crate) struct Jobs {
     states: StateIndex,
     members: Members,
     finished: Finished,
+    finished_groups: FinishedGroups,
     listing: Listing,
     open_failures: OpenFailures,
     /// Waiting jobs by the hash of their owner, event and `dedup_key`.
     dedup_keys: SortedSet<(u64, JobNumber)>,
     sizes: Sizes,
+    /// What tenants and receipts took of the budget at the end of the last entry.
+    other_bytes: u64,
     /// Set in the partial copy of a dry run: the sizes of the parameters that were not copied.
     omitted_params: Option<SortedMap<JobNumber, u64>>,
 }

@@ -62,9 +62,16 @@ impl Jobs {
         (ended > Instant::EPOCH).then_some((at, number))
     }
 
-    /// The finished job to evict if there are too many, or they are too large (S98).
+    /// The finished job to evict if there are too many, or they are too large (S98, S122).
     fn next_victim(&self, header: &Header) -> Option<Ending> {
-        let finished = &self.finished;
+        let finished = if !header.features().evicts_by_group() {
+            &self.finished
+        } else if self.exceeds_finished_max(header) {
+            self.finished_groups
+                .get(self.finished_groups.most_numerous()?)?
+        } else {
+            self.finished_groups.get(self.sizes.finished.largest()?)?
+        };
         let failure = finished.oldest(&[Tier::Failure]);
         let Some(failure) = failure.filter(|_| header.features().retains_failures()) else {
             return finished.oldest(&Tier::ALL);
@@ -112,6 +119,8 @@ impl Jobs {
         if let State::Ended(end) = &job.state {
             let tier = self.tier_of(&job);
             self.finished.remove(tier, (end.at, number));
+            self.finished_groups
+                .remove(&self.interned(&job).group, tier, (end.at, number));
         }
         self.job_ids.remove(hash_of(&*job.id), number);
         self.release_spec(job.terms);
@@ -130,7 +139,7 @@ impl Jobs {
         // A partial copy does not know which job is the oldest.
         if self.omitted_params.is_some()
             || self
-                .budget_bytes(header.features())
+                .budget_for_jobs(header.features())
                 .is_none_or(|budget| all.bytes <= budget)
         {
             return false;

@@ -225,6 +225,8 @@ impl Jobs {
         self.count_and_list(number);
         self.forget_past_attempts(number);
         self.finished.insert(tier, (now, number));
+        self.finished_groups
+            .insert(&interned.group, tier, (now, number));
         header.unfinished = header.unfinished.checked_sub(1).required().unwrap_or(0);
         self.members.leave(pool?, spec, interned, number);
         pool

@@ -1,6 +1,7 @@
 //! Opens, fills, closes and drops the points of a series (S102, S104).
 
 use crate::collections::violations::Required;
+use crate::model::format::Features;
 use crate::model::series::{
     Activity, IDLE_S_MIN, OTHER_SERIES_MAX, OpenPoint, POINT_BYTES_MAX, Point, PointKey, Series,
     SeriesNumber, Step,
@@ -100,6 +101,7 @@ impl Usage {
         number: SeriesNumber,
         (at, tenant): (Instant, Option<&Arc<str>>),
         activity: &Activity<'_>,
+        features: Features,
     ) {
         let are_open = self.tables.series.change(&number, |series| {
             // A start that was not counted is not corrected either.
@@ -118,7 +120,9 @@ impl Usage {
         };
         for (step, is_open) in Step::ALL.into_iter().zip(are_open) {
             match (is_open, tenant) {
-                (true, Some(tenant)) => self.track_activity((number, step), tenant, activity),
+                (true, Some(tenant)) => {
+                    self.track_activity((number, step), tenant, activity, features);
+                }
                 (true, None) => {}
                 (false, _) => self.correct_point(number, step, (at, tenant), activity),
             }

@@ -1,5 +1,6 @@
-//! The stored rows of this part. Everything else in it is derived from them.
+//! The stored rows of this part, which `schema/rows.rs` describes. Everything else is derived from them.
 
+use crate::collections::prefixed::Prefixed;
 use crate::collections::table::Table;
 use crate::model::series::{Point, PointKey, Series, SeriesNumber, Step, TrackedTenant};
 use crate::parts::usage::Usage;
@@ -11,19 +12,16 @@ use alloc::sync::Arc;
 tables! {
     struct UsageTables of Usage {}
 
-    /// The part of a pool's usage history that still changes (S102).
     series: Table<SeriesNumber, Box<Series>> as Series(number, series),
         write |number, row| (*number, Cow::Borrowed(row)),
         read (number, series.into_owned());
 
-    /// A closed minute or hour of a series (S102).
     series_points: Table<PointKey, Box<Point>> as SeriesPoint(key, point),
         write |key, row| (*key, Cow::Borrowed(row)),
         read (key, Box::new(point.into_owned()));
 
-    /// A tenant of a series' open minute or hour (S104).
-    series_tenants: Table<(SeriesNumber, Step, Arc<str>), TrackedTenant>
+    series_tenants: Table<(SeriesNumber, Step, Prefixed), TrackedTenant>
         as SeriesTenant(key, tenant),
-        write |key, row| (key.clone(), Cow::Borrowed(row)),
-        read (key, tenant.into_owned());
+        write |key, row| ((key.0, key.1, Arc::clone(key.2.text())), Cow::Borrowed(row)),
+        read ((key.0, key.1, Prefixed::new(key.2)), tenant.into_owned());
 }

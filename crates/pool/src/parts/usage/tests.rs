@@ -11,7 +11,12 @@ fn record(usage: &mut Usage, starts: u64, at: Instant, now: Instant) {
         starts,
         ..Activity::default()
     };
-    usage.add_activity(series, (at, Some(&"tenant".into())), &activity);
+    usage.add_activity(
+        series,
+        (at, Some(&"tenant".into())),
+        &activity,
+        crate::parts::fixtures::header().features(),
+    );
     assert_eq!(usage.pop_touched().unwrap().0, ScopeNumber(1));
     usage.sweep(now);
 }

@@ -44,20 +44,31 @@ impl Windows {
     }
 
     /// Returns units to a window, unless the one that the attempt paid into has ended (S31, S65). Returns
-    /// the scope of the refunded window.
+    /// the scope of the refunded window, if it has one.
     pub(crate) fn refund(
         &mut self,
         name: &str,
         attempt: &Attempt,
         units: u64,
-        now: Instant,
+        header: &Header,
+        definitions: &Definitions,
     ) -> Option<ScopeNumber> {
-        let (scope, mut window) = self.named_window(name, now)?;
+        let now = header.now();
+        let Some((scope, mut window)) = self.named_window(name, now) else {
+            self.refund_tenant(name, attempt, units, now);
+            return None;
+        };
         let ticket = Ticket {
             scope,
             window: window.number,
         };
-        if !attempt.taken.as_slice().contains(&ticket) {
+        let paid_as_tenant = || match definitions.quota_window(name) {
+            Some((_, rate, true)) if header.features().compacts_tenants() => {
+                attempt.paid_tenant_window(rate.tenant_gate(), window.number)
+            }
+            _ => false,
+        };
+        if !attempt.taken.as_slice().contains(&ticket) && !paid_as_tenant() {
             return None;
         }
         let sizes = self.named_rate_override(name);
@@ -73,9 +84,7 @@ impl Windows {
         ends_at: Instant,
         now: Instant,
     ) -> bool {
-        let window = self
-            .scope(number)
-            .and_then(|scope| self.live_window(number, scope, now));
+        let window = self.read(number, now).map(|window| window.meter);
         if let Some(mut window) = window {
             window.end_at(ends_at);
             self.set_window(number, Some(window));
@@ -171,10 +180,16 @@ impl Windows {
 
     /// Stores a scope's window and indexes its expiry, which depends on the override too.
     pub(super) fn set_window(&mut self, number: ScopeNumber, window: Option<Meter>) {
-        self.change_scope(number, |scope| scope.window = window.map(Into::into));
-        let after = self
-            .scope(number)
-            .and_then(|scope| self.compute_expiry(number, scope));
+        let is_overridden = self.change_scope(number, |scope| {
+            scope.window = window.map(Into::into);
+            scope.sizes.is_some()
+        });
+        let sizes = if is_overridden == Some(true) {
+            self.rate_override_at(number)
+        } else {
+            RateOverride::default()
+        };
+        let after = window.and_then(|window| window.expires_at(sizes, self.history()));
         let before = match after {
             Some(at) => self.expires_at.insert(number, at),
             None => self.expires_at.remove(&number),
@@ -182,7 +197,7 @@ impl Windows {
         self.expiries.reschedule(number, before, after);
     }
 
-    fn discard_history(&mut self, window: u64) {
+    pub(super) fn discard_history(&mut self, window: u64) {
         if self.first_run(window).is_some() {
             self.closed_windows.insert(window);
         }

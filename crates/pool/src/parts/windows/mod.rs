@@ -2,7 +2,7 @@
 //!
 //! A *scope* is a named row with at most one open window. It is a *pool*, which also has jobs, or a
 //! *bucket*, which is only a rate. A quota's first rate is the window of its pool, `cap:NAME`. Each
-//! other rate has a bucket, and so has each per-tenant rate of each tenant. Tenants have no pools.
+//! other rate has a bucket. A tenant's windows are in one compact row, or at times in buckets.
 //!
 //! A window is opened by its first *charge*: a job's start, or a *take*, which uses a rate and runs
 //! nothing. It gets that charge's settings. `Meter` does the arithmetic of the three styles:
@@ -24,6 +24,7 @@
 //! | `charges` | Charges, refunds, converts, closes and expires windows |
 //! | `overrides` | An admin's replacement for a scope's count, window length or concurrency |
 //! | `backoffs` | Blocks a scope until a time, whatever its window has left |
+//! | `tenants` | The rows of tenants |
 //!
 //! This part refuses no charge and wakes nobody, so the caller must:
 //!
@@ -38,12 +39,17 @@ mod openings;
 mod overrides;
 mod scopes;
 mod tables;
+mod tenants;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use openings::Reading;
+pub(crate) use tenants::Tenant;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::ScopeNumber;
 use crate::model::time::Instant;
+use crate::model::window::packed::PackedWindow;
 use crate::parts::windows::tables::WindowsTables;
 use crate::schema::rows::Row;
 use alloc::boxed::Box;
@@ -73,6 +79,7 @@ pub(crate) struct Windows {
     override_ends: SortedSet<(Instant, ScopeNumber)>,
     backoff_ends: SortedSet<(Instant, ScopeNumber)>,
     backoff_names: SortedMap<Box<str>, ScopeNumber>,
+    tenants: tenants::TenantIndex,
 }
 
 impl Windows {
@@ -96,6 +103,10 @@ impl Windows {
         self.expires_at
             .extend(expiries.iter().map(|(at, number)| (*number, *at)));
         self.expiries = SortedSet::from_iter(expiries);
+        self.tables.history.rebuild_index();
+        self.tenants = self.derive_tenant_index();
+        let of_tenants = self.tables.tenants.iter().flat_map(|(_, row)| &row.windows);
+        stored_windows.extend(of_tenants.filter_map(PackedWindow::history_key));
         let with_history = self
             .tables
             .history
@@ -109,20 +120,13 @@ impl Windows {
     /// The other rows that decide a scope's rate, for the partial copy of a dry run.
     pub(crate) fn dependent_rows(&self, number: ScopeNumber) -> Vec<Row<'_>> {
         let WindowsTables {
-            history,
             large_overrides,
             backoffs,
             ..
         } = &self.tables;
         let mut rows = Vec::new();
         if let Some(window) = self.scope(number).and_then(|scope| scope.window.as_ref()) {
-            let all = (window.number, Instant::EPOCH)..(window.number + 1, Instant::EPOCH);
-            let (runs, large) = (
-                history.runs.range(all.clone()),
-                history.large_runs.range(all),
-            );
-            rows.extend(runs.map(|((window, at), units)| Row::Run(*window, *at, *units)));
-            rows.extend(large.map(|((window, at), units)| Row::LargeRun(*window, *at, *units)));
+            rows.extend(self.history_rows(window.number));
         }
         rows.extend(
             large_overrides
@@ -135,6 +139,16 @@ impl Windows {
                 .map(|until| Row::Backoff(number, *until)),
         );
         rows
+    }
+
+    fn history_rows(&self, window: u64) -> impl Iterator<Item = Row<'_>> {
+        let all = (window, Instant::EPOCH)..(window + 1, Instant::EPOCH);
+        let (runs, large) = (
+            self.history().runs.range(all.clone()),
+            self.history().large_runs.range(all),
+        );
+        let runs = runs.map(|((window, at), units)| Row::Run(*window, *at, *units));
+        runs.chain(large.map(|((window, at), units)| Row::LargeRun(*window, *at, *units)))
     }
 
     pub(crate) fn check_invariants(&self) -> Result<(), String> {
@@ -153,6 +167,6 @@ impl Windows {
         {
             return Err("the windows, overrides or backoffs do not match their indexes".into());
         }
-        Ok(())
+        self.check_tenants()
     }
 }

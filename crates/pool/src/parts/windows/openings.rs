@@ -13,8 +13,56 @@ use crate::model::window::history::History;
 use crate::model::window::meter::Meter;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
+use alloc::boxed::Box;
+
+/// An open window, with what its arithmetic needs.
+pub(crate) struct Reading<'a> {
+    pub(crate) meter: Meter,
+    pub(crate) sizes: RateOverride,
+    pub(super) stored: &'a History,
+    /// Replaces the stored history for a tenant whose row has missed an edit.
+    pub(super) copy: Option<Box<History>>,
+}
+
+impl Reading<'_> {
+    pub(crate) fn history(&self) -> &History {
+        self.copy.as_deref().unwrap_or(self.stored)
+    }
+
+    pub(crate) fn used(&self, at: Instant) -> u64 {
+        self.meter.used(self.sizes, at, self.history())
+    }
+
+    pub(crate) fn opening(&self, cost: u64, at: Instant) -> Opening {
+        self.meter.opening(cost, self.sizes, at, self.history())
+    }
+
+    pub(crate) fn replenished_at(&self) -> Option<Instant> {
+        self.meter.replenished_at(self.sizes, self.history())
+    }
+}
 
 impl Windows {
+    /// The open window of a scope.
+    pub(crate) fn read(&self, number: ScopeNumber, at: Instant) -> Option<Reading<'_>> {
+        let scope = self.scope(number)?;
+        Some(Reading {
+            meter: self.live_window(number, scope, at)?,
+            sizes: self.rate_override(number, scope),
+            stored: self.history(),
+            copy: None,
+        })
+    }
+
+    /// The open window with this ID, in a scope or a tenant's row.
+    pub(crate) fn read_named(&self, id: &str, at: Instant) -> Option<Reading<'_>> {
+        if let Some(number) = self.number(id) {
+            return self.read(number, at);
+        }
+        let (tenant, window) = self.tenant_of_window(id)?;
+        tenant.read(|rate| rate.is_named_by(&window), at)
+    }
+
     /// The charges of all sliding windows, which a `Meter` needs for its arithmetic.
     pub(crate) fn history(&self) -> &History {
         &self.tables.history
@@ -27,10 +75,22 @@ impl Windows {
         RateOverride::new(sizes, large_count.copied())
     }
 
+    pub(crate) fn rate_override_at(&self, number: ScopeNumber) -> RateOverride {
+        let scope = (self.override_total > 0)
+            .then(|| self.scope(number))
+            .flatten();
+        scope
+            .map(|scope| self.rate_override(number, scope))
+            .unwrap_or_default()
+    }
+
     pub(crate) fn named_rate_override(&self, name: &str) -> RateOverride {
-        let number = self.number(name);
-        let sizes = number.and_then(|number| Some(self.rate_override(number, self.scope(number)?)));
-        sizes.unwrap_or_default()
+        let number = (self.override_total > 0)
+            .then(|| self.number(name))
+            .flatten();
+        number
+            .map(|number| self.rate_override_at(number))
+            .unwrap_or_default()
     }
 
     pub(crate) fn override_count_at(&self, number: ScopeNumber) -> Option<u64> {
@@ -45,8 +105,14 @@ impl Windows {
         at: Instant,
     ) -> Option<Meter> {
         let window = Meter::from(scope.window.as_ref()?);
-        let sizes = self.rate_override(number, scope);
-        (!window.is_expired(sizes, at, &self.tables.history)).then_some(window)
+        let is_expired = if window.settings.style == Style::Sliding {
+            // The index saves a search of the history.
+            self.expiry_of(number)
+                .is_some_and(|expires_at| expires_at <= at)
+        } else {
+            window.is_expired(self.rate_override(number, scope), at, self.history())
+        };
+        (!is_expired).then_some(window)
     }
 
     /// The scope with this name, and its open window.
@@ -120,7 +186,11 @@ impl Windows {
         check_count(is_open, self.expiries.len(), OPEN_WINDOWS_MAX)?;
         check_count(
             style != Style::Sliding,
-            self.history().runs.len(),
+            // Tenant rows have their own bound.
+            self.history()
+                .runs
+                .len()
+                .saturating_sub(self.tenants_size().runs as usize),
             HISTORY_RUNS_MAX,
         )
     }

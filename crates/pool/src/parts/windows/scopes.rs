@@ -62,10 +62,13 @@ impl Windows {
         names.map_while(move |(name, scope)| Some((name.strip_prefix(&*prefix)?, scope)))
     }
 
-    /// Looks up a scope, creating it if needed.
+    /// Looks up a scope, creating it if needed. A tenant that has a row is expanded first.
     pub(crate) fn ensure_scope(&mut self, name: &str, header: &mut Header) -> ScopeNumber {
         if let Some(number) = self.number(name) {
             return number;
+        }
+        if self.expand_for(name, header) {
+            return self.ensure_scope(name, header);
         }
         header.last.scope += 1;
         let number = ScopeNumber(header.last.scope);
@@ -75,6 +78,7 @@ impl Windows {
         };
         self.tables.scopes.insert(number, Box::new(scope));
         self.scope_names.insert(Arc::from(name), number);
+        self.tenants.add_scope(name, number);
 
         number
     }
@@ -93,6 +97,7 @@ impl Windows {
     pub(crate) fn remove_scope(&mut self, number: ScopeNumber) {
         if let Some(scope) = self.tables.scopes.remove(&number).required() {
             self.scope_names.remove(&*scope.name);
+            self.tenants.remove_scope(&scope.name, number);
         }
     }
 

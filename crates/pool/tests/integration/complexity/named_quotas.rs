@@ -1,5 +1,6 @@
 //! Checks by counting steps that a start stays cheap as quotas and their tenants grow in number.
 
+use crate::many_tenants;
 use crate::quotas::harness::{Cluster, LATEST, job};
 use fermata_pool::command::Command;
 use fermata_pool::limits::{Limit, Style};
@@ -83,4 +84,49 @@ fn start_cost_is_independent_of_quota_count() {
         let steps = [100, 10_000].map(|quotas| steps_per_start(quotas, 100));
         assert_flat("quotas", steps);
     });
+}
+
+/// The steps of each entry in which a quota is used, edited, deleted, created again and reset.
+fn steps_per_entry(tenants: usize) -> Vec<f64> {
+    let put = |count, style| many_tenants::put("q", &[many_tenants::tokens(count, 60, style)]);
+    let take = || many_tenants::take("q", 5, 1);
+    let mut cluster = Cluster::new(LATEST);
+    cluster.apply(put(10, Style::Fixed));
+    assert_eq!(cluster.fill("q", 0..tenants), tenants);
+    let commands = [
+        take(),
+        put(20, Style::Fixed),
+        take(),
+        put(20, Style::Sliding),
+        take(),
+        Command::DeleteQuota {
+            quota: "q".into(),
+            if_revision: None,
+        },
+        put(30, Style::Fixed),
+        Command::Reset {
+            scope: "cap:q".into(),
+        },
+        take(),
+        Command::ResetAll,
+    ];
+    let measure = |command| {
+        let before = steps::taken();
+        cluster.apply(command);
+        (steps::taken() - before) as f64
+    };
+    commands.into_iter().map(measure).collect()
+}
+
+#[test]
+fn no_entry_grows_with_the_tenants() {
+    super::in_own_process(
+        "complexity::named_quotas::no_entry_grows_with_the_tenants",
+        || {
+            let [few, many] = [2_000, 100_000].map(steps_per_entry);
+            for (entry, steps) in few.into_iter().zip(many).enumerate() {
+                assert_flat(&format!("entry {entry}"), steps.into());
+            }
+        },
+    );
 }

@@ -91,13 +91,14 @@ impl Model {
                 }
                 other => panic!("the model knows no attributes of {other:?}"),
             },
-            Command::UseQuota(request) => match self.use_quota(request).transpose() {
-                Some(result) => result,
-                None => {
+            Command::UseQuota(request) => {
+                let repeated = request.id.iter().any(|id| self.receipt(id).is_some());
+                let Some(result) = self.use_quota(request).transpose() else {
                     self.schedule();
-                    return Response::Done;
-                }
-            },
+                    return super::receipts::response(request, repeated);
+                };
+                result
+            }
             Command::Cancel { job } => self.cancel(job),
             Command::AttemptMissing { job, attempt, from } => {
                 self.attempt_missing(job, *attempt, from)
@@ -140,6 +141,9 @@ impl Model {
             } else {
                 Err("id_conflict")
             };
+        }
+        if self.receipt(&launch.id).is_some() && self.settings().retention_s > 0 {
+            return Err("id_conflict");
         }
         if !is_valid(launch) {
             return Err("invalid_request");

@@ -59,6 +59,18 @@ pub(crate) fn states(model: &Model, pool: &Pool) -> Check {
     same("takeovers", model.takeovers() as u64, pool.takeovers())?;
     jobs(model, pool)?;
     filters(model, pool)?;
+    for id in model
+        .receipts
+        .iter()
+        .filter_map(|receipt| receipt.request.id.as_deref())
+    {
+        same(format!("receipt of {id}"), Some(1), pool.takes_granted(id))?;
+    }
+    same(
+        "size of receipts",
+        model.receipts.len() as u64 * 96,
+        pool.memory().receipt_bytes,
+    )?;
     queues(model, pool)?;
     windows(model, pool)?;
     quotas(model, pool)?;

@@ -403,6 +403,8 @@ pub(crate) fn update_quotas<'a>(quotas: &mut Vec<&'a Quota>, command: &'a Comman
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Model {
     pub(crate) facts: Vec<Fact>,
+    /// The retained receipts, oldest first (S119).
+    pub(crate) receipts: Vec<super::receipts::Receipt>,
 }
 
 impl Model {

@@ -17,6 +17,7 @@ pub(crate) fn check(model: &Model) -> Check {
     for (place, fact) in model.facts.iter().enumerate() {
         if let Fact::Started(start) = fact {
             let before = Model {
+                receipts: Vec::new(),
                 facts: model.facts[..place].to_vec(),
             };
             no_overtaking(&before, start)?;

@@ -37,6 +37,7 @@ mod predictions;
 mod proposer;
 mod quota_scenarios;
 mod quotas;
+mod receipts;
 mod reservations;
 mod retention;
 mod run;
@@ -83,11 +84,11 @@ const NAMED_QUOTA_ENTRIES_PER_PREDICTION: usize = 13;
 enum Upgrade {
     Never,
     AtOnce,
-    /// In the second half, when the state holds rows of format 2.
-    Midway,
+    /// In the second half, when the state holds rows of this format.
+    Midway(u32),
 }
 
-const UPGRADES: [Upgrade; 3] = [Upgrade::Never, Upgrade::AtOnce, Upgrade::Midway];
+const UPGRADES: [Upgrade; 3] = [Upgrade::Never, Upgrade::AtOnce, Upgrade::Midway(2)];
 
 impl Upgrade {
     /// Edits the entry at `position` of `length`, which is applied to a state on `format`.
@@ -95,15 +96,15 @@ impl Upgrade {
         match self {
             Upgrade::AtOnce => {
                 for command in commands {
-                    if let Command::RaiseFormat { to: to @ 2 } = command {
+                    if let Command::RaiseFormat { to: to @ 2.. } = command {
                         *to = FORMAT_LATEST;
                     }
                 }
             }
-            Upgrade::Midway if format == 2 && position > length / 2 => {
+            Upgrade::Midway(from) if format == from && position > length / 2 => {
                 commands.push(Command::RaiseFormat { to: FORMAT_LATEST });
             }
-            Upgrade::Never | Upgrade::Midway => {}
+            Upgrade::Never | Upgrade::Midway(_) => {}
         }
     }
 }
@@ -162,7 +163,10 @@ fn run_scenarios(
         scenario
             .setup
             .insert(0, Command::RaiseFormat { to: format });
-        let upgrade = UPGRADES[passed.get() % UPGRADES.len()];
+        let upgrade = match test {
+            "fixed_seed_upgrades" => Upgrade::Midway(3),
+            _ => UPGRADES[passed.get() % UPGRADES.len()],
+        };
         let was_shrinking = is_shrinking.replace(true);
         let applied = run_scenario(
             &scenario,
@@ -277,6 +281,16 @@ fn random_quotas_match_the_model() {
 fn fixed_seed_named_quotas_match_the_model() {
     let scenarios = named_quota_scenarios::scenario();
     run_scenarios("random_named_quotas", &scenarios, 1, NAMED_QUOTA_SCENARIOS);
+}
+
+#[test]
+fn fixed_seed_upgrades_from_format_3_match_the_model() {
+    run_scenarios(
+        "fixed_seed_upgrades",
+        &named_quota_scenarios::scenario(),
+        2,
+        NAMED_QUOTA_SCENARIOS / 2,
+    );
 }
 
 #[test]

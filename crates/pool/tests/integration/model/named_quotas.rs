@@ -3,6 +3,7 @@
 use super::commands::Response;
 use super::history::{Fact, Job, Model, Number, Phase, Scope, update_quotas};
 use super::job_spec;
+use super::receipts::Receipt;
 use super::windows::Window;
 use fermata_pool::command::{Command, Event, Executor, Launch, Override};
 use fermata_pool::limits::{Align, Limit, Style};
@@ -399,7 +400,7 @@ impl Model {
         }
     }
 
-    /// Executes a take or a charge (S86). Returns the job that keeps its result, if it has an ID,
+    /// Executes a take or a charge (S86). Returns the job that keeps its result, if there is one,
     /// and whether it was a repetition.
     pub(crate) fn use_quota(
         &mut self,
@@ -408,6 +409,11 @@ impl Model {
         request.check().map_err(|_| "invalid_request")?;
         let mut identity = request.clone();
         identity.timeout_s = 0;
+        if let Some(receipt) = request.id.as_deref().and_then(|id| self.receipt(id)) {
+            return (receipt.request == identity)
+                .then_some(None)
+                .ok_or("id_conflict");
+        }
         let mut aborted = None;
         if let Some(job) = request.id.as_deref().and_then(|id| self.holder_of(id)) {
             match job.phase {
@@ -430,7 +436,7 @@ impl Model {
             drops_inherited_rates: false,
         };
         let mut plan = self.plan(&launch, &options)?;
-        (plan.params, plan.take) = (None, Some(identity));
+        (plan.params, plan.take) = (None, Some(identity.clone()));
         plan.queue_timeout_s = Some(request.timeout_s);
         let job = self.applicant(&launch, &plan, &launch.limits);
         if !job_spec::costs_are_known(&job) || !(request.is_charge || job_spec::costs_fit(&job)) {
@@ -441,16 +447,22 @@ impl Model {
         if !passes && (request.timeout_s == 0 || self.refusal(&job).is_some()) {
             return Err("rate_limited");
         }
-        if request.id.is_some()
-            && self.unfinished().len() >= self.settings().unfinished_max as usize
-        {
+        let is_job = request.id.is_some() && !(passes && self.has_format(4));
+        if is_job && self.unfinished().len() >= self.settings().unfinished_max as usize {
             return Err("cluster_full");
         }
         let (number, charges) = (job.number, job_spec::charges(&job));
-        if request.id.is_none() {
+        if !is_job {
             let booking = self.booking_of_start(&job);
             self.facts.extend(booking);
             self.charge_all(charges);
+            self.facts.extend(aborted.map(Fact::Evicted));
+            if request.id.is_some() {
+                self.receipts.push(Receipt {
+                    request: identity,
+                    at: self.now(),
+                });
+            }
             return Ok(None);
         }
         self.facts.extend(aborted.map(Fact::Evicted));

@@ -76,7 +76,10 @@ pub(crate) fn denial(pool: &Pool, entry: &Entry) -> Option<bool> {
     let Some(Command::UseQuota(take)) = entry.commands.first() else {
         return None;
     };
-    let is_repeat = take.id.iter().any(|id| pool.holder_of_id(id).is_some());
+    let is_repeat = take
+        .id
+        .iter()
+        .any(|id| pool.holder_of_id(id).is_some() || pool.takes_granted(id).is_some());
     if take.is_charge || take.timeout_s > 0 || is_repeat {
         return None;
     }

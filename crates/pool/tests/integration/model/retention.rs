@@ -1,6 +1,7 @@
 //! Which finished jobs are kept, and when their ids are free (S47, S98).
 
 use super::history::{Fact, Job, Model, Phase};
+use super::job_spec;
 use fermata_pool::command::Executor;
 use fermata_pool::outcome::Reason;
 use fermata_pool::query::JobResult;
@@ -56,6 +57,7 @@ impl Model {
     }
 
     pub(crate) fn evict_finished(&mut self) {
+        self.evict_receipts();
         let (settings, jobs) = (self.settings(), self.jobs());
         let retention_s = u64::from(settings.retention_s);
         let finished = jobs.iter().filter(|job| job.is_final() && !job.evicted);
@@ -66,7 +68,25 @@ impl Model {
                     && (*tier == Tier::Ordinary || self.is_older_than(job, FAILED_RETENTION_S))
             });
         kept.sort_by_key(|(job, _)| (job.ended_at, job.number));
-        while kept.len() > settings.finished_max as usize {
+        let (mut all, has_groups) = (kept, self.has_format(4));
+        let group = |job: &Job<'_>| {
+            has_groups.then(|| {
+                (
+                    job.plan.executor == Executor::Caller,
+                    job.limits.and_then(job_spec::quota_name).map(str::to_owned),
+                )
+            })
+        };
+        while all.len() > settings.finished_max as usize {
+            let groups = Vec::from_iter(all.iter().map(|(job, _)| group(job)));
+            let largest = groups
+                .iter()
+                .max_by_key(|one| (groups.iter().filter(|other| other == one).count(), *one));
+            let kept = Vec::from_iter(
+                all.iter()
+                    .copied()
+                    .filter(|(job, _)| Some(&group(job)) == largest),
+            );
             let first = |tier: Tier| kept.iter().position(|it| it.1 == tier);
             let count = |tier: Tier| kept.iter().filter(|it| it.1 == tier).count();
             let past_grace = |at: &usize| self.is_older_than(kept[*at].0, GRACE_S);
@@ -79,7 +99,9 @@ impl Model {
                 .or(first(Tier::Failure)
                     .filter(|at| past_grace(at) || count(Tier::Failure) * 2 > kept.len()))
                 .or(other);
-            gone.push(kept.remove(victim.expect("a finished job")));
+            let victim = kept[victim.expect("a finished job")];
+            all.retain(|(job, _)| job.number != victim.0.number);
+            gone.push(victim);
         }
         let gone = Vec::from_iter(gone.into_iter().map(|(job, _)| job.number));
         for number in gone {

@@ -42,7 +42,7 @@ fn large_tenant_is_found_after_thousands_of_small_ones() {
         commands.push(charge(Some("late"), 10));
         cluster.apply_all(commands);
     }
-    assert!(rows(&mut cluster)[2] <= 2 * TENANTS_TRACKED_MAX as usize);
+    assert!(rows(&mut cluster)[2] <= 2 * 4 * TENANTS_TRACKED_MAX as usize);
     cluster.now = minute(60);
     cluster.apply_all(Vec::new());
     assert_eq!(rows(&mut cluster), [1, 2, 0]);

@@ -82,6 +82,10 @@ impl Run {
             *peak = level.max(*peak);
         }
         for take in std::mem::take(&mut self.waiting_takes) {
+            if self.cluster.pool.takes_granted(&take.id).is_some() {
+                self.count_start(Some(take.tenant), take.tokens);
+                continue;
+            }
             match &self.cluster.pool.job(&take.id).expect("a take").job.state {
                 State::Ended(end) if end.result.is_ok() => {
                     self.count_start(Some(take.tenant), take.tokens);

@@ -1,10 +1,14 @@
-//! Pins the attributes of format 4 (S115–S117).
+//! Pins the attributes and rows of format 4 (S115–S120).
 
 use super::encoding::fixture_of;
+use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Entry};
-use fermata_pool::named_quota::QuotaUse;
+use fermata_pool::limits::Style;
+use fermata_pool::named_quota::{Length, Quota, QuotaRate, QuotaUse};
+use fermata_pool::snapshot::Restore;
 use fermata_pool::time::{Instant, Stamp};
+use fermata_replica::format::snapshot::{RowReader, encode_row};
 use fermata_replica::format::{decode_entry, encode_entry};
 
 #[test]
@@ -21,4 +25,74 @@ fn entry_with_the_new_attributes() {
     assert!(entry.commands.iter().all(|command| command.format() == 4));
     let bytes = fixture_of(4, "entry-attributes", &encode_entry(&entry).unwrap());
     assert_eq!(decode_entry(&bytes).unwrap(), entry);
+}
+
+fn put_quota(count: u64) -> Command {
+    let mut quota = Box::new(Quota::new("q"));
+    for (per_seconds, style, burst) in [
+        (10, Style::Fixed, None),
+        (20, Style::Sliding, None),
+        (30, Style::TokenBucket, None),
+        (40, Style::TokenBucket, Some(1_000_000_000_000)),
+    ] {
+        quota.per_tenant.rates.push(QuotaRate::new(
+            "requests",
+            count,
+            Length::Seconds {
+                per_seconds,
+                style,
+                burst,
+            },
+        ));
+    }
+    Command::PutQuota {
+        quota,
+        if_revision: None,
+        calendars: Vec::new(),
+    }
+}
+
+#[test]
+fn snapshot_with_a_receipt_a_tenant_an_edit_and_a_migration() {
+    let take = |tenant: &str| {
+        let mut take = Box::new(QuotaUse::new("q"));
+        (take.id, take.tenant) = (Some(tenant.into()), Some(tenant.into()));
+        Command::UseQuota(take)
+    };
+    let at = Instant::from_ms(1_780_000_000_123);
+    let entry = Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(at),
+        commands: vec![
+            Command::Takeover,
+            Command::RaiseFormat { to: 3 },
+            put_quota(5),
+            Command::BackOff {
+                scope: "quota:q/requests/10s/old".into(),
+                for_s: 5,
+            },
+            Command::RaiseFormat { to: 4 },
+            take("new"),
+            put_quota(6),
+        ],
+    };
+    let mut pool = Pool::new();
+    pool.apply(1, &entry);
+    let mut stream = Vec::new();
+    pool.begin_walk().unwrap();
+    while pool.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
+
+    let (mut reader, mut restore) = (RowReader::default(), Restore::default());
+    reader.push(&fixture_of(4, "snapshot-tenants", &stream));
+    while let Some(row) = reader.next_row().unwrap() {
+        restore.push(row).unwrap();
+    }
+    let pool = restore.finish().unwrap();
+    let rates = pool.quota_usage("q", Some("new"), at).unwrap().rates;
+    assert_eq!(
+        Vec::from_iter(rates.iter().map(|rate| rate.remaining)),
+        [5, 5, 5, 999_999_999_999]
+    );
+    assert_eq!(pool.takes_granted("new"), Some(1));
+    assert!(pool.has_upkeep());
 }

@@ -2559,12 +2559,22 @@ export interface components {
             budget_bytes?: number | null;
             /**
              * Format: int64
-             * @description The size of unfinished jobs. At the budget, launches get `cluster_full`.
+             * @description The size of the receipts that make takes and charges safe to repeat.
+             */
+            receipt_bytes?: number;
+            /**
+             * Format: int64
+             * @description The size of the tenants of all quotas.
+             */
+            tenant_bytes?: number;
+            /**
+             * Format: int64
+             * @description The size of unfinished jobs. If they fill what the next two leave, launches get `cluster_full`.
              */
             unfinished_bytes: number;
             /**
              * Format: int64
-             * @description The size of all jobs. Above the budget, finished jobs are evicted.
+             * @description The size of all jobs, tenants and receipts. Above the budget, finished jobs are evicted.
              */
             used_bytes: number;
         };
@@ -3099,6 +3109,7 @@ export interface components {
             status?: components["schemas"]["PoolStatus"] | null;
             /** @description The reason for a status other than `ok`, for humans. */
             status_detail?: string | null;
+            tenant_memory?: components["schemas"]["TenantMemory"] | null;
         };
         /** @description An effective rate limit. */
         RateInForce: {
@@ -3735,6 +3746,24 @@ export interface components {
             queue?: number | null;
             /** @description The rates, at most `QUOTA_RATES_MAX`. */
             rates?: components["schemas"]["QuotaRate"][];
+        };
+        /** @description What the tenants of a quota take of the memory budget (S121). */
+        TenantMemory: {
+            /**
+             * Format: int64
+             * @description The size from which new tenants get `too_many`.
+             */
+            limit_bytes: number;
+            /**
+             * Format: int64
+             * @description The tenants with usage that still counts, except those that wait or have an override or backoff.
+             */
+            tenants: number;
+            /**
+             * Format: int64
+             * @description Their size.
+             */
+            used_bytes: number;
         };
         /**
          * @description The order of the tenants of a pool or quota.

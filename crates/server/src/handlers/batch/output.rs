@@ -15,7 +15,6 @@ use crate::convert::visibility::Visibility;
 use crate::handlers::launch::response::{Form, mark_minimal};
 use crate::handlers::operation::Reply;
 use crate::handlers::quota_use::SharedUse;
-use crate::handlers::rate_headers::Rate;
 use crate::protocol::response::{ApiError, denial_body};
 use crate::state::AppState;
 
@@ -156,7 +155,7 @@ impl<'a> Output<'a> {
         body: &T,
         shared: &SharedUse,
     ) -> u16 {
-        let rate = shared.tightest_rate(self.app).map(Rate::summary);
+        let rate = shared.tightest_rate(self.app);
         let status = status.into();
         self.write_item(&Written { status, body, rate })
     }

@@ -40,6 +40,14 @@ pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
     );
     totals(&replica.read(|pool| pool.stats().clone()), scrape);
     memory(replica.read(Pool::memory), scrape);
+    let tenants = replica.read(Pool::largest_tenant_memory);
+    scrape.gauge(
+        "tenant_memory_ratio",
+        "Share of its tenant memory that the fullest quota uses.",
+        tenants.map_or(0.0, |memory| {
+            memory.used_bytes as f64 / memory.limit_bytes as f64
+        }),
+    );
 }
 
 fn count_workers(pool: &Pool) -> [(&'static str, f64); 4] {
@@ -97,9 +105,23 @@ fn totals(stats: &Stats, scrape: &Scrape) {
 fn memory(usage: MemoryUsage, scrape: &Scrape) {
     let gauge = |name, help, bytes: u64| scrape.gauge(name, help, bytes as f64);
     if let Some(budget) = usage.budget_bytes {
-        gauge("memory_budget_bytes", "Memory budget for jobs.", budget);
+        gauge("memory_budget_bytes", "Memory budget.", budget);
     }
-    gauge("memory_used_bytes", "Size of all jobs.", usage.used_bytes);
+    gauge(
+        "memory_used_bytes",
+        "Size of all jobs, tenants and receipts.",
+        usage.used_bytes,
+    );
+    gauge(
+        "memory_tenant_bytes",
+        "Size of all tenants.",
+        usage.tenant_bytes,
+    );
+    gauge(
+        "memory_receipt_bytes",
+        "Size of the receipts of takes.",
+        usage.receipt_bytes,
+    );
     gauge(
         "memory_unfinished_bytes",
         "Size of unfinished jobs.",

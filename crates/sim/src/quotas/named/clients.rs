@@ -20,6 +20,8 @@ const QUEUE_TIMEOUT_S: u64 = 2;
 const LEASE_S: u64 = 3_600;
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 const REPEAT_SHARE: f64 = 0.2;
+/// Well within the retention, which a clock step can end.
+const REPEAT_AGE_US_MAX: i64 = 600_000_000;
 
 /// Acquires, holds and releases confirmed permits, one at a time.
 pub(super) async fn hold_permits(user: User, name: &str, tenant: &str) {
@@ -61,6 +63,7 @@ pub(super) async fn hold_permits(user: User, name: &str, tenant: &str) {
 
 /// Takes from a quota. Only takes from the edited one have a cost and wait.
 pub(super) async fn take(user: User, quota: &str, name: &str, tenant: Option<&str>) {
+    let mut granted = Vec::new();
     let mut random = StdRng::seed_from_u64(user.seed);
     for number in (1..).take_while(|_: &u32| !user.faults_have_ended()) {
         sleep(Duration::from_millis(random.random_range(200..800))).await;
@@ -78,10 +81,23 @@ pub(super) async fn take(user: User, quota: &str, name: &str, tenant: Option<&st
         take.priority = record.priority;
         take.timeout_s = timeout_s;
         let command = Command::UseQuota(Box::new(take));
+        let sent_us = user.observer.committed_us();
         let standing = acquire(&user, quota, &id, record, &command).await;
-        if matches!(standing, Some(JobStatus::Complete { .. })) && random.random_bool(REPEAT_SHARE)
-        {
-            user.commit(command).await;
+        if matches!(standing, Some(JobStatus::Complete { .. })) {
+            if random.random_bool(REPEAT_SHARE) {
+                user.commit(command.clone()).await;
+            }
+            granted.push((sent_us, command));
+        }
+    }
+    // These repeats come after all failovers, snapshots and upgrades.
+    for (sent_us, command) in granted.into_iter().step_by(4) {
+        if user.observer.committed_us() < sent_us + REPEAT_AGE_US_MAX {
+            let response = user.commit(command.clone()).await;
+            if !matches!(&response, Response::Done(Outcome::Job(outcome)) if outcome.repeated) {
+                user.observer
+                    .violate(format!("repeating {command:?} returned {response:?}"));
+            }
         }
     }
 }

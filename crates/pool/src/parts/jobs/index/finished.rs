@@ -1,7 +1,10 @@
 //! Finished jobs by end time and by tier, which decides how long they are kept (S47, S98).
 
+use crate::collections::sorted::SortedMap;
 use crate::collections::sorted::SortedSet;
+use crate::collections::tally::Tally;
 use crate::model::job::JobNumber;
+use crate::model::retention::RetentionGroup;
 use crate::model::retention::Tier;
 use crate::model::time::Instant;
 
@@ -33,5 +36,40 @@ impl Finished {
 
     pub(crate) fn remove(&mut self, tier: Tier, job: Ending) {
         self.0[tier as usize].remove(&job);
+    }
+}
+
+/// The same jobs by group (S122).
+#[derive(Debug, Default)]
+pub(crate) struct FinishedGroups {
+    groups: SortedMap<RetentionGroup, Finished>,
+    counts: Tally<RetentionGroup>,
+}
+
+impl FinishedGroups {
+    pub(crate) fn get(&self, group: &RetentionGroup) -> Option<&Finished> {
+        self.groups.get(group)
+    }
+
+    pub(crate) fn most_numerous(&self) -> Option<&RetentionGroup> {
+        self.counts.largest()
+    }
+
+    pub(crate) fn insert(&mut self, group: &RetentionGroup, tier: Tier, job: Ending) {
+        self.groups
+            .entry(group.clone())
+            .or_default()
+            .insert(tier, job);
+        self.counts.add(group, 1);
+    }
+
+    pub(crate) fn remove(&mut self, group: &RetentionGroup, tier: Tier, job: Ending) {
+        self.counts.add(group, -1);
+        if let Some(finished) = self.groups.get_mut(group) {
+            finished.remove(tier, job);
+            if finished.len() == 0 {
+                self.groups.remove(group);
+            }
+        }
     }
 }

@@ -1,6 +1,8 @@
 //! Running totals of the memory that jobs use (S57).
 
+use crate::collections::tally::Tally;
 use crate::model::job::SpecNumber;
+use crate::model::retention::RetentionGroup;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
@@ -16,7 +18,8 @@ pub(crate) enum SharedRow {
 pub(crate) struct Footprint {
     pub(crate) own_bytes: u64,
     pub(crate) shared: [Option<(SharedRow, u64)>; 2],
-    pub(crate) is_finished: bool,
+    /// Set once it has finished.
+    pub(crate) group: Option<RetentionGroup>,
     pub(crate) owner: Option<Arc<str>>,
 }
 
@@ -70,6 +73,8 @@ impl Total {
 pub(crate) struct Sizes {
     pub(crate) all: Total,
     pub(crate) unfinished: Total,
+    /// The own bytes of the finished jobs.
+    pub(crate) finished: Tally<RetentionGroup>,
     /// The number of unfinished jobs of each owner that has any (S106).
     pub(crate) owners: BTreeMap<Arc<str>, u64>,
 }
@@ -77,7 +82,9 @@ pub(crate) struct Sizes {
 impl Sizes {
     pub(crate) fn add(&mut self, job: &Footprint) {
         self.all.add(job);
-        if !job.is_finished {
+        if let Some(group) = &job.group {
+            self.finished.add(group, job.own_bytes.cast_signed());
+        } else {
             self.unfinished.add(job);
             if let Some(owner) = &job.owner {
                 *self.owners.entry(Arc::clone(owner)).or_default() += 1;
@@ -87,7 +94,9 @@ impl Sizes {
 
     pub(crate) fn remove(&mut self, job: &Footprint) {
         self.all.remove(job);
-        if !job.is_finished {
+        if let Some(group) = &job.group {
+            self.finished.add(group, -job.own_bytes.cast_signed());
+        } else {
             self.unfinished.remove(job);
             if let Some(owner) = &job.owner {
                 match self.owners.get_mut(owner) {

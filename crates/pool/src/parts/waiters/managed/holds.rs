@@ -94,7 +94,7 @@ impl Scheduler<'_> {
                 None if need.exceeds_unused_rate() => Opening::Never,
                 None => Opening::Open,
             };
-            (opening, is_skipped(Gate::Rate(job.pool)), need.window)
+            (opening, is_skipped(Gate::Rate(job.pool)), need.window())
         });
         if let Some(window) = last_to_open(of_tenant).map(|it| it.into_owned()) {
             return Gate::Rate(self.windows.ensure_scope(&window, self.header));
@@ -298,7 +298,7 @@ impl WaitersView<'_> {
             stored.is_some_and(|it| it.cleared.contains(&GateId::Rate(window.into())))
         };
         let mut closed = self.gates.closed_tenant_rates(job, self.gates.header.now());
-        !self.gates.has_tenant_slot(job) || closed.any(|need| !is_cleared(&need.window))
+        !self.gates.has_tenant_slot(job) || closed.any(|need| !is_cleared(&need.window()))
     }
 }
 

@@ -19,7 +19,7 @@ impl WaitersView<'_> {
         let of_tenant = self.gates.tenant_needs_of(job);
         let mut needs = Vec::from_iter(of_tenant.map(|need| {
             (
-                Resource::Bucket((*need.window).into()),
+                Resource::Bucket((*need.window()).into()),
                 Size::Units(need.cost),
             )
         }));

@@ -30,7 +30,7 @@ impl Applicant {
     /// The time that the quota needs to supply the job's costs, or those of `actual` where it has any.
     fn share_us(&self, actual: &[Cost]) -> u64 {
         let shares = self.quota_needs().map(|need| {
-            let cost = LaunchOptions::named_cost(actual, &need.window, &need.rate.unit);
+            let cost = LaunchOptions::named_cost(actual, &need.window(), &need.rate.unit);
             supply_us(need.rate, cost.unwrap_or(need.cost))
         });
         shares.max().unwrap_or(0).clamp(1, SHARE_US_MAX)

@@ -1,0 +1,173 @@
+//! Charges tenants, bounds their memory, and expands them while they wait (S120, S121).
+
+use crate::engine::Pool;
+use crate::model::job::{JobNumber, ScopeNumber, Ticket, Tickets};
+use crate::model::limits::Style;
+use crate::model::memory::TenantMemory;
+use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::outcome::Refusal;
+use crate::model::window::meter::Charge;
+use crate::parts::gates::Applicant;
+use crate::schema::header::StoredQuota;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+impl Pool {
+    /// What the tenants of a quota take of the memory budget. `None` before format 4 (S121).
+    #[must_use]
+    pub fn tenant_memory(&self, quota: &str) -> Option<TenantMemory> {
+        let budget = self.jobs.budget_bytes(self.features())?;
+        self.features()
+            .compacts_tenants()
+            .then(|| self.windows.tenant_memory(quota, budget))
+    }
+
+    /// [`Pool::tenant_memory`] of the quota that is closest to its limit.
+    #[must_use]
+    pub fn largest_tenant_memory(&self) -> Option<TenantMemory> {
+        let quotas = self.windows.quotas_with_tenants().filter(|quota| {
+            self.definitions
+                .quota_named(quota)
+                .is_ok_and(|(_, stored)| !stored.quota.per_tenant.rates.is_empty())
+        });
+        quotas
+            .filter_map(|quota| self.tenant_memory(quota))
+            .max_by_key(|memory| memory.used_bytes)
+    }
+
+    /// Rejects work that would let a quota's tenants outgrow their memory.
+    pub(crate) fn check_tenant_room(
+        &self,
+        quota: &Quota,
+        tenant: Option<&str>,
+    ) -> Result<(), Refusal> {
+        let (name, rates) = (&quota.name, &quota.per_tenant.rates);
+        let Some(tenant) = tenant.filter(|_| !rates.is_empty()) else {
+            return Ok(());
+        };
+        let Some(memory) = self.tenant_memory(name).filter(TenantMemory::is_full) else {
+            return Ok(());
+        };
+
+        // Only a sliding window grows with its use.
+        let grows = rates
+            .iter()
+            .any(|rate| rate.settings().style == Style::Sliding);
+        let has_room = match self.windows.tenant(name, tenant) {
+            Some(row) => !grows || row.bytes() < memory.tenant_bytes_max(),
+            None => self.windows.is_expanded(name, tenant),
+        };
+        if has_room {
+            return Ok(());
+        }
+        Err(Refusal::TenantsFull {
+            quota: name.clone(),
+        })
+    }
+
+    /// Charges per-tenant rates of the job's quota, in the tenant's row or its scopes.
+    pub(crate) fn charge_tenant<'a>(
+        &mut self,
+        job: &Applicant,
+        costs: impl Iterator<Item = (&'a QuotaRate, u64)>,
+    ) -> Tickets {
+        let mut costs = costs.filter(|(_, cost)| *cost > 0).peekable();
+        let (Some(stored), Some(tenant), Some(_)) = (&job.quota, &job.queue.tenant, costs.peek())
+        else {
+            return Tickets::None;
+        };
+        let (quota, compacts) = (&*stored.quota.name, self.features().compacts_tenants());
+        if compacts
+            && !self.windows.is_expanded(quota, tenant)
+            && !self.is_waiting(job.pool, tenant)
+        {
+            let tickets = self.windows.charge_tenant(
+                (quota, tenant),
+                costs,
+                &mut self.header,
+                &self.definitions,
+            );
+            return tickets.unwrap_or_default();
+        }
+        let mut tickets = Tickets::None;
+        for (rate, cost) in costs {
+            let scope = self
+                .windows
+                .ensure_scope(&rate.bucket_id(quota, Some(tenant)), &mut self.header);
+            let charge = Charge {
+                job: Some(job.number()),
+                settings: rate.settings(),
+                cost,
+            };
+            tickets.push(Ticket {
+                // The window may be in a row or another scope by the time of a refund.
+                scope: if compacts { rate.tenant_gate() } else { scope },
+                ..self.charge(scope, &charge)
+            });
+        }
+        self.windows.propose_compaction(quota, tenant);
+        tickets
+    }
+
+    fn is_waiting(&self, pool: ScopeNumber, tenant: &Arc<str>) -> bool {
+        self.waiters.waiting_in(pool) > 0 && self.waiters.waiting_of(pool, tenant) > 0
+    }
+
+    fn quota_and_tenant(
+        &self,
+        job: JobNumber,
+        pool: ScopeNumber,
+    ) -> Option<(Arc<StoredQuota>, Arc<str>)> {
+        Some((
+            Arc::clone(self.definitions.quota_at(pool)?),
+            self.jobs.options(job)?.tenant.clone()?,
+        ))
+    }
+
+    /// Must precede a job's entry into a queue, because heads wait at scopes.
+    pub(crate) fn expand_tenant_of(&mut self, job: JobNumber, pool: ScopeNumber) {
+        if self.windows.has_tenant_rows()
+            && let Some((stored, tenant)) = self.quota_and_tenant(job, pool)
+        {
+            self.windows
+                .expand(&stored.quota.name, &tenant, &mut self.header);
+        }
+    }
+
+    pub(crate) fn release_tenant_of(&mut self, job: JobNumber, pool: ScopeNumber) {
+        if self.windows.has_tenant_scopes()
+            && let Some((stored, tenant)) = self.quota_and_tenant(job, pool)
+        {
+            self.windows.propose_compaction(&stored.quota.name, &tenant);
+        }
+    }
+
+    /// A new quota may find both queued jobs and the rows that a deleted one left.
+    pub(super) fn expand_waiting_tenants(&mut self, pool: ScopeNumber, quota: &str) {
+        let waiting = self
+            .waiters
+            .largest_backlogs(pool, None)
+            .map(|(tenant, _)| Arc::clone(tenant));
+        for tenant in Vec::from_iter(waiting) {
+            self.windows.expand(quota, &tenant, &mut self.header);
+        }
+    }
+
+    /// Ends an entry by compacting the tenants that no longer need their scopes.
+    pub(crate) fn compact_tenants(&mut self) {
+        while let Some((quota, tenant)) = self.windows.next_to_compact() {
+            let pool = self.definitions.pool_of_quota(&quota);
+            let waits = || pool.is_some_and(|pool| self.is_waiting(pool, &Arc::from(&*tenant)));
+            if !self.features().compacts_tenants() || self.is_partial || waits() {
+                continue;
+            }
+            for scope in self
+                .windows
+                .compact(&quota, &tenant, self.header.now())
+                .unwrap_or_default()
+            {
+                self.scheduler().drop_unused_scope(scope);
+            }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! What is kept of a take or charge that did not wait (S119). Stored since format 4.
+
+use crate::collections::digest::hash_of;
+use crate::model::time::Instant;
+use serde::{Deserialize, Serialize};
+
+/// Lets a repeat of a take or charge be recognized.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Receipt {
+    pub(crate) key: ReceiptKey,
+    /// Tells a repeat from another request with the same id.
+    pub(crate) fingerprint: u32,
+    /// How many of its takes passed.
+    pub(crate) granted: u32,
+    /// The hash of its quota's name.
+    pub(crate) quota: u64,
+    pub(crate) at: Instant,
+}
+
+/// The hashes of a request's id and owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReceiptKey {
+    pub(crate) hash: u64,
+    /// With 64 bits alone, a busy cluster would see a collision within years.
+    check: u32,
+    /// 0 without an API key.
+    owner: u32,
+}
+
+impl ReceiptKey {
+    pub(crate) fn new(id: &str, owner: Option<&str>) -> Self {
+        let hash = hash_of(id);
+        Self {
+            hash,
+            check: hash_of(&(hash, id)) as u32,
+            owner: owner.map_or(0, |owner| (hash_of(owner) as u32).max(1)),
+        }
+    }
+
+    /// Each owner has its own ids. A request without one matches all, since keys may become required
+    /// between a take and its repeat.
+    pub(crate) fn matches(self, other: Self) -> bool {
+        let is_same_owner = self.owner == other.owner || self.owner.min(other.owner) == 0;
+        (self.hash, self.check) == (other.hash, other.check) && is_same_owner
+    }
+}

@@ -1,0 +1,153 @@
+//! Records edits and resets in constant time, and works them off in bounded steps.
+//!
+//! No result depends on this work. It frees rows, and lets a set forget the edits that every row has seen.
+
+use crate::collections::lent_names::LentNames;
+use crate::collections::violations::Required;
+use crate::model::named_quota::{QuotaRate, RATES_MAX};
+use crate::model::tenant::{TenantEdit, TenantSet};
+use crate::model::time::Instant;
+use crate::parts::definitions::Definitions;
+use crate::parts::windows::Windows;
+use crate::schema::header::Header;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// An edit of the per-tenant rates is rejected while the quota's rows may have missed this many.
+const EDITS_MAX: usize = 256;
+/// From this many edits on, the leader proposes entries just to work them off.
+const URGENT_EDITS_MIN: usize = 8;
+/// How many rows an entry brings up to date or removes for a set that is urgent, and for one that is not.
+const URGENT_ROWS_PER_ENTRY: usize = 500;
+const ROWS_PER_ENTRY: usize = 16;
+/// How many rows an entry checks for expired windows. Its commands add at most as many.
+const CHECKS_PER_ENTRY_MAX: usize = 1_000;
+
+/// Whether a set's upkeep is urgent, or `None` if it needs none.
+pub(super) fn urgency(set: &TenantSet) -> Option<bool> {
+    let is_urgent = set.is_discarded || set.edits.len() >= URGENT_EDITS_MIN;
+    (is_urgent || !set.edits.is_empty()).then_some(is_urgent)
+}
+
+impl Windows {
+    pub(crate) fn can_edit_tenants(&self, quota: &str) -> bool {
+        let set = self
+            .tenants
+            .by_quota
+            .get(quota)
+            .and_then(|set| self.tables.tenant_sets.get(set));
+        set.is_none_or(|set| set.edits.len() < EDITS_MAX)
+    }
+
+    /// Gives all rows of a quota other rates, or the same ones with other period ends.
+    pub(crate) fn edit_tenants(
+        &mut self,
+        quota: &str,
+        (before, after): (&[QuotaRate], &[QuotaRate]),
+        header: &mut Header,
+        definitions: &Definitions,
+    ) {
+        // Removed rates keep their windows as they are.
+        let Some(set) = self
+            .tenants
+            .by_quota
+            .get(quota)
+            .copied()
+            .filter(|_| !after.is_empty())
+        else {
+            return;
+        };
+        let continues = |new: &QuotaRate| {
+            before
+                .iter()
+                .any(|old| old.has_window_of(new) && old.settings().style == new.settings().style)
+        };
+        let first_window = (!after.iter().all(continues)).then_some(header.last.window + 1);
+        if first_window.is_some() {
+            header.last.window += self.tables.tenants.next_key() * RATES_MAX as u64;
+        }
+        let period_end =
+            |rate: &QuotaRate| Some(definitions.period_end(rate.period()?, header.now()));
+        let edit = TenantEdit {
+            stamp: header.stamp,
+            before: before.to_vec(),
+            after: after.to_vec(),
+            period_ends: after.iter().map(period_end).collect(),
+            first_window,
+        };
+        self.change_set(set, |set| {
+            set.version += 1;
+            set.edits.push(edit);
+        });
+    }
+
+    /// Forgets what the tenants of a quota have used, apart from expanded ones.
+    pub(crate) fn reset_tenants(&mut self, quota: &str) {
+        if let Some(set) = self.tenants.by_quota.get(quota) {
+            self.discard_set(*set);
+        }
+    }
+
+    pub(crate) fn reset_all_tenants(&mut self) {
+        for set in Vec::from_iter(self.tenants.by_quota.values().copied()) {
+            self.discard_set(set);
+        }
+    }
+
+    fn discard_set(&mut self, set: u64) {
+        self.change_set(set, |set| {
+            (set.is_discarded, set.edits, set.pass) = (true, Vec::new(), None);
+        });
+    }
+
+    /// Whether there is work that should not wait for the next write.
+    pub(crate) fn has_urgent_upkeep(&self) -> bool {
+        self.tables.tenant_migration.len() > 0
+            || matches!(self.tenants.pending.last(), Some((true, _)))
+    }
+
+    pub(crate) fn next_tenant_check(&self) -> Option<Instant> {
+        self.tenants.checks.next_deadline()
+    }
+
+    /// One entry's share of the upkeep.
+    pub(crate) fn sweep_tenants(&mut self, now: Instant) {
+        self.tenants.lent_names = LentNames::default();
+        self.continue_migration();
+        for _ in 0..CHECKS_PER_ENTRY_MAX {
+            let Some(row) = self.tenants.checks.first_due(now) else {
+                break;
+            };
+            self.refresh_row(row, now);
+        }
+        if let Some((is_urgent, set)) = self.tenants.pending.last().copied() {
+            let rows = if is_urgent {
+                URGENT_ROWS_PER_ENTRY
+            } else {
+                ROWS_PER_ENTRY
+            };
+            self.continue_pass(set, rows, now).required();
+        }
+    }
+
+    fn continue_pass(&mut self, number: u64, rows_max: usize, now: Instant) -> Option<()> {
+        let set = self.tables.tenant_sets.get(&number)?;
+        let (after, version) = set.pass.clone().unwrap_or((Arc::default(), set.version));
+        let names = Vec::from_iter(self.names_in(number, &after).take(rows_max).cloned());
+        for name in &names {
+            self.refresh_row(self.tenant_in(number, name)?.number, now)?;
+        }
+        // A set goes with its last row.
+        if self.tables.tenant_sets.get(&number).is_some() {
+            self.change_set(number, |set| {
+                set.pass = names
+                    .get(rows_max - 1)
+                    .map(|last| (Arc::clone(last), version));
+                if set.pass.is_none() {
+                    set.edits = set.edits_since(version).to_vec();
+                }
+            });
+        }
+        Some(())
+    }
+}

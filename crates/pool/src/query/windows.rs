@@ -1,0 +1,91 @@
+//! Views of rate windows, whether they are in a scope or in a tenant's row.
+
+use crate::engine::Pool;
+use crate::model::job::ScopeNumber;
+use crate::model::rate::saturate;
+use crate::model::time::Instant;
+use crate::parts::windows::Reading;
+use crate::query::pools::WindowView;
+use alloc::borrow::Cow;
+
+fn view_of<'a>(name: &'a str, window: &Reading<'_>, at: Instant) -> Option<WindowView<'a>> {
+    let shown = window.meter.summary(window.sizes, at, window.history())?;
+    Some(WindowView {
+        name,
+        number: window.meter.number,
+        count: saturate(shown.count),
+        max: saturate(shown.max),
+        settings: window.meter.settings.under(window.sizes).narrow(),
+        expires_at: shown.expires_at,
+        sizes: None,
+        settings_differ: false,
+    })
+}
+
+impl Pool {
+    pub(super) fn window_view(&self, number: ScopeNumber, at: Instant) -> Option<WindowView<'_>> {
+        let at = at.max(self.now());
+        let (scope, window) = (self.windows.scope(number)?, self.windows.read(number, at)?);
+        Some(WindowView {
+            sizes: scope.sizes.as_ref(),
+            settings_differ: self.definitions.quota_at(number).is_none()
+                && self
+                    .jobs
+                    .members()
+                    .rates_differ(number, window.meter.settings),
+            ..view_of(&scope.name, &window, at)?
+        })
+    }
+
+    /// A scope's open window as of `at`, or the state's timestamp if that is later.
+    #[must_use]
+    pub fn window(&self, name: &str, at: Instant) -> Option<WindowView<'_>> {
+        if let Some(number) = self.windows.number(name) {
+            return self.window_view(number, at);
+        }
+        let at = at.max(self.now());
+        let window = self.windows.read_named(name, at)?;
+        view_of(self.windows.lend_name(name), &window, at)
+    }
+
+    /// [`Pool::window`] for long listings: the state need not keep a copy of a tenant's window ID.
+    #[must_use]
+    pub fn window_with_id<'a>(&'a self, id: &'a str, at: Instant) -> Option<WindowView<'a>> {
+        let at = at.max(self.now());
+        match self.windows.number(id) {
+            Some(number) => self.window_view(number, at),
+            None => view_of(id, &self.windows.read_named(id, at)?, at),
+        }
+    }
+
+    /// Lists open windows after the cursor, in name order.
+    pub fn windows(&self, after: &str, at: Instant) -> impl Iterator<Item = WindowView<'_>> {
+        self.window_ids(after)
+            .filter_map(move |id| self.window(&id, at))
+    }
+
+    /// Lists the IDs after the cursor that may have an open window, in order. Each takes bounded time.
+    pub fn window_ids(&self, after: &str) -> impl Iterator<Item = Cow<'_, str>> + use<'_> {
+        let mut scopes = self
+            .windows
+            .names_after(after)
+            .map(|(name, _)| name)
+            .peekable();
+        let mut tenants = self.windows.tenant_window_ids(after).peekable();
+        core::iter::from_fn(move || {
+            let scope = scopes.next_if(|scope| tenants.peek().is_none_or(|id| **scope < **id));
+            scope
+                .map(Cow::Borrowed)
+                .or_else(|| tenants.next().map(Cow::Owned))
+        })
+    }
+
+    /// Whether a [`Gate::Rate`](crate::scope::Gate::Rate) with this number is the job's window with this ID.
+    #[must_use]
+    pub fn is_gate_of(&self, number: ScopeNumber, id: &str) -> bool {
+        match self.definitions.quota_window(id) {
+            Some((_, rate, true)) if number == rate.tenant_gate() => true,
+            _ => self.scope_name(number) == Some(id),
+        }
+    }
+}
