@@ -11,11 +11,14 @@ Repeats one call and prints the result as JSON. It leaves its data behind, so us
 Workloads for fermata (http://HOST:PORT):
   submit       submit(), into a queue
   take         tryTake() from a fixed window
-  take-varied  the same with a different cost for each call in flight
+  take-tenants the same from the windows of 1,009 tenants, with varying costs
   permit       acquire(), then release()
 Workloads for Redis (redis://HOST:PORT):
   add          BullMQ's add(), or addBulk() with --batch
   consume      rate-limiter-flexible's consume() from a fixed window
+  consume-tenants
+               the same with the keys and costs of take-tenants
+  semaphore    redis-semaphore's acquire(), then release()
   cycle        BullMQ's add(), until a worker in this process has completed the job
 
 Options:

@@ -13,6 +13,9 @@ const TAKES_PER_HOUR = 1_000_000_000;
 const TOKENS_PER_HOUR = 1_000_000_000_000;
 const JOBS_MAX = 10_000_000;
 const WORKER_CONCURRENCY = 256;
+// Primes, so that a tenant rarely repeats a cost.
+const TENANTS = 1009;
+const COST_MAX = 997;
 
 // Each side loads only its own libraries.
 const require = createRequire(import.meta.url);
@@ -46,6 +49,19 @@ async function connectQueue(options) {
   return queue;
 }
 
+function connectRedis(options) {
+  const { Redis } = require('ioredis');
+  return new Redis(redisOptions(options));
+}
+
+function connectLimiter(options, points) {
+  const { RateLimiterRedis } = require('rate-limiter-flexible');
+  return new RateLimiterRedis({ storeClient: connectRedis(options), points, duration: 3600 });
+}
+
+const tenantOf = (call) => `tenant-${call % TENANTS}`;
+const costOf = (call) => 1 + (call % COST_MAX);
+
 export const workloads = {
   async submit({ url, data }) {
     const limits = [
@@ -74,20 +90,14 @@ export const workloads = {
     };
   },
 
-  // The client sends equal takes as one, so here those in flight all have different costs.
-  async 'take-varied'({ url, clients }) {
-    const rate = `tokens=${TOKENS_PER_HOUR}/1h,style=fixed`;
-    const quota = await connectFermata(url).defineQuota(NAME, { rate });
-    const unused = Array.from({ length: clients }, (_, at) => at + 1);
+  async 'take-tenants'({ url }) {
+    const perTenant = { rate: `tokens=${TOKENS_PER_HOUR}/1h,style=fixed` };
+    const quota = await connectFermata(url).defineQuota(NAME, { perTenant });
+    let calls = 0;
     return {
       async call() {
-        const tokens = unused.pop();
-        try {
-          const { ok } = await quota.tryTake({ cost: { tokens } });
-          if (!ok) throw new Error('the take was denied');
-        } finally {
-          unused.push(tokens);
-        }
+        const options = { tenant: tenantOf(calls), cost: { tokens: costOf(calls++) } };
+        if (!(await quota.tryTake(options)).ok) throw new Error('the take was denied');
       },
       count: () => starts(url),
     };
@@ -115,11 +125,39 @@ export const workloads = {
     };
   },
 
+  async 'consume-tenants'(options) {
+    const limiter = connectLimiter(options, TOKENS_PER_HOUR);
+    const keyOf = (call) => `${NAME}-${tenantOf(call)}`;
+    let calls = 0;
+    return {
+      call: () => limiter.consume(keyOf(calls), costOf(calls++)),
+      // Redis has only the points, so count the calls that they pay for.
+      async count() {
+        const rows = await Promise.all(Array.from({ length: TENANTS }, (_, at) => limiter.get(keyOf(at))));
+        let points = rows.reduce((sum, row) => sum + (row?.consumedPoints ?? 0), 0);
+        let paid = 0;
+        while (points > 0) points -= costOf(paid++);
+        return paid;
+      },
+    };
+  },
+
+  async semaphore(options) {
+    const { Semaphore } = require('redis-semaphore');
+    const redis = connectRedis(options);
+    return {
+      async call() {
+        const semaphore = new Semaphore(redis, NAME, JOBS_MAX);
+        await semaphore.acquire();
+        await semaphore.release();
+      },
+      // Each release is one ZREM.
+      count: async () => Number(/cmdstat_zrem:calls=(\d+)/.exec(await redis.info('commandstats'))?.[1] ?? 0),
+    };
+  },
+
   async consume(options) {
-    const { Redis } = require('ioredis');
-    const { RateLimiterRedis } = require('rate-limiter-flexible');
-    const storeClient = new Redis(redisOptions(options));
-    const limiter = new RateLimiterRedis({ storeClient, points: TAKES_PER_HOUR, duration: 3600 });
+    const limiter = connectLimiter(options, TAKES_PER_HOUR);
     return {
       call: () => limiter.consume(NAME),
       count: async () => (await limiter.get(NAME))?.consumedPoints ?? 0,

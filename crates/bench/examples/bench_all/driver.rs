@@ -31,12 +31,14 @@ const LONE_DURATION: Duration = Duration::from_secs(1);
 pub(crate) enum Call {
     NodeSubmit,
     NodeTake,
-    NodeVariedTake,
+    NodeTenantTake,
     NodePermit,
     PythonTake,
     BullmqAdd,
     BullmqCycle,
     FlexibleConsume,
+    FlexibleTenants,
+    Semaphore,
     LimitsHit,
 }
 
@@ -65,11 +67,12 @@ impl Call {
         match self {
             Self::NodeSubmit
             | Self::NodeTake
-            | Self::NodeVariedTake
+            | Self::NodeTenantTake
             | Self::NodePermit
             | Self::PythonTake => "fermata",
             Self::BullmqAdd | Self::BullmqCycle => "BullMQ",
-            Self::FlexibleConsume => "rate-limiter-flexible",
+            Self::Semaphore => "redis-semaphore",
+            Self::FlexibleConsume | Self::FlexibleTenants => "rate-limiter-flexible",
             Self::LimitsHit => "limits",
         }
     }
@@ -78,12 +81,14 @@ impl Call {
         match self {
             Self::NodeSubmit => node("submit"),
             Self::NodeTake => node("take"),
-            Self::NodeVariedTake => node("take-varied"),
+            Self::NodeTenantTake => node("take-tenants"),
             Self::NodePermit => node("permit"),
             Self::PythonTake => python("take"),
             Self::BullmqAdd => node("add"),
             Self::BullmqCycle => node("cycle"),
             Self::FlexibleConsume => node("consume"),
+            Self::FlexibleTenants => node("consume-tenants"),
+            Self::Semaphore => node("semaphore"),
             Self::LimitsHit => python("hit"),
         }
     }

@@ -29,11 +29,12 @@ const PER_SECOND: &[&str] = &["per second"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Row {
-    NodeSubmit,
-    NodeTake,
-    NodeVariedTake,
-    PythonTake,
+    NodeTenantTake,
     NodePermit,
+    NodeLoneTake,
+    NodeTake,
+    NodeSubmit,
+    PythonTake,
     Single,
     SingleMinimal,
     Batch,
@@ -100,15 +101,14 @@ const NODE_SUBMIT: Pair = Pair {
     fixed_load: 2_000,
 };
 const NODE_TAKE: Pair = Pair {
-    title: "Node.js `tryTake`",
+    title: "Node.js `tryTake`, all identical",
     calls: [Call::NodeTake, Call::FlexibleConsume],
     targets: &[AtLeast(1.25)],
     fixed_load: 2_000,
 };
-const NODE_VARIED_TAKE: Pair = Pair {
-    title: "Node.js `tryTake`, each with another cost",
-    calls: [Call::NodeVariedTake, Call::FlexibleConsume],
-    targets: &[],
+const NODE_TENANT_TAKE: Pair = Pair {
+    title: "Node.js `tryTake`, 1,009 tenants and varying costs",
+    calls: [Call::NodeTenantTake, Call::FlexibleTenants],
     ..NODE_TAKE
 };
 const PYTHON_TAKE: Pair = Pair {
@@ -119,19 +119,26 @@ const PYTHON_TAKE: Pair = Pair {
 };
 const NODE_PERMIT: Pair = Pair {
     title: "Node.js permits, acquired and released",
-    calls: [Call::NodePermit, Call::BullmqCycle],
-    targets: &[AtLeast(2.0)],
+    calls: [Call::NodePermit, Call::Semaphore],
+    targets: &[AtLeast(1.0)],
     fixed_load: 500,
 };
 
 impl Pair {
     fn throughput(&self) -> Comparison {
-        let workloads = self.calls.map(|call| match call {
-            Call::BullmqCycle => BULLMQ_CYCLES,
-            _ => library(call, CLIENTS, 1),
-        });
+        let workloads = self.calls.map(|call| library(call, CLIENTS, 1));
         let title = format!("{}, {CLIENTS} in flight", self.title);
         compare(&title, PER_SECOND, workloads, self.targets)
+    }
+
+    fn one_at_a_time(&self, targets: &'static [Target]) -> Comparison {
+        let title = format!("{}, one at a time", self.title);
+        compare(
+            &title,
+            PER_SECOND,
+            self.calls.map(|call| library(call, 1, 1)),
+            targets,
+        )
     }
 
     fn latency(&self) -> Comparison {
@@ -200,7 +207,8 @@ impl Row {
         vec![match self {
             Row::NodeSubmit => NODE_SUBMIT.throughput(),
             Row::NodeTake => NODE_TAKE.throughput(),
-            Row::NodeVariedTake => NODE_VARIED_TAKE.throughput(),
+            Row::NodeTenantTake => NODE_TENANT_TAKE.throughput(),
+            Row::NodeLoneTake => NODE_TENANT_TAKE.one_at_a_time(&[AtLeast(0.33)]),
             Row::PythonTake => PYTHON_TAKE.throughput(),
             Row::NodePermit => NODE_PERMIT.throughput(),
             Row::Single => {
@@ -233,7 +241,7 @@ impl Row {
             Row::Failover => against_etcd_failover("Killed leader", Fault::Kill, &[AtMost(0.8)]),
             Row::Frozen => against_etcd_failover("Frozen leader", Fault::Freeze, &[AtMost(1.0)]),
             Row::ClientLatency => {
-                let pairs = [NODE_SUBMIT, NODE_TAKE, PYTHON_TAKE, NODE_PERMIT];
+                let pairs = [NODE_TENANT_TAKE, NODE_PERMIT, NODE_SUBMIT, PYTHON_TAKE];
                 return pairs.iter().map(Pair::latency).collect();
             }
             Row::Flood => compare(
