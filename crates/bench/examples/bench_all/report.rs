@@ -180,6 +180,7 @@ fn versions() -> String {
             "rate-limiter-flexible",
             node_package_version("rate-limiter-flexible"),
         ),
+        ("redis-semaphore", node_package_version("redis-semaphore")),
         ("ioredis", node_package_version("ioredis")),
         ("Python", version_of(&python_interpreter(), "Python ")),
         ("limits", python_package_version("limits")),

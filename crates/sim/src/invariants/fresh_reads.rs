@@ -123,6 +123,9 @@ pub(super) fn observe(
                 check_read(observed, sent_us, &offer.job, Some(progress));
             }
         }
+        // A take that did not wait leaves no job to read.
+        (Request::Propose(Command::UseQuota(_)), Response::Done(Outcome::Job(take)))
+            if take.standing.is_final() => {}
         (Request::Propose(_), Response::Done(Outcome::Job(job))) => {
             observed
                 .progress

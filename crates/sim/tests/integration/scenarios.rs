@@ -5,12 +5,15 @@
 
 use std::process::Command;
 
-/// Returns the output.
-fn assert_passes(scenario: &str, seed: u64) -> String {
+fn assert_passes(scenario: &str, seed: u64) {
     // A range of seeds also checks that the workload exercised its features.
-    let seeds = format!("{seed}..{}", seed + 1);
+    assert_all_pass(scenario, &format!("{seed}..{}", seed + 1));
+}
+
+/// Returns the output.
+fn assert_all_pass(scenario: &str, seeds: &str) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_fermata-sim"))
-        .args(["--scenario", scenario, "--seeds", &seeds])
+        .args(["--scenario", scenario, "--seeds", seeds])
         .output()
         .expect("the simulation runs");
     let stdout = String::from_utf8_lossy(&output.stdout);
@@ -26,22 +29,12 @@ fn f27_deposed_leader_serves_no_stale_read() {
     assert_passes("stale-leader", 2);
 }
 
-/// Seed 2 starts on format 1, so the run also crosses a format change.
+/// The seeds start on the newest format, format 1 and format 3, so two cross an upgrade.
 #[test]
 fn costs_settlements_backoffs_and_turns_survive_failovers() {
-    assert_passes("quotas", 2);
-}
-
-/// Seed 3 starts on format 3, where takes are jobs and tenants have no rows.
-#[test]
-fn takes_and_tenants_count_once_across_the_upgrade_from_format_3() {
-    assert_passes("quotas", 3);
-}
-
-#[test]
-fn reruns_and_usage_count_once_across_failovers() {
-    let output = assert_passes("quotas", 1);
-    assert!(!output.contains(" reruns 0"), "{output}");
+    let output = assert_all_pass("quotas", "1..4");
+    // Only odd seeds have reruns.
+    assert_eq!(output.matches(" reruns 0").count(), 1, "{output}");
 }
 
 #[test]

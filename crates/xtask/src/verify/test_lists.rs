@@ -96,7 +96,6 @@ const SLOW: &[&str] = &[
     "crates/sim/integration scenarios::costs_",
     "crates/sim/integration scenarios::empty_nodes",
     "crates/sim/integration scenarios::f27_",
-    "crates/sim/integration scenarios::reruns_",
     "crates/sim/integration scenarios::the_",
 ];
 

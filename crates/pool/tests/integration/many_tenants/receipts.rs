@@ -128,3 +128,14 @@ fn takes_and_charges_pass_while_jobs_fill_the_budget() {
     }
     assert_eq!(cluster.used_by("quiet", 0), 3);
 }
+
+#[test]
+fn oldest_job_goes_first_among_equal_groups() {
+    let mut cluster = cluster(LATEST);
+    cluster.change_settings(|settings| settings.finished_max = 1);
+    for (id, quota) in [("a", "busy"), ("b", "quiet"), ("c", "busy")] {
+        cluster.apply(permit(id, quota, 0, 1));
+        cluster.finish(id, Report::default());
+        assert!(cluster.pool.job(id).is_some(), "{id}");
+    }
+}

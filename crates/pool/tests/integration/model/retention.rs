@@ -81,7 +81,8 @@ impl Model {
             let groups = Vec::from_iter(all.iter().map(|(job, _)| group(job)));
             let largest = groups
                 .iter()
-                .max_by_key(|one| (groups.iter().filter(|other| other == one).count(), *one));
+                .rev()
+                .max_by_key(|one| groups.iter().filter(|other| other == one).count());
             let kept = Vec::from_iter(
                 all.iter()
                     .copied()

@@ -2,11 +2,11 @@
 
 use crate::collections::sorted::SortedMap;
 use crate::collections::sorted::SortedSet;
-use crate::collections::tally::Tally;
 use crate::model::job::JobNumber;
 use crate::model::retention::RetentionGroup;
 use crate::model::retention::Tier;
 use crate::model::time::Instant;
+use core::cmp::Reverse;
 
 /// A job's end time and number.
 pub(crate) type Ending = (Instant, JobNumber);
@@ -39,11 +39,14 @@ impl Finished {
     }
 }
 
+/// How many jobs a group has, and its oldest. Otherwise a tie could evict a job the moment it ends.
+type Rank = (usize, Reverse<Ending>);
+
 /// The same jobs by group (S122).
 #[derive(Debug, Default)]
 pub(crate) struct FinishedGroups {
     groups: SortedMap<RetentionGroup, Finished>,
-    counts: Tally<RetentionGroup>,
+    ranked: SortedMap<Rank, RetentionGroup>,
 }
 
 impl FinishedGroups {
@@ -52,24 +55,28 @@ impl FinishedGroups {
     }
 
     pub(crate) fn most_numerous(&self) -> Option<&RetentionGroup> {
-        self.counts.largest()
+        self.ranked.values().next_back()
     }
 
     pub(crate) fn insert(&mut self, group: &RetentionGroup, tier: Tier, job: Ending) {
-        self.groups
-            .entry(group.clone())
-            .or_default()
-            .insert(tier, job);
-        self.counts.add(group, 1);
+        self.change(group, |finished| finished.insert(tier, job));
     }
 
     pub(crate) fn remove(&mut self, group: &RetentionGroup, tier: Tier, job: Ending) {
-        self.counts.add(group, -1);
-        if let Some(finished) = self.groups.get_mut(group) {
-            finished.remove(tier, job);
-            if finished.len() == 0 {
-                self.groups.remove(group);
-            }
+        self.change(group, |finished| finished.remove(tier, job));
+    }
+
+    fn change(&mut self, group: &RetentionGroup, change: impl FnOnce(&mut Finished)) {
+        let rank = |jobs: &Finished| Some((jobs.len(), Reverse(jobs.oldest(&Tier::ALL)?)));
+        let finished = self.groups.entry(group.clone()).or_default();
+        if let Some(before) = rank(finished) {
+            self.ranked.remove(&before);
+        }
+        change(finished);
+        if let Some(after) = rank(finished) {
+            self.ranked.insert(after, group.clone());
+        } else {
+            self.groups.remove(group);
         }
     }
 }
