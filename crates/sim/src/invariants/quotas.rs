@@ -3,15 +3,16 @@
 //! Starts come from the applied entries, so that the checker also sees those that no worker received.
 
 use super::Observations;
-use crate::quotas::{expected_quotas, is_metered};
+use crate::quotas::{expected_quotas, is_metered, reruns};
 use fermata_audit::LogPlace;
-use fermata_audit::quota::{self, Start};
+use fermata_audit::quota::{self, Job, JobEnd, Start};
 use fermata_pool::outcome::JobStatus;
 use std::collections::BTreeMap;
 
 pub(super) fn check(observed: &mut Observations) {
     observed.quotas.quotas = expected_quotas();
     observed.quotas.starts = starts(observed);
+    add_other_turns(observed);
     let since_us = observed.backfills_since_us.unwrap_or(i64::MAX);
     let report = quota::check_with_backfilling(&observed.quotas, since_us);
     observed.coverage.add(&report.counts);
@@ -45,4 +46,33 @@ fn starts(observed: &Observations) -> Vec<Start> {
         }
     }
     starts.into_values().collect()
+}
+
+/// The rerun workload has tenants of the same names, and its starts on a scarce server use their turns
+/// (S70). Each becomes a job without costs in a pool of its own, which no other invariant concerns.
+fn add_other_turns(observed: &mut Observations) {
+    for (&index, (_, applied)) in &observed.entries {
+        for (ordinal, moved) in (0..).zip(&applied.moves) {
+            let (Some(tenant), JobStatus::Starting { .. }) =
+                (reruns::tenant_of(&moved.job), &moved.standing)
+            else {
+                continue;
+            };
+            let (id, at_us) = (format!("{}@{index}.{ordinal}", moved.job), applied.at.us());
+            let job = Job {
+                pool: id.clone(),
+                tenant: Some(tenant.to_owned()),
+                end: Some(JobEnd { attempts: 1, at_us }),
+                ..Job::default()
+            };
+            observed.quotas.jobs.insert(id.clone(), job);
+            observed.quotas.starts.push(Start {
+                job: id,
+                attempt: 1,
+                at_us,
+                place: LogPlace { index, ordinal },
+                is_confirmed: true,
+            });
+        }
+    }
 }

@@ -3,6 +3,8 @@
 
 use super::Observations;
 use crate::users;
+use fermata_pool::outcome::JobStatus;
+use std::collections::BTreeMap;
 
 pub(super) fn check(observed: &mut Observations) {
     let starts = observed.confirmed_starts(users::ROLLING);
@@ -23,11 +25,16 @@ pub(super) fn check(observed: &mut Observations) {
         }
     }
     let starts = observed.confirmed_starts(users::PACED);
+    let refunds = refunds(observed, users::PACED);
     for (at, from) in starts.iter().enumerate() {
         for (count, to) in (1_i64..).zip(&starts[at..]) {
             let refilled = (to - from) * users::PACED_RATE as i64
                 / (i64::from(users::PACED_WINDOW_S) * 1_000_000);
-            if count > users::PACED_BURST as i64 + refilled {
+            // The bucket may have refilled since an earlier start, and still regains its token (S31).
+            let returned = refunds
+                .iter()
+                .filter(|(started, refunded)| started < from && (from..=to).contains(&refunded));
+            if count > (users::PACED_BURST + returned.count() as u64) as i64 + refilled {
                 observed.violate(format!(
                     "{count} starts of {} between {from} and {to}",
                     users::PACED
@@ -36,4 +43,26 @@ pub(super) fn check(observed: &mut Observations) {
             }
         }
     }
+}
+
+/// When each of a pool's unconfirmed attempts started, and when it was refunded.
+fn refunds(observed: &Observations, pool: &str) -> Vec<(i64, i64)> {
+    let (mut unconfirmed, mut refunds) = (BTreeMap::new(), Vec::new());
+    for (index, moved) in observed
+        .moves()
+        .filter(|(_, moved)| moved.job.starts_with(pool))
+    {
+        let (started, at_us) = (
+            unconfirmed.remove(&moved.job),
+            observed.entries[&index].1.at.us(),
+        );
+        match moved.standing {
+            JobStatus::Starting { .. } => {
+                unconfirmed.insert(&moved.job, at_us);
+            }
+            JobStatus::Active { .. } => {}
+            _ => refunds.extend(started.map(|started| (started, at_us))),
+        }
+    }
+    refunds
 }
