@@ -69,7 +69,9 @@ async fn a_plain_client_survives_https_hints_that_it_cannot_verify() {
         let builder = Client::builder([url.replace("https:", "http:")]);
         let client = builder.api_key(BOOTSTRAP_KEY).build().unwrap();
         for _ in 0..3 {
-            let settings = client.settings().await.unwrap();
+            let mut settings = client.settings().await.unwrap();
+            // After an election, the retry of a conditional write can conflict with its first attempt.
+            settings.revision = None;
             client.put_settings(&settings).await.unwrap();
         }
     }

@@ -9,12 +9,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::{Body, Bytes, HttpBody};
 use axum::response::{IntoResponse, Response};
 use fermata_api::bounds::BODY_BYTES_MAX;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use futures_util::future::poll_immediate;
-use http::header::CONTENT_LENGTH;
+use http::header::{CONTENT_LENGTH, EXPECT};
 use http::request::Parts;
 use http_body_util::BodyExt;
 use tokio::time::{Instant, timeout};
@@ -126,7 +126,7 @@ async fn in_time<T>(read: impl Future<Output = T>) -> Result<T, ProblemDetails> 
 
 /// Discards a rejected body. A client that is still sending when its connection closes would never
 /// see the error.
-pub(super) async fn drain(body: &mut Body) {
+async fn drain(body: &mut Body) {
     let read = async {
         let mut left = DRAINED_BYTES_MAX;
         while let Some(Ok(frame)) = body.frame().await {
@@ -139,4 +139,13 @@ pub(super) async fn drain(body: &mut Body) {
     };
     // Larger or slower bodies are cut off.
     let _ = timeout(Duration::from_millis(DRAINED_MS_MAX), read).await;
+}
+
+/// Like [`drain`], but does not delay the response. A connection with an unread body is closed, which
+/// would also fail the next request that the client has sent on it.
+pub(crate) fn drain_later(parts: &Parts, mut body: Body) {
+    // Reading would tell a client that waits for `100 Continue` to send the body.
+    if !body.is_end_stream() && !parts.headers.contains_key(EXPECT) {
+        tokio::spawn(async move { drain(&mut body).await });
+    }
 }

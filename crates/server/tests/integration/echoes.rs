@@ -213,13 +213,8 @@ fn request(url: &str, case: &Case) -> Request<Body> {
 
 /// Returns the status, and the headers and body. Of a stream it reads the first frame.
 async fn send(client: &HttpClient, url: &str, case: &Case) -> (u16, String) {
-    let response = loop {
-        match client.request(request(url, case)).await {
-            // A login stops reading a long body and closes the connection, which can hide its response.
-            Err(_) if case.method == "POST" && case.target.starts_with("/v1/session") => {}
-            response => break response.unwrap_or_else(|error| panic!("{case:?}: {error:?}")),
-        }
-    };
+    let response = client.request(request(url, case)).await;
+    let response = response.unwrap_or_else(|error| panic!("{case:?}: {error:?}"));
     let (parts, mut frames) = response.into_parts();
     let mut text = format!("{:?}", parts.headers);
     let is_stream = text.contains("text/event-stream");

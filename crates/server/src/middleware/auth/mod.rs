@@ -17,7 +17,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use fermata_api::auth::{AuthStatus, Denial};
 use fermata_api::excerpt::excerpt;
-use http::header::{EXPECT, ORIGIN};
+use http::header::ORIGIN;
 use http::request::Parts;
 use http::{HeaderMap, Method};
 
@@ -25,7 +25,7 @@ use self::policy::Access;
 use crate::config::PublicUrl;
 use crate::convert::keys;
 use crate::middleware::Continuation;
-use crate::middleware::load_shedding::drain;
+use crate::middleware::load_shedding::drain_later;
 use crate::protocol::deferred::Deferred;
 use crate::protocol::extract::header_text;
 use crate::protocol::principal::Principal;
@@ -70,11 +70,7 @@ pub(crate) async fn guard(
 
 /// Responds to a request whose body has not been read.
 pub(crate) fn reject(app: &AppState, request: BoxedRequest<Body>, error: ApiError) -> Response {
-    let BoxedRequest { parts, mut body } = request;
-    // Reading would tell a client that waits for `100 Continue` to send the body.
-    if !parts.headers.contains_key(EXPECT) {
-        tokio::spawn(async move { drain(&mut body).await });
-    }
+    drain_later(&request.parts, request.body);
     rejection(app, error)
 }
 

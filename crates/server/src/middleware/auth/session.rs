@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use cookie::{Cookie, SameSite};
@@ -16,12 +16,14 @@ use fermata_pool::session::Session;
 use http::header::{ORIGIN, SET_COOKIE};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
+use http_body_util::{BodyExt, Limited};
 use tokio::time::timeout;
 
 use super::{credentials, token};
 use crate::config::OverTls;
 use crate::convert::{keys, to_api};
 use crate::handlers::keys::no_store;
+use crate::middleware::load_shedding::drain_later;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
@@ -46,7 +48,7 @@ pub(crate) async fn login(
     parts: Parts,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let login = read_login(body).await.ok_or_else(|| {
+    let login = read_login(&parts, body).await.ok_or_else(|| {
         // A parser's message could quote the key.
         let detail =
             format!(
@@ -92,9 +94,14 @@ fn duration_s(given: Option<u64>, role: Role) -> Result<u64, ProblemDetails> {
     Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("duration_s"))
 }
 
-async fn read_login(body: Body) -> Option<LoginRequest> {
-    let bytes = timeout(LOGIN_TIMEOUT, to_bytes(body, LOGIN_BYTES_MAX)).await;
-    serde_json::from_slice(&bytes.ok()?.ok()?).ok()
+async fn read_login(parts: &Parts, mut body: Body) -> Option<LoginRequest> {
+    let read = timeout(
+        LOGIN_TIMEOUT,
+        Limited::new(&mut body, LOGIN_BYTES_MAX).collect(),
+    )
+    .await;
+    drain_later(parts, body);
+    serde_json::from_slice(&read.ok()?.ok()?.to_bytes()).ok()
 }
 
 /// The cookie has no `Path`, so the browser uses `PREFIX/v1`, whatever prefix a proxy adds.

@@ -6,6 +6,8 @@ use fermata_pool::session::ENDED_SESSIONS_MAX;
 use fermata_server::member::{FORMAT_LATEST, UpgradePolicy};
 use http::Method;
 use http_body_util::BodyExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::*;
@@ -164,4 +166,26 @@ async fn only_viewers_get_long_sessions_and_none_outlasts_its_key() {
         let expires_at = response.json()["expires_at"].as_str().unwrap().to_owned();
         assert!((before..after).contains(&expires_at), "{expires_at}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn oversized_login_leaves_its_connection_usable() {
+    let node = secured().await;
+    let mut stream = TcpStream::connect(node.url.trim_start_matches("http://"))
+        .await
+        .unwrap();
+    let body = "z".repeat(1 << 20);
+    let requests = format!(
+        "POST /v1/session HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\n\r\n{body}\
+         GET /v1/session HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n",
+        body.len()
+    );
+    stream.write_all(requests.as_bytes()).await.unwrap();
+    let mut responses = String::new();
+    timeout(TIMEOUT, stream.read_to_string(&mut responses))
+        .await
+        .unwrap()
+        .unwrap();
+    let statuses = responses.split("HTTP/1.1 ").skip(1).map(|rest| &rest[..3]);
+    assert_eq!(Vec::from_iter(statuses), ["400", "200"]);
 }
