@@ -1,6 +1,6 @@
 // Passes the launches and immediate takes of one tick to the worker as one operation each, since an
 // operation costs several times as much as a call in it.
-import type { Outcomes } from "./protocol";
+import type { ErrorData, Outcomes } from "./protocol";
 import { begin, type Reply, unposted } from "./thread";
 
 /** The most takes that the cluster accepts as one. */
@@ -9,11 +9,15 @@ const COUNT_MAX = 1000;
 type Waiter<K extends keyof Outcomes> = (outcome: Outcomes[K]) => void;
 
 /** A failure of the whole operation goes to the calls that have no outcome yet. */
-function settle<K extends keyof Outcomes>(waiters: Waiter<K>[], reply: Reply): void {
+function settle<K extends keyof Outcomes>(
+  waiters: Waiter<K>[],
+  reply: Reply,
+  failed: (error: ErrorData) => Outcomes[K],
+): void {
   if (reply[0] === "settled") {
     for (let at = reply[2]; at < reply[3]; at++) waiters[at]!(reply[4] as Outcomes[K]);
   } else if (reply[0] === "error") {
-    for (const waiter of waiters) waiter({ error: reply[2] });
+    for (const waiter of waiters) waiter(failed(reply[2]));
   }
 }
 
@@ -45,7 +49,9 @@ class Launches {
   readonly #waiters: Waiter<"submit">[] = [];
 
   constructor(settings: string) {
-    begin(settings, "submit", [this.#bodies], undefined, (reply) => settle(this.#waiters, reply));
+    begin(settings, "submit", [this.#bodies], undefined, (reply) =>
+      settle(this.#waiters, reply, (error) => ({ error })),
+    );
   }
 
   add(body: string): Promise<Outcomes["submit"]> {
@@ -67,7 +73,7 @@ class Takes {
     begin(settings, "tryTake", [path, this.#bodies, this.#counts], signal, (reply) => {
       // The worker numbers the calls group by group.
       if (waiters.length === 0) for (const group of this.#groups) waiters.push(...group);
-      settle(waiters, reply);
+      settle(waiters, reply, (error) => [error]);
     });
   }
 

@@ -63,14 +63,15 @@ export class Permit {
     return Permit.#granted(origin, borrower?.acquire(signal, launch) ?? launch(signal));
   }
 
-  static async #granted(origin: Origin, grant: Promise<Grant>): Promise<Permit> {
-    const permit = new Permit(
-      origin,
-      await grant.catch((error) => {
-        origin.session.failOpen(error, origin.demand.quota);
-        return { id: randomUUID() };
-      }),
-    );
+  static async #granted(origin: Origin, requested: Promise<Grant>): Promise<Permit> {
+    let grant: Grant;
+    try {
+      grant = await requested;
+    } catch (error) {
+      origin.session.failOpen(error, origin.demand.quota);
+      grant = [randomUUID()];
+    }
+    const permit = new Permit(origin, grant);
     // The caller gave up, or the permit was lost, while the grant was on its way.
     permit.#checkLease();
     if (permit.#controller?.signal.aborted) {
@@ -80,11 +81,11 @@ export class Permit {
     return permit;
   }
 
-  private constructor(origin: Origin, grant: Grant) {
-    this.id = grant.id;
-    this.fencingToken = grant.fencingToken;
+  private constructor(origin: Origin, [id, token, validUntil, warnings]: Grant) {
+    this.id = id;
+    this.fencingToken = token && { index: token[0], ordinal: token[1] };
     this.#origin = origin;
-    this.#validUntil = grant.validUntil;
+    this.#validUntil = validUntil;
     const { signal } = origin;
     this.#unfollow = signal && onAbort(signal, () => this.#abort(signal.reason));
     holders.set(origin.lease, {
@@ -95,7 +96,7 @@ export class Permit {
         return { ...this.#report };
       },
     });
-    for (const warning of grant.warnings ?? []) origin.session.warnRarely(warning);
+    for (const warning of warnings ?? []) origin.session.warnRarely(warning);
   }
 
   /**
@@ -170,13 +171,13 @@ export class Permit {
 
   #free(): Promise<void> {
     const { session, lease, borrower } = this.#origin;
+    const finish = (warning: string | undefined) => {
+      borrower?.giveBack();
+      if (warning) session.warn(`releasing permit ${this.id}: ${warning}`);
+    };
     return session
       .release(lease, this.#detach())
-      .catch((error: Error) => error.message)
-      .then((warning) => {
-        borrower?.giveBack();
-        if (warning) session.warn(`releasing permit ${this.id}: ${warning}`);
-      });
+      .then(finish, (error: Error) => finish(error.message));
   }
 
   /**

@@ -98,13 +98,13 @@ export interface PermitDemand extends Demand {
 /** A slot of shared memory with a time, which a blocked thread can read. */
 export type SharedTime = [page: BigInt64Array, slot: number];
 
-export interface Grant {
-  id: string;
-  fencingToken?: FencingToken;
-  validUntil?: SharedTime;
+export type Grant = [
+  id: string,
+  fencingToken?: [index: number, ordinal: number],
+  validUntil?: SharedTime,
   /** Where the quota counts what its preset cannot. */
-  warnings?: string[];
-}
+  warnings?: string[],
+];
 
 /** How the work under a permit ended. */
 export interface Report {
@@ -136,7 +136,10 @@ export interface Operations {
 export interface Outcomes {
   /** Only the state, if the launch says all the rest. */
   submit: JobState | JobView | Failed;
-  tryTake: Partial<Failed> & { rate?: TightestRate };
+  tryTake: [
+    error?: ErrorData,
+    rate?: [unit: string, limit: number, remaining: number, resetAfterMs?: number],
+  ];
 }
 
 /** The rate that takes like the last one would use up first. */

@@ -105,7 +105,7 @@ export class Quota {
   async take(options: TakeOptions = {}): Promise<void> {
     const demand = this.#demand(options);
     if (!demand.waits) {
-      const { error } = await this.#takeNow(demand, options.signal);
+      const [error] = await this.#takeNow(demand, options.signal);
       const denial = error && this.#denial(error, options.signal);
       if (denial) throw decodeError(denial);
       return;
@@ -119,17 +119,12 @@ export class Quota {
    * `if (await quota.tryTake())` is always true.
    */
   async tryTake(options: Omit<TakeOptions, "timeoutMs"> = {}): Promise<TakeResult> {
-    const { error, rate } = await this.#takeNow(this.#demand(options, TRY_OPTIONS), options.signal);
+    const [error, rate] = await this.#takeNow(this.#demand(options, TRY_OPTIONS), options.signal);
     const denial = error && this.#denial(error, options.signal);
     const result: TakeResult = denial
       ? { ok: false, retryAfterMs: denial.retryAfterMs }
       : { ok: true };
-    if (rate) {
-      result.remaining = rate.remaining;
-      result.limit = rate.limit;
-      result.unit = rate.unit;
-      result.resetAfterMs = rate.resets_in_ms;
-    }
+    if (rate) [result.unit, result.limit, result.remaining, result.resetAfterMs] = rate;
     return result;
   }
 
@@ -173,7 +168,8 @@ export class Quota {
     if (!this.#session.declared.has(this.name)) return take();
     const takeOrThrow = async () => {
       const outcome = await take();
-      if (outcome.error?.code === "unknown_pool") throw decodeError(outcome.error);
+      const [error] = outcome;
+      if (error?.code === "unknown_pool") throw decodeError(error);
       return outcome;
     };
     return this.#session.declared.withQuota(this.name, takeOrThrow);

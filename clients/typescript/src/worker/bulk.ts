@@ -76,9 +76,9 @@ export function tryTake(
     const send = (body: string, from: number, to: number, isRest = false) => {
       const onAnswer = (answer: Answer) => {
         const granted = grantedOf(answer, to - from);
-        const { status, rate } = answer;
-        if (granted === 0) return settle(from, to, { error: rejection(status, answer.body), rate });
-        settle(from, from + granted, { rate });
+        const rate = rateOf(answer);
+        if (granted === 0) return settle(from, to, [rejection(answer.status, answer.body), rate]);
+        settle(from, from + granted, [undefined, rate]);
         // The others ask again, to get their denial. Against a rate that keeps refilling, a group
         // would in effect wait, so the third round is one of single takes.
         const rest = from + granted;
@@ -87,12 +87,16 @@ export function tryTake(
       };
       cluster.calls.add(keyed(path, withCount(body, to - from)), options, onAnswer, (error) => {
         cluster.outage?.callFailed(error);
-        settle(from, to, { error: encodeError(error) });
+        settle(from, to, [encodeError(error)]);
       });
     };
     let from = 0;
     bodies.forEach((body, at) => send(body, from, (from += counts[at]!)));
   });
+}
+
+function rateOf({ rate }: Answer): Outcomes["tryTake"][1] {
+  return rate && [rate.unit, rate.limit, rate.remaining, rate.resets_in_ms];
 }
 
 function withCount(body: string, count: number): string {

@@ -4,6 +4,7 @@ import http from "node:http";
 import https from "node:https";
 import type { Socket } from "node:net";
 import { createSecureContext, type TLSSocket } from "node:tls";
+import { urlToHttpOptions } from "node:url";
 import { parseJson } from "../json";
 import type { Signal } from "./signal";
 import { TIMED_OUT } from "./tasks";
@@ -37,22 +38,38 @@ export class HandshakeError extends Error {}
 export class Http {
   readonly #plain = new http.Agent({ keepAlive: true, timeout: IDLE_MS });
   readonly #tls: https.Agent;
+  #last: { base: string; options: http.RequestOptions } | undefined;
 
   constructor(caCert: string | undefined) {
     const secureContext = caCert ? createSecureContext({ ca: readFileSync(caCert) }) : undefined;
     this.#tls = new https.Agent({ keepAlive: true, timeout: IDLE_MS, secureContext });
   }
 
+  /** Remembers the last URL, since nearly all requests go to the leader. */
+  #parse(base: string): http.RequestOptions {
+    if (this.#last?.base !== base) {
+      const url = new URL(base);
+      this.#last = {
+        base,
+        options: { ...urlToHttpOptions(url), path: url.pathname.replace(/\/$/, "") },
+      };
+    }
+    return this.#last.options;
+  }
+
   exchange(base: string, exchange: Exchange): Promise<HttpResponse> {
     const { method, path, headers, body, signal, onSent } = exchange;
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
-      const url = new URL(base);
-      const isTls = url.protocol === "https:";
-      const request = (isTls ? https : http).request(url, {
+      const { protocol, hostname, port, auth, path: prefix } = this.#parse(base);
+      const isTls = protocol === "https:";
+      const request = (isTls ? https : http).request({
+        hostname,
+        port,
+        auth,
         method,
         // Not part of the URL, which would resolve a name such as "..".
-        path: url.pathname.replace(/\/$/, "") + path,
+        path: prefix + path,
         headers: Object.fromEntries(Object.entries(headers).filter(([, value]) => value)),
         agent: isTls ? this.#tls : this.#plain,
       });

@@ -6,7 +6,8 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ApiError, messageOf, QueueFull, QuotaTimeout, Unavailable } from "../errors";
-import { decodeError, type Grant, type JobView, type PermitDemand, type Report } from "../protocol";
+import { decodeError } from "../protocol";
+import type { Cost, Grant, JobView, PermitDemand, PresetCost, Report } from "../protocol";
 import { now } from "../time";
 import { bodyOf, rejection } from "./answer";
 import type { Delivery } from "./batcher";
@@ -29,6 +30,13 @@ const RELAUNCH_PAUSE_MS = 250;
 /** How long a caller waits for its release, which then goes on in the background. */
 const RELEASE_WAIT_MS = 3000;
 const UNEXPLAINED_REASONS = ["cancelled", "lease_expired"];
+/** What the launches of all permits share, as JSON without the braces. */
+const PERMIT_FIELDS = JSON.stringify({
+  executor: "caller",
+  confirm: true,
+  // No one would run a retry that the job inherits from the cluster's settings.
+  limits: [{ type: "retry", amount: 0, duration: 0 }],
+}).slice(1, -1);
 
 /** One job. Every repeat of its launch must have the same body. */
 interface Launch extends Delivery {
@@ -42,6 +50,11 @@ interface Launch extends Delivery {
   mayQueue: boolean;
   /** The job as it was granted. */
   job?: JobView;
+}
+
+interface FittedCost {
+  cost?: Cost;
+  warnings?: string[];
 }
 
 export class Lease {
@@ -180,7 +193,10 @@ export class Lease {
   ): Promise<Grant> {
     const { quota, estimate } = this.#demand;
     for (let hasRefitted = false; ;) {
-      const launch = (this.#launch ??= await this.#prepare(mayQueue));
+      const launch = (this.#launch ??= this.#prepare(
+        mayQueue,
+        estimate && (await this.#fit(estimate)),
+      ));
       let job;
       try {
         job = await this.#poll(launch, signal, began, onQueued);
@@ -206,7 +222,8 @@ export class Lease {
       } else if (job.state === "active" && launch.renewal.isFresh) {
         launch.job = job;
         const validUntil = launch.renewal.hold(job.attempt, this.#holder);
-        return { id: job.id, fencingToken: job.start_index, validUntil, warnings: launch.warnings };
+        const token = job.start_index;
+        return [job.id, token && [token.index, token.ordinal], validUntil, launch.warnings];
       }
     }
   }
@@ -250,34 +267,30 @@ export class Lease {
     return started.finally(abortIfTooLate(this.#cluster, id, deadline, signal));
   }
 
-  async #prepare(mayQueue: boolean): Promise<Launch> {
-    const { quota, tenant, priority, deadline, leaseS, estimate, borrows } = this.#demand;
-    let { cost } = this.#demand;
-    let warnings;
-    if (estimate) {
-      const adjust = fit.bind(undefined, estimate, this.#demand);
-      const definition = await this.#cluster.definitions.current(quota, estimate, adjust);
-      cost = definition ? adjust(definition) : estimate.units;
-      warnings = definition && checkUnits(quota, estimate, definition);
-    }
+  async #fit(estimate: PresetCost): Promise<FittedCost> {
+    const { quota } = this.#demand;
+    const adjust = fit.bind(undefined, estimate, this.#demand);
+    const definition = await this.#cluster.definitions.current(quota, estimate, adjust);
+    if (!definition) return { cost: estimate.units };
+    return { cost: adjust(definition), warnings: checkUnits(quota, estimate, definition) };
+  }
+
+  #prepare(mayQueue: boolean, { cost, warnings }: FittedCost = this.#demand): Launch {
+    const { quota, tenant, priority, deadline, leaseS, borrows } = this.#demand;
     const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - now()) / 1000)) : 0;
     const expiresAt = now() + timeoutS * 1000;
     const isExplained = timeoutS > 0 && expiresAt < deadline + ROUNDING_MS_MAX;
     const id = randomUUID();
-    const body = JSON.stringify({
-      id,
+    const fields = JSON.stringify({
       quota,
       tenant,
       priority,
       cost,
-      executor: "caller",
-      confirm: true,
       borrows,
       lease_s: leaseS,
       queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
-      // No one would run a retry that the job inherits from the cluster's settings.
-      limits: [{ type: "retry", amount: 0, duration: 0 }],
     });
+    const body = `{"id":"${id}",${PERMIT_FIELDS},${fields.slice(1)}`;
     const renewal = new Renewal(this.#cluster, id, leaseS * 1000);
     const completion = new Completion(this.#cluster, id, quota, leaseS);
     const explainedBy = isExplained ? expiresAt + EXPLANATION_MS : undefined;

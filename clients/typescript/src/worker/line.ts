@@ -247,4 +247,4 @@ function include<T>(set: Set<T>, item: T, isIncluded: boolean): void {
 
 /** Takes and borrowers need no slot, so they do not wait behind permits. */
 export const groupOf = (kind: "permit" | "borrower" | "take", { tenant, priority }: Demand) =>
-  JSON.stringify([kind, tenant, priority]);
+  `${kind} ${priority ?? ""} ${tenant ?? ""}`;
