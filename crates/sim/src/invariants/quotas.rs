@@ -12,9 +12,12 @@ use std::collections::BTreeMap;
 pub(super) fn check(observed: &mut Observations) {
     observed.quotas.quotas = expected_quotas();
     observed.quotas.starts = starts(observed);
+    let own_starts = observed.quotas.starts.len();
     add_other_turns(observed);
     let since_us = observed.backfills_since_us.unwrap_or(i64::MAX);
-    let report = quota::check_with_backfilling(&observed.quotas, since_us);
+    let mut report = quota::check_with_backfilling(&observed.quotas, since_us);
+    // The added starts must not help to reach the minimum of starts.
+    report.counts.starts -= (observed.quotas.starts.len() - own_starts) as u64;
     observed.coverage.add(&report.counts);
     for violation in report.violations {
         observed.violate(violation.to_string());
