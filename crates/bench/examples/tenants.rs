@@ -163,12 +163,12 @@ fn main() {
             [&mut few, &mut many].map(|bench| bench.apply(vec![command.clone()]).as_micros());
         println!("{what}: {few_us} us with {FEW} tenants, {many_us} us with {MANY}");
     }
-    let upkeep = Vec::from_iter(std::iter::from_fn(|| {
-        many.pool.has_upkeep().then(|| many.apply(Vec::new()))
+    let maintenance = Vec::from_iter(std::iter::from_fn(|| {
+        many.pool.has_maintenance().then(|| many.apply(Vec::new()))
     }));
-    let longest = upkeep.iter().max().map_or(0, Duration::as_micros);
+    let longest = maintenance.iter().max().map_or(0, Duration::as_micros);
     println!(
         "freeing the rows: {} entries, the longest {longest} us",
-        upkeep.len()
+        maintenance.len()
     );
 }

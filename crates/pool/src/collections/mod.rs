@@ -1,8 +1,8 @@
 //! Containers and hashing that know nothing about jobs.
 
 pub(crate) mod digest;
-pub(crate) mod lent_names;
 pub(crate) mod min_tree;
+pub(crate) mod name_arena;
 pub(crate) mod number_index;
 pub(crate) mod paged;
 pub(crate) mod prefixed;

@@ -1,7 +1,8 @@
-//! A hash index that takes eight bytes for each row, for tables whose rows are too small for more.
+//! A hash index of numbered rows, which takes eight bytes for each.
 //!
 //! It is sharded, so that a resize moves thousands of entries instead of millions. It cannot be
-//! iterated, so its order affects nothing.
+//! iterated, so its order affects nothing. The hash is not collision resistant, so clients that may
+//! write are trusted not to craft collisions.
 
 use super::steps::count;
 use alloc::vec::Vec;

@@ -37,7 +37,7 @@ impl Pool {
                 self.take_over(entry, &mut context);
             }
             let outcomes = self.execute_all(&entry.commands, &mut context);
-            self.compact_tenants();
+            self.pack_tenants();
             self.evict();
             self.finish_history();
             if !self.is_partial && !self.totals_agree() {

@@ -7,7 +7,7 @@ use crate::model::time::{Calendar, Instant, Stamp};
 use crate::model::window::history::History;
 use crate::model::window::meter::{Charge, Meter};
 use crate::parts::gates::JobWindow;
-use crate::parts::windows::Reading;
+use crate::parts::windows::OpenWindow;
 
 /// The boundaries of a fixed window that are looked up. Later ones are extrapolated.
 const BOUNDARIES_MAX: u64 = 8;
@@ -21,7 +21,7 @@ pub(super) struct Supply<'a> {
     sizes: RateOverride,
     meter: Option<Meter>,
     /// Set if the window is in a tenant's row.
-    of_tenant: Option<Reading<'a>>,
+    of_tenant: Option<OpenWindow<'a>>,
     /// The settings in effect.
     pub(super) rate: Rate,
     /// When the override of the rate expires. The results ignore that.
@@ -94,7 +94,7 @@ impl<'a> Supply<'a> {
     fn history(&self) -> &History {
         self.of_tenant
             .as_ref()
-            .map_or(self.pool.windows.history(), Reading::history)
+            .map_or(self.pool.windows.history(), OpenWindow::history)
     }
 
     fn usable(&self, unused: Unused) -> u64 {

@@ -105,7 +105,7 @@ pub struct Job {
 
 impl End {
     /// The end of a row that is kept only to recognize a repeated request.
-    pub(crate) fn receipt(at: Instant) -> Box<End> {
+    pub(crate) fn immediate(at: Instant) -> Box<End> {
         Box::new(End {
             at,
             result: Ok(0),

@@ -322,7 +322,6 @@ pub fn validate(path: &str, limits: &[Limit]) -> Result<(), InvalidField> {
         return Err(InvalidField::new(path, format!("{count} limits"), allowed));
     }
     for (position, limit) in limits.iter().enumerate() {
-        let here = format!("{path}[{position}]");
         match &limit.kind {
             LimitKind::Job(job) => validate_job(job),
             LimitKind::Queue(queue) => within("amount", queue.amount, 0, AMOUNT_MAX),
@@ -335,7 +334,7 @@ pub fn validate(path: &str, limits: &[Limit]) -> Result<(), InvalidField> {
                 Ok(())
             }
         }
-        .map_err(|error| error.under(&here))?;
+        .map_err(|error| error.under(&format!("{path}[{position}]")))?;
         if limit.enabled {
             reject_duplicates(path, &limits[..position], position, limit)?;
         }

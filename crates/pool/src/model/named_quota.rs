@@ -9,7 +9,7 @@ use crate::model::job::ScopeNumber;
 use crate::model::limits::{
     AMOUNT_MAX, Align, DURATION_S_MAX, InvalidField, Style, validate_size, within,
 };
-use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::quota::{Cost, LaunchOptions, check_tenant_and_costs};
 use crate::model::rate::{Rate, saturate};
 use crate::model::validation::check_priority;
 use alloc::borrow::Cow;
@@ -387,6 +387,6 @@ impl QuotaUse {
             }
             None => {}
         }
-        self.options().check()
+        check_tenant_and_costs(self.tenant.as_deref(), &self.costs)
     }
 }

@@ -131,10 +131,7 @@ impl LaunchOptions {
     /// # Errors
     /// Returns the first invalid field.
     pub fn check(&self) -> Result<(), InvalidField> {
-        if let Some(tenant) = &self.tenant {
-            check_key("tenant", tenant)?;
-        }
-        check_costs(&self.costs, 1)
+        check_tenant_and_costs(self.tenant.as_deref(), &self.costs)
     }
 }
 
@@ -185,6 +182,16 @@ impl Take {
 pub fn check_backoff(scope: &str, for_s: u64) -> Result<(), InvalidField> {
     check_scope_name("id", scope)?;
     within("for_s", for_s, 1, LONG_BACKOFF_S_MAX)
+}
+
+pub(crate) fn check_tenant_and_costs(
+    tenant: Option<&str>,
+    costs: &[Cost],
+) -> Result<(), InvalidField> {
+    if let Some(tenant) = tenant {
+        check_key("tenant", tenant)?;
+    }
+    check_costs(costs, 1)
 }
 
 fn check_costs(costs: &[Cost], least: u64) -> Result<(), InvalidField> {

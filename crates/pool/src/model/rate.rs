@@ -29,12 +29,6 @@ pub(crate) struct RateOverride {
     is_large: bool,
 }
 
-pub(crate) const NO_OVERRIDE: RateOverride = RateOverride {
-    count: None,
-    window_s: None,
-    is_large: false,
-};
-
 /// Narrows a number to 32 bits, saturating.
 pub(crate) fn saturate(number: u64) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)

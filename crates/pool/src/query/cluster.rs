@@ -55,8 +55,8 @@ impl Pool {
     /// Whether tenants are being migrated, removed after a reset, or adjusted to many edits. Each entry
     /// does a bounded part of that (S120).
     #[must_use]
-    pub fn has_upkeep(&self) -> bool {
-        self.windows.has_urgent_upkeep()
+    pub fn has_maintenance(&self) -> bool {
+        self.windows.has_urgent_maintenance()
     }
 
     /// The format version of the state and its rules. It starts at

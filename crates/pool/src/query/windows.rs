@@ -4,11 +4,11 @@ use crate::engine::Pool;
 use crate::model::job::ScopeNumber;
 use crate::model::rate::saturate;
 use crate::model::time::Instant;
-use crate::parts::windows::Reading;
+use crate::parts::windows::OpenWindow;
 use crate::query::pools::WindowView;
 use alloc::borrow::Cow;
 
-fn view_of<'a>(name: &'a str, window: &Reading<'_>, at: Instant) -> Option<WindowView<'a>> {
+fn view_of<'a>(name: &'a str, window: &OpenWindow<'_>, at: Instant) -> Option<WindowView<'a>> {
     let shown = window.meter.summary(window.sizes, at, window.history())?;
     Some(WindowView {
         name,

@@ -20,7 +20,7 @@ pub(super) fn next_entry(pool: &Pool) -> Option<Instant> {
 }
 
 fn next_sweep(pool: &Pool) -> Option<Instant> {
-    if pool.has_upkeep() {
+    if pool.has_maintenance() {
         return Some(pool.stamp().at);
     }
     let memory = pool.memory();

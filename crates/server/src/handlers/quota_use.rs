@@ -145,29 +145,24 @@ pub(super) struct SharedUse {
     pub(super) request: QuotaUse,
     is_ruled_out: bool,
     denial: OnceLock<Arc<ProblemDetails>>,
-    /// Also has the time at which it was read.
-    tightest_rate: OnceLock<Option<(RateLeft, Instant)>>,
+    tightest_rate: OnceLock<Option<RateLeft>>,
 }
 
 impl SharedUse {
     /// Only a take that does not wait reports what is left.
-    pub(super) fn tightest_rate(&self, app: &AppState) -> Option<TightestRate<'_>> {
+    pub(super) fn tightest_rate(&self, app: &AppState, at: Instant) -> Option<TightestRate<'_>> {
         let request = &self.request;
         if request.is_charge || request.timeout_s > 0 {
             return None;
         }
-        let read = || {
-            let at = app.replica.now();
-            Some((
-                app.replica
-                    .read(|pool| pool.scarcest_rate(request, at, &app.calendar()))?,
-                at,
-            ))
-        };
-        let (rate, at) = self.tightest_rate.get_or_init(read).as_ref()?;
+        let read = |pool: &Pool| pool.scarcest_rate(request, at, &app.calendar());
+        let rate = self
+            .tightest_rate
+            .get_or_init(|| app.replica.read(read))
+            .as_ref()?;
         let mut shown = TightestRate::default();
         (shown.unit, shown.limit, shown.remaining) = (&rate.unit, rate.limit, rate.remaining);
-        shown.resets_in_ms = rate.full_at.map(|end| to_api::millis_until(end, *at));
+        shown.resets_in_ms = rate.full_at.map(|end| to_api::millis_until(end, at));
         Some(shown)
     }
 

@@ -97,7 +97,7 @@ impl Pool {
         };
         let mut job = Job::new(&submission.launch.id, spec, fingerprint, self.now());
         job.parent = submission.launch.parent.clone().map(Box::new);
-        job.state = State::Ended(End::receipt(self.now()));
+        job.state = State::Ended(End::immediate(self.now()));
         let new = NewJob {
             job,
             owner,

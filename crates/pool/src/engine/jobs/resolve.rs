@@ -13,6 +13,7 @@ use crate::model::queue_order::order;
 use crate::model::quota::LaunchOptions;
 use crate::model::submission::Submission;
 use crate::parts::gates::Applicant;
+use crate::parts::waiters::Decision;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -156,7 +157,10 @@ impl Pool {
             .check(settings.params_bytes_max)
             .and_then(|()| submission.check_attributes())
             .map_err(Refusal::Invalid)?;
-        self.jobs.check_cluster_room(&self.header)?;
+        let is_full = self.jobs.check_cluster_room(&self.header).is_err();
+        if is_full && !self.may_use_headroom(submission) {
+            return Err(Refusal::ClusterFull);
+        }
         let definition = self.definition_of(launch, pending)?;
         if definition.is_workflow() && launch.executor == Some(Executor::Server) {
             let allowed = "`caller` or no value, because a workflow is executed by its caller";
@@ -186,7 +190,28 @@ impl Pool {
                 "confirm", true, allowed,
             )));
         }
+        if is_full && self.would_queue(submission, &definition)? {
+            return Err(Refusal::ClusterFull);
+        }
         Ok(definition)
+    }
+
+    fn may_use_headroom(&self, submission: &Submission<'_>) -> bool {
+        let is_permit = submission.attributes.contains(&Attribute::Confirm);
+        is_permit
+            && submission.launch.delay_s.unwrap_or(0) == 0
+            && self.jobs.has_permit_headroom(&self.header)
+    }
+
+    fn would_queue(
+        &self,
+        submission: &Submission<'_>,
+        definition: &Definition<'_>,
+    ) -> Result<bool, Refusal> {
+        let permit = self.applicant_for(submission, &self.resolve_checked(submission, definition)?);
+        // The log position only matters for the choice of a server, and a permit has none.
+        let decision = self.waiters_view().decide_now(&permit, 0);
+        Ok(matches!(decision, Decision::Queue(_)))
     }
 
     /// Resolves a launch against the current definitions and the `pending` launches before it.

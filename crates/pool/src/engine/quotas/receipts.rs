@@ -4,7 +4,7 @@ use crate::collections::digest::hash_of;
 use crate::engine::Pool;
 use crate::engine::access::derived_ids::shared_form;
 use crate::engine::context::ApplyContext;
-use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::attribute::Attribute;
 use crate::model::named_quota::QuotaUse;
 use crate::model::outcome::{JobOutcome, JobStatus, Move, Outcome, Refusal};
 use crate::model::receipt::{Receipt, ReceiptKey};
@@ -61,10 +61,7 @@ impl Pool {
     /// `sender` has the request's [`Attribute::Key`], if any (S114, S119).
     #[must_use]
     pub fn takes_granted_to(&self, id: &str, sender: &[Attribute]) -> Option<u32> {
-        let of_job = || {
-            let job = self.jobs.holder_of_id(id, &self.header)?;
-            find_attribute!(self.jobs.attributes(job), Takes).copied()
-        };
+        let of_job = || self.granted(self.jobs.holder_of_id(id, &self.header)?);
         self.receipt_of(id, sender)
             .map(|receipt| receipt.granted)
             .or_else(of_job)

@@ -105,7 +105,7 @@ impl Pool {
                 ..self.charge(scope, &charge)
             });
         }
-        self.windows.propose_compaction(quota, tenant);
+        self.windows.mark_for_packing(quota, tenant);
         tickets
     }
 
@@ -138,7 +138,7 @@ impl Pool {
         if self.windows.has_tenant_scopes()
             && let Some((stored, tenant)) = self.quota_and_tenant(job, pool)
         {
-            self.windows.propose_compaction(&stored.quota.name, &tenant);
+            self.windows.mark_for_packing(&stored.quota.name, &tenant);
         }
     }
 
@@ -153,9 +153,9 @@ impl Pool {
         }
     }
 
-    /// Ends an entry by compacting the tenants that no longer need their scopes.
-    pub(crate) fn compact_tenants(&mut self) {
-        while let Some((quota, tenant)) = self.windows.next_to_compact() {
+    /// Ends an entry by packing the tenants that no longer need their scopes.
+    pub(crate) fn pack_tenants(&mut self) {
+        while let Some((quota, tenant)) = self.windows.next_to_pack() {
             let pool = self.definitions.pool_of_quota(&quota);
             let waits = || pool.is_some_and(|pool| self.is_waiting(pool, &Arc::from(&*tenant)));
             if !self.features().compacts_tenants() || self.is_partial || waits() {
@@ -163,7 +163,7 @@ impl Pool {
             }
             for scope in self
                 .windows
-                .compact(&quota, &tenant, self.header.now())
+                .pack(&quota, &tenant, self.header.now())
                 .unwrap_or_default()
             {
                 self.scheduler().drop_unused_scope(scope);

@@ -147,7 +147,7 @@ impl Pool {
         } else {
             // Joining the pool and leaving it again would give the same row, at twice the cost.
             job.log(self.now(), Note::Ended);
-            job.state = State::Ended(End::receipt(self.now()));
+            job.state = State::Ended(End::immediate(self.now()));
         }
         let new = NewJob {
             job,
@@ -176,7 +176,7 @@ impl Pool {
         self.takes_granted_to(id, &[])
     }
 
-    fn granted(&self, job: JobNumber) -> Option<u32> {
+    pub(super) fn granted(&self, job: JobNumber) -> Option<u32> {
         find_attribute!(self.jobs.attributes(job), Takes).copied()
     }
 

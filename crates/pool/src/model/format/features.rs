@@ -209,4 +209,14 @@ impl Features {
     pub(crate) fn compacts_tenants(self) -> bool {
         self.format >= COMPACT_TENANTS
     }
+
+    /// The usage history tracks more tenants of a period while it has room (S104).
+    pub(crate) fn tracks_more_tenants(self) -> bool {
+        self.format >= COMPACT_TENANTS
+    }
+
+    /// A permit that does not wait is accepted while other jobs fill the memory budget (S123).
+    pub(crate) fn has_permit_headroom(self) -> bool {
+        self.format >= RECEIPTS
+    }
 }

@@ -9,7 +9,7 @@ use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::parts::gates::Gates;
 use crate::parts::gates::applicant::Applicant;
-use crate::parts::windows::{Reading, Tenant};
+use crate::parts::windows::{OpenWindow, Tenant};
 use crate::schema::header::StoredQuota;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -154,7 +154,7 @@ impl<'a> Gates<'a> {
     }
 
     /// The open window of the need's rate.
-    pub(crate) fn read(self, need: &Need<'a>, at: Instant) -> Option<Reading<'a>> {
+    pub(crate) fn read(self, need: &Need<'a>, at: Instant) -> Option<OpenWindow<'a>> {
         match need.row {
             Some(row) => row.read(|rate| rate.has_window_of(need.rate), at),
             None => self.windows.read(need.scope?, at),

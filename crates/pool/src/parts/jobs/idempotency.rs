@@ -85,8 +85,8 @@ impl Jobs {
         if self.job_behind(row) != Some(row) || self.row_with_id(&renamed).is_some() {
             return self.evict(row);
         }
-        self.job_ids.remove(hash_of(id), row);
-        self.job_ids.insert(hash_of(&*renamed), row);
+        self.job_ids.remove(hash_of(id), row.0);
+        self.job_ids.insert(hash_of(&*renamed), row.0);
         self.tables.jobs.change(&row, |job| job.id = renamed.into());
     }
 }

@@ -87,7 +87,7 @@ impl Jobs {
         let Some(job) = self.tables.jobs.get(&number).required() else {
             return;
         };
-        self.job_ids.insert(hash_of(&*job.id), number);
+        self.job_ids.insert(hash_of(&*job.id), number.0);
         let tenant = job.current().and_then(|_| self.slot_tenant(number));
         self.states
             .update(number, Placement::default(), Placement::of(job), tenant);

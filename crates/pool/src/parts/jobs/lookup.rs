@@ -70,8 +70,8 @@ impl Jobs {
     }
 
     pub(crate) fn row_with_id(&self, id: &str) -> Option<JobNumber> {
-        let predicate = |number| self.get(number).is_some_and(|job| &*job.id == id);
-        self.job_ids.find(hash_of(id), predicate)
+        let mut rows = self.job_ids.candidates(hash_of(id)).map(JobNumber);
+        rows.find(|row| self.get(*row).is_some_and(|job| &*job.id == id))
     }
 
     pub(crate) fn interned(&self, job: &Job) -> Arc<InternedSpec> {

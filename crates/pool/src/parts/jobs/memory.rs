@@ -5,8 +5,8 @@ use crate::model::format::Features;
 use crate::model::job::{JobNumber, State};
 use crate::model::limits::within;
 use crate::model::memory::{
-    BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, MemoryUsage, attributes_bytes,
-    job_bytes, options_bytes,
+    BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, MemoryUsage, PERMIT_HEADROOM_DIVISOR,
+    attributes_bytes, job_bytes, options_bytes,
 };
 use crate::model::outcome::{Outcome, Refusal};
 use crate::parts::jobs::Jobs;
@@ -85,6 +85,15 @@ impl Jobs {
         } else {
             Ok(())
         }
+    }
+
+    /// Whether there is room for a permit that does not wait, which may exceed the budget a little.
+    pub(crate) fn has_permit_headroom(&self, header: &Header) -> bool {
+        let features = header.features();
+        let fits = |budget| self.sizes.unfinished.bytes < budget + budget / PERMIT_HEADROOM_DIVISOR;
+        features.has_permit_headroom()
+            && header.unfinished < u64::from(header.settings.unfinished_max)
+            && self.budget_for_jobs(features).is_some_and(fits)
     }
 
     /// Whether launches must be rejected, because eviction cannot make room.

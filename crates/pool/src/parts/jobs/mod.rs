@@ -27,12 +27,12 @@ mod tables;
 mod tests;
 mod transitions;
 
+use crate::collections::number_index::NumberIndex;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
 use crate::model::job::{JobNumber, State};
 use crate::parts::jobs::index::finished::{Finished, FinishedGroups};
 use crate::parts::jobs::index::interner::Interner;
-use crate::parts::jobs::index::job_ids::JobIds;
 use crate::parts::jobs::index::listing::{Listing, OpenFailures};
 use crate::parts::jobs::index::sizes::Sizes;
 use crate::parts::jobs::index::states::{Placement, StateIndex};
@@ -64,7 +64,7 @@ pub(crate) use transitions::Released;
 #[derive(Debug, Default)]
 pub(crate) struct Jobs {
     tables: JobsTables,
-    job_ids: JobIds,
+    job_ids: NumberIndex,
     interner: Interner,
     states: StateIndex,
     members: Members,

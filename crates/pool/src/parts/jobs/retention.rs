@@ -122,7 +122,7 @@ impl Jobs {
             self.finished_groups
                 .remove(&self.interned(&job).group, tier, (end.at, number));
         }
-        self.job_ids.remove(hash_of(&*job.id), number);
+        self.job_ids.remove(hash_of(&*job.id), number.0);
         self.release_spec(job.terms);
     }
 

@@ -54,7 +54,7 @@ fn indexes_follow_a_job_from_insertion_to_eviction() {
     assert_eq!(indexed(&mut jobs), (None, 1));
 
     jobs.release(job);
-    let left = jobs.finish(job, &interned, *End::receipt(second(7)), &mut header);
+    let left = jobs.finish(job, &interned, *End::immediate(second(7)), &mut header);
     assert_eq!((left, header.unfinished), (Some(POOL), 0));
     assert_eq!(indexed(&mut jobs), (None, 0));
 

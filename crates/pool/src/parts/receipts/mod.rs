@@ -57,33 +57,32 @@ impl Receipts {
 
     /// When the oldest receipt passes its retention.
     pub(crate) fn next_expiry(&self, header: &Header) -> Option<Instant> {
-        let (_, oldest) = self.tables.receipts.iter().next()?;
-        Some(oldest.at.plus_s(header.settings.retention_s.into()))
+        self.first_to_expire(header).map(|(at, _)| at)
     }
 
     /// Removes a bounded number of the receipts that are too old or too many.
     pub(crate) fn evict(&mut self, header: &Header, budget_bytes: u64) {
         let mut steps = 0..SWEPT_PER_ENTRY_MAX;
-        while self
-            .next_expiry(header)
-            .is_some_and(|at| at <= header.now())
+        while let Some((at, quota)) = self.first_to_expire(header)
+            && at <= header.now()
             && steps.next().is_some()
         {
-            let oldest = self
-                .tables
-                .receipts
-                .iter()
-                .next()
-                .map(|(_, receipt)| receipt.quota);
-            oldest
-                .and_then(|quota| self.remove_oldest(quota))
-                .required();
+            self.remove_oldest(quota).required();
         }
         while let Some(quota) = self.next_to_shrink(header, budget_bytes)
             && steps.next().is_some()
         {
             self.remove_oldest(quota).required();
         }
+    }
+
+    /// The expiry and quota of the oldest receipt.
+    fn first_to_expire(&self, header: &Header) -> Option<(Instant, u64)> {
+        let (_, oldest) = self.tables.receipts.iter().next()?;
+        Some((
+            oldest.at.plus_s(header.settings.retention_s.into()),
+            oldest.quota,
+        ))
     }
 
     /// The busiest quota, if there are too many receipts.

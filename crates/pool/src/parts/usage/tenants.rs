@@ -52,7 +52,7 @@ impl Usage {
         let open = self.tables.series.get(&number)?.open[step as usize].as_ref()?;
         let (mut tracked, mut floor) = (open.tracked, open.floor);
         let all = self.tables.series_tenants.len();
-        let has_room = features.compacts_tenants() && all < TENANT_ROWS_MAX / 2;
+        let has_room = features.tracks_more_tenants() && all < TENANT_ROWS_MAX / 2;
         let tracked_max = if has_room {
             TENANTS_TRACKED_WITH_ROOM_MAX
         } else {

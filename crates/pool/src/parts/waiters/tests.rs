@@ -72,7 +72,7 @@ impl Parts {
                     self.jobs.finish(
                         job.number(),
                         &job.interned,
-                        *End::receipt(now),
+                        *End::immediate(now),
                         &mut self.header,
                     );
                     Verdict::Started

@@ -79,7 +79,7 @@ impl Windows {
             return false;
         };
         self.backoff_ends.remove(&(until, scope));
-        self.propose_compaction_at(scope);
+        self.mark_for_packing_at(scope);
         self.tables.backoff_keys.remove(&scope);
         if let Some(row) = self.tables.scopes.get(&scope).required() {
             self.backoff_names.remove(&row.name);

@@ -180,15 +180,8 @@ impl Windows {
 
     /// Stores a scope's window and indexes its expiry, which depends on the override too.
     pub(super) fn set_window(&mut self, number: ScopeNumber, window: Option<Meter>) {
-        let is_overridden = self.change_scope(number, |scope| {
-            scope.window = window.map(Into::into);
-            scope.sizes.is_some()
-        });
-        let sizes = if is_overridden == Some(true) {
-            self.rate_override_at(number)
-        } else {
-            RateOverride::default()
-        };
+        self.change_scope(number, |scope| scope.window = window.map(Into::into));
+        let sizes = self.rate_override_at(number);
         let after = window.and_then(|window| window.expires_at(sizes, self.history()));
         let before = match after {
             Some(at) => self.expires_at.insert(number, at),

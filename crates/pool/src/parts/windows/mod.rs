@@ -43,7 +43,7 @@ mod tenants;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use openings::Reading;
+pub(crate) use openings::OpenWindow;
 pub(crate) use tenants::Tenant;
 
 use crate::collections::sorted::{SortedMap, SortedSet};

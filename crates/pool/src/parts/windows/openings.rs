@@ -16,7 +16,7 @@ use crate::schema::header::Header;
 use alloc::boxed::Box;
 
 /// An open window, with what its arithmetic needs.
-pub(crate) struct Reading<'a> {
+pub(crate) struct OpenWindow<'a> {
     pub(crate) meter: Meter,
     pub(crate) sizes: RateOverride,
     pub(super) stored: &'a History,
@@ -24,7 +24,7 @@ pub(crate) struct Reading<'a> {
     pub(super) copy: Option<Box<History>>,
 }
 
-impl Reading<'_> {
+impl OpenWindow<'_> {
     pub(crate) fn history(&self) -> &History {
         self.copy.as_deref().unwrap_or(self.stored)
     }
@@ -44,9 +44,9 @@ impl Reading<'_> {
 
 impl Windows {
     /// The open window of a scope.
-    pub(crate) fn read(&self, number: ScopeNumber, at: Instant) -> Option<Reading<'_>> {
+    pub(crate) fn read(&self, number: ScopeNumber, at: Instant) -> Option<OpenWindow<'_>> {
         let scope = self.scope(number)?;
-        Some(Reading {
+        Some(OpenWindow {
             meter: self.live_window(number, scope, at)?,
             sizes: self.rate_override(number, scope),
             stored: self.history(),
@@ -55,7 +55,7 @@ impl Windows {
     }
 
     /// The open window with this ID, in a scope or a tenant's row.
-    pub(crate) fn read_named(&self, id: &str, at: Instant) -> Option<Reading<'_>> {
+    pub(crate) fn read_named(&self, id: &str, at: Instant) -> Option<OpenWindow<'_>> {
         if let Some(number) = self.number(id) {
             return self.read(number, at);
         }

@@ -77,6 +77,6 @@ impl Windows {
         self.override_ends
             .reschedule(number, old.and_then(|old| old.expires_at), ends_at);
         self.set_window(number, window);
-        self.propose_compaction_at(number);
+        self.mark_for_packing_at(number);
     }
 }

@@ -54,7 +54,7 @@ fn full_quota_rejects_only_its_new_tenants() {
         Outcome::Done
     );
     assert_eq!(cluster.used_by("big", 7), 0);
-    assert_eq!(cluster.finish_upkeep(), 2);
+    assert_eq!(cluster.finish_maintenance(), 2);
     cluster.now = cluster.now.plus_s(3_600);
     cluster.apply_all(Vec::new());
     assert_eq!(cluster.pool.memory().tenant_bytes, 0);
@@ -102,7 +102,7 @@ fn edits_that_tenants_have_yet_to_see_are_bounded() {
             Outcome::Refused(Refusal::Invalid(_))
         ]
     ));
-    assert_eq!(cluster.finish_upkeep(), 1);
+    assert_eq!(cluster.finish_maintenance(), 1);
     assert!(matches!(cluster.apply(edit(257)), Outcome::Stored { .. }));
     assert_eq!(cluster.used_by("big", 99), 1);
 }

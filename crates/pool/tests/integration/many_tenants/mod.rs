@@ -79,9 +79,9 @@ impl Cluster {
     }
 
     /// Applies empty entries as an idle leader does, and returns their number.
-    fn finish_upkeep(&mut self) -> usize {
+    fn finish_maintenance(&mut self) -> usize {
         (0..1_000)
-            .take_while(|_| self.pool.has_upkeep() && self.apply_all(Vec::new()).is_empty())
+            .take_while(|_| self.pool.has_maintenance() && self.apply_all(Vec::new()).is_empty())
             .count()
     }
 }

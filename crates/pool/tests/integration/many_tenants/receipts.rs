@@ -2,8 +2,9 @@
 
 use super::{permit, put, request, tokens};
 use crate::quotas::harness::{Cluster, Formats, LATEST, job};
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::limits::Style;
+use fermata_pool::limits::{Limit, Style};
 use fermata_pool::memory::BUDGET_BYTES_MIN;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::quota::Report;
@@ -20,6 +21,16 @@ fn keyed(id: &str, quota: &str, cost: u64) -> Command {
     let mut take = request(quota, 0, cost);
     take.id = Some(id.into());
     Command::UseQuota(take)
+}
+
+fn confirmed(id: &str, quota: &str, cost: u64) -> Command {
+    let launch = job(id).with([Limit::quota(quota)]).0;
+    let costs = Attribute::Costs(request(quota, 0, cost).costs);
+    Command::Launch(Box::new(launch)).with(vec![
+        costs,
+        Attribute::Tenant("t0".into()),
+        Attribute::Confirm,
+    ])
 }
 
 fn is_repeat(outcome: &Outcome) -> bool {
@@ -127,6 +138,38 @@ fn takes_and_charges_pass_while_jobs_fill_the_budget() {
         cluster.apply_all(vec![Command::UseQuota(take); 2]);
     }
     assert_eq!(cluster.used_by("quiet", 0), 3);
+}
+
+#[test]
+fn permits_that_do_not_wait_pass_while_jobs_fill_the_budget() {
+    const FULL: Outcome = Outcome::Refused(Refusal::ClusterFull);
+
+    let mut cluster = cluster(Formats::of(3));
+    cluster.apply(Command::SetMemoryBudget {
+        bytes: BUDGET_BYTES_MIN,
+    });
+    let backlog = (0..1_000).map(|number| job(&format!("j{number}")).launch());
+    assert_eq!(cluster.apply_all(backlog.collect())[999], FULL);
+    assert_eq!(cluster.apply(confirmed("all", "busy", 1_000_000)), FULL);
+
+    cluster.upgrade(LATEST);
+    cluster.apply(confirmed("all", "busy", 1_000_000));
+    assert_eq!(cluster.used_by("busy", 0), 1_000_000);
+    assert_eq!(cluster.apply(confirmed("waits", "busy", 1)), FULL);
+    assert_eq!(cluster.apply(job("other").launch()), FULL);
+
+    let permits = (0..200).map(|number| confirmed(&format!("p{number}"), "quiet", 1));
+    let outcomes = cluster.apply_all(permits.collect());
+    let granted = outcomes
+        .iter()
+        .position(|outcome| *outcome == FULL)
+        .unwrap();
+    assert_eq!(cluster.used_by("quiet", 0), granted as u64);
+    let excess = cluster.pool.memory().unfinished_bytes - BUDGET_BYTES_MIN;
+    assert!(excess.abs_diff(BUDGET_BYTES_MIN / 16) < 4_096, "{excess}");
+    cluster.finish("p0", Report::default());
+    cluster.finish("p1", Report::default());
+    assert_ne!(cluster.apply(confirmed("next", "quiet", 1)), FULL);
 }
 
 #[test]

@@ -162,7 +162,7 @@ fn format_3_migrates_in_steps_and_keeps_refunds() {
         (250, before.clone())
     );
     cluster.restart();
-    assert_eq!(cluster.finish_upkeep(), 4);
+    assert_eq!(cluster.finish_maintenance(), 4);
     assert_eq!((rows(&cluster), windows(&cluster, "")), (1_000, before));
 
     cluster.finish(

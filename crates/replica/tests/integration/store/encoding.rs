@@ -6,6 +6,7 @@
 
 use super::snapshots::{apply, build, digest, launch_entry};
 use super::{entries, entry, id, membership, open, run, wal_file};
+use fermata_pool::Pool;
 use fermata_pool::command::{
     Algo, Category, Claim, Command, Entry, Event, EventKind, Executor, Header, Holder, Launch,
     MemberChange, Node, OnFailure, Override, Parent, ResolveLimits, ServerDefinition, Settings,
@@ -15,6 +16,7 @@ use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::limits::{
     Align, JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, RetryLimit, Style, TimeLimit,
 };
+use fermata_pool::snapshot::Restore;
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::format::log::{
     LogId, MemberRecord, MembershipRecord, StoredPayload, Vote, decode_payload, encode_payload,
@@ -74,6 +76,19 @@ pub(super) fn fixture_of(format: u32, name: &str, encoded: &[u8]) -> Vec<u8> {
         hex(encoded)
     );
     frozen
+}
+
+/// Asserts that the pool's snapshot equals a fixture, and restores a pool from the fixture.
+pub(super) fn restored_fixture(format: u32, name: &str, mut pool: Pool) -> Pool {
+    let mut stream = Vec::new();
+    pool.begin_walk().expect("no other snapshot");
+    while pool.walk(100, &mut |row| encode_row(row, &mut stream).expect("a row")) {}
+    let (mut reader, mut restore) = (RowReader::default(), Restore::default());
+    reader.push(&fixture_of(format, name, &stream));
+    while let Some(row) = reader.next_row().expect("a row") {
+        restore.push(row).expect("a valid row");
+    }
+    restore.finish().expect("a consistent state")
 }
 
 fn limits() -> Vec<Limit> {

@@ -1,11 +1,9 @@
 //! Pins the commands, rows and job sizes that format 2 adds.
 
-use super::encoding::fixture_of;
+use super::encoding::{fixture_of, restored_fixture};
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Event, Executor, Launch};
-use fermata_pool::snapshot::Restore;
 use fermata_pool::time::{Instant, Stamp};
-use fermata_replica::format::snapshot::{RowReader, encode_row};
 use fermata_replica::format::{decode_entry, encode_entry};
 
 fn entry() -> Entry {
@@ -60,16 +58,7 @@ fn an_entry_with_a_budget() {
 fn a_snapshot_with_a_budget_shared_params_and_an_exit_code() {
     let mut pool = Pool::new();
     pool.apply(1, &entry());
-    let mut stream = Vec::new();
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
-
-    let (mut reader, mut restore) = (RowReader::default(), Restore::default());
-    reader.push(&fixture_of(2, "snapshot-jobs", &stream));
-    while let Some(row) = reader.next_row().unwrap() {
-        restore.push(row).unwrap();
-    }
-    let pool = restore.finish().unwrap();
+    let pool = restored_fixture(2, "snapshot-jobs", pool);
     let view = pool.job("j").unwrap();
     assert_eq!(view.params, Some(&b"[1]"[..]));
     assert_eq!(view.job.exit_code(), Some(7));

@@ -1,13 +1,11 @@
 //! Pins the commands and rows of API keys, owners and trace contexts.
 
-use super::encoding::fixture_of;
+use super::encoding::{fixture_of, restored_fixture};
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, Role};
 use fermata_pool::command::{Claim, Command, Entry, Launch, ServerDefinition};
-use fermata_pool::snapshot::Restore;
 use fermata_pool::time::{Instant, Stamp};
 use fermata_pool::trace::TraceContext;
-use fermata_replica::format::snapshot::{RowReader, encode_row};
 use fermata_replica::format::{decode_entry, encode_entry};
 
 const TRACE: TraceContext = TraceContext {
@@ -83,16 +81,7 @@ fn an_entry_with_keys() {
 fn a_snapshot_with_keys_and_owners() {
     let mut pool = Pool::new();
     pool.apply(1, &entry());
-    let mut stream = Vec::new();
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
-
-    let (mut reader, mut restore) = (RowReader::default(), Restore::default());
-    reader.push(&fixture_of(2, "snapshot-keys", &stream));
-    while let Some(row) = reader.next_row().unwrap() {
-        restore.push(row).unwrap();
-    }
-    let pool = restore.finish().unwrap();
+    let pool = restored_fixture(2, "snapshot-keys", pool);
     assert!(pool.requires_keys());
     assert_eq!((pool.keys("").count(), pool.revocations()), (3, 1));
     assert_eq!(pool.server_owner("s"), Some("team"));

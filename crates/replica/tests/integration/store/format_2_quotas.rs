@@ -1,15 +1,13 @@
 //! Pins the commands and rows of costs, settlements, backoffs and tenants.
 
-use super::encoding::fixture_of;
+use super::encoding::{fixture_of, restored_fixture};
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Event, Executor, Launch, Override};
 use fermata_pool::job::Note;
 use fermata_pool::limits::{COUNT_MAX, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::quota::{Cost, LaunchOptions, Report, Take, Throttle};
-use fermata_pool::snapshot::Restore;
 use fermata_pool::time::{Instant, Stamp};
-use fermata_replica::format::snapshot::{RowReader, encode_row};
 use fermata_replica::format::{decode_entry, encode_entry};
 
 const NOW_MS: i64 = 1_780_000_000_123;
@@ -153,16 +151,7 @@ fn restored() -> Pool {
     for outcome in pool.apply(1, &entry()).outcomes.unwrap() {
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
-    let mut stream = Vec::new();
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
-
-    let (mut reader, mut restore) = (RowReader::default(), Restore::default());
-    reader.push(&fixture_of(2, "snapshot-quotas", &stream));
-    while let Some(row) = reader.next_row().unwrap() {
-        restore.push(row).unwrap();
-    }
-    restore.finish().unwrap()
+    restored_fixture(2, "snapshot-quotas", pool)
 }
 
 #[test]

@@ -1,14 +1,12 @@
 //! Pins the attributes and rows of restricted API keys.
 
-use super::encoding::fixture_of;
+use super::encoding::{fixture_of, restored_fixture};
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Entry, Launch, ServerDefinition};
 use fermata_pool::outcome::{Outcome, Refusal};
-use fermata_pool::snapshot::Restore;
 use fermata_pool::time::{Instant, Stamp};
-use fermata_replica::format::snapshot::{RowReader, encode_row};
 use fermata_replica::format::{decode_entry, encode_entry};
 
 fn entry_of(commands: Vec<Command>) -> Entry {
@@ -88,17 +86,7 @@ fn restrictions_apply_after_a_restore() {
     for outcome in pool.apply(1, &entry()).outcomes.unwrap() {
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
-    let mut stream = Vec::new();
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
-
-    let mut reader = RowReader::default();
-    reader.push(&fixture_of(3, "snapshot-keys", &stream));
-    let mut restore = Restore::default();
-    while let Some(row) = reader.next_row().unwrap() {
-        restore.push(row).unwrap();
-    }
-    let mut pool = restore.finish().unwrap();
+    let mut pool = restored_fixture(3, "snapshot-keys", pool);
     assert_eq!(pool.backoff_key("rate:r"), Some("k"));
     assert_eq!(pool.admin_groups("s"), Some(&[Box::from("g")][..]));
     let launches = entry_of(vec![launch("elsewhere", "h"), launch("second", "g")]);

@@ -1,14 +1,12 @@
 //! Pins the attributes and rows of format 4 (S115–S120).
 
-use super::encoding::fixture_of;
+use super::encoding::{fixture_of, restored_fixture};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Entry};
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::{Length, Quota, QuotaRate, QuotaUse};
-use fermata_pool::snapshot::Restore;
 use fermata_pool::time::{Instant, Stamp};
-use fermata_replica::format::snapshot::{RowReader, encode_row};
 use fermata_replica::format::{decode_entry, encode_entry};
 
 #[test]
@@ -78,21 +76,12 @@ fn snapshot_with_a_receipt_a_tenant_an_edit_and_a_migration() {
     };
     let mut pool = Pool::new();
     pool.apply(1, &entry);
-    let mut stream = Vec::new();
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
-
-    let (mut reader, mut restore) = (RowReader::default(), Restore::default());
-    reader.push(&fixture_of(4, "snapshot-tenants", &stream));
-    while let Some(row) = reader.next_row().unwrap() {
-        restore.push(row).unwrap();
-    }
-    let pool = restore.finish().unwrap();
+    let pool = restored_fixture(4, "snapshot-tenants", pool);
     let rates = pool.quota_usage("q", Some("new"), at).unwrap().rates;
     assert_eq!(
         Vec::from_iter(rates.iter().map(|rate| rate.remaining)),
         [5, 5, 5, 999_999_999_999]
     );
     assert_eq!(pool.takes_granted("new"), Some(1));
-    assert!(pool.has_upkeep());
+    assert!(pool.has_maintenance());
 }

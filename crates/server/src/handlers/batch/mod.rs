@@ -116,9 +116,7 @@ async fn run(
         if !has_effect && let Some(error) = errors.find(|error| error.is_no_leader) {
             return Err(error.clone());
         }
-        for (route, reply) in routes.into_iter().zip(replies) {
-            output.push(route, reply);
-        }
+        output.push_segment(routes, replies);
     }
     Ok(())
 }

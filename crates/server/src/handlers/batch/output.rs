@@ -5,6 +5,7 @@ use axum::response::Response;
 use fermata_api::batch::TightestRate;
 use fermata_api::headers::JSON;
 use fermata_api::problem::ProblemDetails;
+use fermata_pool::time::Instant;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 use serde::Serialize;
@@ -42,6 +43,8 @@ pub(super) struct Output<'a> {
     visibility: Visibility,
     form: Form,
     json: Vec<u8>,
+    /// The time of the current segment's responses. The clock has a lock, so it is read only once.
+    at: Instant,
     /// The number of items by route and status.
     counts: Vec<((&'static str, u16), u64)>,
 }
@@ -55,11 +58,23 @@ impl<'a> Output<'a> {
             visibility,
             form,
             json,
+            at: Instant::EPOCH,
             counts: Vec::new(),
         }
     }
 
-    pub(super) fn push(&mut self, route: &'static str, reply: Result<Reply, ApiError>) {
+    pub(super) fn push_segment(
+        &mut self,
+        routes: Vec<&'static str>,
+        replies: Vec<Result<Reply, ApiError>>,
+    ) {
+        self.at = self.app.replica.now();
+        for (route, reply) in routes.into_iter().zip(replies) {
+            self.push(route, reply);
+        }
+    }
+
+    fn push(&mut self, route: &'static str, reply: Result<Reply, ApiError>) {
         if !self.counts.is_empty() {
             self.json.push(b',');
         }
@@ -155,7 +170,7 @@ impl<'a> Output<'a> {
         body: &T,
         shared: &SharedUse,
     ) -> u16 {
-        let rate = shared.tightest_rate(self.app);
+        let rate = shared.tightest_rate(self.app, self.at);
         let status = status.into();
         self.write_item(&Written { status, body, rate })
     }

@@ -2,7 +2,6 @@
 
 pub(super) mod finished;
 pub(super) mod interner;
-pub(super) mod job_ids;
 pub(super) mod listing;
 pub(super) mod members;
 pub(super) mod postings;

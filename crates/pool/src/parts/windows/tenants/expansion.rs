@@ -30,14 +30,14 @@ impl TenantIndex {
         self.scopes.reschedule(number, tenant_hash(id), None);
     }
 
-    fn propose_scope(&mut self, id: &str) {
+    fn mark_scope(&mut self, id: &str) {
         if let Some(QuotaWindow {
             quota,
             tenant: Some(name),
             ..
         }) = QuotaWindow::parse(id)
         {
-            self.to_compact.insert((quota.into(), name.into()));
+            self.to_pack.insert((quota.into(), name.into()));
         }
     }
 }
@@ -78,7 +78,7 @@ impl Windows {
             let scope = self.ensure_scope(&rate.bucket_id(quota, Some(name)), header);
             self.set_window(scope, Some(meter));
         }
-        self.propose_compaction(quota, name);
+        self.mark_for_packing(quota, name);
         Some(())
     }
 
@@ -93,26 +93,26 @@ impl Windows {
             .is_some()
     }
 
-    pub(crate) fn propose_compaction(&mut self, quota: &str, name: &str) {
+    pub(crate) fn mark_for_packing(&mut self, quota: &str, name: &str) {
         if self.is_expanded(quota, name) {
-            self.tenants.to_compact.insert((quota.into(), name.into()));
+            self.tenants.to_pack.insert((quota.into(), name.into()));
         }
     }
 
-    pub(in crate::parts::windows) fn propose_compaction_at(&mut self, scope: ScopeNumber) {
+    pub(in crate::parts::windows) fn mark_for_packing_at(&mut self, scope: ScopeNumber) {
         if let Some(scope) = self.tables.scopes.get(&scope) {
-            self.tenants.propose_scope(&scope.name);
+            self.tenants.mark_scope(&scope.name);
         }
     }
 
-    /// Takes the next quota and tenant that were proposed for compaction.
-    pub(crate) fn next_to_compact(&mut self) -> Option<(Box<str>, Box<str>)> {
-        self.tenants.to_compact.pop_first()
+    /// Takes the next quota and tenant that were marked for packing.
+    pub(crate) fn next_to_pack(&mut self) -> Option<(Box<str>, Box<str>)> {
+        self.tenants.to_pack.pop_first()
     }
 
     /// Moves the windows of a tenant without queued work into a row, unless it has an override or a
     /// backoff. Returns the emptied scopes, which the caller must drop.
-    pub(crate) fn compact(
+    pub(crate) fn pack(
         &mut self,
         quota: &str,
         name: &str,
@@ -160,7 +160,7 @@ impl Windows {
         };
         let mut scopes = self.tables.scopes.range(..=from).rev();
         for (_, scope) in scopes.by_ref().take(MIGRATED_PER_ENTRY_MAX) {
-            self.tenants.propose_scope(&scope.name);
+            self.tenants.mark_scope(&scope.name);
         }
         if let Some((next, _)) = scopes.next() {
             self.tables.tenant_migration.insert((), *next);

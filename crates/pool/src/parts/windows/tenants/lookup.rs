@@ -5,12 +5,12 @@ use super::row_hash;
 use crate::model::id::QuotaWindow;
 use crate::model::memory::{TenantMemory, TenantSize};
 use crate::model::named_quota::QuotaRate;
-use crate::model::rate::NO_OVERRIDE;
+use crate::model::rate::RateOverride;
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::model::window::history::History;
 use crate::model::window::packed::PackedWindow;
-use crate::parts::windows::{Reading, Windows};
+use crate::parts::windows::{OpenWindow, Windows};
 use crate::schema::rows::Row;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -39,7 +39,7 @@ impl<'a> Tenant<'a> {
         self,
         is_wanted: impl Fn(&QuotaRate) -> bool,
         at: Instant,
-    ) -> Option<Reading<'a>> {
+    ) -> Option<OpenWindow<'a>> {
         let Self {
             set, row, history, ..
         } = self;
@@ -71,13 +71,13 @@ impl<'a> Tenant<'a> {
             }
             meters.open.iter().find(|(rate, _)| is_wanted(rate))?.1
         };
-        let reading = Reading {
+        let reading = OpenWindow {
             meter,
-            sizes: NO_OVERRIDE,
+            sizes: RateOverride::default(),
             stored: history,
             copy,
         };
-        (!meter.is_expired(NO_OVERRIDE, at, reading.history())).then_some(reading)
+        (!meter.is_expired(RateOverride::default(), at, reading.history())).then_some(reading)
     }
 }
 
@@ -184,7 +184,7 @@ impl Windows {
 
     /// Keeps a window ID until the next entry, for a view that borrows it. Rows store no IDs.
     pub(crate) fn lend_name(&self, id: &str) -> &str {
-        self.tenants.lent_names.lend(id)
+        self.tenants.name_arena.intern(id)
     }
 
     /// The size of all tenant rows, including those that await their removal.

@@ -4,7 +4,7 @@ use crate::collections::violations::Required;
 use crate::model::format::{COMPACT_TENANTS, Features};
 use crate::model::limits::Style;
 use crate::model::named_quota::{QuotaRate, RATES_MAX};
-use crate::model::rate::{NO_OVERRIDE, Rate};
+use crate::model::rate::RateOverride;
 use crate::model::tenant::{TenantEdit, TenantRow, TenantSet};
 use crate::model::time::{Instant, Stamp};
 use crate::model::window::carry_over::{added, carry_over};
@@ -18,14 +18,6 @@ pub(super) struct Meters<'a> {
     pub(super) open: Vec<(&'a QuotaRate, Meter)>,
     /// The numbers of the sliding windows that were dropped, whose history must be swept.
     pub(super) closed: Vec<u64>,
-}
-
-fn charge_of(settings: Rate, cost: u64) -> Charge {
-    Charge {
-        job: None,
-        settings,
-        cost,
-    }
 }
 
 impl<'a> Meters<'a> {
@@ -48,7 +40,7 @@ impl<'a> Meters<'a> {
 
     pub(super) fn close_expired(&mut self, now: Instant, history: &History) {
         self.open.retain(|(_, meter)| {
-            let is_expired = meter.is_expired(NO_OVERRIDE, now, history);
+            let is_expired = meter.is_expired(RateOverride::default(), now, history);
             if is_expired && meter.settings.style == Style::Sliding {
                 self.closed.push(meter.number);
             }
@@ -60,7 +52,9 @@ impl<'a> Meters<'a> {
     pub(super) fn next_check(&self, history: &History) -> Instant {
         let (mut first_sliding, mut last) = (END, Instant::EPOCH);
         for (_, meter) in &self.open {
-            let expires_at = meter.expires_at(NO_OVERRIDE, history).unwrap_or(END);
+            let expires_at = meter
+                .expires_at(RateOverride::default(), history)
+                .unwrap_or(END);
             last = last.max(expires_at);
             if meter.settings.style == Style::Sliding {
                 first_sliding = first_sliding.min(expires_at);
@@ -78,18 +72,24 @@ impl<'a> Meters<'a> {
         history: &mut History,
         new_window: impl FnOnce() -> (u64, Option<Instant>),
     ) -> u64 {
-        let charge = charge_of(rate.settings(), cost);
+        let charge = Charge {
+            job: None,
+            settings: rate.settings(),
+            cost,
+        };
         let position = self.position(rate).unwrap_or_else(|| {
             let (number, period_end) = new_window();
             stamp.boundaries.day = period_end.unwrap_or(stamp.boundaries.day);
-            self.open
-                .push((rate, Meter::open(number, &charge, NO_OVERRIDE, &stamp)));
+            self.open.push((
+                rate,
+                Meter::open(number, &charge, RateOverride::default(), &stamp),
+            ));
             self.open.len() - 1
         });
         let (_, meter) = &mut self.open[position];
         meter.charge(
             &charge,
-            NO_OVERRIDE,
+            RateOverride::default(),
             (&stamp, Features::of(COMPACT_TENANTS)),
             history,
         );
@@ -130,20 +130,20 @@ impl<'a> Meters<'a> {
             (
                 rate,
                 self.position(rate)
-                    .map(|position| (self.open.remove(position).1, NO_OVERRIDE)),
+                    .map(|position| (self.open.remove(position).1, RateOverride::default())),
             )
         }));
         let inherited = carry_over((before, after), &mut windows, stamp.at, history);
         for (position, (rate, inherited)) in after.iter().zip(inherited).enumerate() {
             let period_end = edit.period_ends[position];
-            let (mut used, mut used_min) = (0, inherited.used_min(rate, NO_OVERRIDE));
+            let (mut used, mut used_min) = (0, inherited.used_min(rate, RateOverride::default()));
             if let Some((old, _)) = inherited.window {
                 if let Some(meter) = continued(old, (rate, period_end), stamp, history) {
-                    used = meter.used(NO_OVERRIDE, stamp.at, history);
+                    used = meter.used(RateOverride::default(), stamp.at, history);
                     self.open.push((rate, meter));
                     self.close_expired(stamp.at, history);
                 } else {
-                    used_min = used_min.max(old.used(NO_OVERRIDE, stamp.at, history));
+                    used_min = used_min.max(old.used(RateOverride::default(), stamp.at, history));
                     self.closed.push(old.number);
                 }
             }
@@ -174,7 +174,12 @@ fn continued(
         // Only a new length needs a recount of the history.
         meter.settings = new;
     } else {
-        meter = meter.continued(new, (NO_OVERRIDE, NO_OVERRIDE), stamp, history)?;
+        meter = meter.continued(
+            new,
+            (RateOverride::default(), RateOverride::default()),
+            stamp,
+            history,
+        )?;
     }
     if let Some(ends_at) = period_end {
         meter.end_at(ends_at);

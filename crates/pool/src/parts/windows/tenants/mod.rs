@@ -12,19 +12,19 @@
 //! | `lookup` | Finds, reads and lists rows |
 //! | `rows` | Charges, refunds, stores and removes rows |
 //! | `expansion` | Moves windows between a row and scopes |
-//! | `upkeep` | Records edits and resets, and works them off in bounded steps |
+//! | `maintenance` | Records edits and resets, and works them off in bounded steps |
 
 mod expansion;
 mod lookup;
+mod maintenance;
 mod meters;
 mod rows;
-mod upkeep;
 
 pub(crate) use lookup::Tenant;
 
 use super::Windows;
 use crate::collections::digest::hash_of;
-use crate::collections::lent_names::LentNames;
+use crate::collections::name_arena::NameArena;
 use crate::collections::number_index::NumberIndex;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::id::QuotaWindow;
@@ -53,9 +53,9 @@ pub(super) struct TenantIndex {
     /// The scopes of expanded tenants, by the hash of their quota and name.
     scopes: SortedSet<(u64, ScopeNumber)>,
     /// The quota and name of each expanded tenant that this entry may have left idle.
-    to_compact: BTreeSet<(Box<str>, Box<str>)>,
+    to_pack: BTreeSet<(Box<str>, Box<str>)>,
     /// The window IDs that were read since the last entry.
-    lent_names: LentNames,
+    name_arena: NameArena,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -78,7 +78,7 @@ impl TenantIndex {
                 .insert(QuotaWindow::prefix(&set.quota), number);
         }
         self.pending
-            .extend(upkeep::urgency(set).map(|is_urgent| (is_urgent, number)));
+            .extend(maintenance::urgency(set).map(|is_urgent| (is_urgent, number)));
     }
 
     fn remove_set(&mut self, number: u64, set: &TenantSet) {
@@ -86,7 +86,8 @@ impl TenantIndex {
             self.by_quota.remove(&set.quota);
             self.by_prefix.remove(&QuotaWindow::prefix(&set.quota));
         }
-        self.pending.reschedule(number, upkeep::urgency(set), None);
+        self.pending
+            .reschedule(number, maintenance::urgency(set), None);
     }
 
     fn add_row(&mut self, number: u64, row: &TenantRow) {

@@ -6,7 +6,7 @@ use crate::collections::violations::Required;
 use crate::model::job::{Attempt, Ticket, Tickets};
 use crate::model::memory::TenantSize;
 use crate::model::named_quota::QuotaRate;
-use crate::model::rate::NO_OVERRIDE;
+use crate::model::rate::RateOverride;
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::model::window::packed::PackedWindow;
@@ -77,7 +77,7 @@ impl Windows {
             {
                 meter.refund(
                     (attempt.at, units),
-                    NO_OVERRIDE,
+                    RateOverride::default(),
                     now,
                     &mut self.tables.history,
                 );

@@ -6,10 +6,10 @@ use once_cell::race::OnceBox;
 
 /// A set that grows through a shared reference: a binary trie on each name's hash.
 #[derive(Debug, Default)]
-pub(crate) struct LentNames(OnceBox<(Box<str>, [LentNames; 2])>);
+pub(crate) struct NameArena(OnceBox<(Box<str>, [NameArena; 2])>);
 
-impl LentNames {
-    pub(crate) fn lend(&self, name: &str) -> &str {
+impl NameArena {
+    pub(crate) fn intern(&self, name: &str) -> &str {
         let (mut node, mut hash) = (self, hash_of(name));
         loop {
             let (known, children) = node

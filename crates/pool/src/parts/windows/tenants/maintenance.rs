@@ -1,8 +1,8 @@
 //! Records edits and resets in constant time, and works them off in bounded steps.
 //!
-//! No result depends on this work. It frees rows, and lets a set forget the edits that every row has seen.
+//! No count depends on this work. It frees memory, and lets a set forget the edits that every row has seen.
 
-use crate::collections::lent_names::LentNames;
+use crate::collections::name_arena::NameArena;
 use crate::collections::violations::Required;
 use crate::model::named_quota::{QuotaRate, RATES_MAX};
 use crate::model::tenant::{TenantEdit, TenantSet};
@@ -23,7 +23,7 @@ const ROWS_PER_ENTRY: usize = 16;
 /// How many rows an entry checks for expired windows. Its commands add at most as many.
 const CHECKS_PER_ENTRY_MAX: usize = 1_000;
 
-/// Whether a set's upkeep is urgent, or `None` if it needs none.
+/// Whether a set's maintenance is urgent, or `None` if it needs none.
 pub(super) fn urgency(set: &TenantSet) -> Option<bool> {
     let is_urgent = set.is_discarded || set.edits.len() >= URGENT_EDITS_MIN;
     (is_urgent || !set.edits.is_empty()).then_some(is_urgent)
@@ -101,7 +101,7 @@ impl Windows {
     }
 
     /// Whether there is work that should not wait for the next write.
-    pub(crate) fn has_urgent_upkeep(&self) -> bool {
+    pub(crate) fn has_urgent_maintenance(&self) -> bool {
         self.tables.tenant_migration.len() > 0
             || matches!(self.tenants.pending.last(), Some((true, _)))
     }
@@ -110,9 +110,9 @@ impl Windows {
         self.tenants.checks.next_deadline()
     }
 
-    /// One entry's share of the upkeep.
+    /// One entry's share of the maintenance.
     pub(crate) fn sweep_tenants(&mut self, now: Instant) {
-        self.tenants.lent_names = LentNames::default();
+        self.tenants.name_arena = NameArena::default();
         self.continue_migration();
         for _ in 0..CHECKS_PER_ENTRY_MAX {
             let Some(row) = self.tenants.checks.first_due(now) else {
