@@ -101,7 +101,7 @@ try {
   console.log(`loading ${pools} pools and ${jobs} queued jobs on ${size} nodes`);
   await load(cluster);
   const { page, errors } = await newPage(browser);
-  await page.goto(cluster.nodes.at(-1).url);
+  await page.goto(`${cluster.nodes.at(-1).url}/#/pools`);
   await page.evaluate(() => {
     window.longTasks = [];
     new PerformanceObserver((list) =>

@@ -13,6 +13,7 @@ import {
   visit,
 } from "../tests/harness/browser.js";
 import { Cluster } from "../tests/harness/cluster.js";
+import { pastClock, seedHistory, seedIncident } from "./sample-quotas.js";
 
 const README_IMAGE = join(import.meta.dirname, "../../../../docs/images/dashboard.png");
 
@@ -45,8 +46,8 @@ const EVENTS = [
 // File name, route, text to wait for, and a button to press first.
 const PAGES = [
   ["pools", "pools", "cap:stripe"],
-  ["reset", "pools", "may start at once", "Reset"],
-  ["override", "pools", "Set override", "Override"],
+  ["reset", "pools/cap:stripe", "may start at once", "Reset"],
+  ["override", "pools/cap:stripe", "Set override", "Override"],
   ["pool", "pools/cap:github", "Running jobs"],
   ["tenants", "pools/event:summarize", "Next job"],
   ["bucket", "pools/rate:llm-tokens", "Backing off"],
@@ -55,11 +56,14 @@ const PAGES = [
   ["launch-cost", "events/summarize", "Cost in", "Launch"],
   ["quotas", "quotas", "openai"],
   ["quota", "quotas/openai", "globex"],
+  ["quota-pause", "quotas/openai", "Duration", "Pause"],
+  ["quota-override", "quotas/openai", "Jobs at once", "Override"],
+  ["quota-reset", "quotas/openai", "will start", "Reset"],
   ["quota-limits", "quotas/openai?view=limits", "Time zone"],
   ["quota-new", "quotas?view=new", "Rate 1"],
   ["quota-pool", "pools/cap:openai", "Next job"],
-  ["job-quota", "jobs/chat-acme", "Concurrency of tenant"],
-  ["quota-month", "quotas/openai?range=30d", "Peak usage"],
+  ["job-quota", "jobs/chat-acme", "Why it waits"],
+  ["quota-month", "quotas/openai?range=month", "Peak usage"],
   ["overrides", "overrides", "Vendor incident"],
   ["jobs", "jobs", "cap:sendgrid"],
   ["jobs-cost", "jobs?event=summarize", "initech"],
@@ -78,13 +82,16 @@ const PAGES = [
   ["empty", "pools?search=nothing", "No pools match"],
 ];
 
-async function seed(cluster) {
+async function startWorkers(cluster) {
   for (const region of ["eu", "us"]) {
     await cluster.worker(`worker-${region}`, 'sleep 2; echo "$FERMATA_JOB: 1204 records written"', [
       "--max-jobs=16",
       `--group=${region}`,
     ]);
   }
+}
+
+async function seed(cluster) {
   for (const [id, title, jobs, limit] of EVENTS) {
     await cluster.event(id, limit, { title });
     await cluster.launch(id, jobs);
@@ -130,46 +137,39 @@ async function seedTenants(cluster) {
   await cluster.launch("summarize", 1, { id: "summary-initech", tenant: "initech", cost });
 }
 
-async function seedQuotas(cluster) {
-  const tokens = { unit: "tokens", per_seconds: 3600 };
-  await cluster.api("PUT", "quotas/hubspot", { max: 5, rates: [{ count: 100, per_seconds: 10 }] });
-  await cluster.api("PUT", "quotas/openai", {
-    max: 20,
-    rates: [
-      { ...tokens, count: 90_000, style: "token_bucket", burst: 60_000 },
-      { unit: "tokens", count: 5e7, period: "month", time_zone: "America/Los_Angeles" },
-    ],
-    per_tenant: { max: 2, rates: [{ ...tokens, count: 30_000 }] },
-    reserve_percent: 20,
-  });
-  await cluster.api("PUT", "events/chat", { quota: "openai", queue_timeout_s: 900 });
-  const permit = { executor: "caller", confirm: true, lease_s: 600, cost: { tokens: 7200 } };
-  await cluster.launch("chat", 1, { ...permit, tenant: "globex" });
-  await cluster.launch("chat", 3, { ...permit, tenant: "acme" });
-  await cluster.launch("chat", 1, { ...permit, tenant: "acme", id: "chat-acme", priority: -10 });
-}
-
 const directory = process.argv[2];
 const cluster = new Cluster();
 const browser = await launchBrowser();
 try {
-  await cluster.start();
+  await cluster.start({ env: pastClock() });
   const { page, errors } = await newPage(browser);
   await page.goto(cluster.nodes[0].url);
   await see(page, "API key");
   if (directory) await captureLooks(page, directory, "login");
-  await logIn(page, await cluster.key("oncall", "admin"));
-  await seed(cluster);
-  await seedTenants(cluster);
-  await seedQuotas(cluster);
-  // Gives the charts some history.
-  for (let second = 0; second < 20; second++) {
-    await cluster.launch("send-email", 2);
-    await sleep(1000);
-  }
+  const key = await cluster.key("oncall", "admin");
+  await logIn(page, key);
+  await see(page, "No quotas yet");
+  if (directory) await captureLooks(page, directory, "quotas-empty");
+  // The session would expire during the month that follows.
+  await button(page, "Log out").press("Enter");
+  await see(page, "API key");
+  await seedHistory(cluster);
+  await logIn(page, key);
+  await see(page, "messages/min");
+  if (directory) await captureLooks(page, directory, "quotas-healthy");
+  await startWorkers(cluster);
+  await seedIncident(cluster);
+  await see(page, /^Waiting$/);
   await page.emulateMedia({ colorScheme: "dark" });
   await button(page, "Use the light theme").waitFor();
   await page.locator("#app").screenshot({ path: README_IMAGE, caret: "initial" });
+  await seed(cluster);
+  await seedTenants(cluster);
+  // Gives the live charts some history.
+  for (let second = 0; directory && second < 20; second++) {
+    await cluster.launch("send-email", 2);
+    await sleep(1000);
+  }
   for (const [name, path, text, action] of directory ? PAGES : []) {
     await visit(page, path);
     if (action) await button(page, action).first().press("Enter");

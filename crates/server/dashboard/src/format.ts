@@ -1,4 +1,4 @@
-import type { Limit, Override, Period, Quota, QuotaRate } from "./api/types";
+import type { Limit, Override, Period, QuotaRate } from "./api/types";
 import { isBucket } from "./ids";
 
 const numbers = new Intl.NumberFormat("en");
@@ -76,6 +76,12 @@ export const per = (seconds: number, period?: Period | null) =>
 
 export const ratePer = (rate: QuotaRate) => per(rate.per_seconds ?? 0, rate.period);
 
+/** `tokens per minute`. */
+export const nameRate = (rate: QuotaRate) => `${rate.unit} ${ratePer(rate)}`;
+
+export const describeScope = (quota: string, tenant?: string | null) =>
+  tenant ? `tenant ${tenant} of ${quota}` : quota;
+
 /** `1,200 tokens`. Only a quota's rates have a unit. */
 export const quantity = (count: number, unit?: string | null) =>
   unit === "requests" ? plural(count, "request") : `${number(count)}${unit ? ` ${unit}` : ""}`;
@@ -85,10 +91,10 @@ export const noRate = (id: string) => (isBucket(id) ? "No open window" : "No rat
 
 export const list = (...parts: unknown[]) => parts.filter(Boolean).join(", ");
 
-export function describeOverride({ amount, count, window_s }: Override) {
+export function describeOverride({ amount, count, window_s }: Override, unit?: string | null) {
   return list(
     amount != null && (amount ? `${number(amount)} at once` : "paused"),
-    count != null && `rate ${number(count)}`,
+    count != null && `rate ${quantity(count, unit)}`,
     window_s && `${duration(window_s)} window`,
   );
 }
@@ -98,19 +104,6 @@ export const describeRate = (rate: QuotaRate) =>
 
 export const describeRateOptions = ({ style, burst, time_zone }: QuotaRate) =>
   list(style?.replace("_", " "), burst && `burst ${number(burst)}`, time_zone);
-
-export const describeTenantLimits = ({
-  max,
-  queue,
-  rates = [],
-}: NonNullable<Quota["per_tenant"]>) =>
-  [
-    max != null && `${number(max)} at once`,
-    queue != null && `queue of ${number(queue)}`,
-    ...rates.map(describeRate),
-  ]
-    .filter(Boolean)
-    .join(" · ");
 
 export const describeQueueTimeout = (seconds: number) =>
   seconds ? duration(seconds) : "Now or never";

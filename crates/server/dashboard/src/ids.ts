@@ -1,4 +1,5 @@
 // The IDs of pools and windows (S9, S78).
+import type { QuotaRate } from "./api/types";
 
 /** A bucket has a window, but no jobs of its own. */
 export const isBucket = (id: string) => id.startsWith("rate:") || id.startsWith("quota:");
@@ -11,3 +12,10 @@ export function parseQuotaBucket(id: string) {
 
 /** Whether `GET /v1/usage` accepts the ID. A quota's further rates are recorded under its pool. */
 export const hasHistory = (id: string) => /^(cap|event|rate):/.test(id);
+
+/** `tokens/60s` or `tokens/month`, as in window IDs and the usage history. */
+export const rateKey = ({ unit, per_seconds, period }: QuotaRate) =>
+  `${unit}/${period ?? `${per_seconds}s`}`;
+
+export const tenantWindow = (quota: string, rate: QuotaRate, tenant: string) =>
+  `quota:${quota.replaceAll("%", "%25").replaceAll("/", "%2F")}/${rateKey(rate)}/${tenant}`;

@@ -45,7 +45,7 @@ function View({ section, id }: { section: string; id: string }) {
     default:
       return (
         <Empty title="Page not found">
-          Go to the <a href="#/pools">rate limit pools</a>.
+          Go to the <a href="#/quotas">quotas</a>.
         </Empty>
       );
   }
@@ -64,7 +64,9 @@ function App() {
   const { section, id, path } = route.use();
   if (!current) return <Connecting />;
   if (!current.role || section === "login") return <LoginView />;
-  const streams = id ? ["pools", "quotas"] : ["pools", "jobs", current.read !== "own" && "system"];
+  const streams = id
+    ? ["pools", "quotas"]
+    : ["pools", "quotas", "jobs", current.read !== "own" && "system"];
   return (
     <Shell>
       {!streams.includes(section) && <Heartbeat />}

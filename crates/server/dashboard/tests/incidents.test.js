@@ -16,6 +16,7 @@ import {
 } from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
 import { cluster, hasTexts, hourly, pageTest } from "./harness/fixture.js";
+import { monthly } from "./harness/quotas.js";
 
 const QUEUE = { type: "queue", amount: 5000 };
 
@@ -49,6 +50,7 @@ pageTest("failed jobs are found and retried once", {}, async (page, open) => {
   await cluster.worker("repaired", "true", ["--max-jobs=8", "--group=db"]);
 
   await open("");
+  await link(page, "Show pools").click();
   await hasTexts(firstPool(page), ["event:invoice"]);
   await see(row(page, "event:invoice"), "Failing");
   await see(page, "12 jobs failed in the last 24 hours");
@@ -83,6 +85,8 @@ pageTest("failed jobs are found and retried once", {}, async (page, open) => {
   await button(page, "Retry all").click();
   await see(page, "0 jobs will be retried");
   await see(page, "Already retried: 12");
+  await visit(page, "pools/event:invoice?range=1h");
+  await hasTexts(cells(card(page, "Usage by tenant"), "Failures"), ["11", "1"]);
   await visit(page, "system/audit");
   await row(page, "Retry jobs").first().waitFor();
 });
@@ -113,6 +117,7 @@ pageTest(
     await cluster.launch("summarize", 1, { id: "last", tenant: "zeta", cost });
 
     await open("");
+    await link(page, "Show pools").click();
     await see(row(page, "rate:llm"), "29,700 / 30,000");
     await see(row(page, "rate:llm"), /^Throttled$/);
     const pool = row(page, "cap:vendor");
@@ -158,9 +163,10 @@ pageTest("overrides and backoffs are listed and cleared", {}, async (page, open)
   await cluster.api("PUT", "overrides/cap:crn", { amount: 2 });
   await cluster.api("POST", "windows/rate:mail/backoff", { for_s: 600 });
   await open("quotas/crm");
-  await see(page.locator(".tile", { hasText: "Overridden; the quota allows 5" }), "0 / 2");
+  await see(page.locator(".tile", { hasText: "Running" }), "0 / 2");
+  await see(page, "2 at once instead of 5");
   await link(page, "Overrides").click();
-  await see(row(page, "cap:crm"), "<u>ticket 7</u>");
+  await see(row(page, "crm"), "<u>ticket 7</u>");
   await see(row(page, "cap:crn"), "did you mean cap:crm?");
   await see(row(page, "rate:mail"), "bootstrap");
   await capture(page, "2-queue-overrides");
@@ -176,10 +182,7 @@ pageTest("overrides and backoffs are listed and cleared", {}, async (page, open)
 
 pageTest("a quota shows its peak, who used it, and when it runs out", {}, async (page, open) => {
   await cluster.api("PUT", "quotas/openai", {
-    rates: [
-      { unit: "tokens", count: 10000, per_seconds: 3600 },
-      { unit: "tokens", count: 9300, period: "month" },
-    ],
+    rates: [{ unit: "tokens", count: 10000, per_seconds: 3600 }, monthly(9300)],
   });
   for (const [tenant, tokens] of [
     ["acme", 2000],
@@ -203,8 +206,12 @@ pageTest("a quota shows its peak, who used it, and when it runs out", {}, async 
     await see(row(page, "Tokens per hour"), "9,200 / 10,000 tokens");
     await see(row(page, "Tokens per hour"), "92%");
   }
-  await hasTexts(cells(tenants, "Tenant"), ["zeta", "acme", "=1+1,x", "Other, or no tenant"]);
-  await hasTexts(cells(tenants, "Tokens").first(), ["6,000 (65%)"]);
+  await hasTexts(tenants.locator("li"), [
+    "zeta 6,000 (65%)",
+    "acme 2,000 (21%)",
+    "=1+1,x 1,000 (10%)",
+    "Other, or no tenant 200 (2%)",
+  ]);
   await capture(page, "3-usage-quota");
 
   assert.match((await download(page, tenants))[3], /^"'=1\+1,x",tenant,1,/);
@@ -215,7 +222,7 @@ pageTest("a quota shows its peak, who used it, and when it runs out", {}, async 
     9200,
   );
 
-  await link(page, "Pool").click();
+  await visit(page, "pools/cap:openai");
   await card(page, "Usage against the limit").locator("canvas").waitFor();
   await link(page, "30 days").click();
   await see(peaks, /Runs out in/);

@@ -13,19 +13,10 @@ import {
 } from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
 import { cluster, hasTexts, pageTest } from "./harness/fixture.js";
+import { define, permit, tokens } from "./harness/quotas.js";
 
 const group = (scope, name) => scope.getByRole("group", { name, exact: true });
 const invalid = (page, name) => page.locator(`[name="${name}"][aria-invalid=true]`).waitFor();
-const tokens = (count, per_seconds = 3600) => ({ unit: "tokens", count, per_seconds });
-const path = (name) => `quotas/${encodeURIComponent(name)}`;
-
-const define = (name, quota) => cluster.api("PUT", path(name), quota);
-
-/** Launches a job that keeps its slot for the whole test. */
-const permit = (quota, fields) =>
-  cluster.api("POST", "jobs", {
-    jobs: [{ quota, executor: "caller", confirm: true, lease_s: 600, ...fields }],
-  });
 
 async function save(page) {
   const saved = page.waitForResponse((response) => response.request().method() === "PUT");
@@ -69,14 +60,15 @@ pageTest(
     await button(each, "Add rate").click();
     await field(each, "Count").fill("many");
     await rejects("per_tenant.rates[0].count");
-    await field(each, "Count").fill("5");
+    await field(each, "Count").clear();
+    await field(each, "Count").pressSequentially("1.5k");
     await button(page, "Create").click();
     await see(card(page, "Rates"), "100 tokens per calendar month");
 
     const quota = await cluster.api("GET", "quotas/openai");
     const perMinute = { unit: "requests", per_seconds: 60, style: "sliding" };
     assert.deepEqual([quota.revision, quota.reserve_percent], [1, 20]);
-    assert.deepEqual(quota.per_tenant, { max: 2, rates: [{ ...perMinute, count: 5 }] });
+    assert.deepEqual(quota.per_tenant, { max: 2, rates: [{ ...perMinute, count: 1500 }] });
     assert.deepEqual(quota.rates, [
       { ...perMinute, count: 100 },
       { unit: "tokens", count: 100, period: "month", time_zone: "America/Los_Angeles" },
@@ -91,7 +83,8 @@ pageTest(
     const definition = { max: 1, rates: [tokens(500)], per_tenant: { queue: 0 } };
     await define("edited", definition);
     await open("quotas");
-    await link(row(page, "edited"), "Edit").click();
+    await link(page, "edited").click();
+    await link(page, "Limits").click();
     await field(page, "Count").fill("600");
     await define("edited", { ...definition, max: 7 });
     await save(page);
@@ -118,7 +111,7 @@ pageTest(
   async (page, open) => {
     await define("doomed", {});
     await cluster.api("PUT", "events/holder", { quota: "doomed" });
-    await open("quotas/doomed");
+    await open("quotas/doomed?view=limits");
     await button(page, "Delete").click();
     await button(page.getByRole("dialog"), "Delete").click();
     await see(page.getByRole("dialog"), 'event "holder"');
@@ -146,15 +139,16 @@ pageTest("usage is shown by rate and tenant in its unit, with links", {}, async 
   await see(card(page, "Rates"), "2 / 50 requests");
   const tenants = card(page, "Tenants");
   await hasTexts(cells(tenants, "Running"), ["1 / 2", "0 / 2"]);
-  await hasTexts(cells(tenants, "25,000 tokens per hour"), [
+  await hasTexts(cells(tenants, "Tokens per hour"), [
     "20,000 / 25,000 tokens",
     "9,700 / 25,000 tokens",
   ]);
 
-  await link(page, "Pool").click();
+  await visit(page, "pools/cap:llm");
   await see(page.locator(".tiles"), "29,700 / 30,000 tokens");
   await link(page, "Quota").click();
-  await link(page, "quota:llm/requests/month").click();
+  await card(page, "Rates").waitFor();
+  await visit(page, "pools/quota:llm%2Frequests%2Fmonth");
   await see(page, "per calendar month");
   await see(page, "Waiting pools");
   await visit(page, "pools");
@@ -231,7 +225,10 @@ pageTest("a launch names a quota, and has one cost field per unit", {}, async (p
   await see(page, "This job costs 600 tokens");
   await confirm(page, "Launch");
   await link(card(page, "Launch"), "chat").click();
-  await hasTexts(cells(page, "Usage"), ["600 / 1,000 tokens", "600 / 5,000 tokens"]);
+  await hasTexts(card(page, "Rates").locator(".usage"), [
+    "600 / 1,000 tokens per hour",
+    "600 / 5,000 tokens per day",
+  ]);
 });
 
 pageTest(

@@ -78,3 +78,10 @@ export async function request<T>(
 }
 
 export const get = async <T>(path: string) => (await request<T>("GET", path)).data;
+
+/** A cursor just before `name`, for lists whose cursor is a name. They have no search. */
+export function cursorBefore(name: string) {
+  const characters = [...name];
+  const last = characters.pop()?.codePointAt(0);
+  return last ? characters.join("") + String.fromCodePoint(last - 1, 0x10ffff) : undefined;
+}

@@ -864,6 +864,54 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/quotas/{id}/overrides": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List a quota's overrides
+         * @description Role: viewer.
+         */
+        get: operations["list_quota_overrides"];
+        put?: never;
+        /**
+         * Override limits of a quota
+         * @description Role: admin.
+         */
+        post: operations["override_quota"];
+        /**
+         * Clear a quota's overrides
+         * @description Role: admin.
+         */
+        delete: operations["clear_quota_overrides"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/quotas/{id}/reset": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Reset rates of a quota
+         * @description Role: admin.
+         */
+        post: operations["reset_quota"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/quotas/{id}/take": {
         parameters: {
             query?: never;
@@ -2481,6 +2529,32 @@ export interface components {
         };
         /** @description One limit. */
         Limit: components["schemas"]["JobLimit"] | components["schemas"]["QueueLimit"] | components["schemas"]["RateLimit"] | components["schemas"]["TimeLimit"] | components["schemas"]["RetryLimit"];
+        /** @description The override of one limit. */
+        LimitOverride: {
+            /** @description The API key that set it, or `anonymous@ADDRESS`. Absent if it was set before format 4. */
+            author?: string | null;
+            /**
+             * Format: int64
+             * @description The value in the definition. Absent if the quota has no `max`.
+             */
+            defined?: number | null;
+            expires_at?: components["schemas"]["Timestamp"] | null;
+            /** @description The operator's reason. */
+            note?: string | null;
+            rate?: components["schemas"]["QuotaRate"] | null;
+            /** @description The tenant, for a per-tenant rate. */
+            tenant?: string | null;
+            /**
+             * Format: int64
+             * @description The value in effect.
+             */
+            value: number;
+            /**
+             * Format: int64
+             * @description The length in effect, if an override by window ID has changed it.
+             */
+            window_s?: number | null;
+        };
         /**
          * @description Where a job's limit came from (S7).
          * @enum {string}
@@ -3030,6 +3104,26 @@ export interface components {
             /** @description The tenant. */
             tenant?: string | null;
         };
+        /** @description The body of `POST /v1/quotas/{id}/overrides`. Limits that it does not name keep their values. */
+        QuotaOverrideRequest: {
+            expires_at?: components["schemas"]["Timestamp"] | null;
+            /**
+             * Format: int64
+             * @description Replaces `max`; 0 blocks the quota. Not allowed with `tenant`.
+             */
+            max?: number | null;
+            /** @description The operator's reason. */
+            note?: string | null;
+            /** @description Replaces the counts of these rates. */
+            rates?: components["schemas"]["RateCount"][];
+            /** @description Overrides this tenant's rates instead of the shared ones. */
+            tenant?: string | null;
+        };
+        /** @description Overrides of one quota. */
+        QuotaOverrides: {
+            /** @description One for each overridden limit. */
+            items: components["schemas"]["LimitOverride"][];
+        };
         QuotaPage: {
             /** @description The next page's cursor, if there is one. */
             after?: string;
@@ -3071,6 +3165,30 @@ export interface components {
             /** @description The quota's usage when the response was built. */
             usage: components["schemas"]["QuotaUsage"];
         };
+        /** @description The body of `POST /v1/quotas/{id}/reset`. */
+        QuotaResetRequest: {
+            /** @description Only predicts the result. */
+            dry_run?: boolean;
+            /** @description The rates to reset; by default all but calendar periods. */
+            rates?: components["schemas"]["RateName"][] | null;
+            /** @description Resets only this tenant's rates, instead of the shared ones and those of all tenants. */
+            tenant?: string | null;
+        };
+        /** @description What a reset discards and starts, as of just before it. */
+        QuotaResetView: {
+            /**
+             * Format: int64
+             * @description How many of them start at once. Absent if the quota has more than 20,000 unfinished jobs.
+             */
+            may_start?: number | null;
+            /**
+             * Format: int64
+             * @description Waiting jobs and takes.
+             */
+            queued: number;
+            /** @description All rates of the quota or tenant, including those that are kept. */
+            rates: components["schemas"]["RateReset"][];
+        };
         /** @description The body of `POST /v1/quotas/{id}/take`, which charges all rates or none (S86). */
         QuotaTake: {
             /** @description The cost by unit or window id; 1 by default (S81). */
@@ -3110,6 +3228,22 @@ export interface components {
             /** @description The reason for a status other than `ok`, for humans. */
             status_detail?: string | null;
             tenant_memory?: components["schemas"]["TenantMemory"] | null;
+        };
+        /** @description Another count for a rate of a quota. */
+        RateCount: {
+            /**
+             * Format: int64
+             * @description The count; 0 blocks all work that uses the rate.
+             */
+            count: number;
+            /**
+             * Format: int64
+             * @description Its length in seconds, unless it has a period.
+             */
+            per_seconds?: number | null;
+            period?: components["schemas"]["Period"] | null;
+            /** @description What the rate counts; `requests` by default. */
+            unit?: string;
         };
         /** @description An effective rate limit. */
         RateInForce: {
@@ -3161,6 +3295,17 @@ export interface components {
              */
             type: "rate";
         };
+        /** @description Identifies a rate of a quota. */
+        RateName: {
+            /**
+             * Format: int64
+             * @description Its length in seconds, unless it has a period.
+             */
+            per_seconds?: number | null;
+            period?: components["schemas"]["Period"] | null;
+            /** @description What the rate counts; `requests` by default. */
+            unit?: string;
+        };
         /** @description Rate limit decisions, by outcome (S44). */
         RateOutcomes: {
             /**
@@ -3195,6 +3340,20 @@ export interface components {
              * @description The units in use.
              */
             used: number;
+        };
+        /** @description What a reset does to one rate. */
+        RateReset: {
+            /** @description Whether the reset discards them. */
+            discarded: boolean;
+            /** @description Whether it is a per-tenant rate. */
+            per_tenant: boolean;
+            /** @description The rate as it is defined. */
+            rate: components["schemas"]["QuotaRate"];
+            /**
+             * Format: int64
+             * @description The units in use. Absent for a rate of all tenants.
+             */
+            used?: number | null;
         };
         /** @description The current usage of one rate. */
         RateUsage: {
@@ -6578,6 +6737,186 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["QuotaReceipt"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    list_quota_overrides: {
+        parameters: {
+            query?: {
+                /** @description The read consistency. Applies to reads only. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["QuotaOverrides"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    override_quota: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "max": 5,
+                 *       "note": "incident 7",
+                 *       "rates": [
+                 *         {
+                 *           "count": 250,
+                 *           "per_seconds": 60
+                 *         }
+                 *       ]
+                 *     }
+                 */
+                "application/json": components["schemas"]["QuotaOverrideRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["QuotaOverrides"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    clear_quota_overrides: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+                /** @description Clears this tenant's overrides instead of the quota's own. */
+                tenant?: string;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    reset_quota: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                /**
+                 * @example {
+                 *       "dry_run": true,
+                 *       "rates": [
+                 *         {
+                 *           "period": "month",
+                 *           "unit": "tokens"
+                 *         }
+                 *       ]
+                 *     }
+                 */
+                "application/json": components["schemas"]["QuotaResetRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["QuotaResetView"];
                 };
             };
             307: components["responses"]["Status307"];

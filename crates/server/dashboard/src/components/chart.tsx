@@ -4,7 +4,6 @@ import { number } from "../format";
 import { theme } from "../state/theme";
 import type { Tone } from "./values";
 
-const HEIGHT = 230;
 const INTEGER_STEPS = [...Array(13).keys()].flatMap((power) =>
   [1, 2, 5].map((n) => n * 10 ** power),
 );
@@ -31,7 +30,12 @@ function pointLabel(seconds: number, step: number) {
   return step === 1 ? clock.format(ms) : `${days.format(ms)}, ${minutes.format(ms)}`;
 }
 
-function options(element: HTMLElement, series: Series[], step: number): uPlot.Options {
+function options(
+  element: HTMLElement,
+  series: Series[],
+  step: number,
+  height: number,
+): uPlot.Options {
   const style = getComputedStyle(element);
   const color = (name: string) => style.getPropertyValue(`--${name}`).trim();
   const axis = {
@@ -42,7 +46,7 @@ function options(element: HTMLElement, series: Series[], step: number): uPlot.Op
   };
   return {
     width: element.clientWidth,
-    height: HEIGHT,
+    height,
     padding: [10, 28, 0, 0],
     cursor: { y: false, drag: { x: false } },
     scales: {
@@ -84,26 +88,26 @@ export function Chart({
   times,
   series,
   step = 1,
+  height = 230,
 }: {
   label: string;
   times: number[];
   series: Series[];
   /** The seconds between two points. */
   step?: number;
+  height?: number;
 }) {
   const ref = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot>(null);
   const data: uPlot.AlignedData = [times, ...series.map(({ values }) => values)];
   useLayoutEffect(() => {
     const element = ref.current!;
-    const chart = new uPlot(options(element, series, step), data, element);
+    const chart = new uPlot(options(element, series, step, height), data, element);
     plot.current = chart;
     let frame = 0;
     const observer = new ResizeObserver(() => {
       // Resizing inside the callback could trigger it again within the same frame.
-      frame = requestAnimationFrame(() =>
-        chart.setSize({ width: element.clientWidth, height: HEIGHT }),
-      );
+      frame = requestAnimationFrame(() => chart.setSize({ width: element.clientWidth, height }));
     });
     observer.observe(element);
     return () => {

@@ -2,6 +2,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 import { createStore } from "../state/store";
 import { Form, type FormProps } from "./form";
+import { LoadState } from "./layout";
 
 // Dialogs live outside of tables, whose rows can disappear at any time.
 export const dialog = createStore<VNode | undefined>(undefined);
@@ -37,6 +38,20 @@ export function Dialog({ title, children }: { title: string; children: Component
       <h2>{title}</h2>
       {children}
     </dialog>
+  );
+}
+
+/** Stands in for a dialog until its data has loaded. */
+export function LoadingDialog({ title, error }: { title: string; error?: Error }) {
+  return (
+    <Dialog title={title}>
+      <div class="stack">
+        <LoadState error={error} />
+        <div class="actions end">
+          <button onClick={closeDialog}>Close</button>
+        </div>
+      </div>
+    </Dialog>
   );
 }
 

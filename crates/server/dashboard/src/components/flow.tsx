@@ -21,7 +21,7 @@ export function FlowLines({ flow }: { flow?: Flow | null }) {
   );
 }
 
-function DrainTile({ flow }: { flow?: Flow | null }) {
+export function DrainTile({ flow }: { flow?: Flow | null }) {
   if (flow?.drain === "not_draining") {
     return (
       <Tile label="Time to drain" value={NOT_DRAINING}>
@@ -44,8 +44,16 @@ function DrainTile({ flow }: { flow?: Flow | null }) {
   );
 }
 
+export function FailedTile({ pool, failures }: { pool: string; failures?: number }) {
+  return (
+    <Tile label="Failed" value={failures ? <a href={failuresHref(pool)}>{number(failures)}</a> : 0}>
+      in 24 hours, and not retried
+    </Tile>
+  );
+}
+
 export function FlowTiles(props: { pool: string; flow?: Flow | null; failures?: number }) {
-  const { pool, flow, failures = 0 } = props;
+  const { pool, flow, failures } = props;
   const [arrivals, starts] = rates(flow);
   return (
     <>
@@ -54,12 +62,7 @@ export function FlowTiles(props: { pool: string; flow?: Flow | null; failures?: 
       </Tile>
       <Tile label="Start rate" value={starts} />
       <DrainTile flow={flow} />
-      <Tile
-        label="Failed"
-        value={failures ? <a href={failuresHref(pool)}>{number(failures)}</a> : 0}
-      >
-        in 24 hours, and not retried
-      </Tile>
+      <FailedTile pool={pool} failures={failures} />
     </>
   );
 }

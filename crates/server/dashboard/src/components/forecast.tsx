@@ -154,7 +154,7 @@ export function ForecastView({ forecast }: { forecast: Forecast }) {
               </small>
             )}
             {gate.gate !== "server" && gate.override && (
-              <small>Override: {describeOverride(gate.override)}</small>
+              <small>Override: {describeOverride(gate.override, gate.unit)}</small>
             )}
           </div>
         </div>

@@ -1,7 +1,8 @@
 import { type ComponentChildren, createContext } from "preact";
 import { useContext, useEffect, useId, useRef, useState } from "preact/hooks";
-import { type ApiError, toApiError } from "../api/http";
+import { ApiError, toApiError } from "../api/http";
 import type { Scalar } from "../api/types";
+import { parseCount } from "../count";
 import { isLarge, number, per, WINDOWS, words } from "../format";
 import { refresh } from "../state/poll";
 
@@ -18,6 +19,14 @@ export interface FormProps {
   children: ComponentChildren;
 }
 
+/** The server reads only plain numbers, so the page reports a count that it cannot convert. */
+function countError(form: HTMLFormElement) {
+  for (const { name, value } of form.querySelectorAll<HTMLInputElement>(".count input")) {
+    const problem = value && parseCount(value).problem;
+    if (problem) return new ApiError(problem, 0, name);
+  }
+}
+
 /** Shows a server error at the field that it names, or else above the buttons. */
 export function Form(props: FormProps) {
   const form = useRef<HTMLFormElement>(null);
@@ -31,8 +40,10 @@ export function Form(props: FormProps) {
   function submit(event: Event) {
     event.preventDefault();
     if (busy) return;
+    const invalid = countError(form.current!);
+    setFailure(invalid);
+    if (invalid) return;
     setBusy(true);
-    setFailure(undefined);
     void props
       .onSubmit()
       .then(refresh, (cause) => setFailure(toApiError(cause)))
@@ -66,7 +77,7 @@ export type Options = [value: Scalar, label: string][];
 
 export interface FieldSpec {
   label: string;
-  kind?: "integer" | "password" | "json" | "checkbox";
+  kind?: "integer" | "count" | "password" | "json" | "checkbox";
   options?: Options;
   placeholder?: string;
   hint?: string;
@@ -82,6 +93,13 @@ interface FieldProps extends FieldSpec {
   onChange: (value: Scalar) => void;
 }
 
+/** Text that is no number stays as typed, and is reported when the form is submitted. */
+function parse(kind: FieldSpec["kind"], text: string) {
+  if (!text) return undefined;
+  if (kind === "count") return parseCount(text).count ?? text;
+  return kind === "integer" && /^-?\d{1,15}$/.test(text) ? Number(text) : text;
+}
+
 export function Field(props: FieldProps) {
   const { name, alias, label, kind, options, hint, value, onChange, ...rest } = props;
   const id = useId();
@@ -90,22 +108,21 @@ export function Field(props: FieldProps) {
   const error = useContext(FormError);
   const path = alias && error?.field === alias ? alias : name;
   const invalid = error?.field === path || error?.field?.replace(/\[\d+\]$/, "") === path;
-  // Long runs of zeros are hard to count.
+  const shown = typed && parse(kind, typed) === value ? typed : String(value ?? "");
+  // Long runs of zeros are hard to count, and a suffix is easy to mistype.
   const grouped =
-    kind === "integer" && typeof value === "number" && isLarge(value) && number(value);
+    !options && typeof value === "number" && (isLarge(value) || /\D$/.test(shown)) && number(value);
   const help = [grouped, hint].filter(Boolean).join(" · ") || undefined;
   const note = invalid ? error?.message.replace(`invalid ${path}:`, "Invalid value:") : help;
   const common = { id, name, "aria-invalid": invalid, "aria-describedby": note && `${id}-note` };
   const text = {
     ...common,
     ...rest,
-    value: typed && Number(typed) === value ? typed : String(value ?? ""),
+    value: shown,
     spellcheck: false,
     onInput({ currentTarget: { value } }: { currentTarget: { value: string } }) {
-      // Anything else is sent as typed, and the server says what is allowed.
-      const isInteger = kind === "integer" && /^-?\d{1,15}$/.test(value);
       setTyped(value);
-      onChange(isInteger ? Number(value) : value || undefined);
+      onChange(parse(kind, value));
     },
   };
   let control;
@@ -190,6 +207,18 @@ export const integer = (label: string, placeholder?: string, hint?: string): Fie
   placeholder,
   hint,
 });
+
+/** An integer that may be written as `90,000` or `90k`. */
+export const count: typeof integer = (...spec) => ({ ...integer(...spec), kind: "count" });
+
+/** In seconds from the time of saving. */
+export const EXPIRIES: Options = [
+  [undefined, "When cleared"],
+  [900, "In 15 minutes"],
+  [3600, "In 1 hour"],
+  [14400, "In 4 hours"],
+  [86400, "In 1 day"],
+];
 
 export const QUEUE_TIMEOUT = integer(
   "Queue timeout (seconds)",

@@ -1,5 +1,5 @@
 import type { Topics } from "../api/stream-types";
-import { words } from "../format";
+import { per, words } from "../format";
 import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
 
@@ -20,11 +20,14 @@ export function LiveCharts({ live, blocker }: { live: Topics["pool"]; blocker?: 
       shape: "area",
     });
   }
+  const name = row?.unit
+    ? rate && `${words(row.unit)} ${per(rate.window_s, row.period)}`
+    : blocker?.row?.id;
   return (
     <div class="columns">
       <Card
         title="Usage against the limit"
-        aside={blocker ? `${blocker.row?.id}, up to 5 minutes` : "Up to 5 minutes"}
+        aside={name ? `${name}, up to 5 minutes` : "Up to 5 minutes"}
       >
         <Chart label="Chart of usage against the limit" times={history.at_s} series={series} />
       </Card>

@@ -37,9 +37,20 @@ const STATUSES: Record<Status, [label: string, tone: Tone]> = {
   ok: ["OK", "good"],
 };
 
-export function StatusBadge({ status }: { status: Status }) {
-  const [label, tone] = STATUSES[status] ?? [words(status), "warn"];
-  return <Badge tone={tone}>{label}</Badge>;
+export const isTrouble = (status: Status) => status !== "ok" && status !== "at_limit";
+
+export function StatusBadge({ status, label }: { status: Status; label?: string }) {
+  const [usual, tone] = STATUSES[status] ?? [words(status), "warn"];
+  return <Badge tone={tone}>{label ?? usual}</Badge>;
+}
+
+export function FailuresNotice({ count }: { count?: number }) {
+  return count ? (
+    <p class="notice bad">
+      {plural(count, "job")} failed in the last 24 hours.{" "}
+      <a href={failuresHref()}>Show failed jobs</a>
+    </p>
+  ) : null;
 }
 
 export function FailuresLink({ pool, count }: { pool: string; count?: number }) {
@@ -72,7 +83,7 @@ export function PoolStatus({ pool }: { pool: Pool }) {
       )}
       {override && (
         <small>
-          {words(describeOverride(override))}
+          {words(describeOverride(override, pool.unit))}
           {override.expires_at && (
             <>
               , ends in <Countdown at={override.expires_at} />

@@ -1,7 +1,7 @@
 import type { Quota, QuotaRate } from "../api/types";
 import { duration, PERIODS } from "../format";
 import { useIsAdmin } from "../state/session";
-import { Fields, integer, type Specs } from "./form";
+import { count, Fields, integer, type Specs } from "./form";
 import { Card } from "./layout";
 
 const RATES_MAX = 8;
@@ -11,7 +11,7 @@ export const NEW_RATE: QuotaRate = { count: 100, per_seconds: 60 };
 function rateSpecs({ period, per_seconds, style }: QuotaRate, path: string): Specs {
   const length = Number(per_seconds) >= 60 ? duration(Number(per_seconds)) : undefined;
   return {
-    count: { ...integer("Count"), required: true },
+    count: { ...count("Count", "Such as 500 or 90k"), required: true },
     // A duplicate is reported for the rate as a whole.
     unit: { label: "Unit", placeholder: "requests", alias: path },
     period: {
@@ -35,7 +35,7 @@ function rateSpecs({ period, per_seconds, style }: QuotaRate, path: string): Spe
         ["token_bucket", "Token bucket"],
       ],
     },
-    burst: style === "token_bucket" && integer("Burst", "Same as the count"),
+    burst: style === "token_bucket" && count("Burst", "Same as the count"),
   };
 }
 
@@ -121,8 +121,8 @@ export function QuotaEditor({
         value={quota}
         onChange={onChange}
         specs={{
-          max: integer("Max jobs", "Unlimited", "At once"),
-          queue: integer("Max queued jobs", "10000", "With 0, nothing waits"),
+          max: count("Max jobs", "Unlimited", "At once"),
+          queue: count("Max queued jobs", "10000", "With 0, nothing waits"),
           reserve_percent: integer("Reserve (%)", "0", "Left unused by work of negative priority"),
         }}
       />
@@ -132,8 +132,8 @@ export function QuotaEditor({
         value={quota.per_tenant ?? {}}
         onChange={(per_tenant) => onChange({ ...quota, per_tenant })}
         specs={{
-          max: integer("Max jobs", "Unlimited", "At once"),
-          queue: integer("Max queued jobs", "Unlimited"),
+          max: count("Max jobs", "Unlimited", "At once"),
+          queue: count("Max queued jobs", "Unlimited"),
         }}
       />
     </>

@@ -9,7 +9,7 @@ import { theme, toggleTheme } from "../state/theme";
 import { HealthBanner, LiveBadge, LogoutWarning, SecurityWarnings } from "./banners";
 import { closeDialog, dialog, FormDialog, Overlays } from "./dialog";
 
-const SECTIONS = ["pools", "quotas", "overrides", "jobs", "events", "cluster", "system"];
+const SECTIONS = ["quotas", "pools", "overrides", "jobs", "events", "cluster", "system"];
 
 async function logOut() {
   const { headers } = await request("DELETE", "session");
@@ -67,7 +67,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
     <>
       <div class="top">
         <header>
-          <a class="brand" href="#/pools">
+          <a class="brand" href="#/quotas">
             <img src="assets/icon.svg" alt="" />
             fermata
           </a>

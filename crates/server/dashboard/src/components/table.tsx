@@ -103,17 +103,29 @@ async function scan<T>(path: string, query: Query, after?: string): Promise<Page
   return { items, after };
 }
 
+/** Polls one page of a list route. `first` is the cursor of the first page. */
+export function usePages<T>(path: string, query: Query = {}, first?: string) {
+  const [cursors, setCursors] = useState<string[]>([]);
+  const after = cursors.at(-1) ?? first;
+  const page = usePoll(withQuery(path, { ...query, after }), () => scan<T>(path, query, after));
+  const next = page.data?.after;
+  const pager = {
+    label: `Page ${cursors.length + 1}`,
+    previous: cursors.length ? () => setCursors(cursors.slice(0, -1)) : undefined,
+    next: next ? () => setCursors([...cursors, next]) : undefined,
+  };
+  return { page, pager };
+}
+
 /** A polled list route. Change its `key` with the query to return to the first page. */
 export function PagedTable<T>({
   path,
-  query = {},
+  query,
   empty,
   ...props
 }: Props<T> & { path: string; query?: Query }) {
-  const [cursors, setCursors] = useState<string[]>([]);
-  const after = cursors.at(-1);
-  const page = usePoll(withQuery(path, { ...query, after }), () => scan<T>(path, query, after));
-  const next = page.data?.after;
+  const { page, pager } = usePages<T>(path, query);
+  const { previous, next } = pager;
   const gap = (
     <Empty title="No matches on this page">
       {next ? "Select Next to search further." : "Select Previous to go back."}
@@ -122,12 +134,10 @@ export function PagedTable<T>({
   return (
     <>
       <LoadState {...page} />
-      {page.data && <Table {...props} rows={page.data.items} empty={next || after ? gap : empty} />}
-      <Pager
-        label={`Page ${cursors.length + 1}`}
-        previous={after ? () => setCursors(cursors.slice(0, -1)) : undefined}
-        next={next ? () => setCursors([...cursors, next]) : undefined}
-      />
+      {page.data && (
+        <Table {...props} rows={page.data.items} empty={next || previous ? gap : empty} />
+      )}
+      <Pager {...pager} />
     </>
   );
 }

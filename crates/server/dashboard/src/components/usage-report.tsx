@@ -1,13 +1,13 @@
-import { useMemo } from "preact/hooks";
 import { resource, withQuery } from "../api/http";
 import type { Schemas, UsageCounts, UsageHistory } from "../api/types";
 import { milliseconds, number, per, percent, PERIODS, plural, quantity, words } from "../format";
 import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
 import { type Column, Table } from "./table";
-import { Bar, Count, RunsOut, Time, Usage } from "./values";
+import { TenantChart } from "./tenant-chart";
+import { peakOf, peakSeries, seriesOf, useTimes } from "./usage-series";
+import { Bar, Count, RunsOut, Share, Time, Usage } from "./values";
 
-type Point = UsageHistory["points"][0];
 type Peak = Schemas["RatePeak"];
 
 /** `tokens/60s` becomes `Tokens per minute`. */
@@ -17,11 +17,11 @@ function describePeak({ rate, unit }: Peak) {
   return `${words(unit)} ${per(parseInt(length), period)}`;
 }
 
-const peakOf = (point: Point, rate: string) => point.peaks.find((peak) => peak.rate === rate);
-
 function Download({ history, by }: { history: UsageHistory; by?: string }) {
   const { pool, since, until, step } = history;
-  const name = [pool, since.slice(0, 10), by ?? step].join("-").replace(/[^\w.-]/g, "-");
+  const name = [history.quota ?? pool, since.slice(0, 10), by ?? step]
+    .join("-")
+    .replace(/[^\w.-]/g, "-");
   return (
     <a
       class="button small"
@@ -99,46 +99,27 @@ function Peaks(history: UsageHistory) {
   );
 }
 
-function Charts({ points, total, step, step_s }: UsageHistory) {
-  // The last point is repeated at its end, or its step would have no width.
-  const times = useMemo(() => {
-    const starts = points.map(({ at }) => Date.parse(at) / 1000);
-    return [...starts, starts.at(-1)! + step_s];
-  }, [points]);
-  const series = (
-    label: string,
-    tone: Series["tone"],
-    shape: Series["shape"],
-    value: (point: Point) => number | null,
-  ): Series => ({
-    label,
-    tone,
-    shape,
-    values: [...points, points.at(-1)!].map(value),
-  });
+function Charts(history: UsageHistory) {
+  const { points, total, step, step_s } = history;
+  const times = useTimes(history);
+  const series = seriesOf(points);
   const chart = (title: string, aside: string, ...lines: Series[]) => (
     <Card key={title} title={title} aside={aside}>
-      <Chart label={`Chart of ${title.toLowerCase()}`} times={times} series={lines} step={step_s} />
+      <Chart
+        label={`Chart of ${title.toLowerCase()}`}
+        times={times}
+        series={lines}
+        step={step_s}
+        height={170}
+      />
     </Card>
   );
   const seconds = (ms: number) => Math.round(ms / 100) / 10;
   return (
-    <div class="columns">
-      {total.peaks.map((peak) => {
-        // A quiet step has no peak, but the limit still applied.
-        let limit = points.map((point) => peakOf(point, peak.rate)).find(Boolean)?.limit ?? null;
-        return chart(
-          describePeak(peak),
-          `Peak of each ${step}`,
-          series("Used", "info", "area", (point) => peakOf(point, peak.rate)?.used ?? 0),
-          series(
-            "Limit",
-            "bad",
-            "limit",
-            (point) => (limit = peakOf(point, peak.rate)?.limit ?? limit),
-          ),
-        );
-      })}
+    <div class="charts">
+      {total.peaks.map((peak) =>
+        chart(describePeak(peak), `Peak of each ${step}`, ...peakSeries(points, peak.rate)),
+      )}
       {chart(
         `Starts per ${step}`,
         `${number(total.starts)} in total`,
@@ -181,10 +162,7 @@ function Tenants(history: UsageHistory) {
     title: words(unit),
     cell: ({ units }) => (
       <div class="usage">
-        <b>
-          <Count value={units[unit] ?? 0} />
-        </b>{" "}
-        <span class="muted">({percent(units[unit] ?? 0, sum)})</span>
+        <Share value={units[unit] ?? 0} total={sum} />
         <Bar label={`Share of ${unit}`} value={units[unit] ?? 0} max={sum || 1} tone="info" />
       </div>
     ),
@@ -230,12 +208,19 @@ function Tenants(history: UsageHistory) {
   );
 }
 
-/** Needs at least one point. */
-export function UsageReport(history: UsageHistory) {
+/** Needs at least one point. A quota's tenants are charted in `unit`. */
+export function UsageReport({ history, unit }: { history: UsageHistory; unit?: string }) {
   return (
     <>
+      {history.quota && (
+        <TenantChart
+          history={history}
+          unit={unit}
+          aside={<Download history={history} by="tenant" />}
+        />
+      )}
       <Peaks {...history} />
-      <Tenants {...history} />
+      {!history.quota && <Tenants {...history} />}
       <Charts {...history} />
     </>
   );

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from "preact";
 import type { Cost, Job, RateUsage } from "../api/types";
-import { abbreviate, duration, isLarge, number, words } from "../format";
+import { abbreviate, duration, isLarge, number, percent, words } from "../format";
 import { parseQuotaBucket } from "../ids";
 import { useNow } from "../state/clock";
 import { href } from "../state/route";
@@ -94,6 +94,17 @@ export function Ratio({ value, max, unit }: { value: number; max?: number | null
           {unit && ` ${unit}`}
         </span>
       )}
+    </span>
+  );
+}
+
+export function Share({ value, total }: { value: number; total: number }) {
+  return (
+    <span class="nowrap">
+      <b>
+        <Count value={value} />
+      </b>{" "}
+      <span class="muted">({percent(value, total)})</span>
     </span>
   );
 }

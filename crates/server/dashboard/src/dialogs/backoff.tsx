@@ -5,9 +5,9 @@ import { Fields, integer } from "../components/form";
 import { duration } from "../format";
 import { session, useCanBackOff, useIsAdmin } from "../state/session";
 
-const BACKOFF_S_MAX = 32 * 86400;
+export const BACKOFF_S_MAX = 32 * 86400;
 
-const path = (id: string) => `${resource("windows", id)}/backoff`;
+export const backoffPath = (id: string) => `${resource("windows", id)}/backoff`;
 
 function BackoffDialog({ id }: { id: string }) {
   const max = session.use()?.backoff_max_s ?? BACKOFF_S_MAX;
@@ -17,7 +17,7 @@ function BackoffDialog({ id }: { id: string }) {
       title={`Back off ${id}`}
       submit="Set backoff"
       done="Backoff set"
-      onSubmit={() => request("POST", path(id), draft)}
+      onSubmit={() => request("POST", backoffPath(id), draft)}
     >
       <p class="muted">
         No job starts until the backoff ends. New jobs are aborted unless their limits let them
@@ -44,7 +44,7 @@ export function ClearBackoff({ id }: { id: string }) {
       label="Clear backoff"
       title={`Clear the backoff of ${id}?`}
       done="Backoff cleared"
-      onSubmit={() => request("DELETE", path(id))}
+      onSubmit={() => request("DELETE", backoffPath(id))}
     >
       Queued jobs may start immediately, although the service behind the limit may still reject
       them.

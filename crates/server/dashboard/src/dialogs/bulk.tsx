@@ -200,7 +200,8 @@ export function RetryJobsDialog({ filter }: { filter: Filter }) {
   );
 }
 
-export function CancelJobsDialog({ filter }: { filter: Filter }) {
+/** With `quota`, the dialog shows that name in place of the pool's ID. */
+export function CancelJobsDialog({ filter, quota }: { filter: Filter; quota?: string }) {
   const running = filter.state === "starting" || filter.state === "active";
   const step: Step = async (dry_run, previous) => {
     const body = { ...given(filter), dry_run, ...previous?.cursor };
@@ -214,7 +215,12 @@ export function CancelJobsDialog({ filter }: { filter: Filter }) {
     <BulkDialog
       verb="Cancel"
       participle="cancelled"
-      filter={{ ...filter, state: filter.state ?? "queued or delayed" }}
+      filter={{
+        quota,
+        ...filter,
+        pool: quota ? undefined : filter.pool,
+        state: filter.state ?? "queued or delayed",
+      }}
       step={step}
     >
       {() => (

@@ -1,25 +1,26 @@
 import { useState } from "preact/hooks";
 import { ApiError, get, request, resource } from "../api/http";
 import type { Impact, Override } from "../api/types";
-import { Confirm, FormDialog } from "../components/dialog";
-import { Fields, integer, type Options, windowOptions } from "../components/form";
+import { Confirm, FormDialog, LoadingDialog } from "../components/dialog";
+import { count, EXPIRIES, Fields, windowOptions } from "../components/form";
 import { OverrideWarnings } from "../components/pool-status";
-import { isBucket } from "../ids";
+import { isBucket, parseQuotaBucket } from "../ids";
 import { inSeconds } from "../state/clock";
 import { impactPath, useImpact } from "../state/impact";
-import { useSettled } from "../state/poll";
+import { usePoll, useSettled } from "../state/poll";
 import { useStream } from "../state/stream";
+import { QuotaOverrideDialog } from "./quota-override";
 
 const CONFLICT = new ApiError("The override changed after you opened this. Close and reopen it.");
 
 /** A numeric expiry is in seconds from the time of saving. */
 type Draft = Omit<Override, "expires_at"> & { expires_at?: string | number | null };
 
-export function ClearOverride({ id }: { id: string }) {
+export function ClearOverride({ id, name = id }: { id: string; name?: string }) {
   return (
     <Confirm
       label="Clear override"
-      title={`Clear the override of ${id}?`}
+      title={`Clear the override of ${name}?`}
       done="Override cleared"
       onSubmit={() => request("DELETE", resource("overrides", id))}
     >
@@ -28,20 +29,33 @@ export function ClearOverride({ id }: { id: string }) {
   );
 }
 
-export function OverrideDialog({ id, current }: { id: string; current?: Override | null }) {
+interface Props {
+  id: string;
+  current?: Override | null;
+}
+
+/** An ID of a quota gets the quota's dialog, which names each limit. */
+export function OverrideDialog({ id, current }: Props) {
+  const bucket = parseQuotaBucket(id);
+  // An idle quota has no row in the stream, so only the server can tell it from a capacity key.
+  const mayBeQuota = id.startsWith("cap:");
+  const { data, error } = usePoll<Impact>(mayBeQuota ? impactPath(id) : undefined);
+  if (mayBeQuota && !data) return <LoadingDialog title="Override" error={error} />;
+  const quota = bucket?.quota ?? data?.quota;
+  return quota ? (
+    <QuotaOverrideDialog name={quota} tenant={bucket?.tenant} />
+  ) : (
+    <PoolOverrideDialog id={id} current={current} />
+  );
+}
+
+function PoolOverrideDialog({ id, current }: Props) {
   const [draft, setDraft] = useState<Draft>(current ?? {});
   const impact = useImpact(id, useSettled(draft));
-  const expiries: Options = [
-    [undefined, "When cleared"],
-    [900, "In 15 minutes"],
-    [3600, "In 1 hour"],
-    [14400, "In 4 hours"],
-    [86400, "In 1 day"],
-  ];
+  const expiries = [...EXPIRIES];
   if (current?.expires_at) expiries.push([current.expires_at, "Keep the current time"]);
   // Overrides have no revision, so watch for a concurrent change, such as a pause.
   const live = useStream(["pool"], { pool: id, limit: 1 }).pool;
-  const unit = live?.row?.unit;
   const changed =
     live && JSON.stringify(live.row?.override ?? null) !== JSON.stringify(current ?? null);
   async function save() {
@@ -69,13 +83,9 @@ export function OverrideDialog({ id, current }: { id: string; current?: Override
         value={draft}
         onChange={setDraft}
         specs={{
-          count: integer(
-            "Rate",
-            "Unchanged",
-            unit ? `In ${unit}` : "Only for jobs that have a rate",
-          ),
+          count: count("Rate", "Unchanged", "Only for jobs that have a rate"),
           window_s: { label: "Window", options: windowOptions(current?.window_s, "Unchanged") },
-          amount: !isBucket(id) && integer("Max jobs", "Unchanged", "0 pauses the pool"),
+          amount: !isBucket(id) && count("Max jobs", "Unchanged", "0 pauses the pool"),
           expires_at: { label: "Expires", options: expiries },
           note: { label: "Note", placeholder: "Reason or ticket" },
         }}

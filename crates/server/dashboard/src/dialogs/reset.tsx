@@ -1,9 +1,11 @@
 import { request, resource } from "../api/http";
 import type { Pool } from "../api/stream-types";
-import { FormDialog } from "../components/dialog";
+import type { Page, Quota } from "../api/types";
+import { closeDialog, Dialog, FormDialog, LoadingDialog } from "../components/dialog";
 import { plural } from "../format";
-import { isBucket } from "../ids";
+import { usePoll } from "../state/poll";
 import { useStream } from "../state/stream";
+import { QuotaResetDialog } from "./quota-reset";
 
 function Consequence({ starts }: { starts?: number }) {
   return (
@@ -24,6 +26,9 @@ function Consequence({ starts }: { starts?: number }) {
 export function ResetDialog({ pool }: { pool: Pool }) {
   const live = useStream(["pool"], { pool: pool.id, limit: 1 }).pool;
   const row = live ? live.row : pool;
+  // Resetting a quota's pool would also discard its calendar periods.
+  const quota = row?.quota ?? pool.quota;
+  if (quota) return <QuotaResetDialog name={quota} />;
   return (
     <FormDialog
       title={`Reset ${pool.id}?`}
@@ -33,9 +38,6 @@ export function ResetDialog({ pool }: { pool: Pool }) {
       onSubmit={() => request("DELETE", resource("windows", pool.id))}
     >
       <Consequence starts={row?.starts_after_reset ?? 0} />
-      {pool.quota && !isBucket(pool.id) && (
-        <p>This resets every rate of the quota {pool.quota}, and those of its tenants.</p>
-      )}
       {row?.backoff_until && <p>A reset does not end the backoff.</p>}
     </FormDialog>
   );
@@ -43,9 +45,30 @@ export function ResetDialog({ pool }: { pool: Pool }) {
 
 export function ResetAllDialog() {
   const { pools } = useStream(["pools"], { limit: 1 });
+  const quotas = usePoll<Page<Quota>>("quotas?limit=1");
+  const title = "Reset all rate windows?";
+  // A cluster whose format has no quotas yet refuses to list them.
+  if (!quotas.data && quotas.error?.status !== 409)
+    return <LoadingDialog title={title} error={quotas.error} />;
+  if (quotas.data?.items.length) {
+    return (
+      <Dialog title="Reset one at a time">
+        <div class="stack">
+          <p>
+            Resetting all windows would also discard every quota's days, weeks and months. Reset a{" "}
+            <a href="#/quotas">quota</a> or a <a href="#/pools">pool</a> on its own page. To discard
+            everything, run <code>fermata pool reset --all</code>.
+          </p>
+          <div class="actions end">
+            <button onClick={closeDialog}>Close</button>
+          </div>
+        </div>
+      </Dialog>
+    );
+  }
   return (
     <FormDialog
-      title="Reset all rate windows?"
+      title={title}
       submit="Reset all windows"
       done="All windows reset"
       danger

@@ -1,4 +1,4 @@
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { type ApiError, get, toApiError } from "../api/http";
 import { refreshSession } from "./session";
 import { createStore } from "./store";
@@ -57,4 +57,10 @@ export function useSettled<T>(value: T) {
     return () => clearTimeout(timer);
   }, [value]);
   return settled;
+}
+
+/** Keeps the previous data on the screen while a changed query loads. */
+export function useLastLoaded<T>(data: T | undefined) {
+  const last = useRef(data);
+  return (last.current = data ?? last.current);
 }

@@ -2,11 +2,14 @@ import { type Query, resource, withQuery } from "../api/http";
 import { createStore } from "./store";
 
 function parse() {
-  const [path = "", search] = location.hash.slice(2).split("?");
-  const [section, id = ""] = path.split("/");
+  const [given, search] = location.hash.slice(2).split("?");
   const query = Object.fromEntries(new URLSearchParams(search));
+  // The pools were once the home page, and bookmarks of it have their parameters.
+  const home = ["search", "sort", "order", "page"].some((it) => it in query) ? "pools" : "quotas";
+  const path = given || home;
+  const [section = "", id = ""] = path.split("/");
   try {
-    return { path, section: section || "pools", id: decodeURIComponent(id), query };
+    return { path, section, id: decodeURIComponent(id), query };
   } catch {
     return { path, section: "unknown", id: "", query };
   }

@@ -90,10 +90,15 @@ export function Heartbeat() {
   return null;
 }
 
-/** The bucket that a pool waits for, such as a quota's second rate. It matters more than its own. */
-export function useBlocker(row?: Pool | null) {
-  const id = row?.waits_for?.gate === "rate" && row.waits_for.id;
-  const watched = id && isBucket(id) && id !== row.id ? id : undefined;
+/** Watches a bucket. A pool's ID gives nothing, because its page has a stream of it already. */
+export function useBucket(id?: string) {
+  const watched = id && isBucket(id) ? id : undefined;
   const { pool } = useStream(watched ? ["pool"] : [], { pool: watched, limit: 1 });
   return watched && pool?.row?.id === watched ? pool : undefined;
+}
+
+/** The bucket that a pool waits for, such as a quota's second rate. It matters more than its own. */
+export function useBlocker(row?: Pool | null) {
+  const id = row?.waits_for?.gate === "rate" ? row.waits_for.id : undefined;
+  return useBucket(id === row?.id ? undefined : id);
 }

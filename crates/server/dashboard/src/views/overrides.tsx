@@ -1,40 +1,56 @@
 import type { Backoff, Schemas } from "../api/types";
 import { DialogButton } from "../components/dialog";
-import { Card, Empty, PageHeader } from "../components/layout";
-import { byId, type Column, PagedTable } from "../components/table";
-import { Countdown, WindowLink } from "../components/values";
+import { Card, Empty, LoadState, PageHeader } from "../components/layout";
+import { describeLimitOverride } from "../components/limit-override";
+import { byId, type Column, PagedTable, Pager, Table, usePages } from "../components/table";
+import { Countdown, Link, WindowLink } from "../components/values";
 import { ClearBackoff } from "../dialogs/backoff";
 import { ClearOverride, OverrideDialog } from "../dialogs/override";
-import { describeOverride, plural, sentence, words } from "../format";
+import { describeOverride, describeScope, plural, sentence, words } from "../format";
 import { parseQuotaBucket } from "../ids";
-import { useImpact } from "../state/impact";
+import { type DetailedOverride, useOverrideDetails } from "../state/override-details";
 import { useIsAdmin, useReadsAll } from "../state/session";
 
-type Entry = Schemas["OverrideView"];
-
-function Effect({ id, override }: Entry) {
-  const impact = useImpact(id, override);
+function Effect({ impact, limits }: DetailedOverride) {
   if (!impact) return <>–</>;
   return (
     <>
       {plural(impact.jobs, "job")}
-      {impact.warnings?.map((text) => (
-        <small key={text} class="warn toned">
-          {sentence(text)}
-        </small>
-      ))}
+      {/* The warnings are about pools and windows. */}
+      {!limits?.length &&
+        impact.warnings?.map((text) => (
+          <small key={text} class="warn toned">
+            {sentence(text)}
+          </small>
+        ))}
     </>
   );
 }
 
-const ID: Column<{ id: string }> = {
-  title: "Pool or key",
-  cell: ({ id }) => <WindowLink id={id} />,
-};
+function Target({ id, quota }: { id: string; quota?: string | null }) {
+  if (!quota) return <WindowLink id={id} />;
+  const tenant = parseQuotaBucket(id)?.tenant;
+  return (
+    <>
+      <Link to="quotas" id={quota} />
+      {tenant && <small>Tenant {tenant}</small>}
+    </>
+  );
+}
 
-const OVERRIDE_COLUMNS: Column<Entry>[] = [
-  ID,
-  { title: "Override", cell: ({ override }) => words(describeOverride(override)) },
+const quotaOf = ({ impact, limits }: DetailedOverride) =>
+  limits?.length ? impact?.quota : undefined;
+
+const OVERRIDE_COLUMNS: Column<DetailedOverride>[] = [
+  { title: "Quota or pool", cell: (entry) => <Target id={entry.id} quota={quotaOf(entry)} /> },
+  {
+    title: "Override",
+    kind: "wide",
+    cell: ({ override, impact, limits }) =>
+      limits?.length
+        ? limits.map(describeLimitOverride).map((text) => <div key={text}>{text}</div>)
+        : words(describeOverride(override, impact?.unit)),
+  },
   {
     title: "Ends in",
     cell: ({ override }) =>
@@ -43,51 +59,65 @@ const OVERRIDE_COLUMNS: Column<Entry>[] = [
   { title: "Note", kind: "wide", optional: true, cell: ({ override }) => override.note },
 ];
 
-const OVERRIDE_ACTIONS: Column<Entry> = {
+const OVERRIDE_ACTIONS: Column<DetailedOverride> = {
   title: "Actions",
   kind: "buttons",
-  cell: ({ id, override }) => (
-    <>
-      {/* The dialog watches the stream, which has no row for a tenant's window. */}
-      {!parseQuotaBucket(id)?.tenant && (
+  cell(entry) {
+    const { id, override } = entry;
+    const quota = quotaOf(entry);
+    return (
+      <>
         <DialogButton label="Edit">
           <OverrideDialog id={id} current={override} />
         </DialogButton>
-      )}
-      <ClearOverride id={id} />
-    </>
-  ),
+        <ClearOverride
+          id={id}
+          name={quota ? describeScope(quota, parseQuotaBucket(id)?.tenant) : id}
+        />
+      </>
+    );
+  },
 };
 
 export function OverridesView() {
   const admin = useIsAdmin();
   const readsAll = useReadsAll();
+  const { page, pager } = usePages<Schemas["OverrideView"]>("overrides");
+  const overrides = useOverrideDetails(page.data?.items);
   return (
     <>
       <PageHeader title="Overrides and backoffs" subtitle="Temporary changes to limits" />
       <Card title="Overrides">
-        <PagedTable<Entry>
-          path="overrides"
-          rowKey={byId}
-          columns={[
-            ...OVERRIDE_COLUMNS,
-            readsAll && { title: "Affects", kind: "wide", cell: (entry) => <Effect {...entry} /> },
-            admin && OVERRIDE_ACTIONS,
-          ]}
-          empty={
-            <Empty title="No overrides">
-              {admin ? "Set" : "An administrator can set"} one on a <a href="#/pools">pool</a> to
-              pause it or change its limits.
-            </Empty>
-          }
-        />
+        <LoadState {...page} />
+        {page.data && (
+          <Table<DetailedOverride>
+            rows={overrides}
+            rowKey={byId}
+            columns={[
+              ...OVERRIDE_COLUMNS,
+              readsAll && {
+                title: "Affects",
+                kind: "wide",
+                cell: (entry) => <Effect {...entry} />,
+              },
+              admin && OVERRIDE_ACTIONS,
+            ]}
+            empty={
+              <Empty title="No overrides">
+                {admin ? "Set" : "An administrator can set"} one on a <a href="#/quotas">quota</a>{" "}
+                or a <a href="#/pools">pool</a> to change its limits.
+              </Empty>
+            }
+          />
+        )}
+        <Pager {...pager} />
       </Card>
       <Card title="Backoffs">
         <PagedTable<Backoff>
           path="backoffs"
           rowKey={byId}
           columns={[
-            ID,
+            { title: "Pool or key", cell: ({ id }) => <WindowLink id={id} /> },
             { title: "Ends in", cell: ({ until }) => <Countdown at={until} /> },
             { title: "Caused by key", cell: ({ key }) => key ?? "–" },
             admin && {

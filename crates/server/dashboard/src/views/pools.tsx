@@ -4,14 +4,14 @@ import { DialogButton } from "../components/dialog";
 import { Filter } from "../components/filter";
 import { FlowLines } from "../components/flow";
 import { Empty, LoadState, PageHeader, Tile } from "../components/layout";
-import { PoolStatus } from "../components/pool-status";
+import { FailuresNotice, PoolStatus } from "../components/pool-status";
 import { byId, type Column, PAGE_SIZE, Pager, Table } from "../components/table";
 import { Countdown, Link, Ratio, Usage } from "../components/values";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
 import { noRate, number, per, plural, words } from "../format";
 import { isBucket } from "../ids";
-import { failuresHref, href, route, setQuery } from "../state/route";
+import { href, route, setQuery } from "../state/route";
 import { useIsAdmin, useReadsAll } from "../state/session";
 import { useStream } from "../state/stream";
 
@@ -205,12 +205,7 @@ export function PoolsView() {
         <Filter name="search" label="Search pools and events" />
       </PageHeader>
       {readsAll && <Totals pools={pools} stats={stats} />}
-      {pools?.recent_failures ? (
-        <p class="notice bad">
-          {plural(pools.recent_failures, "job")} failed in the last 24 hours.{" "}
-          <a href={failuresHref()}>Show failed jobs</a>
-        </p>
-      ) : null}
+      <FailuresNotice count={pools?.recent_failures} />
       {pools?.truncated && (
         <p class="notice warn">
           There are too many pools to search and sort them all. Use <code>fermata pool list</code>{" "}

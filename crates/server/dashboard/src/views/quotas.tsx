@@ -1,146 +1,167 @@
-import { useState } from "preact/hooks";
-import { ApiError, request, resource, toApiError, withQuery } from "../api/http";
-import type { Quota, StoredQuota } from "../api/types";
-import { notify } from "../components/dialog";
-import { Fields, Form } from "../components/form";
-import { Card, Empty, PageHeader } from "../components/layout";
-import { FailuresLink, StatusBadge } from "../components/pool-status";
-import { NEW_RATE, QuotaEditor } from "../components/quota-editor";
-import { type Column, PagedTable } from "../components/table";
-import { Link, Ratio, RunsOut, Usage } from "../components/values";
-import { describeRate, describeTenantLimits, ratePer } from "../format";
-import { href, route } from "../state/route";
+import { cursorBefore } from "../api/http";
+import type { Pool, Topics } from "../api/stream-types";
+import type { StoredQuota } from "../api/types";
+import { Filter } from "../components/filter";
+import { Empty, LoadState, PageHeader } from "../components/layout";
+import { FailuresLink, FailuresNotice, isTrouble } from "../components/pool-status";
+import { RateMeter } from "../components/quota-rates";
+import { QuotaStatus, statusOf } from "../components/quota-status";
+import { Sparkline } from "../components/sparkline";
+import { type Column, Pager, Table, usePages } from "../components/table";
+import { Countdown, Link, Ratio } from "../components/values";
+import { type MeteredRate, scarcestRate } from "../rates";
+import { route } from "../state/route";
 import { useIsAdmin } from "../state/session";
+import { useStream } from "../state/stream";
+import { NewQuota } from "./new-quota";
 
-function Rates({ rates, usage }: StoredQuota) {
-  if (!rates.length) return <span class="muted">No rate limit</span>;
-  return (
-    <div class="rates">
-      {rates.map((rate, index) => {
-        const { used, limit, unit, backoff_until } = usage.rates[index]!;
-        return (
-          <div key={index}>
-            <Usage label={describeRate(rate)} value={used} max={limit} unit={unit} />
-            <small>
-              {rate.style === "token_bucket" ? describeRate(rate) : ratePer(rate)}
-              {backoff_until && ", backing off"}
-            </small>
-            <RunsOut {...usage.rates[index]!} />
-          </div>
-        );
-      })}
-    </div>
-  );
+const POOLS_MAX = 200;
+const NAMED_MAX = 10;
+
+interface Row {
+  quota: StoredQuota;
+  pool?: Pool;
+  overridden?: boolean;
+  scarcest?: MeteredRate;
 }
 
-const COLUMNS: Column<StoredQuota>[] = [
-  { title: "Quota", cell: ({ name }) => <Link to="quotas" id={name} /> },
-  { title: "Usage", kind: "wide", cell: (quota) => <Rates {...quota} /> },
+const COLUMNS: Column<Row>[] = [
+  { title: "Quota", cell: ({ quota }) => <Link to="quotas" id={quota.name} /> },
+  {
+    title: "Scarcest rate",
+    kind: "wide",
+    cell: ({ scarcest }) =>
+      scarcest ? <RateMeter {...scarcest} /> : <span class="muted">No shared rate</span>,
+  },
+  {
+    title: "Last hour",
+    kind: "wide",
+    cell: ({ quota, scarcest }) => <Sparkline pool={quota.pool} unit={scarcest?.rate.unit} />,
+  },
   {
     title: "Running",
     kind: "numeric",
-    cell: ({ usage, max }) => <Ratio value={usage.running} max={max} />,
+    cell: ({ quota, pool }) => (
+      <Ratio value={quota.usage.running} max={pool?.override?.amount ?? quota.max} />
+    ),
   },
   {
     title: "Queued",
     kind: "numeric",
-    cell: ({ usage, queue }) => <Ratio value={usage.queued} max={queue} />,
-  },
-  {
-    title: "Status",
-    cell: ({ pool, usage }) => (
+    cell: ({ quota: { usage } }) => (
       <>
-        <StatusBadge status={usage.status ?? "ok"} />
-        <FailuresLink pool={pool} count={usage.recent_failures} />
+        <Ratio value={usage.queued} />
+        {usage.flow?.drain === "not_draining" && <small class="bad toned">Not draining</small>}
+        {usage.flow?.drains_at && (
+          <small>
+            Drains in <Countdown at={usage.flow.drains_at} />
+          </small>
+        )}
       </>
     ),
   },
   {
-    title: "Reserve",
-    kind: "numeric",
-    optional: true,
-    cell: ({ reserve_percent }) => (reserve_percent ? `${reserve_percent}%` : undefined),
-  },
-  {
-    title: "Each tenant",
+    title: "Status",
     kind: "wide",
-    optional: true,
-    cell: ({ per_tenant }) => per_tenant && describeTenantLimits(per_tenant),
+    cell: ({ quota, pool, overridden }) => (
+      <>
+        <QuotaStatus quota={quota} row={pool} overridden={overridden} />
+        <FailuresLink pool={quota.pool} count={quota.usage.recent_failures} />
+      </>
+    ),
   },
 ];
 
-const ACTIONS: Column<StoredQuota> = {
-  title: "Actions",
-  kind: "buttons",
-  cell: ({ name }) => (
-    <a class="button" href={withQuery(href("quotas", name), { view: "limits" })}>
-      Edit
-    </a>
-  ),
-};
-
-// One request creates the whole quota: an empty one would lift the limits of a busy pool (S80).
-function NewQuota() {
-  const [draft, setDraft] = useState<Quota>({ rates: [NEW_RATE] });
-  async function create() {
-    const name = draft.name ?? "";
-    try {
-      await request("PUT", resource("quotas", name), draft, { "If-None-Match": "*" });
-    } catch (error) {
-      if (toApiError(error).status !== 412) throw error;
-      throw new ApiError("A quota with this name already exists.", 412, "name");
-    }
-    notify("Quota created");
-    location.hash = href("quotas", name);
-  }
+/** Points to what the table leaves out: quotas on other pages, and pools without a quota. */
+function Elsewhere({ pools, shown }: { pools: Pool[]; shown: StoredQuota[] }) {
+  const troubled = pools.filter((pool) => isTrouble(pool.status));
+  const names = new Set(troubled.flatMap((pool) => pool.quota ?? []));
+  for (const { name } of shown) names.delete(name);
+  const inlineTrouble = troubled.some((pool) => !pool.quota);
+  const onlyInline = !shown.length && pools.some((pool) => !pool.quota);
   return (
     <>
-      <PageHeader
-        title="New quota"
-        parent="quotas"
-        subtitle="Jobs that have its name as their capacity key are held to it at once."
-      />
-      <Form submit="Create" onSubmit={create}>
-        <Card title="Definition">
-          <div class="body">
-            <Fields
-              value={draft}
-              onChange={setDraft}
-              specs={{ name: { label: "Name", required: true } }}
-            />
-          </div>
-        </Card>
-        <QuotaEditor quota={draft} onChange={setDraft} />
-      </Form>
+      {names.size > 0 && (
+        <p class="notice warn actions">
+          In trouble on other pages:
+          {[...names].slice(0, NAMED_MAX).map((name) => (
+            <Link key={name} to="quotas" id={name} />
+          ))}
+          {names.size > NAMED_MAX && "and others"}
+        </p>
+      )}
+      {(inlineTrouble || onlyInline) && (
+        <p class={`notice ${inlineTrouble ? "warn" : "info"}`}>
+          Pools with inline limits are {inlineTrouble ? "in trouble" : "in use"}.{" "}
+          <a href="#/pools">Show pools</a>
+        </p>
+      )}
+    </>
+  );
+}
+
+function NoQuotas() {
+  return (
+    <Empty title="No quotas yet" command="fermata quota set crm --max 5 --rate 100/1m">
+      A quota holds one vendor's limits for all your jobs and clients.{" "}
+      {useIsAdmin() ? "Select New quota, or run:" : "Ask an administrator to run:"}
+    </Empty>
+  );
+}
+
+function QuotaTable({ prefix, pools }: { prefix: string; pools?: Topics["pools"] }) {
+  const { page, pager } = usePages<StoredQuota>("quotas", {}, cursorBefore(prefix));
+  const quotas = page.data?.items.filter(({ name }) => name.startsWith(prefix)) ?? [];
+  const trouble = (quota: StoredQuota) => Number(isTrouble(statusOf(quota)));
+  const rows = quotas
+    .toSorted((a, b) => trouble(b) - trouble(a))
+    .map((quota) => {
+      const pool = pools?.rows.find(({ id }) => id === quota.pool);
+      // The usage does not reveal an override that leaves a token bucket's burst as it is.
+      const overridden = pools?.rows.some((row) => row.quota === quota.name && row.override);
+      return { quota, pool, overridden, scarcest: scarcestRate(quota, pool) };
+    });
+  const empty =
+    prefix || pager.previous ? (
+      <Empty title="No quotas match">
+        The search is for the start of a name, and is case-sensitive.
+      </Empty>
+    ) : (
+      <NoQuotas />
+    );
+  return (
+    <>
+      {pools && (page.data ?? page.error) && !prefix && (
+        <Elsewhere pools={pools.rows} shown={quotas} />
+      )}
+      <div class="card quotas">
+        <LoadState {...page} />
+        {page.data && (
+          <Table columns={COLUMNS} rows={rows} rowKey={(row) => row.quota.name} empty={empty} />
+        )}
+        <Pager {...pager} next={page.data?.after?.startsWith(prefix) ? pager.next : undefined} />
+      </div>
     </>
   );
 }
 
 export function QuotasView() {
   const admin = useIsAdmin();
-  const { view } = route.use().query;
+  const { view, name = "" } = route.use().query;
+  const { pools } = useStream(["pools"], { sort: "status", limit: POOLS_MAX });
   if (admin && view === "new") return <NewQuota />;
   return (
     <>
-      <PageHeader title="Quotas" subtitle="Limits that jobs, events and takes use by name">
+      <PageHeader title="Quotas">
+        <Filter name="name" label="Quota starts with" />
         {admin && (
           <a class="button primary" href="#/quotas?view=new">
             New quota
           </a>
         )}
       </PageHeader>
-      <div class="card">
-        <PagedTable
-          path="quotas"
-          columns={[...COLUMNS, admin && ACTIONS]}
-          rowKey={(quota) => quota.name}
-          empty={
-            <Empty title="No quotas yet" command="fermata quota set crm --max 5 --rate 100/1m">
-              {admin ? "Select New quota, or run:" : "Ask an administrator to run:"}
-            </Empty>
-          }
-        />
-      </div>
+      <FailuresNotice count={pools?.recent_failures} />
+      <QuotaTable key={name} prefix={name} pools={pools} />
     </>
   );
 }

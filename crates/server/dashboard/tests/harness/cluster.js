@@ -51,7 +51,7 @@ export class Cluster {
   }
 
   /** `flagsOf` has further flags by node ID. */
-  async start({ size = 3, flags = [], flagsOf = {}, auth = true } = {}) {
+  async start({ size = 3, flags = [], flagsOf = {}, auth = true, env = {} } = {}) {
     for (let id = 1; id <= size; id++) {
       const data = join(this.#directory, `node-${id}`);
       const origin = id === 1 ? "--bootstrap" : `--join=${this.nodes[0].peer}`;
@@ -69,7 +69,7 @@ export class Cluster {
           ...flags,
           ...(flagsOf[id] ?? []),
         ],
-        auth ? { FERMATA_BOOTSTRAP_KEY: this.adminKey } : {},
+        auth ? { ...env, FERMATA_BOOTSTRAP_KEY: this.adminKey } : env,
       );
       const ready = await eventually(() => {
         assert(
@@ -83,7 +83,7 @@ export class Cluster {
     await eventually(async () => {
       const { nodes, format } = await this.api("GET", "cluster");
       assert.equal(nodes.filter((node) => node.voter).length, size);
-      assert(format >= 3, "quotas need format 3");
+      assert(format >= 4, "the controls of quotas need format 4");
     });
   }
 
@@ -103,7 +103,7 @@ export class Cluster {
       Authorization: `Bearer ${this.adminKey}`,
       "Content-Type": "application/json",
     };
-    if (path === "jobs") headers["Idempotency-Key"] = randomBytes(8).toString("hex");
+    if (/^jobs$|\/charge$/.test(path)) headers["Idempotency-Key"] = randomBytes(8).toString("hex");
     const { ok, text } = await eventually(async () => {
       const response = await fetch(`${this.nodes[0].url}/v1/${path}`, {
         method,

@@ -1,0 +1,31 @@
+import type { StoredQuota } from "../api/types";
+import { PauseButtons } from "../dialogs/pause";
+import { QuotaOverrideDialog } from "../dialogs/quota-override";
+import { QuotaResetDialog } from "../dialogs/quota-reset";
+import { ratesOf } from "../rates";
+import { useIsAdmin } from "../state/session";
+import { DialogButton } from "./dialog";
+
+/** Pause, Override and Reset, for a quota or one of its tenants. */
+export function QuotaControls(props: { quota: StoredQuota; tenant?: string; paused: boolean }) {
+  const { quota, tenant } = props;
+  const admin = useIsAdmin();
+  // A tenant's controls all act on its own rates.
+  if (tenant && !ratesOf(quota, tenant).length) return null;
+  const hasRates = Boolean(quota.rates.length || quota.per_tenant?.rates?.length);
+  return (
+    <>
+      <PauseButtons {...props} />
+      {admin && (
+        <DialogButton label="Override">
+          <QuotaOverrideDialog name={quota.name} tenant={tenant} />
+        </DialogButton>
+      )}
+      {admin && hasRates && (
+        <DialogButton label="Reset">
+          <QuotaResetDialog name={quota.name} tenant={tenant} />
+        </DialogButton>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,70 @@
+import type { StoredQuota } from "../api/types";
+import { describeRate, describeRateOptions, list, nameRate, ratePer, words } from "../format";
+import { rateKey } from "../ids";
+import { type MeteredRate, meteredRates } from "../rates";
+import type { RecentUsage } from "../state/quota";
+import { Chart } from "./chart";
+import { Card, LoadState } from "./layout";
+import { peakSeries, useTimes } from "./usage-series";
+import { Badge, Bar, Countdown, Ratio, RunsOut } from "./values";
+
+/** A token bucket's meter shows its burst, which is not an amount per window. */
+export function RateMeter({ rate, usage }: MeteredRate) {
+  const isBurst = rate.burst != null && rate.burst !== rate.count;
+  return (
+    <div class="usage">
+      <Ratio value={usage.used} max={usage.limit} unit={usage.unit} />{" "}
+      <span class="muted">{isBurst ? "in a burst" : ratePer(rate)}</span>
+      <Bar label={nameRate(rate)} value={usage.used} max={usage.limit} />
+      <RunsOut {...usage} />
+    </div>
+  );
+}
+
+export function Rates({ quota, scarcest }: { quota: StoredQuota; scarcest?: MeteredRate }) {
+  const { rates, reserve_percent } = quota;
+  return (
+    <Card title="Rates" aside={reserve_percent ? `${reserve_percent}% reserve` : undefined}>
+      <div class="body rates">
+        {meteredRates(quota).map(({ rate, usage }) => (
+          <div key={usage.window} title={list(describeRate(rate), describeRateOptions(rate))}>
+            <RateMeter rate={rate} usage={usage} />
+            <div>
+              {rates.length > 1 && rate === scarcest?.rate && usage.used > 0 && (
+                <Badge>Scarcest</Badge>
+              )}
+              {usage.resets_at && (
+                <small>
+                  Resets in <Countdown at={usage.resets_at} />
+                </small>
+              )}
+            </div>
+          </div>
+        ))}
+      </div>
+    </Card>
+  );
+}
+
+export function RecentChart({ data, error }: { data?: RecentUsage; error?: Error }) {
+  const times = useTimes(data?.history);
+  if (!data?.rate) return <LoadState error={error} />;
+  const { rate, span, history } = data;
+  const title = `${words(nameRate(rate))} ${span}`;
+  return (
+    <Card title={title}>
+      <LoadState data={data} error={error} />
+      {history.total.peaks.length ? (
+        <Chart
+          label={`Chart of ${title.toLowerCase()}`}
+          times={times}
+          series={peakSeries(history.points, rateKey(rate))}
+          step={history.step_s}
+          height={140}
+        />
+      ) : (
+        <p class="body muted">Not used {span}.</p>
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,38 @@
+// Turns a usage history into chart data. The last point is repeated at its end, or its step would
+// have no width.
+import { useMemo } from "preact/hooks";
+import type { UsageHistory } from "../api/types";
+import type { Series } from "./chart";
+
+type Point = UsageHistory["points"][0];
+
+export const peakOf = (point: Point, rate: string) =>
+  point.peaks.find((peak) => peak.rate === rate);
+
+export function useTimes(history?: UsageHistory) {
+  return useMemo(() => {
+    if (!history?.points.length) return [];
+    const starts = history.points.map(({ at }) => Date.parse(at) / 1000);
+    return [...starts, starts.at(-1)! + history.step_s];
+  }, [history?.points]);
+}
+
+export const seriesOf =
+  (points: Point[]) =>
+  (
+    label: string,
+    tone: Series["tone"],
+    shape: Series["shape"],
+    value: (point: Point) => number | null,
+  ): Series => ({ label, tone, shape, values: [...points, ...points.slice(-1)].map(value) });
+
+/** A rate's peaks and its limit. */
+export function peakSeries(points: Point[], rate: string) {
+  const series = seriesOf(points);
+  // A quiet step has no peak, but the limit still applied.
+  let limit = points.map((point) => peakOf(point, rate)).find(Boolean)?.limit ?? null;
+  return [
+    series("Used", "info", "area", (point) => peakOf(point, rate)?.used ?? 0),
+    series("Limit", "bad", "limit", (point) => (limit = peakOf(point, rate)?.limit ?? limit)),
+  ];
+}

@@ -1,0 +1,126 @@
+import { useState } from "preact/hooks";
+import { ApiError, request, resource, withQuery } from "../api/http";
+import type { LimitOverride, QuotaRate, Scalar, StoredQuota } from "../api/types";
+import { Confirm, FormDialog, LoadingDialog } from "../components/dialog";
+import { count, EXPIRIES, Field, Fields } from "../components/form";
+import { OverrideText } from "../components/limit-override";
+import { describeScope, nameRate, number, words } from "../format";
+import { rateKey } from "../ids";
+import { rateName, ratesOf } from "../rates";
+import { inSeconds } from "../state/clock";
+import { usePoll } from "../state/poll";
+import { overridesPath, useOverrides } from "../state/quota";
+
+interface Scope {
+  name: string;
+  tenant?: string;
+}
+
+const limitKey = (rate?: QuotaRate | null) => (rate ? rateKey(rate) : "max");
+
+export function ClearOverrides({ name, tenant }: Scope) {
+  return (
+    <Confirm
+      label="Clear overrides"
+      title={`Clear the overrides of ${describeScope(name, tenant)}?`}
+      done="Overrides cleared"
+      onSubmit={() => request("DELETE", withQuery(overridesPath(name), { tenant }))}
+    >
+      The defined limits apply again at once, which may start queued jobs.
+      {!tenant && " Tenants keep their own overrides."}
+    </Confirm>
+  );
+}
+
+function OverrideForm(props: {
+  title: string;
+  quota: StoredQuota;
+  tenant?: string;
+  current: LimitOverride[];
+}) {
+  const { title, quota, tenant, current } = props;
+  const [values, setValues] = useState<Record<string, Scalar>>({});
+  const [options, setOptions] = useState<{ expires_at?: number; note?: string }>({});
+  const rates = ratesOf(quota, tenant);
+  const isEdited = (rate?: QuotaRate) => values[limitKey(rate)] != null;
+  const overrideOf = (rate?: QuotaRate) =>
+    current.find((it) => limitKey(it.rate) === limitKey(rate));
+  const edited = rates.filter(isEdited);
+  async function save() {
+    if (!edited.length && !isEdited())
+      throw new ApiError("Enter a new value for at least one limit.");
+    await request("POST", overridesPath(quota.name), {
+      tenant,
+      max: values.max,
+      rates: edited.map((rate) => ({ ...rateName(rate), count: values[limitKey(rate)] })),
+      expires_at: options.expires_at && inSeconds(options.expires_at),
+      note: options.note,
+    });
+  }
+  function limitField(rate?: QuotaRate) {
+    const now = overrideOf(rate)?.value ?? (rate ? rate.count : quota.max);
+    const label = rate ? words(nameRate(rate)) : "Jobs at once";
+    return (
+      <Field
+        key={limitKey(rate)}
+        {...count(label, "Unchanged", `Now ${now == null ? "unlimited" : number(now)}`)}
+        // The server's errors count only the rates that were sent.
+        name={rate && isEdited(rate) ? `rates[${edited.indexOf(rate)}].count` : limitKey(rate)}
+        value={values[limitKey(rate)]}
+        onChange={(value) => setValues({ ...values, [limitKey(rate)]: value })}
+      />
+    );
+  }
+  // The server stores `max` and the first rate as one override.
+  const first = rates[0];
+  const coupled =
+    first && isEdited() !== isEdited(first) && overrideOf(isEdited() ? first : undefined);
+  return (
+    <FormDialog
+      title={title}
+      submit="Set override"
+      done="Override set"
+      onSubmit={save}
+      buttons={current.length > 0 && <ClearOverrides name={quota.name} tenant={tenant} />}
+    >
+      <p class="muted">
+        Enter a count such as 45k, or 0 to block. It applies at once, also to queued jobs. Running
+        jobs continue.
+      </p>
+      {current.map((override) => (
+        <p key={limitKey(override.rate)} class="notice info">
+          <OverrideText override={override} />
+        </p>
+      ))}
+      <div class="fields">
+        {!tenant && limitField()}
+        {rates.map(limitField)}
+      </div>
+      <Fields
+        value={options}
+        onChange={setOptions}
+        specs={{
+          expires_at: { label: "Expires", options: EXPIRIES },
+          note: { label: "Note", placeholder: "Reason or ticket" },
+        }}
+      />
+      {coupled && (
+        <p class="notice warn">
+          The override of {coupled.rate ? nameRate(coupled.rate) : "jobs at once"} gets this expiry
+          and note too.
+        </p>
+      )}
+    </FormDialog>
+  );
+}
+
+export function QuotaOverrideDialog({ name, tenant }: Scope) {
+  const title = `Override ${describeScope(name, tenant)}`;
+  const quota = usePoll<StoredQuota>(resource("quotas", name));
+  const overrides = useOverrides(name);
+  if (!quota.data || !overrides.data) {
+    return <LoadingDialog title={title} error={quota.error ?? overrides.error} />;
+  }
+  const current = overrides.data.items.filter((it) => (it.tenant ?? undefined) === tenant);
+  return <OverrideForm title={title} quota={quota.data} tenant={tenant} current={current} />;
+}

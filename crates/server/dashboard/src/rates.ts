@@ -1,0 +1,51 @@
+// What the pages derive from a quota's rates.
+import type { Pool } from "./api/stream-types";
+import type { QuotaRate, RateUsage, StoredQuota, UsageCounts } from "./api/types";
+
+export interface MeteredRate {
+  rate: QuotaRate;
+  usage: RateUsage;
+}
+
+/** What identifies a rate in a request. */
+export const rateName = ({ unit, per_seconds, period }: QuotaRate) =>
+  period ? { unit, period } : { unit, per_seconds };
+
+export const meteredRates = ({ rates, usage }: StoredQuota): MeteredRate[] =>
+  rates.map((rate, index) => ({ rate, usage: usage.rates[index]! }));
+
+/** The rates that each tenant has, or without a tenant the shared ones. */
+export const ratesOf = (quota: StoredQuota, tenant?: string) =>
+  tenant ? (quota.per_tenant?.rates ?? []) : quota.rates;
+
+const fullness = ({ used, limit }: RateUsage) => (limit ? used / limit : Number.MAX_VALUE);
+
+/** The rate that the next job waits for, or else the fullest. */
+export function scarcestRate(quota: StoredQuota, row?: Pool | null) {
+  const rates = meteredRates(quota);
+  const gate = row?.waits_for;
+  const id = gate?.gate === "rate" ? gate.id : gate?.gate === "window" && quota.pool;
+  // During a pause, jobs wait at the first rate however empty it is.
+  const awaited = rates.find(({ usage }) => usage.window === id && !usage.backoff_until);
+  return awaited ?? rates.sort((a, b) => fullness(b.usage) - fullness(a.usage))[0];
+}
+
+/** A quota without rates has no unit, and is measured in starts. */
+export const amountOf = (counts: UsageCounts, unit?: string) =>
+  unit ? (Object.hasOwn(counts.units, unit) ? counts.units[unit]! : 0) : counts.starts;
+
+/** The zone of the quota's longest calendar period, if it has one. */
+export function timeZoneOf({ rates, per_tenant }: StoredQuota) {
+  const all = [...rates, ...(per_tenant?.rates ?? [])];
+  const rate = ["month", "week", "day"].flatMap((it) =>
+    all.filter(({ period }) => period === it),
+  )[0];
+  return rate && (rate.time_zone ?? "UTC");
+}
+
+export const latest = (times: (string | null | undefined)[]) =>
+  times.filter((at) => at != null).sort((a, b) => Date.parse(b) - Date.parse(a))[0];
+
+/** When the last backoff of the quota or of a shared rate ends. */
+export const pausedUntil = ({ usage }: StoredQuota, row?: Pool | null) =>
+  usage.rates.length ? latest(usage.rates.map((it) => it.backoff_until)) : row?.backoff_until;

@@ -1,0 +1,45 @@
+import { useState } from "preact/hooks";
+import { ApiError, request, resource, toApiError } from "../api/http";
+import type { Quota } from "../api/types";
+import { notify } from "../components/dialog";
+import { Fields, Form } from "../components/form";
+import { Card, PageHeader } from "../components/layout";
+import { NEW_RATE, QuotaEditor } from "../components/quota-editor";
+import { href } from "../state/route";
+
+// One request creates the whole quota: an empty one would lift the limits of a busy pool (S80).
+export function NewQuota() {
+  const [draft, setDraft] = useState<Quota>({ rates: [NEW_RATE] });
+  async function create() {
+    const name = draft.name ?? "";
+    try {
+      await request("PUT", resource("quotas", name), draft, { "If-None-Match": "*" });
+    } catch (error) {
+      if (toApiError(error).status !== 412) throw error;
+      throw new ApiError("A quota with this name already exists.", 412, "name");
+    }
+    notify("Quota created");
+    location.hash = href("quotas", name);
+  }
+  return (
+    <>
+      <PageHeader
+        title="New quota"
+        parent="quotas"
+        subtitle="Jobs that have its name as their capacity key are held to it at once."
+      />
+      <Form submit="Create" onSubmit={create}>
+        <Card title="Definition">
+          <div class="body">
+            <Fields
+              value={draft}
+              onChange={setDraft}
+              specs={{ name: { label: "Name", required: true } }}
+            />
+          </div>
+        </Card>
+        <QuotaEditor quota={draft} onChange={setDraft} />
+      </Form>
+    </>
+  );
+}

@@ -1,0 +1,26 @@
+// Quotas and their work on the fixture's cluster.
+import assert from "node:assert/strict";
+import { cluster } from "./fixture.js";
+
+const path = (name) => `quotas/${encodeURIComponent(name)}`;
+
+/** A zone in which it is about noon, so that no calendar period ends during a test. */
+const hoursWest = new Date().getUTCHours() - 12;
+const time_zone = `Etc/GMT${hoursWest < 0 ? "" : "+"}${hoursWest}`;
+
+export const tokens = (count, per_seconds = 3600) => ({ unit: "tokens", count, per_seconds });
+export const monthly = (count) => ({ unit: "tokens", count, period: "month", time_zone });
+
+export const define = (name, quota) => cluster.api("PUT", path(name), quota);
+
+export const charge = (name, tenant, tokens) =>
+  cluster.api("POST", `${path(name)}/charge`, { tenant, cost: { tokens } });
+
+/** Launches a job that keeps its slot for the whole test. */
+export const permit = (quota, fields) =>
+  cluster.api("POST", "jobs", {
+    jobs: [{ quota, executor: "caller", confirm: true, lease_s: 600, ...fields }],
+  });
+
+export const showsNoIds = async (page) =>
+  assert.doesNotMatch(await page.locator("body").innerText(), /(cap|quota):/);

@@ -1,0 +1,230 @@
+// Pause, Override and Reset, as an operator uses them in an incident.
+import assert from "node:assert/strict";
+import {
+  button,
+  capture,
+  card,
+  cells,
+  confirm,
+  field,
+  gone,
+  link,
+  row,
+  see,
+  visit,
+} from "./harness/browser.js";
+import { eventually } from "./harness/cluster.js";
+import { cluster, hasTexts, pageTest } from "./harness/fixture.js";
+import { charge, define, monthly, permit, showsNoIds, tokens } from "./harness/quotas.js";
+
+const LLM = { max: 20, rates: [{ count: 500, per_seconds: 60 }, tokens(90_000, 60), monthly(5e7)] };
+
+const header = (page) => page.locator(".page-header").first();
+const rates = async (name, figure) =>
+  (await cluster.api("GET", `quotas/${name}`)).usage.rates.map((rate) => rate[figure]);
+const hasState = (job, state) =>
+  eventually(async () => assert.equal((await cluster.api("GET", `jobs/${job}`)).state, state));
+
+pageTest(
+  "halving the token rate leaves the other limits alone",
+  { failures: /status of 400/ },
+  async (page, open) => {
+    await define("openai", LLM);
+    await open("", { key: await cluster.key("oncall", "admin") });
+    await link(page, "openai").click();
+    await button(page, "Override").click();
+    const dialog = page.getByRole("dialog");
+    await hasTexts(dialog.locator(".count small"), [
+      "Now 20",
+      "Now 500",
+      "Now 90,000",
+      "Now 50,000,000",
+    ]);
+    for (const [typed, problem] of [
+      ["", "at least one limit"],
+      ["45m", "m means minutes"],
+      ["5000B", "Invalid value"],
+    ]) {
+      await field(dialog, "Tokens per minute").fill(typed);
+      await button(dialog, "Set override").click();
+      await see(dialog, problem);
+    }
+    await field(dialog, "Tokens per minute").fill("45k");
+    await field(dialog, "Expires").selectOption("In 1 hour");
+    await field(dialog, "Note").fill("<u>ticket 7</u>");
+    await showsNoIds(page);
+    await capture(page, "quota-override");
+    await confirm(page, "Set override");
+    const halved = "45,000 tokens per minute instead of 90,000, set by oncall";
+    await see(card(page, "Overrides"), halved);
+    await see(card(page, "Overrides"), /ends in 5\dm.* · <u>ticket 7<\/u>/);
+    assert.deepEqual(await rates("openai", "limit"), [500, 45_000, 5e7]);
+
+    await visit(page, "overrides");
+    await see(row(page, "openai"), halved);
+    await button(row(page, "openai"), "Edit").click();
+    await see(dialog, "Now 45,000");
+    await field(dialog, "Jobs at once").fill("0");
+    await confirm(page, "Set override");
+    await visit(page, "quotas/openai");
+    await see(card(page, "Overrides"), "0 at once instead of 20");
+    await see(card(page, "Overrides"), halved);
+    await see(page, "Blocked");
+    await showsNoIds(page);
+    await button(page, "Clear overrides").click();
+    await confirm(page, "Clear overrides");
+    await gone(card(page, "Overrides"));
+    assert.deepEqual(await rates("openai", "limit"), [500, 90_000, 5e7]);
+  },
+);
+
+pageTest("pausing one tenant lets the others run", {}, async (page, open) => {
+  const [name, tenant] = ["eu/50%", "acme/50%"];
+  await define(name, { per_tenant: { rates: [tokens(1000), monthly(9000)] } });
+  await charge(name, tenant, 10);
+  await open("");
+  await link(page, name).click();
+  await button(row(page, tenant), "Pause").click();
+  await confirm(page, "Pause");
+  await see(row(page, tenant), /Paused for 1\dm/);
+  await permit(name, { id: "held", tenant });
+  await permit(name, { id: "free", tenant: "globex" });
+  await hasState("free", "active");
+  await hasState("held", "queued");
+  await see(page.locator(".quota-status"), /^Waiting$/);
+  await hasTexts(button(page, "Resume"), ["Resume"]);
+  await button(row(page, tenant), "Cancel jobs").click();
+  await see(page, "1 job will be cancelled");
+  await showsNoIds(page);
+  await confirm(page, "Close");
+  await button(row(page, tenant), "Resume").click();
+  await confirm(page, "Resume");
+  await gone(page.getByText("Paused for"));
+  await hasTexts(cells(page, "Queued"), ["0", "0"]);
+});
+
+pageTest("resuming a quota ends the backoffs of all its rates", {}, async (page, open) => {
+  await define("mail", LLM);
+  await open("quotas/mail");
+  await button(page, "Pause").click();
+  await confirm(page, "Pause");
+  await see(page, /Resumes in 1\dm.*paused by bootstrap/);
+  await cluster.api("POST", "windows/quota:mail%2Ftokens%2F60s/backoff", { for_s: 600 });
+  await permit("mail", { tenant: "acme" });
+  await hasTexts(row(page, "acme").getByRole("button"), ["Cancel jobs"]);
+  await showsNoIds(page);
+  await button(page, "Resume").click();
+  await confirm(page, "Resume");
+  await hasTexts(cells(page, "Queued"), ["0"]);
+  await gone(button(page, "Resume"));
+});
+
+pageTest("resetting the minute keeps the month, unless it is ticked", {}, async (page, open) => {
+  await define("budget", LLM);
+  await charge("budget", undefined, 5_800_000);
+  await open("quotas/budget");
+  await button(page, "Reset").click();
+  const dialog = page.getByRole("dialog");
+  await see(dialog, "Keeps 5,800,000 tokens");
+  assert(await field(dialog, "Tokens per minute").isChecked());
+  await showsNoIds(page);
+  await confirm(page, "Reset");
+  assert.deepEqual(await rates("budget", "used"), [0, 0, 5_800_000]);
+
+  await button(page, "Reset").click();
+  await field(dialog, "Requests per minute").uncheck();
+  await field(dialog, "Tokens per minute").uncheck();
+  await button(dialog, "Reset").click();
+  await see(dialog, "Tick at least one rate");
+  await field(dialog, "Tokens per calendar month").check();
+  await see(dialog, "Discards 5,800,000 tokens");
+  await confirm(page, "Reset");
+  await see(page, "Discarded 5,800,000 tokens");
+  assert.deepEqual(await rates("budget", "used"), [0, 0, 0]);
+});
+
+pageTest("a reset starts as many jobs as its preview says", {}, async (page, open) => {
+  await define("busy", { max: 3, rates: [{ count: 500, per_seconds: 3600 }, tokens(9000)] });
+  await charge("busy", undefined, 9000);
+  for (let job = 0; job < 5; job++) await permit("busy", { cost: { tokens: 1000 } });
+  await open("quotas/busy");
+  await see(page.locator(".quota-status"), /^Waiting$/);
+  await showsNoIds(page);
+  await button(page, "Reset").click();
+  const rate = field(page.getByRole("dialog"), "Tokens per hour");
+  await rate.uncheck();
+  await see(page, "0 of 5 queued jobs will start");
+  await rate.check();
+  await see(page, "3 of 5 queued jobs will start");
+  await capture(page, "quota-reset");
+  await confirm(page, "Reset");
+  await see(page.locator(".tile", { hasText: "Running" }), "3 / 3");
+});
+
+pageTest("a tenant's override and reset change only its row", {}, async (page, open) => {
+  await define("plans", { rates: [tokens(1e6)], per_tenant: { rates: [tokens(1000)] } });
+  await charge("plans", "acme", 900);
+  await charge("plans", "globex", 100);
+  await open("quotas/plans");
+  const dialog = page.getByRole("dialog");
+  await button(row(page, "acme"), "Override").click();
+  await hasTexts(dialog.locator(".count label"), ["Tokens per hour"]);
+  await field(dialog, "Tokens per hour").fill("100,000");
+  await confirm(page, "Set override");
+  await see(row(page, "acme"), "100,000 tokens per hour instead of 1,000, set by bootstrap");
+  await button(row(page, "acme"), "Reset").click();
+  await see(dialog, "Discards 900 tokens");
+  await confirm(page, "Reset");
+  const meters = cells(page, "Tokens per hour").locator(".usage");
+  await hasTexts(meters, ["0 / 100,000 tokens", "100 / 1,000 tokens"]);
+  await button(row(page, "acme"), "Override").click();
+  await button(dialog, "Clear overrides").click();
+  await see(dialog, "Clear the overrides of tenant acme of plans?");
+  await confirm(page, "Clear overrides");
+  await hasTexts(meters, ["0 / 1,000 tokens", "100 / 1,000 tokens"]);
+  await button(header(page), "Reset").click();
+  await see(dialog, "Discards 1,000 tokens and each tenant's usage");
+});
+
+pageTest("a quota with no rates, or only a month, has working controls", {}, async (page, open) => {
+  await define("bare", {});
+  await define("monthly", { rates: [monthly(9000)] });
+  await charge("monthly", undefined, 70);
+  await open("quotas/bare");
+  for (const action of ["Pause", "Resume"]) {
+    await button(header(page), action).click();
+    await confirm(page, action);
+  }
+  await hasTexts(header(page).getByRole("button"), ["Pause", "Override"]);
+  await button(page, "Override").click();
+  await field(page, "Jobs at once").fill("2");
+  await confirm(page, "Set override");
+  await see(page, "2 at once instead of no limit");
+  await visit(page, "quotas/monthly");
+  await button(page, "Reset").click();
+  await see(page, "Nothing will be reset");
+  await field(page.getByRole("dialog"), "Tokens per calendar month").check();
+  await confirm(page, "Reset");
+  await see(card(page, "Rates"), /^0 \/ 9,000 tokens$/);
+});
+
+pageTest("the controls of pools lead to a quota's own dialogs", {}, async (page, open) => {
+  await define("idle", LLM);
+  await define("used", { rates: [tokens(1000), monthly(9000)] });
+  await charge("used", undefined, 70);
+  await open("pools?search=used");
+  async function opens(scope, action, text) {
+    await button(scope, action).click();
+    await see(page.getByRole("dialog"), text);
+    await confirm(page, "Close");
+  }
+  for (const id of ["cap:used", "quota:used/tokens/month"]) {
+    await opens(row(page, id), "Override", "Now 9,000");
+    await opens(row(page, id), "Reset", "Keeps 70 tokens");
+  }
+  await visit(page, "pools/cap:idle");
+  await see(page.locator("h1"), "cap:idle");
+  await opens(page, "Override", "Now 90,000");
+  await visit(page, "system");
+  await opens(page, "Reset all windows", "Reset one at a time");
+});

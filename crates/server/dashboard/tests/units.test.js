@@ -1,0 +1,52 @@
+// Functions that need no browser.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { transformSync } from "esbuild";
+
+/** Node 20 cannot import TypeScript. */
+function load(name) {
+  const source = readFileSync(new URL(`../src/${name}.ts`, import.meta.url), "utf8");
+  const { code } = transformSync(source, { loader: "ts" });
+  return import(`data:text/javascript,${encodeURIComponent(code)}`);
+}
+
+const { parseCount } = await load("count");
+const { periodStart } = await load("calendar");
+
+test("counts take groups and suffixes", () => {
+  for (const [count, ...texts] of [
+    [0, "0", "0k"],
+    [1001, "1.001k"],
+    [90_000, "90000", "90,000", "90_000", "90k", " 90K "],
+    [1_500_000, "1.5M", "1,500,000", "1.5000000M"],
+    [2e9, "2B", "2G"],
+  ]) {
+    for (const text of texts) assert.deepEqual(parseCount(text), { count }, text);
+  }
+});
+
+test("unclear counts are refused with a reason", () => {
+  for (const [reason, ...texts] of [
+    [/m means minutes/, "50m", "1.5m"],
+    [/ambiguous/, "1,5", "0,500", "1.000", "1000,000"],
+    [/not a whole number/, "1.0005k"],
+    [/too large/, "99999999G"],
+    [/not a count/, "", "k", "-1", "1e3", "1,5k", "2b", "1.k"],
+  ]) {
+    for (const text of texts) assert.match(parseCount(text).problem, reason, text);
+  }
+});
+
+test("periods begin at midnight in their time zone", () => {
+  for (const [period, zone, now, start] of [
+    ["month", "Pacific/Auckland", "2026-01-31T12:00Z", "2026-01-31T11:00Z"],
+    ["month", "America/Los_Angeles", "2026-04-01T03:00Z", "2026-03-01T08:00Z"],
+    ["week", "UTC", "2026-03-01T23:00Z", "2026-02-23T00:00Z"],
+    ["day", "Asia/Kathmandu", "2026-03-01T12:00Z", "2026-02-28T18:15Z"],
+    // Daylight saving skipped this midnight.
+    ["day", "America/Sao_Paulo", "2018-11-04T12:00Z", "2018-11-04T03:00Z"],
+  ]) {
+    assert.deepEqual(periodStart(period, Date.parse(now), zone), new Date(start), zone);
+  }
+});
