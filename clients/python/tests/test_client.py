@@ -39,7 +39,7 @@ def test_url_is_completed_as_in_the_cli(given, has_key, has_ca, expected):
         ("api_key_file", lambda _: Fermata(api_key_file="missing")),
         ("ca_cert", lambda _: Fermata(ca_cert="missing")),
         ("unavailable_timeout", lambda _: Fermata(unavailable_timeout=0)),
-        ("rate", lambda _: Fermata().define_quota("q", rate="100 per minute")),
+        ("rate", lambda _: Fermata().define_quota("q", rate="100 a minute")),
         ("rate", lambda _: Fermata().define_quota("q", rate=100)),
         ("max", lambda _: Fermata().define_quota("q", max="5")),
         ("max", lambda _: Fermata().define_quota("q", per_tenant={"max": 1.5})),

@@ -8,7 +8,7 @@ export interface QuotaLimits {
   max?: number;
   /** Requests that may wait. */
   queue?: number;
-  /** Rates as in the CLI: `"500/1m"`, `"tokens=90000/1m,burst=20000"`, `"tokens=50000000/month"`. */
+  /** Rates as in the CLI: `"500/1m"`, `"tokens=90k/1m,burst=20k"`, `"tokens=50M/month"`. */
   rate?: string | readonly string[];
 }
 
@@ -22,6 +22,11 @@ export interface QuotaDefinition extends QuotaLimits {
 const LIMITS = ["max", "queue", "rate"];
 /** The other fields of the HTTP API's quota, which are passed on. */
 const API_FIELDS = ["rates", "per_tenant", "reserve_percent", "revision", "name", "pool", "usage"];
+
+const COUNT = /[1-9]\d{0,2}(?:[,_]\d{3})+|\d+(?:(?:\.\d+)?[kKmMBG])?/.source;
+const OPTION = `style=[\\w-]+|burst=(?:${COUNT})|time_zone=[^,]+`;
+const RATE = new RegExp(`^(?:(\\w+)=)?(${COUNT})(?:/| per )(\\w+)((?:,(?:${OPTION}))*)$`);
+const ZEROS: Record<string, number> = { k: 3, K: 3, M: 6, B: 9, G: 9 };
 
 /** @internal */
 export function encodeDefinition(definition: QuotaDefinition) {
@@ -55,23 +60,33 @@ function parseRate(text: string) {
   const invalid = () =>
     new RangeError(
       `invalid rate ${JSON.stringify(text)}: expected [UNIT=]COUNT/LENGTH, such as 500/1m or ` +
-        "tokens=50000000/month, and optionally ,style= ,burst= or ,time_zone=",
+        "tokens=50M/month, and optionally ,style= ,burst= or ,time_zone=",
     );
-  const syntax = /^(?:(\w+)=)?(\d+)\/(\w+)((?:,(?:style=[\w-]+|burst=\d+|time_zone=[^,]+))*)$/;
-  const [, unit, count, length, rest = ""] = syntax.exec(text) ?? [];
+  const [, unit, count, length, rest = ""] = RATE.exec(text) ?? [];
   if (!length) throw invalid();
   const period = /^(day|week|month)$/.test(length) ? length : undefined;
   const seconds = parseSeconds(length.replace(/^([smhd])(ec|econd|in|inute|our)?$/, "1$1"));
   if (!period && !seconds) throw invalid();
-  const option = (name: string) => new RegExp(`,${name}=([^,]+)`).exec(rest)?.[1];
+  const option = (name: string) => new RegExp(`,${name}=((?:[^,]|,[0-9])+)`).exec(rest)?.[1];
   const burst = option("burst");
   return {
     unit,
-    count: Number(count),
+    count: parseCount(count!),
     period,
     per_seconds: period ? undefined : seconds,
     style: option("style")?.replace("-", "_") ?? (burst && "token_bucket"),
-    burst: burst && Number(burst),
+    burst: burst && parseCount(burst),
     time_zone: option("time_zone"),
   };
+}
+
+function parseCount(text: string): number {
+  const invalid = (problem: string) => new RangeError(`invalid rate: "${text}" ${problem}`);
+  if (text.endsWith("m")) {
+    throw invalid("is ambiguous, since m also means minutes; write M for millions");
+  }
+  const zeros = ZEROS[text.slice(-1)] ?? 0;
+  const [whole, fraction = ""] = text.replace(/[^\d.]/g, "").split(".");
+  if (fraction.length > zeros) throw invalid("is not a whole number");
+  return Number(whole + fraction.padEnd(zeros, "0"));
 }

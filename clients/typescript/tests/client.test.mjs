@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -8,6 +8,20 @@ import { Fermata, LeaseLost, QueueFull, Unavailable } from "fermata-client";
 import { eventually, HANG, node, problem, QUEUED } from "./stand-in.mjs";
 
 const isLaunch = ({ path }) => path === "/v1/jobs";
+
+test("counts are read as by the CLI and the Python client", async (t) => {
+  const cases = JSON.parse(readFileSync(new URL("../../tests/rates.json", import.meta.url)));
+  const cluster = await node(t);
+  const fermata = new Fermata(cluster.url);
+  for (const [rate, fields] of Object.entries(cases.valid)) {
+    await fermata.defineQuota("q", { rate });
+    const [sent] = cluster.bodies("/v1/quotas/q").at(-1).rates;
+    assert.deepEqual(sent, { ...sent, ...fields });
+  }
+  for (const rate of cases.invalid) {
+    await assert.rejects(fermata.defineQuota("q", { rate }), /invalid rate/);
+  }
+});
 
 test("rates use the CLI's syntax", async (t) => {
   const cluster = await node(t);

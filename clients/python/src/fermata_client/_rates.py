@@ -11,6 +11,8 @@ Rates = Rate | Sequence[Rate]
 
 _FIELDS = ("unit", "count", "per_seconds", "style", "burst", "period", "time_zone")
 _NUMBER = r"\+?[0-9]+"
+_COUNT = r"\+?(?:[1-9][0-9]{0,2}(?:[,_][0-9]{3})+|[0-9]+(?:(?:\.[0-9]+)?[kKmMBG])?)"
+_ZEROS = {"k": 3, "K": 3, "M": 6, "B": 9, "G": 9}
 _UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
 _DURATION = re.compile("".join(f"(?:({_NUMBER}){unit})?" for unit in _UNITS_MS))
 _LENGTHS = {
@@ -25,9 +27,9 @@ _LENGTHS = {
     "d": 86400,
 }
 _RATE = re.compile(
-    rf"(?:(?P<unit>[a-z][a-z0-9_]*)=)?(?P<count>{_NUMBER})/"
+    rf"(?:(?P<unit>[a-z][a-z0-9_]*)=)?(?P<count>{_COUNT})(?:/| per )"
     r"(?:(?P<period>day|week|month)(?:,time_zone=(?P<time_zone>[^,]+))?|(?P<length>[^,]+)"
-    rf"(?:,style=(?P<style>sliding|fixed|token[_-]bucket)|,burst=(?P<burst>{_NUMBER}))*)"
+    rf"(?:,style=(?P<style>sliding|fixed|token[_-]bucket)|,burst=(?P<burst>{_COUNT}))*)"
 )
 
 
@@ -56,16 +58,26 @@ def _parse_rate(text: str) -> dict[str, Any]:
     if not match or text.count(",style=") > 1 or text.count(",burst=") > 1:
         raise ValueError(
             "rate: expected [UNIT=]COUNT/DURATION[,style=…][,burst=…] or "
-            f"[UNIT=]COUNT/day|week|month[,time_zone=…], such as tokens=90000/1m, got {text!r}"
+            f"[UNIT=]COUNT/day|week|month[,time_zone=…], such as tokens=90k/1m, got {text!r}"
         )
     rate: dict[str, Any] = {"unit": "requests"} | {k: v for k, v in match.groupdict().items() if v}
-    rate["count"] = int(rate["count"])
+    rate["count"] = _parse_count(rate["count"])
     if length := rate.pop("length", None):
         rate["per_seconds"] = _LENGTHS.get(length) or parse_duration(length, "rate")
     if "style" in rate:
         rate["style"] = rate["style"].replace("-", "_")
     if "burst" in rate:
-        rate["burst"] = int(rate["burst"])
+        rate["burst"] = _parse_count(rate["burst"])
         if rate.setdefault("style", "token_bucket") != "token_bucket":
             raise ValueError(f"rate: burst requires style=token_bucket, got {text!r}")
     return rate
+
+
+def _parse_count(text: str) -> int:
+    if text.endswith("m"):
+        raise ValueError(f"rate: {text!r} is ambiguous, since m also means minutes; write M for millions")
+    zeros = _ZEROS.get(text[-1], 0)
+    whole, _, fraction = re.sub(r"[^0-9.]", "", text).partition(".")
+    if len(fraction) > zeros:
+        raise ValueError(f"rate: expected a whole number, got {text!r}")
+    return int(whole + fraction.ljust(zeros, "0"))
