@@ -57,6 +57,7 @@ pub mod pools;
 mod priority;
 pub mod problem;
 pub mod query;
+pub mod quota_controls;
 pub mod quotas;
 pub mod routes;
 mod schema;

@@ -406,6 +406,6 @@ fn queue_default() -> u64 {
     QUEUE_DEFAULT
 }
 
-fn unit_default() -> String {
+pub(crate) fn unit_default() -> String {
     UNIT_DEFAULT.to_owned()
 }

@@ -80,6 +80,10 @@ pub const QUOTA_TENANTS: &str = "/v1/quotas/{id}/tenants";
 pub const QUOTA_TAKE: &str = "/v1/quotas/{id}/take";
 /// `POST`: records usage that has already happened.
 pub const QUOTA_CHARGE: &str = "/v1/quotas/{id}/charge";
+/// `GET`, `POST`, `DELETE`: the overrides of a quota and its tenants.
+pub const QUOTA_OVERRIDES: &str = "/v1/quotas/{id}/overrides";
+/// `POST`: discards what some rates of a quota have counted.
+pub const QUOTA_RESET: &str = "/v1/quotas/{id}/reset";
 /// `GET`: the usage history of a pool, bucket or quota.
 pub const USAGE: &str = "/v1/usage/{id}";
 /// One override: `PUT`, `GET`, `DELETE`.

@@ -20,7 +20,7 @@ const FORMAT_VARIABLE: &str = "FERMATA_OUTPUT";
 
 /// A Raft-replicated limiter for job starts, with concurrency limits, rate limits and queues
 #[derive(Debug, Parser)]
-#[command(name = "fermata", version, after_help = EXIT_CODES, max_term_width = 100)]
+#[command(name = "fermata", version, after_help = EXIT_CODES, help_template = help_template(), max_term_width = 100)]
 pub(crate) struct Cli {
     /// Output format; with json, streamed results are printed one per line
     #[arg(
@@ -52,9 +52,9 @@ enum Command {
     Exec(exec::ExecArgs),
     /// Report the actual cost or a throttle from inside a job's command
     Report(report::ReportArgs),
-    /// Take units from a rate bucket without launching a job
+    /// Take units from a rate bucket; for a quota, use `quota take`
     Take(take::TakeArgs),
-    /// Manage named quotas, and take from them
+    /// Define, inspect and reset quotas, and take from them
     Quota(quota::QuotaArgs),
     /// Manage events, the templates that jobs are launched from
     Event(event::EventArgs),
@@ -68,7 +68,7 @@ enum Command {
     Pool(pool::PoolArgs),
     /// Override limits, for example during an incident
     Override(overrides::OverrideArgs),
-    /// Pause a pool or rate bucket that a vendor has throttled
+    /// Pause a quota or one of its tenants, for example after a 429
     Backoff(backoff::BackoffArgs),
     /// Manage the servers that execute jobs
     Server(server::ServerArgs),
@@ -102,6 +102,40 @@ enum Command {
     Version,
     /// Write manual pages to a directory
     Man(man::ManArgs),
+}
+
+const GROUPS: [(&str, &str); 7] = [
+    ("Quotas", "quota usage override backoff exec"),
+    ("Jobs and workers", "job event worker server report stats"),
+    (
+        "Configuration and access",
+        "apply export settings key audit",
+    ),
+    ("Running a cluster", "dev demo serve cluster certs"),
+    ("Backup and recovery", "backup restore recover inspect"),
+    ("Inline limits", "pool take category"),
+    ("Other", "completions man version"),
+];
+
+/// Lists the commands by task, for which clap has no setting.
+fn help_template() -> String {
+    let commands = Command::augment_subcommands(clap::Command::default());
+    let style = commands.get_styles().get_header();
+    let mut text = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+    for (heading, names) in GROUPS {
+        text += &format!("\n{style}{heading}:{style:#}\n");
+        for command in names
+            .split(' ')
+            .filter_map(|name| commands.find_subcommand(name))
+        {
+            text += &format!(
+                "  {:<12} {}\n",
+                command.get_name(),
+                command.get_about().unwrap_or_default()
+            );
+        }
+    }
+    text + &format!("\n{style}Options:{style:#}\n{{options}}{{after-help}}")
 }
 
 pub(crate) fn main() -> ExitCode {

@@ -97,6 +97,7 @@ pub mod named_quota {
     pub use crate::explain::scarcest_rate::RateLeft;
     pub use crate::model::calendar::*;
     pub use crate::model::named_quota::*;
+    pub use crate::model::quota_controls::{QuotaOverride, QuotaReset};
     pub use crate::model::receipt::Receipt;
     pub use crate::model::share::ShareClock;
     pub use crate::model::tenant::{TenantRow, TenantSet};

@@ -10,6 +10,7 @@ mod keys;
 pub(crate) mod long_poll;
 mod named_quotas;
 mod pools;
+mod quota_controls;
 pub(crate) mod quota_use;
 pub(crate) mod quotas;
 mod replace;

@@ -8,9 +8,11 @@ use fermata_client::Client;
 use super::batch::for_each;
 use super::impact::Impact;
 use super::pagination::{ListArgs, show_page};
-use crate::config::arguments::pool;
+use super::quota::overrides::subject;
+use crate::config::arguments::{is_quota, key, pool_or_name};
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
+use crate::config::scope::{pool_id, tenant_window_id};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::output::table::{Cell, cell, maybe, table};
@@ -18,12 +20,14 @@ use crate::process::runtime::block_on;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A backoff stops the starts of a pool or rate bucket for a while, for example after a vendor's 429.
-It can only be extended or cleared, and it is independent of overrides and resets.
+A backoff pauses a quota for a while, for example after a vendor's 429. It can only be extended or
+cleared, and it is independent of overrides and resets. For inline limits, give the id of a pool or
+rate bucket instead; see `fermata pool --help`.
 
 Examples:
-  fermata backoff set rate:llm --for 30s
-  fermata backoff clear rate:llm
+  fermata backoff set openai --for 30s
+  fermata backoff set openai --tenant acme --for 1h
+  fermata backoff clear openai
   fermata backoff list")]
 pub(crate) struct BackoffArgs {
     #[command(flatten)]
@@ -34,20 +38,26 @@ pub(crate) struct BackoffArgs {
 
 #[derive(Debug, Subcommand)]
 enum BackoffAction {
-    /// Start or extend the backoff of a pool or rate bucket
+    /// Start or extend a backoff
     Set {
-        /// Pool or rate bucket id
-        #[arg(value_parser = pool)]
+        /// Quota name, or the id of a pool or rate bucket
+        #[arg(value_parser = pool_or_name)]
         id: String,
+        /// Only this tenant, of a quota with per-tenant rates
+        #[arg(long, value_name = "NAME", value_parser = key)]
+        tenant: Option<String>,
         /// Minimum duration from now, at most 32d (1d before data format 3)
         #[arg(long = "for", value_name = "DURATION", value_parser = seconds(1..=LONG_BACKOFF_S_MAX))]
         for_s: u64,
     },
     /// End backoffs now
     Clear {
-        /// Pool or rate bucket ids
-        #[arg(required = true, value_parser = pool)]
+        /// Quota names, or ids of pools or rate buckets
+        #[arg(required = true, value_parser = pool_or_name)]
         id: Vec<String>,
+        /// Only this tenant, of a quota with per-tenant rates
+        #[arg(long, value_name = "NAME", value_parser = key)]
+        tenant: Option<String>,
     },
     /// List active backoffs
     List(ListArgs),
@@ -57,27 +67,84 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
     let client = args.remote.client()?;
     block_on(async {
         match &args.action {
-            BackoffAction::Set { id, for_s } => {
-                let backoff = client.back_off(id, *for_s).await?;
-                warn_if_unused(&client, id, printer).await;
+            BackoffAction::Set { id, tenant, for_s } => {
+                let target = Target::find(&client, id, tenant.as_deref()).await?;
+                let backoff = client.back_off(&target.id, *for_s).await?;
+                warn_if_unused(&client, &target.id, printer).await;
                 printer.show(&backoff, |_| {
                     let (until, left) = (backoff.until, remaining(&backoff));
-                    format!("{id} backs off until {until} ({left})\n")
+                    format!("{} backs off until {until} ({left})\n", target.name)
                 })
             }
-            BackoffAction::Clear { id } => {
+            BackoffAction::Clear { id, tenant } => {
                 for_each(id, printer.format, async |id| {
-                    let cleared = client.clear_backoff(id).await;
-                    cleared.map_err(|error| CommandError::for_item("backoff", id, error))?;
-                    warn_if_unused(&client, id, printer).await;
+                    let target = Target::find(&client, id, tenant.as_deref()).await?;
+                    for window in target.other_ids.iter().chain([&target.id]) {
+                        let cleared = client.clear_backoff(window).await;
+                        cleared.map_err(|error| CommandError::for_item("backoff", id, error))?;
+                    }
+                    warn_if_unused(&client, &target.id, printer).await;
                     let response = serde_json::json!({ "cleared": id });
-                    printer.show_next(&response, |_| format!("{id} cleared\n"))
+                    printer.show_next(&response, |_| format!("{} cleared\n", target.name))
                 })
                 .await
             }
             BackoffAction::List(list) => show_list(&client, list, printer).await,
         }
     })
+}
+
+struct Target {
+    /// For messages.
+    name: String,
+    /// Work needs all its rates, so a backoff of this one window stops it.
+    id: String,
+    /// The other windows that may hold a backoff.
+    other_ids: Vec<String>,
+}
+
+impl Target {
+    async fn find(
+        client: &Client,
+        given: &str,
+        tenant: Option<&str>,
+    ) -> Result<Self, CommandError> {
+        if !is_quota(given, tenant)? {
+            return Ok(Self {
+                name: given.to_owned(),
+                id: given.to_owned(),
+                other_ids: Vec::new(),
+            });
+        }
+        let (name, quota) = (subject(given, tenant), client.get_quota(given).await?);
+        let Some(tenant) = tenant else {
+            let others = quota.usage.unwrap_or_default().rates.into_iter().skip(1);
+            let other_ids = others
+                .filter(|rate| rate.backoff_until.is_some())
+                .map(|rate| rate.window)
+                .collect();
+            return Ok(Self {
+                name,
+                id: pool_id(given),
+                other_ids,
+            });
+        };
+        let rates = quota.per_tenant.unwrap_or_default().rates;
+        let mut ids = rates
+            .iter()
+            .map(|rate| tenant_window_id(given, rate, tenant));
+        let id = ids.next().ok_or_else(|| CommandError::Setting {
+            name: "--tenant",
+            given: tenant.to_owned(),
+            allowed: "but the quota has no per-tenant rate; add one with `quota set --tenant-rate`"
+                .to_owned(),
+        })?;
+        Ok(Self {
+            name,
+            id,
+            other_ids: ids.collect(),
+        })
+    }
 }
 
 /// Points out a mistyped id. The change has succeeded, so a failed lookup is ignored.

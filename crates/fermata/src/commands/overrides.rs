@@ -1,16 +1,21 @@
 //! `fermata override`: sets, clears and lists limit overrides (S33).
 
+use std::collections::BTreeSet;
+
 use clap::{ArgGroup, Subcommand};
 use fermata_api::pools::{Override, OverrideView};
+use fermata_api::quota_controls::{LimitOverride, QuotaOverrideRequest};
 use fermata_client::Client;
 use serde::Serialize;
 
 use super::batch::for_each;
 use super::impact::{Impact, unless_refused};
 use super::pagination::{ListArgs, show_page};
-use crate::config::arguments::pool;
+use super::quota::overrides::{describe, quota_name, subject};
+use crate::config::arguments::{is_quota, key, pool_or_name};
 use crate::config::duration::seconds;
-use crate::config::rate::{Rate, rate};
+use crate::config::quota_rate::overriding_rate;
+use crate::config::rate::rate;
 use crate::config::remote::RemoteArgs;
 use crate::config::time::ExpiryArgs;
 use crate::error::CommandError;
@@ -21,14 +26,14 @@ use crate::text::printable;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-An override takes precedence over the limits of a pool (`cap:KEY`, `event:ID`, `node:NODE@JOB`,
-`job:ID`) or rate bucket (`rate:KEY`). It applies immediately, including to queued jobs. It does not
-refund used starts or stop running jobs.
+An override replaces numbers of a quota until it expires or is cleared. It applies immediately,
+including to queued jobs. It does not refund what was used or stop running jobs. For inline limits,
+give the id of a pool or rate bucket instead; see `fermata pool --help`.
 
 Examples:
-  fermata override set cap:salesforce --amount 0 --until 14:00   # block this key until 14:00
-  fermata override set rate:mail --count 10 --for 2h --note 'incident 7'
-  fermata override clear cap:salesforce
+  fermata override set openai --max 5 --rate tokens=45k/1m --for 1h
+  fermata override clear openai
+  fermata override set crm --max 0 --until 14:00 --note 'incident 7'
   fermata override list")]
 pub(crate) struct OverrideArgs {
     #[command(flatten)]
@@ -39,13 +44,16 @@ pub(crate) struct OverrideArgs {
 
 #[derive(Debug, Subcommand)]
 enum OverrideAction {
-    /// Set or replace the override of a pool or rate bucket
+    /// Override limits of a quota, or replace the override of a pool or rate bucket
     Set(SetArgs),
     /// Remove overrides
     Clear {
-        /// Pool or rate bucket ids
-        #[arg(required = true, value_parser = pool)]
+        /// Quota names, or ids of pools or rate buckets
+        #[arg(required = true, value_parser = pool_or_name)]
         id: Vec<String>,
+        /// Clear this tenant's overrides instead of the quota's own
+        #[arg(long, value_name = "NAME", value_parser = key)]
+        tenant: Option<String>,
     },
     /// List overrides
     List(ListArgs),
@@ -54,27 +62,32 @@ enum OverrideAction {
 #[derive(Debug, clap::Args)]
 #[command(
     group = ArgGroup::new("size").required(true).multiple(true).args(["rate", "count", "window_s", "amount"]),
-    override_usage = "fermata override set [OPTIONS] <--rate|--count|--window-s|--amount> <VALUE> <ID>",
+    override_usage = "fermata override set [OPTIONS] <--rate|--max|--count|--window-s> <VALUE> <ID>",
     after_help = "\
+Limits of a quota that the flags do not name keep their values.
+
 Examples:
-  fermata override set cap:salesforce --amount 0 --until 14:00   # block this key until 14:00
-  fermata override set cap:salesforce --count 20                 # 20 starts per window"
+  fermata override set openai --max 5 --rate tokens=45k/1m --for 1h
+  fermata override set openai --tenant acme --rate tokens=100k/day --until 18:00"
 )]
 struct SetArgs {
-    /// Pool or rate bucket id
-    #[arg(value_parser = pool)]
+    /// Quota name, or the id of a pool or rate bucket
+    #[arg(value_parser = pool_or_name)]
     id: String,
-    /// Sets both the count and the window, such as 10/s or 100/m
-    #[arg(long, value_name = "STARTS/WINDOW", value_parser = rate, conflicts_with_all = ["count", "window_s"])]
-    rate: Option<Rate>,
-    /// Starts per window, and burst size; 0 blocks all jobs that use the rate
+    /// A rate with its new count, such as 100/1m or tokens=45k/1m; may be repeated for a quota
+    #[arg(long, value_name = "RATE", conflicts_with_all = ["count", "window_s"])]
+    rate: Vec<String>,
+    /// Override this tenant's rates instead of the shared ones
+    #[arg(long, value_name = "NAME", value_parser = key, conflicts_with = "amount")]
+    tenant: Option<String>,
+    /// With an id: starts per window; 0 blocks all jobs that use the rate
     #[arg(long, value_name = "NUMBER")]
     count: Option<u64>,
-    /// Window length
+    /// With an id: the window length
     #[arg(long, alias = "window", value_name = "DURATION", value_parser = seconds(0..=u64::MAX))]
     window_s: Option<u64>,
-    /// Maximum concurrent jobs in a pool; 0 blocks the pool
-    #[arg(long, value_name = "NUMBER")]
+    /// Maximum concurrent jobs; 0 blocks all work
+    #[arg(long = "max", visible_alias = "amount", value_name = "NUMBER")]
     amount: Option<u64>,
     #[command(flatten)]
     expiry: ExpiryArgs,
@@ -83,13 +96,30 @@ struct SetArgs {
     note: Option<String>,
 }
 
+impl SetArgs {
+    /// The syntax depends on whether the target is a quota.
+    fn rates<T>(&self, parse: fn(&str) -> Result<T, String>) -> Result<Vec<T>, CommandError> {
+        let rates = self.rate.iter().map(|given| {
+            parse(given).map_err(|allowed| CommandError::Setting {
+                name: "--rate",
+                given: given.clone(),
+                allowed,
+            })
+        });
+        rates.collect()
+    }
+}
+
 pub(crate) fn run(args: &OverrideArgs, printer: Printer) -> Result<(), CommandError> {
     let client = args.remote.client()?;
     block_on(async {
         match &args.action {
             OverrideAction::Set(args) => set(&client, args, printer).await,
-            OverrideAction::Clear { id } => {
+            OverrideAction::Clear { id, tenant } => {
                 for_each(id, printer.format, async |id| {
+                    if is_quota(id, tenant.as_deref())? {
+                        return clear_quota(&client, id, tenant.as_deref(), printer).await;
+                    }
                     // Look it up first, or a mistyped id would be reported as cleared.
                     let for_item = |error| CommandError::for_item("override", id, error);
                     client.override_of(id).await.map_err(for_item)?;
@@ -115,9 +145,21 @@ struct SetResult {
 
 async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), CommandError> {
     let id = &args.id;
+    if is_quota(id, args.tenant.as_deref())? {
+        return set_quota(client, args, printer).await;
+    }
+    let rate = match args.rates(rate)?[..] {
+        [] => None,
+        [rate] => Some(rate),
+        _ => {
+            return Err(CommandError::Usage(
+                "--rate can be repeated only for a quota".to_owned(),
+            ));
+        }
+    };
     let body = Override {
-        count: args.rate.map(|it| it.count).or(args.count),
-        window_s: args.rate.map(|it| it.window_s).or(args.window_s),
+        count: rate.map(|it| it.count).or(args.count),
+        window_s: rate.map(|it| it.window_s).or(args.window_s),
         amount: args.amount,
         expires_at: args.expiry.timestamp()?,
         note: args.note.clone(),
@@ -143,14 +185,92 @@ async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), Co
     })
 }
 
+async fn set_quota(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), CommandError> {
+    if args.count.is_some() || args.window_s.is_some() {
+        let message = "--count and --window-s do not say which rate of a quota they mean; use --rate, \
+                       such as --rate tokens=45k/1m";
+        return Err(CommandError::Usage(message.to_owned()));
+    }
+    let mut request = QuotaOverrideRequest::default();
+    request.tenant.clone_from(&args.tenant);
+    request.max = args.amount;
+    request.rates = args
+        .rates(overriding_rate)?
+        .into_iter()
+        .map(Into::into)
+        .collect();
+    request.expires_at = args.expiry.timestamp()?;
+    request.note.clone_from(&args.note);
+    let view = client.override_quota(&args.id, &request).await?;
+    printer.show(&view, |printer| {
+        let done = printer.paint(Tone::Good, "overridden");
+        format!(
+            "{} {done}\n{}",
+            subject(&args.id, args.tenant.as_deref()),
+            lines("", &view.items)
+        )
+    })
+}
+
+async fn clear_quota(
+    client: &Client,
+    name: &str,
+    tenant: Option<&str>,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let limits = client.quota_overrides(name).await?.items.into_iter();
+    let (cleared, kept): (Vec<_>, Vec<_>) =
+        limits.partition(|limit| limit.tenant.as_deref() == tenant);
+    client.clear_quota_overrides(name, tenant).await?;
+    let response = serde_json::json!({ "cleared": name, "items": cleared });
+    printer.show_next(&response, |_| {
+        let result = if cleared.is_empty() {
+            "had no override"
+        } else {
+            "cleared"
+        };
+        format!(
+            "{} {result}\n{}{}",
+            subject(name, tenant),
+            lines("ended ", &cleared),
+            lines("kept ", &kept)
+        )
+    })
+}
+
+fn lines(verb: &str, limits: &[LimitOverride]) -> String {
+    let lines = limits
+        .iter()
+        .map(|limit| format!("  {verb}{}\n", describe(limit)));
+    lines.collect()
+}
+
 async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
     let page = list
         .fetch_unfiltered(async |query| client.overrides(&query).await)
         .await?;
+    let (mut parts, mut others) = (Vec::new(), Vec::from_iter(&page.items));
+    for name in BTreeSet::from_iter(page.items.iter().filter_map(|view| quota_name(&view.id))) {
+        let limits = unless_refused(client.quota_overrides(&name).await)?.unwrap_or_default();
+        if !limits.items.is_empty() {
+            parts.push(format!(
+                "{}\n{}",
+                subject(&name, None),
+                lines("", &limits.items)
+            ));
+            others.retain(|view| quota_name(&view.id).as_ref() != Some(&name));
+        }
+    }
     show_page(printer, &page, |printer| {
-        let rows: Vec<_> = page.items.iter().map(row).collect();
-        let heading = ["ID", "COUNT", "WINDOW", "AMOUNT", "EXPIRES AT", "NOTE"];
-        table(printer, heading, &rows)
+        if parts.is_empty() || !others.is_empty() {
+            let heading = ["ID", "COUNT", "WINDOW", "AMOUNT", "EXPIRES AT", "NOTE"];
+            parts.push(table(
+                printer,
+                heading,
+                &Vec::from_iter(others.into_iter().map(row)),
+            ));
+        }
+        parts.join("\n")
     })
 }
 

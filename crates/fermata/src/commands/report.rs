@@ -6,7 +6,7 @@ use clap::ArgGroup;
 use fermata_api::quotas::Throttled;
 use fermata_client::Report;
 
-use crate::config::arguments::pool;
+use crate::config::arguments::quota_or_pool;
 use crate::config::cost::actual_cost;
 use crate::config::duration::milliseconds;
 use crate::error::CommandError;
@@ -39,8 +39,8 @@ pub(crate) struct ReportArgs {
     /// rounded up, and adjusted to between 1s and 32d
     #[arg(long, value_name = "DURATION", value_parser = retry_after)]
     throttled: Option<u64>,
-    /// The window that was throttled [default: all of the job's]
-    #[arg(long, value_name = "ID", value_parser = pool, requires = "throttled")]
+    /// The quota or window that was throttled [default: all of the job's]
+    #[arg(long, value_name = "ID", value_parser = quota_or_pool, requires = "throttled")]
     window: Option<String>,
 }
 

@@ -13,6 +13,7 @@ use crate::config::duration::seconds;
 use crate::config::rate::{Rate, StyleArg, rate};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
+use crate::output::logging::warn;
 use crate::output::printer::Printer;
 use crate::process::runtime::block_on;
 
@@ -64,7 +65,13 @@ pub(crate) fn run(args: &TakeArgs, printer: Printer) -> Result<(), CommandError>
         });
     }
     let client = args.remote.client()?;
-    let taken = block_on(take(&client, args))?;
+    let taken = block_on(async {
+        let (taken, ()) = tokio::join!(
+            take(&client, args),
+            warn_of_quota(&client, &args.key, printer)
+        );
+        taken
+    })?;
     printer.show(&taken, |_| {
         let TakeView {
             id,
@@ -74,6 +81,14 @@ pub(crate) fn run(args: &TakeArgs, printer: Printer) -> Result<(), CommandError>
         } = &taken;
         format!("took {cost} from {id}; {remaining} left\n")
     })
+}
+
+async fn warn_of_quota(client: &Client, name: &str, printer: Printer) {
+    if client.get_quota(name).await.is_ok() {
+        let message =
+            format!("this take ignores quota {name}; to count it there, use `fermata quota take`");
+        warn(printer.format, &message);
+    }
 }
 
 async fn take(client: &Client, args: &TakeArgs) -> Result<TakeView, CommandError> {

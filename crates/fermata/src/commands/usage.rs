@@ -34,7 +34,7 @@ pub(crate) struct UsageArgs {
     remote: RemoteArgs,
     /// A quota or event, or an id such as cap:salesforce, event:sync or rate:github
     name: String,
-    /// Start this long ago (12h, 30d), at a local midnight (yesterday, today, 2026-03-02) or at an
+    /// Start this long ago (12h, 30d), at a local midnight (yesterday, today, month, 2026-03-02) or at an
     /// RFC 3339 timestamp [default: 24 hours before the end]
     #[arg(long, value_name = "TIME", value_parser = past)]
     since: Option<Timestamp>,

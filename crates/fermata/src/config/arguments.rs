@@ -9,7 +9,8 @@ use std::str::FromStr;
 use fermata_api::bounds::{ID_BYTES_MAX, KEY_BYTES_MAX};
 use fermata_api::jobs::Priority;
 
-use crate::config::scope::ScopeKind;
+use crate::config::scope::{ScopeKind, pool_id};
+use crate::error::CommandError;
 
 const UNIT_BYTES_MAX: usize = 32;
 
@@ -64,6 +65,19 @@ pub(crate) fn pool(text: &str) -> Result<String, String> {
     })
 }
 
+/// Parses a name, or the id of a pool or rate bucket. [`ScopeKind::of`] tells them apart.
+pub(crate) fn pool_or_name(text: &str) -> Result<String, String> {
+    match ScopeKind::of(text) {
+        None => key(text).or_else(|_| pool(text)),
+        Some(_) => pool(text),
+    }
+}
+
+/// Parses the name of a quota or the id of a pool, and returns the id.
+pub(crate) fn quota_or_pool(text: &str) -> Result<String, String> {
+    pool_or_name(text).map(|text| pool_id(&text))
+}
+
 /// Returns a parser for integers in the given range.
 pub(crate) fn number<T>(
     allowed: RangeInclusive<T>,
@@ -85,6 +99,18 @@ pub(crate) fn priority(text: &str) -> Result<Priority, String> {
         .ok()
         .and_then(Priority::new)
         .ok_or_else(|| "expected an integer from -100 to 100".to_owned())
+}
+
+/// Whether a result of [`pool_or_name`] is a name. Only a quota can be given with a tenant.
+pub(crate) fn is_quota(target: &str, tenant: Option<&str>) -> Result<bool, CommandError> {
+    match (ScopeKind::of(target), tenant) {
+        (Some(_), Some(tenant)) => Err(CommandError::Setting {
+            name: "--tenant",
+            given: tenant.to_owned(),
+            allowed: format!("but it requires the name of a quota instead of {target}"),
+        }),
+        (kind, _) => Ok(kind.is_none()),
+    }
 }
 
 #[cfg(test)]

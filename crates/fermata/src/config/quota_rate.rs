@@ -1,26 +1,21 @@
 //! Parses and prints the rates of a quota: `[UNIT=]COUNT/LENGTH[,OPTION=VALUE]...`.
 
 use clap::ValueEnum as _;
-use fermata_api::bounds::{COUNT_MAX, WINDOW_S_MAX};
+use fermata_api::bounds::WINDOW_S_MAX;
 use fermata_api::limits::Style;
 use fermata_api::named_quotas::{Period, QuotaRate, TIME_ZONE_DEFAULT, UNIT_DEFAULT};
 
-use super::arguments::{number, unit};
-use super::rate::{StyleArg, window_s};
+use super::arguments::unit;
+use super::count::count;
+use super::rate::{StyleArg, split_rate, window_s};
 use crate::text::json_name;
 
 const PERIODS: [Period; 3] = [Period::Day, Period::Week, Period::Month];
 
 /// Parses a rate. Options that the text omits stay unset.
 pub(crate) fn quota_rate(text: &str) -> Result<QuotaRate, String> {
-    let mut parts = text.split(',');
-    let (unit, size) = split_unit(parts.next().unwrap_or_default())?;
-    let (count, length) = size
-        .split_once('/')
-        .ok_or("expected [UNIT=]COUNT/LENGTH, such as 500/1m or tokens=50000000/month")?;
-    let count = number(1..=COUNT_MAX)(count).map_err(|allowed| format!("count: {allowed}"))?;
-    let mut rate = with_length(count, length)?.with_unit(unit);
-    for option in parts {
+    let (mut rate, options) = split_options(text, 1)?;
+    for option in options {
         set_option(&mut rate, option)?;
     }
     if rate.burst.is_some() && *rate.style.get_or_insert(Style::TokenBucket) != Style::TokenBucket {
@@ -29,9 +24,37 @@ pub(crate) fn quota_rate(text: &str) -> Result<QuotaRate, String> {
     Ok(rate)
 }
 
-/// Parses `[UNIT=]LENGTH`, which identifies a rate within its list. The count means nothing.
+/// Parses the rate of an override, whose count may be 0.
+pub(crate) fn overriding_rate(text: &str) -> Result<QuotaRate, String> {
+    let (rate, options) = split_options(text, 0)?;
+    if options.is_empty() {
+        Ok(rate)
+    } else {
+        Err("an override changes only the count; use `fermata quota set` for options".to_owned())
+    }
+}
+
+fn split_options(text: &str, least: u64) -> Result<(QuotaRate, Vec<&str>), String> {
+    let (size, mut rest) = split_rate(text)
+        .ok_or("expected [UNIT=]COUNT/LENGTH, such as 500/1m or tokens=50M/month")?;
+    let (unit, size) = split_unit(size)?;
+    let count = count(size, least).map_err(|allowed| format!("count: {allowed}"))?;
+    let mut options = Vec::new();
+    for (comma, _) in rest.rmatch_indices(',') {
+        // A comma before a digit separates thousands.
+        if !rest[comma + 1..].starts_with(|next: char| next.is_ascii_digit()) {
+            options.insert(0, &rest[comma + 1..]);
+            rest = &rest[..comma];
+        }
+    }
+    Ok((with_length(count, rest)?.with_unit(unit), options))
+}
+
+/// Parses `[UNIT/]LENGTH` or `UNIT=LENGTH`, which identifies a rate within its list. The count means
+/// nothing.
 pub(crate) fn rate_name(text: &str) -> Result<QuotaRate, String> {
-    let (unit, length) = split_unit(text)?;
+    let text = text.replacen('/', "=", 1);
+    let (unit, length) = split_unit(&text)?;
     Ok(with_length(1, length)?.with_unit(unit))
 }
 
@@ -59,7 +82,7 @@ pub(crate) fn format_rate(rate: &QuotaRate) -> String {
 
 /// The syntax that [`rate_name`] parses.
 pub(crate) fn format_rate_name(rate: &QuotaRate) -> String {
-    unit_prefix(rate) + &length(rate)
+    format!("{}/{}", rate.unit, length(rate))
 }
 
 fn split_unit(text: &str) -> Result<(String, &str), String> {
@@ -90,7 +113,7 @@ fn set_option(rate: &mut QuotaRate, option: &str) -> Result<(), String> {
             rate.style.replace(style.into()).is_some()
         }
         ("burst", None) => {
-            let burst = number(1..=COUNT_MAX)(value).map_err(|it| format!("burst: {it}"))?;
+            let burst = count(value, 1).map_err(|it| format!("burst: {it}"))?;
             rate.burst.replace(burst).is_some()
         }
         ("time_zone", Some(_)) if value.is_empty() => {

@@ -1,5 +1,6 @@
 //! Parses `--rate` and `--style`.
 
+use super::count::count;
 use fermata_api::bounds::{COUNT_MAX, WINDOW_S_MAX};
 use fermata_api::limits::Style;
 
@@ -30,6 +31,11 @@ impl From<StyleArg> for Style {
     }
 }
 
+/// Splits `COUNT/LENGTH` or `COUNT per LENGTH`.
+pub(super) fn split_rate(text: &str) -> Option<(&str, &str)> {
+    text.split_once(" per ").or_else(|| text.split_once('/'))
+}
+
 /// Parses the length of a window: a duration, or a unit alone.
 pub(super) fn window_s(window: &str) -> Option<u64> {
     let window_s = match window {
@@ -45,10 +51,9 @@ pub(super) fn window_s(window: &str) -> Option<u64> {
 /// Parses `100/60`, `100/1m` or `100/m`.
 pub(crate) fn rate(text: &str) -> Result<Rate, String> {
     let read = || {
-        let (count, window) = text.split_once('/')?;
-        let count: Option<u64> = count.parse().ok();
+        let (size, window) = split_rate(text)?;
         Some(Rate {
-            count: count.filter(|count| (1..=COUNT_MAX).contains(count))?,
+            count: count(size, 1).ok()?,
             window_s: window_s(window)?,
         })
     };

@@ -77,8 +77,8 @@ pub(crate) fn past(text: &str) -> Result<Timestamp, String> {
         .or_else(ago)
         .or_else(midnight)
         .ok_or_else(|| {
-            "expected a duration such as 12h or 30d, today, yesterday, a date such as 2026-03-02, \
-         or an RFC 3339 timestamp"
+            "expected a duration such as 12h or 30d, today, yesterday, month, a date such as \
+             2026-03-02, or an RFC 3339 timestamp"
                 .to_owned()
         })
 }
@@ -89,6 +89,7 @@ fn midnight(day: &str, now: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
     let today = zone.to_datetime(now).date();
     let date = match day {
         "today" => today,
+        "month" => today.first_of_month(),
         "yesterday" => today.yesterday().ok()?,
         // `Date` would also parse a date with a time, and drop the time.
         _ => Date::strptime("%Y-%m-%d", day).ok()?,

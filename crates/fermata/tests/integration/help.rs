@@ -35,13 +35,13 @@ fn every_command_has_help() {
         (&["pool"], "cap:KEY"),
         (&["pool", "reset"], "--all"),
         (&["pool", "windows"], "--limit"),
-        (&["override"], "--amount 0 --until 14:00"),
+        (&["override"], "--max 0 --until 14:00"),
         (&["override", "set"], "--for"),
         (&["override", "clear"], "<ID>"),
         (&["override", "list"], "--limit"),
         (&["pool", "tenants"], "<ID>"),
-        (&["backoff"], "fermata backoff set rate:llm --for 30s"),
-        (&["quota"], "cap:NAME"),
+        (&["backoff"], "fermata backoff set openai --for 30s"),
+        (&["quota"], "reset"),
         (&["quota", "set"], "time_zone=America/Los_Angeles"),
         (&["quota", "take"], "--wait"),
         (&["take"], "charged twice"),
@@ -78,8 +78,8 @@ fn usage_errors_list_the_allowed_values() {
     run(&["job", "submit", "--dry-run", "--wait", "end"]).assert_exit(2, "--wait");
     let set = |more: &[&str]| run(&[&["override", "set"], more].concat());
     set(&["cap:k"]).assert_exit(2, "--count");
-    set(&["cap:k", "--until", "14:00"]).assert_exit(2, "--amount");
-    set(&["cap:k", "--amount", "x"]).assert_exit(2, "--amount");
+    set(&["cap:k", "--until", "14:00"]).assert_exit(2, "--max");
+    set(&["cap:k", "--amount", "x"]).assert_exit(2, "--max");
     set(&["cap:k", "--amount", "0", "--until", "tomorrow"]).assert_exit(2, "such as 14:00");
     set(&["cap:k", "--amount", "0", "--for", "2"]).assert_exit(2, "such as 90s");
     set(&["cap:k", "--amount", "0", "--for", "2h", "--until", "14:00"]).assert_exit(2, "--until");
@@ -104,4 +104,20 @@ fn closed_stdout_is_not_an_error() {
     let output = child.wait_with_output().expect("an exit status");
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+}
+
+#[test]
+fn help_groups_every_command_with_quotas_first() {
+    let help = run(&["--help"])
+        .assert_exit(0, "<COMMAND>\n\nQuotas:\n  quota ")
+        .stdout;
+    let completions = run(&["completions", "bash"]).stdout;
+    let names = completions
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("fermata,")?.strip_suffix(')'));
+    let names = Vec::from_iter(names.filter(|name| *name != "help"));
+    assert!(names.contains(&"quota"));
+    for name in names {
+        assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "{name}");
+    }
 }

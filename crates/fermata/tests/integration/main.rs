@@ -30,6 +30,7 @@ mod nodes;
 mod packaging;
 mod pool_metrics;
 mod process_groups;
+mod quota_controls;
 mod quotas;
 mod recovery;
 mod secure_setup;

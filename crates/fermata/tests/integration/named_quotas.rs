@@ -71,7 +71,7 @@ fn set_keeps_what_it_does_not_mention() {
     assert_eq!(changed.stdout, expected, "{changed:?}");
     set("--max 20 --remove-rate 5m")
         .assert_exit(0, "quota q unchanged")
-        .assert_exit(0, "no rate 5m");
+        .assert_exit(0, "no rate requests/5m");
     set("--rate 1/day,time_zone=Mars/Olympus").assert_exit(4, "time_zone");
     assert_eq!(quota(&cluster)["revision"], 2);
     set("--max none --rate 600/1m,style=sliding --remove-rate tokens=month")
@@ -117,7 +117,7 @@ fn takes_and_charges_show_up_by_rate_and_tenant() {
     ok(&cluster, "quota list").assert_exit(0, "tokens=800/1h");
     ok(&cluster, "pool windows").assert_exit(0, "1200/1000 tokens");
     ok(&cluster, "pool reset quota:q/tokens/3600s").assert_exit(0, "discarded 1200 tokens");
-    ok(&cluster, "pool reset cap:q").assert_exit(0, "all its rates");
+    ok(&cluster, "pool reset cap:q").assert_exit(0, "discarded 1 of requests/1h");
     ok(&cluster, "backoff set quota:q/tokens/3600s --for 32d");
     assert!(quota(&cluster)["usage"]["rates"][1]["backoff_until"].is_string());
 }
@@ -161,12 +161,12 @@ fn overrides_are_shown_and_set_warns_about_them() {
     for line in ["quota show q", "quota list"] {
         ok(&cluster, line)
             .assert_exit(0, " 0/0")
-            .assert_exit(0, "cap:q: amount 0, until it is cleared")
-            .assert_exit(0, "quota:q/tokens/3600s: count 2");
+            .assert_exit(0, "max: 2 -> 0 until it is cleared")
+            .assert_exit(0, "tokens/1h: 50 -> 2");
     }
     assert_eq!(quota(&cluster)["overrides"][0]["id"], "cap:q");
     ok(&cluster, "quota set q --rate tokens=100/1h")
-        .assert_exit(0, "override of quota:q/tokens/3600s takes precedence");
+        .assert_exit(0, "precedence over the quota: tokens/1h: 100 -> 2");
     let other = ok(&cluster, "quota set other --max 1");
     assert!(!other.stderr.contains("warning"), "{other:?}");
 }
@@ -187,7 +187,7 @@ fn set_names_the_jobs_that_exceed_a_lowered_rate() {
         );
     }
     let set = ok(&cluster, "quota set q --rate tokens=500/1h")
-        .assert_exit(0, "job a needs 700 tokens, more than cap:q")
+        .assert_exit(0, "job a needs 700 tokens, more than its rate")
         .assert_exit(0, "job b needs 600 tokens");
     assert!(!set.stderr.contains("job c"), "{set:?}");
 }

@@ -16,6 +16,7 @@ use crate::model::legacy::commands::{legacy_command, upgrade};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
 use crate::schema::tables::Tables;
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -116,8 +117,16 @@ impl Pool {
                 .audit_bulk_step(actor, step, context.index, &mut self.header)?;
             return Ok(PendingOutcome::Plain(Outcome::Done));
         }
+        if let Command::OverrideQuota(request) = command {
+            // Each window gets its own audit record. They pass the same checks, so only the first can fail.
+            for step in self.override_steps(request)? {
+                let (actor, command) = (actor.into(), Box::new(step));
+                self.execute(&Command::By { actor, command }, context)?;
+            }
+            return Ok(PendingOutcome::Plain(Outcome::Done));
+        }
         let draft = self.draft_audit_record(command, attributes);
-        let outcome = self.dispatch(command, attributes, context)?;
+        let outcome = self.dispatch(command, attributes, actor, context)?;
         if let Some(draft) = draft {
             let revision = match outcome {
                 PendingOutcome::Plain(Outcome::Stored { revision }) => Some(revision),
@@ -133,6 +142,7 @@ impl Pool {
         &mut self,
         command: &Command,
         attributes: &[Attribute],
+        actor: &str,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         match command {
@@ -164,6 +174,11 @@ impl Pool {
                 attempt,
                 description,
             } => self.start_action_failed(job, *attempt, description, context),
+            Command::PutOverride { scope, sizes } => {
+                let count = find_attribute!(attributes, Count).copied();
+                self.put_override(scope, sizes, count, actor)
+                    .map(PendingOutcome::Plain)
+            }
             other => self
                 .dispatch_non_job(other, attributes, context)
                 .map(PendingOutcome::Plain),
@@ -218,9 +233,7 @@ impl Pool {
             Command::ServerLost(holder) => self.server_lost(holder, context),
             Command::Reset { scope } => self.reset(scope),
             Command::ResetAll => Ok(self.reset_all()),
-            Command::PutOverride { scope, sizes } => {
-                self.put_override(scope, sizes, find_attribute!(attributes, Count).copied())
-            }
+            Command::ResetQuota(request) => self.reset_quota(request),
             Command::BackOff { scope, for_s } => {
                 self.back_off(scope, *for_s, find_attribute!(attributes, Key))
             }
@@ -256,6 +269,8 @@ impl Pool {
             Command::Launch(_)
             | Command::UseQuota(_)
             | Command::AuditBulk(_)
+            | Command::OverrideQuota(_)
+            | Command::PutOverride { .. }
             | Command::Started { .. }
             | Command::Completed { .. }
             | Command::Cancel { .. }

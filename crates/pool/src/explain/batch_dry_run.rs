@@ -1,4 +1,4 @@
-//! Dry runs of launch batches, on a partial copy of the state.
+//! Dry runs of launch batches and resets, on a partial copy of the state.
 //!
 //! Each launch depends on what the earlier ones consumed, so they are applied in order to a second
 //! [`Pool`]. It holds the affected pools with their running and queued jobs, those jobs' buckets,
@@ -24,6 +24,7 @@ use crate::model::job_spec::JobSpec;
 use crate::model::outcome::{JobStatus, Refusal};
 use crate::model::queue::QueueKey;
 use crate::model::queue_order::job_of;
+use crate::model::quota_controls::QuotaReset;
 use crate::model::scope::{Gate, Head, Scope, Waits};
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant, Stamp};
@@ -115,16 +116,59 @@ impl Pool {
         {
             pool.receipts.insert(*receipt);
         }
-        let mut rehearsal = Rehearsal {
+        pool.advance_copy(at, calendar);
+        Ok(Rehearsal {
             pool,
             at,
             calendar,
             is_uncontended,
             is_random: false,
+        })
+    }
+
+    /// How many waiting jobs and takes a reset at `at` would start, unless there are too many to copy.
+    ///
+    /// # Errors
+    /// Returns the rejection that the reset would get.
+    pub fn dry_run_reset(
+        &self,
+        request: &QuotaReset,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Result<Option<u64>, Refusal> {
+        let (scope, stored) = self.definitions.quota_named(&request.quota)?;
+        request.check(&stored.quota).map_err(Refusal::Invalid)?;
+        if self.waiters.waiting_in(scope) == 0 {
+            return Ok(Some(0));
+        }
+        let mut touched = WorkingSet::default();
+        touched.pools.insert(scope);
+        let copy = self
+            .touch_dependencies(&mut touched)
+            .ok()
+            .and_then(|()| self.copy_of(&touched).ok());
+        let Some(mut pool) = copy else {
+            return Ok(None);
         };
-        // Handle passed deadlines first, as a real entry would.
-        rehearsal.advance_time();
-        Ok(rehearsal)
+        pool.advance_copy(at.max(self.now()), calendar);
+        let waiting = pool.waiters.waiting_in(scope);
+        pool.apply_extra(Command::ResetQuota(Box::new(request.clone())));
+        // One entry starts only half as many jobs as the copy may hold.
+        pool.advance_copy(pool.now(), calendar);
+        Ok(Some(
+            waiting.saturating_sub(pool.waiters.waiting_in(scope)) as u64
+        ))
+    }
+
+    /// Handles passed deadlines, as a real entry would.
+    fn advance_copy(&mut self, at: Instant, calendar: Calendar<'_>) {
+        let boundaries = calendar(at);
+        let entry = Entry {
+            claim: self.claim(),
+            stamp: Stamp { at, boundaries },
+            commands: Vec::new(),
+        };
+        self.apply(0, &entry);
     }
 
     fn working_set(&self, batch: &[Submission<'_>]) -> Result<(WorkingSet, bool), RehearsalError> {
@@ -179,7 +223,13 @@ impl Pool {
                 before.insert(launch.id.clone(), Arc::clone(&interned.spec));
             }
         }
-        self.touch_pools(&mut touched)?;
+        self.touch_dependencies(&mut touched)?;
+        Ok((touched, is_uncontended))
+    }
+
+    /// Adds the jobs of the affected pools, and what all the jobs refer to.
+    fn touch_dependencies(&self, touched: &mut WorkingSet) -> Result<(), RehearsalError> {
+        self.touch_pools(touched)?;
         for number in touched.jobs.clone() {
             let Some(job) = self.jobs.get(number) else {
                 continue;
@@ -195,12 +245,12 @@ impl Pool {
                 .extend(of_nodes.filter_map(|node| node.event.clone()));
             let pool = job.pool.filter(|pool| !touched.pools.contains(pool));
             touched.others.extend(pool);
-            self.touch_buckets(&interned, &mut touched);
+            self.touch_buckets(&interned, touched);
             if let Some(job) = self.gates().applicant(number) {
-                self.touch_needs(&job, &mut touched);
+                self.touch_needs(&job, touched);
             }
         }
-        Ok((touched, is_uncontended))
+        Ok(())
     }
 
     /// Adds the heads that hold the spec's buckets or servers (S64).
@@ -422,17 +472,5 @@ impl Rehearsal<'_> {
         // The caller already has the outcome from `predict`.
         self.pool
             .apply_extra(command.for_format(self.pool.format()));
-    }
-
-    fn advance_time(&mut self) {
-        let entry = Entry {
-            claim: self.pool.claim(),
-            stamp: Stamp {
-                at: self.at,
-                boundaries: (self.calendar)(self.at),
-            },
-            commands: Vec::new(),
-        };
-        self.pool.apply(0, &entry);
     }
 }

@@ -154,6 +154,7 @@ pub enum Field {
     FailedRetention,
     Filter,
     Jobs,
+    Discarded,
 }
 
 /// The value of an audited field. Stored by position: only append variants.
@@ -179,4 +180,6 @@ pub enum Value {
     StartAction(Box<StartAction>),
     Role(Role),
     Rates(Vec<QuotaRate>),
+    /// Units by the name of a quota's rate, or else by window ID.
+    Amounts(Vec<(Box<str>, u64)>),
 }

@@ -13,6 +13,7 @@ use crate::model::definitions::{Category, Event, Override, ServerDefinition, Set
 use crate::model::limits::Limit;
 use crate::model::named_quota::{Quota, QuotaUse};
 use crate::model::quota::{LaunchOptions, Report, Take};
+use crate::model::quota_controls::{QuotaOverride, QuotaReset};
 use crate::model::rerun::BulkStep;
 use crate::model::time::{Instant, Stamp};
 use crate::model::trace::TraceContext;
@@ -339,6 +340,10 @@ pub enum Command {
     },
     /// Adds a step of a bulk action to the audit log (S100). Since format 3.
     AuditBulk(Box<BulkStep>),
+    /// Overrides limits of a quota or of one tenant, all or none (S124). Since format 4.
+    OverrideQuota(Box<QuotaOverride>),
+    /// Discards what some rates of a quota have counted (S126). Since format 4.
+    ResetQuota(Box<QuotaReset>),
 }
 
 /// A change of membership or leadership.

@@ -92,7 +92,7 @@ pub fn check_scope_name(field: &str, name: &str) -> Result<(), InvalidField> {
 }
 
 /// Quotes, escapes and truncates text for an error message.
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let cut: String = text.chars().take(KEY_BYTES_MAX).collect();
     if cut.len() < text.len() {
         format!("{cut:?}… ({} bytes)", text.len())

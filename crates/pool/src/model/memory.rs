@@ -23,9 +23,11 @@ pub const BUDGET_BYTES_MAX: u64 = 1 << 40;
 pub(crate) const GRACE_S: u64 = 60;
 /// The grace period applies only while finished jobs take at most this much.
 pub(crate) const GRACE_BYTES_MAX: u64 = 32 << 20;
-/// Permits that do not wait may exceed the budget by one part in this many, so that the backlog of one
+/// Permits may exceed the budget by one part in this many, so that the backlog of one
 /// quota does not stop the others (S123).
 pub(crate) const PERMIT_HEADROOM_DIVISOR: u64 = 16;
+/// A pool with this many waiters gets none of that room. One client's line has about half as many.
+pub(crate) const HEADROOM_WAITERS_MAX: usize = 500;
 
 /// A job's row, id, index entries and a typical meta log.
 const JOB_BYTES: usize = 640;

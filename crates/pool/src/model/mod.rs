@@ -21,6 +21,7 @@ pub(crate) mod preconditions;
 pub mod queue;
 pub(crate) mod queue_order;
 pub mod quota;
+pub(crate) mod quota_controls;
 pub(crate) mod rate;
 pub(crate) mod receipt;
 pub mod rerun;

@@ -140,6 +140,12 @@ impl Quota {
         self.rates.iter().chain(&self.per_tenant.rates)
     }
 
+    /// The rates that each tenant has, or without a tenant the shared ones.
+    #[must_use]
+    pub fn rates_of(&self, tenant: Option<&str>) -> &[QuotaRate] {
+        tenant.map_or(&self.rates, |_| &self.per_tenant.rates)
+    }
+
     /// The zone and period of each rate that has them.
     pub fn periods(&self) -> impl Iterator<Item = (&str, Period)> {
         self.all_rates().filter_map(QuotaRate::period)
@@ -256,6 +262,12 @@ impl QuotaRate {
     pub(crate) fn has_window_of(&self, other: &QuotaRate) -> bool {
         let length = |rate: &QuotaRate| (rate.period().is_some(), rate.settings().window_s);
         self.unit == other.unit && length(self) == length(other)
+    }
+
+    /// Its unit and length, such as `tokens/60s` or `tokens/month`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("{}/{}", self.unit, self.length_text())
     }
 
     fn length_text(&self) -> Cow<'static, str> {

@@ -27,6 +27,8 @@ pub(crate) struct RateOverride {
     window_s: Option<u32>,
     /// Whether the count may exceed the format 1 bound of sliding windows (S68).
     is_large: bool,
+    /// A quota's override from format 4 keeps a small burst small, and admits larger costs (S125).
+    pub(crate) is_quotas: bool,
 }
 
 /// Narrows a number to 32 bits, saturating.
@@ -41,7 +43,12 @@ impl RateOverride {
             count: large_count.or(sizes.count.map(u64::from)),
             window_s: sizes.window_s,
             is_large: large_count.is_some(),
+            is_quotas: false,
         })
+    }
+
+    pub(crate) fn of_quota(self, is_quotas: bool) -> RateOverride {
+        RateOverride { is_quotas, ..self }
     }
 
     pub(crate) fn changes_length_of(self, rate: &Rate) -> bool {
@@ -91,11 +98,15 @@ impl Rate {
     /// aligned to UTC.
     pub(crate) fn under(mut self, sizes: RateOverride) -> Rate {
         if let Some(count) = sizes.count {
+            self.burst = if sizes.is_quotas {
+                self.burst_for(count)
+            } else {
+                count
+            };
             self.count = count;
             if self.style == Style::Sliding && !sizes.is_large {
                 self.count = count.min(SLIDING_RATE_MAX);
             }
-            self.burst = count;
         }
         if let Some(window_s) = sizes.window_s.filter(|it| *it != self.window_s) {
             self.window_s = window_s;
@@ -104,6 +115,15 @@ impl Rate {
             }
         }
         self
+    }
+
+    /// A lower count keeps the burst and a higher one raises it in proportion, both up to that count.
+    fn burst_for(&self, count: u64) -> u64 {
+        let scaled = u128::from(self.burst) * u128::from(count) / u128::from(self.count.max(1));
+        u64::try_from(scaled)
+            .unwrap_or(u64::MAX)
+            .max(self.burst)
+            .min(count)
     }
 
     /// The length of the window in microseconds.

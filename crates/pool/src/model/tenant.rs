@@ -39,8 +39,8 @@ pub struct TenantSet {
     pub(crate) pass: Option<(Arc<str>, u64)>,
 }
 
-/// A change of the per-tenant rates or their calendars, with everything needed to apply it later.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A change or reset of per-tenant rates, with everything needed to apply it later.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TenantEdit {
     pub(crate) stamp: Stamp,
     pub(crate) before: Vec<QuotaRate>,
@@ -50,6 +50,8 @@ pub(crate) struct TenantEdit {
     /// Set if the edit adds a rate or changes a style, and so may open windows. Numbers from this one on
     /// are reserved for them, so that a window has the same number before and after it is stored.
     pub(crate) first_window: Option<u64>,
+    /// The rates whose windows a reset discards. Such an edit changes nothing else.
+    pub(crate) discarded: Vec<QuotaRate>,
 }
 
 impl TenantSet {

@@ -1,6 +1,8 @@
 //! Views of quotas and their usage.
 
 use crate::engine::Pool;
+use crate::model::definitions::Override;
+use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::queue::queues_of;
@@ -161,6 +163,30 @@ impl Pool {
             )
             .chain(charged.map(|(it, _)| it.into()))
             .min()
+    }
+
+    /// The overrides of a quota and of its tenants, by window ID.
+    pub fn quota_overrides(&self, name: &str) -> impl Iterator<Item = (&str, &Override)> {
+        let buckets = self
+            .windows
+            .names_under(QuotaWindow::prefix(name))
+            .map(|(_, scope)| scope);
+        let scopes = self
+            .definitions
+            .pool_of_quota(name)
+            .into_iter()
+            .chain(buckets);
+        scopes.filter_map(|number| {
+            let scope = self.windows.scope(number)?;
+            Some((&*scope.name, scope.sizes.as_ref()?))
+        })
+    }
+
+    /// Who set the override of a quota's window, if that is known (S125).
+    #[must_use]
+    pub fn override_author(&self, id: &str) -> Option<&str> {
+        let author = self.windows.override_author(self.windows.number(id)?)?;
+        Some(&**author).filter(|author| !author.is_empty())
     }
 
     /// The events and jobs that use a quota.

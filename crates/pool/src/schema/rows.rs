@@ -8,8 +8,8 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
-    FORMAT_FIRST, MEMORY_BUDGET, NAMED_QUOTAS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS,
-    SHARED_PARAMS, USAGE_HISTORY, WORKER_CHURN,
+    FORMAT_FIRST, MEMORY_BUDGET, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, SEPARATE_SENDERS,
+    SHARED_CLUSTERS, SHARED_PARAMS, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, Job, JobNumber, Params, PastAttempts, ScopeNumber, ServerNumber, SpecNumber,
@@ -173,4 +173,6 @@ rows! {
     Tenant(u64, Cow<'a, TenantRow>) since COMPACT_TENANTS;
     /// The newest scope of format 3 that may still have to move into a tenant's row (S120).
     TenantMigration(ScopeNumber) since COMPACT_TENANTS;
+    /// Marks an override as that of a quota, and has its author (S125).
+    QuotaOverride(ScopeNumber, Arc<str>) since QUOTA_CONTROLS;
 }

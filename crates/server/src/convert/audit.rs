@@ -1,5 +1,7 @@
 //! Renders stored audit records. Nothing here enters the state or its digest.
 
+use std::collections::BTreeMap;
+
 use fermata_api::audit::{self, AuditAction, AuditEntry, FieldValues};
 use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, Value};
 use serde_json::value::{RawValue, to_raw_value};
@@ -92,6 +94,7 @@ pub(crate) fn operation(action: Action) -> Option<String> {
 }
 
 /// The `change` field. It reads as in format 1, so that scripts see no difference after an upgrade.
+/// A reset has one only from format 4.
 fn summary(action: Action, values: &AuditValues) -> Option<String> {
     let first = values.fields.first().map(|it| (&it.before, &it.after));
     Some(match (action, first) {
@@ -110,6 +113,7 @@ fn summary(action: Action, values: &AuditValues) -> Option<String> {
             let jobs = json(&values.fields.last()?.after)?;
             format!("{jobs} matching {}", String::from_utf8_lossy(filter))
         }
+        (Action::Reset | Action::ResetAll, Some(_)) => reset_summary(values)?,
         (Action::DeleteQuota, _) => "quota deleted".to_owned(),
         (Action::RevokeKey, _) => "key revoked".to_owned(),
         (Action::ClearBackoff, Some((Value::Instant(until), _))) => {
@@ -143,6 +147,27 @@ fn edit_summary(action: Action, values: &AuditValues) -> String {
     }
     let changes: Vec<String> = values.fields.iter().map(describe).collect();
     format!("changed: {}", changes.join(", "))
+}
+
+fn reset_summary(values: &AuditValues) -> Option<String> {
+    let (mut parts, mut whose) = (Vec::new(), String::new());
+    for change in &values.fields {
+        match &change.before {
+            Value::Amounts(amounts) => parts.extend(
+                amounts
+                    .iter()
+                    .map(|(name, used)| format!("{used} of {name}")),
+            ),
+            Value::Rates(rates) => parts.extend(
+                rates
+                    .iter()
+                    .map(|rate| format!("every tenant's {}", rate.name())),
+            ),
+            Value::Texts(tenants) => whose = format!(" for tenant {:?}", tenants.concat()),
+            _ => {}
+        }
+    }
+    (!parts.is_empty()).then(|| format!("discarded {}{whose}", parts.join(", ")))
 }
 
 fn override_summary(values: &AuditValues, side: Side) -> String {
@@ -189,6 +214,7 @@ fn json(value: &Value) -> Option<Box<RawValue>> {
         Value::Rates(rates) => {
             to_raw_value(&Vec::from_iter(rates.iter().filter_map(named_quotas::rate)))
         }
+        Value::Amounts(amounts) => to_raw_value(&BTreeMap::from_iter(amounts.iter().cloned())),
         Value::StartAction(action) => {
             let mut action = to_api::start_action(action);
             for value in action.headers.values_mut() {
@@ -207,6 +233,7 @@ fn name(field: Field) -> &'static str {
         Field::FailedRetention => "failed_retention_s",
         Field::Filter => "filter",
         Field::Jobs => "jobs",
+        Field::Discarded => "discarded",
         Field::Kind => "type",
         Field::Enabled => "enabled",
         Field::Category => "category",

@@ -387,7 +387,7 @@ pub(crate) fn key<'a>(field: &str, given: &'a str) -> Result<&'a str, ProblemDet
 }
 
 /// Narrows a number to the stored 32 bits. The pool checks its actual range.
-fn number(field: &str, given: u64) -> Result<u32, ProblemDetails> {
+pub(super) fn number(field: &str, given: u64) -> Result<u32, ProblemDetails> {
     u32::try_from(given).map_err(|_| {
         let allowed = format!("0 to {}", u32::MAX);
         invalid(InvalidField::new(field, given, allowed))

@@ -9,6 +9,7 @@ pub(crate) mod keys;
 mod meta_log;
 pub(crate) mod named_quotas;
 pub(crate) mod normalize;
+pub(crate) mod quota_controls;
 pub(crate) mod quotas;
 pub(crate) mod rates;
 mod redact;

@@ -44,7 +44,10 @@ pub(crate) fn stored(body: api::Quota, name: &str) -> Result<Quota, ProblemDetai
     Ok(quota)
 }
 
-fn stored_rates(path: &str, rates: Vec<api::QuotaRate>) -> Result<Vec<QuotaRate>, ProblemDetails> {
+pub(super) fn stored_rates(
+    path: &str,
+    rates: Vec<api::QuotaRate>,
+) -> Result<Vec<QuotaRate>, ProblemDetails> {
     let rates = rates.into_iter().enumerate().map(|(position, rate)| {
         let located = |fault: InvalidField| invalid(fault.under(&format!("{path}[{position}]")));
         let length = length(&rate).map_err(located)?;

@@ -26,6 +26,7 @@ pub(crate) mod pagination;
 pub(crate) mod poll;
 pub(crate) mod pool_list;
 pub(crate) mod pools;
+pub(crate) mod quota_controls;
 pub(crate) mod quota_use;
 pub(crate) mod rate_headers;
 pub(crate) mod request_checks;

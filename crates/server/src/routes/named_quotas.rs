@@ -5,11 +5,14 @@ use fermata_api::named_quotas::{
     Quota, QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery, TenantUsage,
 };
 use fermata_api::query::PageQuery;
+use fermata_api::quota_controls::{
+    ClearOverridesQuery, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest, QuotaResetView,
+};
 use fermata_api::routes;
-use fermata_pool::format::NAMED_QUOTAS;
+use fermata_pool::format::{NAMED_QUOTAS, QUOTA_CONTROLS};
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::{named_quotas, quota_use};
+use crate::handlers::{named_quotas, quota_controls, quota_use};
 use crate::middleware::auth::policy::Access::{Admin, Submitter, Viewer};
 use crate::openapi::Operation;
 use crate::openapi::schemas::{inline, of, page};
@@ -18,9 +21,12 @@ const QUOTA: &str = r#"{"max": 20, "rates": [
     {"count": 500, "per_seconds": 60},
     {"unit": "tokens", "count": 50000000, "period": "month", "time_zone": "America/Los_Angeles"}]}"#;
 const COST: &str = r#"{"cost": {"tokens": 1200}, "tenant": "acme"}"#;
+const OVERRIDE: &str =
+    r#"{"max": 5, "rates": [{"count": 250, "per_seconds": 60}], "note": "incident 7"}"#;
+const RESET: &str = r#"{"rates": [{"unit": "tokens", "period": "month"}], "dry_run": true}"#;
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![
+    let mut routes = vec![
         post(routes::QUOTA_TAKE, Submitter, quota_use::take)
             .filtered()
             .needs_format(NAMED_QUOTAS)
@@ -74,6 +80,49 @@ pub(super) fn routes() -> Vec<Route> {
                         .ok(&[page::<TenantUsage>])
                 },
             ),
+    ];
+    routes.extend(controls());
+    routes
+}
+
+fn controls() -> Vec<Route> {
+    vec![
+        get(
+            routes::QUOTA_OVERRIDES,
+            Viewer,
+            quota_controls::list_overrides,
+        )
+        .needs_format(QUOTA_CONTROLS)
+        .describe("list_quota_overrides", "List a quota's overrides", |it| {
+            named(it).ok(&[of::<QuotaOverrides>])
+        }),
+        post(
+            routes::QUOTA_OVERRIDES,
+            Admin,
+            quota_controls::set_overrides,
+        )
+        .needs_format(QUOTA_CONTROLS)
+        .describe("override_quota", "Override limits of a quota", |it| {
+            named(it)
+                .body(&[of::<QuotaOverrideRequest>], OVERRIDE)
+                .ok(&[of::<QuotaOverrides>])
+        }),
+        delete(
+            routes::QUOTA_OVERRIDES,
+            Admin,
+            quota_controls::clear_overrides,
+        )
+        .needs_format(QUOTA_CONTROLS)
+        .describe("clear_quota_overrides", "Clear a quota's overrides", |it| {
+            named(it).query(inline::<ClearOverridesQuery>).no_content()
+        }),
+        post(routes::QUOTA_RESET, Admin, quota_controls::reset)
+            .needs_format(QUOTA_CONTROLS)
+            .describe("reset_quota", "Reset rates of a quota", |it| {
+                named(it)
+                    .optional_body(&[of::<QuotaResetRequest>], RESET)
+                    .ok(&[of::<QuotaResetView>])
+            }),
     ]
 }
 

@@ -10,7 +10,7 @@ use super::filters::{CommonFilters, warn_of_unknown};
 use super::{PROGRESS_INTERVAL, StateFilter, view};
 use crate::commands::batch::for_each;
 use crate::commands::impact::count;
-use crate::config::arguments::{id, pool};
+use crate::config::arguments::{id, quota_or_pool};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 
@@ -38,8 +38,8 @@ pub(super) struct CancelArgs {
     /// role
     #[arg(long, requires = "id", conflicts_with_all = ["pool", "event", "tenant"])]
     force: bool,
-    /// Cancel the jobs in this pool
-    #[arg(long, value_parser = pool)]
+    /// Cancel the jobs of this quota or pool
+    #[arg(long, visible_alias = "quota", value_name = "NAME", value_parser = quota_or_pool)]
     pool: Option<String>,
     /// Cancel the jobs of this event
     #[arg(long, value_parser = id)]

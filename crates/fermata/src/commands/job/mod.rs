@@ -19,6 +19,7 @@ use self::filters::{CommonFilters, ResultFilters, hint_at_rejected, warn_of_unkn
 use super::pagination::{ListArgs, show_page};
 use crate::config::arguments::id;
 use crate::config::remote::RemoteArgs;
+use crate::config::scope::pool_id;
 use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
@@ -84,8 +85,8 @@ struct JobListArgs {
     /// Only jobs in this state
     #[arg(long, value_enum)]
     state: Option<StateFilter>,
-    /// Only jobs in this pool
-    #[arg(long)]
+    /// Only jobs of this quota or pool
+    #[arg(long, visible_alias = "quota", value_name = "NAME")]
     pool: Option<String>,
     /// Only jobs of this event
     #[arg(long)]
@@ -165,7 +166,7 @@ async fn show_list(
 ) -> Result<(), CommandError> {
     let mut search = JobSearch::default();
     search.state = filters.state.map(JobState::from);
-    search.pool.clone_from(&filters.pool);
+    search.pool = filters.pool.as_deref().map(pool_id);
     search.event.clone_from(&filters.event);
     search.server.clone_from(&filters.server);
     search.owner.clone_from(&filters.owner);
@@ -186,7 +187,7 @@ async fn show_list(
         table(printer, view::HEADING, &rows)
     })?;
     if page.items.is_empty() {
-        let (pool, event) = (filters.pool.as_deref(), filters.event.as_deref());
+        let (pool, event) = (search.pool.as_deref(), filters.event.as_deref());
         warn_of_unknown(client, pool, event, printer).await?;
     }
     hint_at_rejected(client, search, printer).await;

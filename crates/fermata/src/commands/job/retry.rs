@@ -13,7 +13,7 @@ use super::filters::{CommonFilters, ResultFilters, hint_at_rejected, warn_of_unk
 use super::{PROGRESS_INTERVAL, view};
 use crate::commands::batch::for_each;
 use crate::commands::impact::count;
-use crate::config::arguments::{id, pool};
+use crate::config::arguments::{id, quota_or_pool};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::text::printable;
@@ -46,8 +46,8 @@ pub(super) struct RetryArgs {
     id: Vec<String>,
     #[command(flatten)]
     ended: ResultFilters,
-    /// Only jobs in this pool
-    #[arg(long, value_parser = pool)]
+    /// Only jobs of this quota or pool
+    #[arg(long, visible_alias = "quota", value_name = "NAME", value_parser = quota_or_pool)]
     pool: Option<String>,
     /// Only jobs of this event
     #[arg(long, value_parser = id)]

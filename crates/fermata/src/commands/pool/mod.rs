@@ -9,7 +9,8 @@ use fermata_client::Client;
 use super::batch::for_each;
 use super::impact::{Impact, count};
 use super::pagination::ListArgs;
-use crate::config::arguments::{key, pool};
+use super::quota::reset as quota_reset;
+use crate::config::arguments::{pool_or_name, quota_or_pool};
 use crate::config::remote::RemoteArgs;
 use crate::config::scope::ScopeKind;
 use crate::error::CommandError;
@@ -19,8 +20,8 @@ use crate::process::runtime::block_on;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A pool is a set of jobs that share limits and a queue. Its id is `cap:KEY`, `event:ID`,
-`node:NODE@JOB` or `job:ID`. A rate bucket's id is `rate:KEY`. The pool of a quota is `cap:NAME`, and
-`fermata quota show` lists its windows.
+`node:NODE@JOB` or `job:ID`. A rate bucket's id is `rate:KEY`. The pool of a quota is `cap:NAME`, but
+`fermata quota` operates it by name.
 
 Examples:
   fermata pool list                     # pools in trouble first
@@ -55,8 +56,8 @@ enum PoolAction {
     },
     /// List the tenants that have queued jobs in a pool
     Tenants {
-        /// Pool id
-        #[arg(value_parser = pool)]
+        /// Quota name or pool id
+        #[arg(value_parser = quota_or_pool)]
         id: String,
         /// Order of the tenants [default: backlog, or name for JSON]
         #[arg(long, value_name = "ORDER")]
@@ -67,8 +68,8 @@ enum PoolAction {
     /// Discard a rate window and its count; the next start opens a new one
     #[command(group = ArgGroup::new("which").required(true).args(["id", "all"]))]
     Reset {
-        /// Pool or rate bucket ids
-        #[arg(value_parser = pool)]
+        /// Pool or rate bucket ids. A quota's name acts as in `fermata quota reset`
+        #[arg(value_parser = pool_or_name)]
         id: Vec<String>,
         /// Reset every window and bucket
         #[arg(long)]
@@ -90,13 +91,6 @@ enum TenantOrder {
     Backlog,
     /// By name
     Name,
-}
-
-fn pool_or_name(text: &str) -> Result<String, String> {
-    match ScopeKind::of(text) {
-        None => key(text).or_else(|_| pool(text)),
-        Some(_) => pool(text),
-    }
 }
 
 pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError> {
@@ -134,18 +128,24 @@ pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError>
 }
 
 async fn reset(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
+    if ScopeKind::of(id).is_none() {
+        return quota_reset::run(client, &quota_reset::ResetArgs::of(id), printer).await;
+    }
     let for_item = |error| CommandError::for_item("window", id, error);
     let impact = Impact::read(client, id).await.map_err(for_item)?;
+    let quota = impact.view.as_ref().and_then(|view| view.quota.as_ref());
+    let quota = match quota.filter(|_| ScopeKind::of(id) == Some(ScopeKind::Capacity)) {
+        Some(name) => Some(client.get_quota(name).await.map_err(for_item)?),
+        None => None,
+    };
     client.reset_window(id).await.map_err(for_item)?;
     impact.warn(printer);
     let effect = impact.view.as_ref().map_or_else(String::new, |view| {
-        let discarded = match (view.used, &view.unit) {
-            _ if view.quota.is_some() && ScopeKind::of(id) == Some(ScopeKind::Capacity) => {
-                "the usage of all its rates".to_owned()
-            }
-            (Some(used), Some(unit)) => format!("{used} {unit}"),
-            (Some(used), None) => count(used, "start"),
-            (None, _) => return ": it had no open window, so nothing changed".to_owned(),
+        let discarded = match (&quota, view.used, &view.unit) {
+            (Some(quota), ..) => quota_reset::all_usage(quota),
+            (_, Some(used), Some(unit)) => format!("{used} {unit}"),
+            (_, Some(used), None) => count(used, "start"),
+            (_, None, _) => return ": it had no open window, so nothing changed".to_owned(),
         };
         format!(": discarded {discarded}{}", impact.affected())
     });

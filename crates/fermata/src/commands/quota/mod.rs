@@ -1,6 +1,7 @@
 //! `fermata quota`: manages named quotas, and takes from them (S78-S86).
 
-mod overrides;
+pub(super) mod overrides;
+pub(super) mod reset;
 mod set;
 mod take;
 mod view;
@@ -18,11 +19,11 @@ use crate::process::runtime::block_on;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A quota is a named set of limits that the cluster stores. It governs the pool `cap:NAME`. Jobs,
-events and takes name it and send only their cost.
+A quota is a named set of limits that the cluster stores. Jobs, events and takes name it and send
+only their cost. During an incident, see also `fermata override` and `fermata backoff`.
 
 Examples:
-  fermata quota set openai --max 20 --rate 500/1m --rate tokens=90000/1m
+  fermata quota set openai --max 20 --rate 500/1m --rate tokens=90k/1m
   fermata exec --quota openai --cost tokens=1200 -- ./summarize
   fermata quota show openai")]
 pub(crate) struct QuotaArgs {
@@ -47,6 +48,8 @@ enum QuotaAction {
         #[command(flatten)]
         tenants: ListArgs,
     },
+    /// Discard what a quota's rates have counted, keeping days, weeks and months unless named
+    Reset(reset::ResetArgs),
     /// Delete quotas that no event or unfinished job uses
     Delete {
         /// Quota names
@@ -77,6 +80,7 @@ pub(crate) fn run(args: &QuotaArgs, printer: Printer) -> Result<(), CommandError
                 })
                 .await
             }
+            QuotaAction::Reset(args) => reset::run(&client, args, printer).await,
             QuotaAction::Take(args) => take::take(&client, args, printer).await,
             QuotaAction::Charge(args) => take::charge(&client, args, printer).await,
         }

@@ -1,14 +1,17 @@
-//! Finds the overrides of quotas, which take precedence over their definitions (S82).
+//! Finds and describes the overrides of quotas, which take precedence over their definitions (S82).
 
 use std::collections::BTreeMap;
 
 use fermata_api::bounds::PAGE_ITEMS_MAX;
 use fermata_api::pools::OverrideView;
 use fermata_api::query::PageQuery;
+use fermata_api::quota_controls::LimitOverride;
 use fermata_client::{Client, ClientError};
 
 use crate::commands::impact::unless_refused;
+use crate::config::quota_rate::format_rate_name;
 use crate::config::scope::ScopeKind;
+use crate::text::printable;
 
 /// The overrides of pools and quota windows, by the name of the quota that they would affect.
 #[derive(Default)]
@@ -36,13 +39,63 @@ impl Overrides {
         Ok(found)
     }
 
+    /// One line for each overridden limit of a quota.
+    pub(super) async fn describe(
+        &self,
+        client: &Client,
+        quota: &str,
+    ) -> Result<Vec<String>, ClientError> {
+        let views = self.of(quota);
+        if views.is_empty() {
+            return Ok(Vec::new());
+        }
+        Ok(match unless_refused(client.quota_overrides(quota).await)? {
+            Some(limits) => limits.items.iter().map(describe).collect(),
+            // Older nodes and isolated keys get only the overrides by window id.
+            None => views
+                .iter()
+                .map(|view| format!("{}: {}", view.id, view.r#override))
+                .collect(),
+        })
+    }
+
     pub(super) fn of(&self, quota: &str) -> &[OverrideView] {
         self.0.get(quota).map_or(&[], Vec::as_slice)
     }
 }
 
+pub(crate) fn subject(quota: &str, tenant: Option<&str>) -> String {
+    let tenant = tenant.map(|tenant| format!("tenant {tenant} of "));
+    printable(&format!("{}quota {quota}", tenant.unwrap_or_default())).into_owned()
+}
+
+/// The limit, its defined value, the value in effect, and the override's end, author and note.
+pub(crate) fn describe(limit: &LimitOverride) -> String {
+    let defined = limit
+        .defined
+        .map_or("none".to_owned(), |value| value.to_string());
+    let end = limit
+        .expires_at
+        .map_or("it is cleared".to_owned(), |at| at.to_string());
+    let parts = [
+        Some(
+            limit
+                .rate
+                .as_ref()
+                .map_or("max".to_owned(), format_rate_name),
+        ),
+        limit.tenant.as_ref().map(|tenant| format!(" of {tenant}")),
+        Some(format!(": {defined} -> {}", limit.value)),
+        limit.window_s.map(|seconds| format!(" per {seconds} s")),
+        Some(format!(" until {end}")),
+        limit.author.as_ref().map(|author| format!(", by {author}")),
+        limit.note.as_ref().map(|note| format!(" ({note})")),
+    ];
+    printable(&String::from_iter(parts.into_iter().flatten())).into_owned()
+}
+
 /// The name in a pool or window id (S78).
-fn quota_name(id: &str) -> Option<String> {
+pub(crate) fn quota_name(id: &str) -> Option<String> {
     let (encoded, _) = match ScopeKind::split(id)? {
         (ScopeKind::Capacity, name) => return Some(name.to_owned()),
         (ScopeKind::QuotaRate, path) => path.split_once('/')?,

@@ -26,15 +26,16 @@ const ATTEMPTS_MAX: u32 = 5;
 RATE is [UNIT=]COUNT/LENGTH[,OPTION=VALUE]... The unit is `requests` by default. The length is one of:
   a duration such as 1m   options: style=sliding (default), fixed or token_bucket; burst=N
   day, week or month      option: time_zone=NAME (default: UTC)
+A count may be written as 90000, 90,000, 90k or 1.5M, and a rate as '100 per minute'.
 
 An existing quota keeps whatever the flags do not mention. A rate updates the one with the same unit
 and length, or else is added. Changes also apply to queued jobs, and keep what was used.
 
 Examples:
   fermata quota set crm --max 5 --tenant-max 2 --rate 100/1m
-  fermata quota set openai --rate tokens=90000/1m,burst=20000
-  fermata quota set openai --rate tokens=50000000/month,time_zone=America/Los_Angeles
-  fermata quota set openai --max none --remove-rate tokens=month")]
+  fermata quota set openai --rate tokens=90k/1m,burst=20k
+  fermata quota set openai --rate tokens=50M/month,time_zone=America/Los_Angeles
+  fermata quota set openai --max none --remove-rate tokens/month")]
 pub(super) struct SetArgs {
     /// Quota name
     #[arg(value_parser = key)]
@@ -45,11 +46,11 @@ pub(super) struct SetArgs {
     /// Jobs and takes that may wait; 10000 in a new quota
     #[arg(long, value_name = "NUMBER", value_parser = number(0..=AMOUNT_MAX))]
     queue: Option<u64>,
-    /// Add or update a rate, such as 500/1m or tokens=50000000/month; may be repeated
+    /// Add or update a rate, such as 500/1m or tokens=50M/month; may be repeated
     #[arg(long, value_name = "RATE", value_parser = quota_rate)]
     rate: Vec<QuotaRate>,
-    /// Remove a rate, such as 1m or tokens=month; may be repeated
-    #[arg(long, value_name = "[UNIT=]LENGTH", value_parser = rate_name)]
+    /// Remove a rate, such as 1m or tokens/month; may be repeated
+    #[arg(long, value_name = "[UNIT/]LENGTH", value_parser = rate_name)]
     remove_rate: Vec<QuotaRate>,
     /// Share of --max and of each rate that work of negative priority leaves unused
     #[arg(long, value_name = "NUMBER", value_parser = number(0..=RESERVE_PERCENT_MAX))]
@@ -64,7 +65,7 @@ pub(super) struct SetArgs {
     #[arg(long, value_name = "RATE", value_parser = quota_rate)]
     tenant_rate: Vec<QuotaRate>,
     /// Like --remove-rate, for each tenant
-    #[arg(long, value_name = "[UNIT=]LENGTH", value_parser = rate_name)]
+    #[arg(long, value_name = "[UNIT/]LENGTH", value_parser = rate_name)]
     remove_tenant_rate: Vec<QuotaRate>,
     /// Reset whatever the flags do not mention to its default
     #[arg(long, conflicts_with_all = ["remove_rate", "remove_tenant_rate"])]

@@ -34,8 +34,16 @@ pub(super) async fn list(
         .fetch_unfiltered(async |query| client.list_quotas(&query).await)
         .await?;
     let overrides = Overrides::read(client).await?;
+    let mut rows = Vec::new();
+    for quota in &page.items {
+        let name = quota.name.as_deref().unwrap_or_default();
+        rows.push(row(
+            quota,
+            overrides.of(name),
+            overrides.describe(client, name).await?,
+        ));
+    }
     show_page(printer, &page, |printer| {
-        let rows: Vec<_> = page.items.iter().map(|it| row(it, &overrides)).collect();
         let heading = [
             "QUOTA",
             "STATUS",
@@ -56,12 +64,14 @@ pub(super) async fn show(
     list: &ListArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
+    let overrides = Overrides::read(client).await?;
+    let described = overrides.describe(client, name).await?;
     let shown = Shown {
         quota: client.get_quota(name).await?,
         tenants: tenants(client, name, list, printer).await?,
-        overrides: Overrides::read(client).await?.of(name).to_vec(),
+        overrides: overrides.of(name).to_vec(),
     };
-    printer.show(&shown, |printer| details(&shown, printer))?;
+    printer.show(&shown, |printer| details(&shown, &described, printer))?;
     show_next_cursor(printer, &shown.tenants);
     Ok(())
 }
@@ -96,8 +106,7 @@ async fn tenants(
     })
 }
 
-fn row(quota: &Quota, overrides: &Overrides) -> [Cell; 8] {
-    let overrides = overrides.of(quota.name.as_deref().unwrap_or_default());
+fn row(quota: &Quota, overrides: &[OverrideView], described: Vec<String>) -> [Cell; 8] {
     let each = quota.per_tenant.clone().unwrap_or_default();
     let usage = quota.usage.clone().unwrap_or_default();
     let [_, _, drain] = flow::columns(usage.flow, after_s(0));
@@ -109,7 +118,7 @@ fn row(quota: &Quota, overrides: &Overrides) -> [Cell; 8] {
         drain,
         rates_in_use(&quota.rates, &usage.rates),
         joined(each.rates.iter().map(format_rate)),
-        joined(overrides.iter().map(format_override)),
+        joined(described.into_iter()),
     ]
 }
 
@@ -119,21 +128,26 @@ fn max_in_effect(quota: &Quota, overrides: &[OverrideView]) -> Option<u64> {
     amount.or(quota.max)
 }
 
-fn format_override(view: &OverrideView) -> String {
-    format!("{}: {}", view.id, view.r#override)
-}
-
 fn joined(parts: impl Iterator<Item = String>) -> Cell {
     cell(parts.collect::<Vec<_>>().join("; "))
 }
 
 fn rates_in_use(rates: &[QuotaRate], usage: &[RateUsage]) -> Cell {
     let rates = rates.iter().zip(usage);
-    let rates = rates.map(|(rate, usage)| format!("{} ({} used)", format_rate(rate), usage.used));
+    let rates = rates.map(|(rate, usage)| {
+        let is_overridden = usage.limit != rate.burst.unwrap_or(rate.count);
+        let limit = is_overridden.then(|| format!(" of {}", usage.limit));
+        format!(
+            "{} ({}{} used)",
+            format_rate(rate),
+            usage.used,
+            limit.unwrap_or_default()
+        )
+    });
     joined(rates)
 }
 
-fn details(shown: &Shown, printer: Printer) -> String {
+fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
     let Shown {
         quota,
         tenants,
@@ -151,7 +165,6 @@ fn details(shown: &Shown, printer: Printer) -> String {
             flow::status_with_detail(usage.status, usage.status_detail.as_deref()),
         ),
         ("revision", quota.revision.map(cell)),
-        ("pool", quota.pool.as_ref().map(cell)),
         ("running", Some(of(usage.running, max))),
         (
             "defined max",
@@ -174,8 +187,7 @@ fn details(shown: &Shown, printer: Printer) -> String {
     ];
     let of_tenants = each.rates.iter();
     let of_tenants = of_tenants.map(|rate| ("tenant rate", Some(cell(format_rate(rate)))));
-    let overrides = overrides.iter();
-    let overrides = overrides.map(|view| ("override", Some(cell(format_override(view)))));
+    let overrides = described.iter().map(|line| ("override", Some(cell(line))));
     let lines = one.into_iter().chain(of_tenants).chain(overrides);
     let mut parts = vec![fields(printer, lines)];
     if !quota.rates.is_empty() {
@@ -187,7 +199,6 @@ fn details(shown: &Shown, printer: Printer) -> String {
             "RESETS AT",
             "RUNS OUT AT",
             "BACKOFF UNTIL",
-            "WINDOW",
         ];
         parts.push(table(printer, heading, &rows));
     }
@@ -199,7 +210,7 @@ fn details(shown: &Shown, printer: Printer) -> String {
     parts.join("\n")
 }
 
-fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 7] {
+fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 6] {
     [
         cell(format_rate(rate)),
         of(usage.used, Some(usage.limit)).with_suffix(&usage.unit),
@@ -207,7 +218,6 @@ fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 7] {
         maybe(usage.resets_at),
         maybe(usage.runs_out_at),
         maybe(usage.backoff_until),
-        cell(&usage.window),
     ]
 }
 

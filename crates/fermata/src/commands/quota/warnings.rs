@@ -31,9 +31,8 @@ async fn check(
     format: Format,
 ) -> Result<(), ClientError> {
     let overrides = Overrides::read(client).await?;
-    for view in overrides.of(name) {
-        let (id, sizes) = (&view.id, &view.r#override);
-        let message = format!("the override of {id} takes precedence over the quota: {sizes}");
+    for limit in overrides.describe(client, name).await? {
+        let message = format!("an override takes precedence over the quota: {limit}");
         warn(format, &message);
     }
     if quota.usage.as_ref().is_some_and(|usage| usage.queued == 0) {
@@ -66,7 +65,7 @@ async fn heads(client: &Client, pool: &str) -> Result<BTreeSet<String>, ClientEr
 }
 
 fn excess(gate: &GateStatus) -> Option<String> {
-    let GateDetail::Rate { id, .. } = &gate.what else {
+    let GateDetail::Rate { .. } = &gate.what else {
         return None;
     };
     let (cost, unit) = (
@@ -74,5 +73,5 @@ fn excess(gate: &GateStatus) -> Option<String> {
         gate.unit.as_deref().unwrap_or("units"),
     );
     gate.oversized
-        .then(|| format!("needs {cost} {unit}, more than {id} can give it"))
+        .then(|| format!("needs {cost} {unit}, more than its rate allows"))
 }

@@ -1,5 +1,6 @@
 //! What an administrative command is about to change.
 
+use crate::engine::audit::discards::Discards;
 use crate::model::access::{ApiKey, Restrictions};
 use crate::model::attribute::Attribute;
 use crate::model::audit::Field;
@@ -31,6 +32,8 @@ pub(super) enum Change<'a> {
     ClearBackoff(Option<Instant>),
     Drain(&'a ServerDefinition),
     Members(&'a MemberChange),
+    /// A reset of windows, from format 4.
+    Discard(Discards),
     /// A reset of windows or statistics, which changes no definition.
     Reset,
 }

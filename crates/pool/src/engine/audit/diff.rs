@@ -87,6 +87,7 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
             one(Field::Leader, number(*from)),
             one(Field::Leader, optional(*to, number)),
         ),
+        Change::Discard(ref discards) => (Some(discards.fields()), None),
         Change::Members(MemberChange::Removed { .. }) | Change::Reset => (None, None),
     }
 }
@@ -244,6 +245,7 @@ fn size(value: &Value) -> usize {
         Value::Texts(texts) => texts.iter().map(|text| text.len()).sum(),
         Value::Json(json) => json.len(),
         Value::Limits(limits) => limits.iter().map(limit_size).sum(),
+        Value::Amounts(amounts) => amounts.len() * ITEM_BYTES,
         Value::Rates(rates) => rates.len() * ITEM_BYTES,
         Value::Nodes(nodes) => nodes.iter().map(node_size).sum(),
         Value::StartAction(action) => {

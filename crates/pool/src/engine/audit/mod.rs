@@ -7,6 +7,7 @@
 
 mod change;
 mod diff;
+mod discards;
 mod legacy;
 
 use crate::engine::Pool;
@@ -15,7 +16,7 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::audit::{Action, Field};
 use crate::model::command::{Command, MemberChange};
 use crate::model::legacy::commands::legacy_command;
-use crate::model::named_quota::Quota;
+use crate::model::named_quota::{Quota, pool_of};
 use crate::parts::access::AuditDraft;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
@@ -66,6 +67,26 @@ impl Pool {
             .map(|(_, stored)| &stored.quota);
         let action = new.map_or(Action::DeleteQuota, |_| Action::PutQuota);
         (action, name.into(), Change::Quota(old, new))
+    }
+
+    fn reset_change(&self, command: &Command) -> Option<Audited<'_>> {
+        let (action, target, discards) = match command {
+            Command::Reset { scope } => {
+                (Action::Reset, scope.clone(), self.discards_of_scope(scope))
+            }
+            Command::ResetQuota(request) => (
+                Action::Reset,
+                pool_of(&request.quota).into(),
+                self.discards_of_quota(request)?,
+            ),
+            _ => (Action::ResetAll, "".into(), self.discards_of_all()),
+        };
+        let change = if self.features().audits_discards() {
+            Change::Discard(discards)
+        } else {
+            Change::Reset
+        };
+        Some((action, target, change))
     }
 
     fn backoff_change(&self, scope: &str) -> Audited<'_> {
@@ -130,8 +151,9 @@ impl Pool {
             }
             Command::DeleteOverride { scope } => self.override_change(scope, None),
             Command::ClearBackoff { scope } => self.backoff_change(scope),
-            Command::Reset { scope } => (Action::Reset, scope.clone(), Change::Reset),
-            Command::ResetAll => (Action::ResetAll, "".into(), Change::Reset),
+            Command::Reset { .. } | Command::ResetAll | Command::ResetQuota(_) => {
+                self.reset_change(command)?
+            }
             Command::ResetStats => (Action::ResetStats, "".into(), Change::Reset),
             Command::CreateKey(_) | Command::RevokeKey { .. } | Command::RequireKeys(_) => {
                 self.access_change(command, attributes)?
@@ -144,6 +166,7 @@ impl Pool {
             | Command::UseQuota(_)
             | Command::SetCalendar(_)
             | Command::AuditBulk(_)
+            | Command::OverrideQuota(_)
             | Command::EndSession { .. }
             | Command::ClaimServer { .. }
             | Command::Started { .. }

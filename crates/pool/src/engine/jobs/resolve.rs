@@ -8,12 +8,12 @@ use crate::model::interned_spec::{InternedSpec, pool_name};
 use crate::model::job::{JobNumber, State, Unresolved};
 use crate::model::job_spec::{JobSpec, Source, SourcedLimit};
 use crate::model::limits::{InvalidField, LIMITS_MAX, LimitKind};
+use crate::model::memory::HEADROOM_WAITERS_MAX;
 use crate::model::outcome::Refusal;
 use crate::model::queue_order::order;
 use crate::model::quota::LaunchOptions;
 use crate::model::submission::Submission;
 use crate::parts::gates::Applicant;
-use crate::parts::waiters::Decision;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -190,7 +190,7 @@ impl Pool {
                 "confirm", true, allowed,
             )));
         }
-        if is_full && self.would_queue(submission, &definition)? {
+        if is_full && self.joins_backlog(submission, &definition)? {
             return Err(Refusal::ClusterFull);
         }
         Ok(definition)
@@ -203,15 +203,15 @@ impl Pool {
             && self.jobs.has_permit_headroom(&self.header)
     }
 
-    fn would_queue(
+    fn joins_backlog(
         &self,
         submission: &Submission<'_>,
         definition: &Definition<'_>,
     ) -> Result<bool, Refusal> {
-        let permit = self.applicant_for(submission, &self.resolve_checked(submission, definition)?);
-        // The log position only matters for the choice of a server, and a permit has none.
-        let decision = self.waiters_view().decide_now(&permit, 0);
-        Ok(matches!(decision, Decision::Queue(_)))
+        let pool = self
+            .windows
+            .number(&self.resolve_checked(submission, definition)?.pool_name);
+        Ok(pool.is_some_and(|pool| self.waiters.waiting_in(pool) >= HEADROOM_WAITERS_MAX))
     }
 
     /// Resolves a launch against the current definitions and the `pending` launches before it.

@@ -6,6 +6,7 @@
 mod borrowing;
 mod calendars;
 mod confinement;
+mod controls;
 mod definitions;
 mod overrides;
 mod receipts;

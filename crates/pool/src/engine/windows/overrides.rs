@@ -1,12 +1,15 @@
 //! Overrides and window resets (S32, S33).
 
 use crate::engine::Pool;
+use crate::model::audit::ACTOR_BYTES_MAX;
 use crate::model::definitions::Override;
 use crate::model::id::check_scope_name;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::{COUNT_MAX, InvalidField, within};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::rate::saturate;
+use crate::model::validation::truncate;
+use crate::parts::windows::NewOverride;
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -17,6 +20,7 @@ impl Pool {
         name: &str,
         sizes: &Override,
         large_count: Option<u64>,
+        actor: &str,
     ) -> Result<Outcome, Refusal> {
         let mut sizes = sizes.clone();
         sizes.count = large_count.map(|_| 0).or(sizes.count);
@@ -34,9 +38,20 @@ impl Pool {
             let error = InvalidField::new("expires_at", expires_at, allowed);
             return Err(Refusal::Invalid(error));
         }
-        self.windows.check_override_room(name)?;
+        self.windows.check_override_room([name])?;
         let scope = self.windows.ensure_scope(name, &mut self.header);
-        self.change_override(scope, Some(sizes), large_count);
+        let is_quotas = self.definitions.quota_at(scope).is_some()
+            || self.definitions.quota_rate_of(name).is_some();
+        let author = (is_quotas && self.features().has_quota_overrides())
+            .then(|| truncate(actor, ACTOR_BYTES_MAX).into());
+        self.change_override(
+            scope,
+            Some(NewOverride {
+                sizes,
+                large_count,
+                author,
+            }),
+        );
         Ok(Outcome::Done)
     }
 
@@ -44,7 +59,7 @@ impl Pool {
     pub(crate) fn delete_override(&mut self, name: &str) -> Outcome {
         let scope = self.windows.number(name);
         if let Some(scope) = scope.filter(|_| self.windows.override_of(name).is_some()) {
-            self.change_override(scope, None, None);
+            self.change_override(scope, None);
             self.scheduler().drop_unused_scope(scope);
         }
         Outcome::Done
@@ -82,7 +97,7 @@ impl Pool {
         Outcome::Done
     }
 
-    fn reset_scope(&mut self, scope: ScopeNumber) {
+    pub(crate) fn reset_scope(&mut self, scope: ScopeNumber) {
         let (now, row) = (self.now(), self.windows.scope(scope));
         let was_open = row.is_some_and(|row| self.windows.live_window(scope, row, now).is_some());
         self.windows.close_window(scope);
@@ -97,20 +112,15 @@ impl Pool {
     /// Removes expired overrides (S36).
     pub(crate) fn end_overrides(&mut self) {
         while let Some(scope) = self.windows.override_ends().first_due(self.now()) {
-            self.change_override(scope, None, None);
+            self.change_override(scope, None);
             self.scheduler().drop_unused_scope(scope);
         }
     }
 
     /// Sets or removes an override, and wakes everything that waits in the scope (S33).
-    fn change_override(
-        &mut self,
-        scope: ScopeNumber,
-        sizes: Option<Override>,
-        large_count: Option<u64>,
-    ) {
+    fn change_override(&mut self, scope: ScopeNumber, new: Option<NewOverride>) {
         self.windows
-            .set_override(scope, sizes, large_count, &self.header, &self.definitions);
+            .set_override(scope, new, &self.header, &self.definitions);
         self.touch_window(scope);
         self.scheduler().refresh_rate(scope);
         self.scheduler().recheck_own_gates(scope);

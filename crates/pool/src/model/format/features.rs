@@ -2,9 +2,10 @@
 
 use super::{
     ABANDONED_WORK, API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS,
-    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS, QUOTAS,
-    RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT,
-    URGENT_DUPLICATES, USAGE_BY_UNIT, USAGE_HISTORY, WORKER_CHURN,
+    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS,
+    QUOTA_CONTROLS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS,
+    STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES, USAGE_BY_UNIT, USAGE_HISTORY,
+    WORKER_CHURN,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -215,8 +216,18 @@ impl Features {
         self.format >= COMPACT_TENANTS
     }
 
-    /// A permit that does not wait is accepted while other jobs fill the memory budget (S123).
+    /// A permit of a pool without a backlog is accepted while other jobs fill the memory budget (S123).
     pub(crate) fn has_permit_headroom(self) -> bool {
         self.format >= RECEIPTS
+    }
+
+    /// An override of a quota has an author, keeps a small burst small, and admits larger costs (S125).
+    pub(crate) fn has_quota_overrides(self) -> bool {
+        self.format >= QUOTA_CONTROLS
+    }
+
+    /// The audit record of a reset has the amounts that it discards (S126).
+    pub(crate) fn audits_discards(self) -> bool {
+        self.format >= QUOTA_CONTROLS
     }
 }

@@ -99,6 +99,9 @@ pub(crate) const RECEIPTS: u32 = 4;
 /// From this format on, a tenant's windows are one row, which counts toward the memory budget (S120, S121).
 pub(crate) const COMPACT_TENANTS: u32 = 4;
 
+/// From this format on, a quota is overridden and reset by its name and the names of its rates (S124–S126).
+pub const QUOTA_CONTROLS: u32 = 4;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -150,6 +153,7 @@ impl Command {
             | Command::RaiseFormat { .. }
             | Command::ServerTold { .. } => FORMAT_FIRST,
             Command::SetFailedRetention { .. } | Command::AuditBulk(_) => FAILED_JOBS,
+            Command::OverrideQuota(_) | Command::ResetQuota(_) => QUOTA_CONTROLS,
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
             Command::EndSession { .. } => SEPARATE_SENDERS,
             Command::LaunchWith { .. }

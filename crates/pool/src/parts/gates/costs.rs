@@ -11,6 +11,7 @@ use crate::model::rate::{Rate, RateOverride};
 use crate::parts::gates::Gates;
 use crate::parts::gates::applicant::Applicant;
 use crate::parts::gates::needs::JobWindow;
+use crate::parts::gates::needs::Need;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -43,7 +44,8 @@ impl Gates<'_> {
         }
         for window in self.windows_of(job, pool) {
             let capacity = window.rate.capacity();
-            if window.cost > capacity {
+            // The quota's rates, which have a unit, are checked above.
+            if window.unit.is_none() && window.cost > capacity {
                 let allowed = format!("1 to {capacity}, the capacity of that window");
                 return Err(InvalidField::new(window.name, window.cost, allowed).under("cost"));
             }
@@ -51,18 +53,33 @@ impl Gates<'_> {
         Ok(())
     }
 
+    /// The rate's override if it raises the capacity. Work that exceeds a lowered one waits for its end.
+    fn raising_override(self, need: &Need<'_>) -> RateOverride {
+        let (sizes, rate) = (self.override_of(need), need.rate.settings());
+        let raises = rate.under(sizes).capacity() > rate.capacity();
+        if raises && sizes.is_quotas {
+            sizes
+        } else {
+            RateOverride::default()
+        }
+    }
+
     /// Rejects a cost that can never fit a rate of the job's quota.
     pub(crate) fn check_quota_capacities(self, job: &Applicant) -> Result<(), InvalidField> {
         let declared = RateOverride::default();
-        let Some(need) = job
-            .tenant_costs()
-            .chain(job.quota_needs())
-            .find(|need| need.units(declared).is_none())
-        else {
+        let mut costs = job.tenant_costs().chain(job.quota_needs());
+        // Most costs fit, which needs no lookup of the tenant.
+        if costs.all(|need| need.units(declared).is_some()) {
+            return Ok(());
+        }
+        let mut needs = self
+            .needs_of(job)
+            .map(|need| (self.raising_override(&need), need));
+        let Some((sizes, need)) = needs.find(|(sizes, need)| need.units(*sizes).is_none()) else {
             return Ok(());
         };
-        let (window, reserve) = (need.window(), need.reserve(declared));
-        let most = need.rate.settings().capacity() - reserve;
+        let (window, reserve) = (need.window(), need.reserve(sizes));
+        let most = need.rate.settings().under(sizes).capacity() - reserve;
         let less = if reserve > 0 { " less its reserve" } else { "" };
         let allowed = format!("at most {most}, the capacity of {window:?}{less}");
         let is_by_id = job.options().costs.iter().any(|it| *it.window == *window);

@@ -87,7 +87,7 @@ impl Jobs {
         }
     }
 
-    /// Whether there is room for a permit that does not wait, which may exceed the budget a little.
+    /// Whether there is room for a permit, which may exceed the budget a little.
     pub(crate) fn has_permit_headroom(&self, header: &Header) -> bool {
         let features = header.features();
         let fits = |budget| self.sizes.unfinished.bytes < budget + budget / PERMIT_HEADROOM_DIVISOR;

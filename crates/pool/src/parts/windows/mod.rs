@@ -44,6 +44,7 @@ mod tenants;
 mod tests;
 
 pub(crate) use openings::OpenWindow;
+pub(crate) use overrides::NewOverride;
 pub(crate) use tenants::Tenant;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
@@ -132,6 +133,10 @@ impl Windows {
             large_overrides
                 .get(&number)
                 .map(|count| Row::LargeOverride(number, *count)),
+        );
+        rows.extend(
+            self.override_author(number)
+                .map(|author| Row::QuotaOverride(number, Arc::clone(author))),
         );
         rows.extend(
             backoffs

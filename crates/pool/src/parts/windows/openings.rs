@@ -72,7 +72,8 @@ impl Windows {
     pub(crate) fn rate_override(&self, number: ScopeNumber, scope: &Scope) -> RateOverride {
         let sizes = scope.sizes.as_ref();
         let large_count = sizes.and_then(|_| self.tables.large_overrides.get(&number));
-        RateOverride::new(sizes, large_count.copied())
+        let is_quotas = sizes.is_some() && self.override_author(number).is_some();
+        RateOverride::new(sizes, large_count.copied()).of_quota(is_quotas)
     }
 
     pub(crate) fn rate_override_at(&self, number: ScopeNumber) -> RateOverride {

@@ -14,6 +14,16 @@ use crate::model::time::Instant;
 use crate::parts::definitions::Definitions;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
+use alloc::sync::Arc;
+
+/// An override with what its scope's row cannot hold.
+pub(crate) struct NewOverride {
+    pub(crate) sizes: Override,
+    /// Replaces the override's own count, which has only 32 bits.
+    pub(crate) large_count: Option<u64>,
+    /// Set for the override of a quota, from format 4.
+    pub(crate) author: Option<Arc<str>>,
+}
 
 impl Windows {
     /// The override of a pool or bucket.
@@ -26,11 +36,18 @@ impl Windows {
         self.named_rate_override(name).count
     }
 
-    /// Checks the limit on the number of overrides, unless this scope has one to replace.
-    pub(crate) fn check_override_room(&self, name: &str) -> Result<(), Refusal> {
+    /// Checks that there is room for overrides of all these scopes.
+    pub(crate) fn check_override_room<'a>(
+        &self,
+        names: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(), Refusal> {
+        let added = names
+            .into_iter()
+            .filter(|name| self.override_of(name).is_none())
+            .count();
         check_count(
-            self.override_of(name).is_some(),
-            self.override_total,
+            added == 0,
+            self.override_total + added.saturating_sub(1),
             OVERRIDES_MAX,
         )
     }
@@ -40,16 +57,21 @@ impl Windows {
         &self.override_ends
     }
 
-    /// Sets or removes an override, and adapts the open window. `large_count` replaces the override's own
-    /// count, which has only 32 bits.
+    pub(crate) fn override_author(&self, number: ScopeNumber) -> Option<&Arc<str>> {
+        self.tables.quota_overrides.get(&number)
+    }
+
+    /// Sets or removes an override, and adapts the open window.
     pub(crate) fn set_override(
         &mut self,
         number: ScopeNumber,
-        sizes: Option<Override>,
-        large_count: Option<u64>,
+        new: Option<NewOverride>,
         header: &Header,
         definitions: &Definitions,
     ) {
+        let (sizes, large_count, author) = new
+            .map(|new| (Some(new.sizes), new.large_count, new.author))
+            .unwrap_or_default();
         let stamp = header.stamp;
         let Some(scope) = self.scope(number).required() else {
             return;
@@ -57,7 +79,7 @@ impl Windows {
         let mut window = self.live_window(number, scope, stamp.at);
         if let Some(window) = &mut window {
             let before = self.rate_override(number, scope);
-            let after = RateOverride::new(sizes.as_ref(), large_count);
+            let after = RateOverride::new(sizes.as_ref(), large_count).of_quota(author.is_some());
             let stamp = definitions.stamp_for(&scope.name, after, stamp);
             window.reconfigure(window.settings, before, after, &stamp, &self.tables.history);
         } else {
@@ -67,6 +89,10 @@ impl Windows {
 
         if let Some(count) = large_count {
             self.tables.large_overrides.insert(number, count);
+        }
+        self.tables.quota_overrides.remove(&number);
+        if let Some(author) = author {
+            self.tables.quota_overrides.insert(number, author);
         }
         let ends_at = sizes.as_ref().and_then(|sizes| sizes.expires_at);
         self.override_total += usize::from(sizes.is_some());

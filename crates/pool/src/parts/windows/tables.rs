@@ -50,4 +50,8 @@ tables! {
     tenant_migration: Table<(), ScopeNumber> as TenantMigration(scope),
         write |(), scope| (*scope),
         read ((), scope);
+
+    quota_overrides: Table<ScopeNumber, Arc<str>> as QuotaOverride(scope, author),
+        write |scope, author| (*scope, Arc::clone(author)),
+        read (scope, author);
 }

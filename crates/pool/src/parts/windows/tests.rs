@@ -51,7 +51,16 @@ fn override_keeps_what_was_counted() {
         count: Some(20),
         ..Override::default()
     };
-    windows.set_override(scope, Some(sizes), None, &header(), &Definitions::default());
+    windows.set_override(
+        scope,
+        Some(super::NewOverride {
+            sizes,
+            large_count: None,
+            author: None,
+        }),
+        &header(),
+        &Definitions::default(),
+    );
     let openings = [12, 13, 21].map(|cost| windows.rate_opening(scope, cost, second(0)));
     assert_eq!(
         openings,

@@ -6,7 +6,7 @@ use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::memory::BUDGET_BYTES_MIN;
-use fermata_pool::outcome::{Outcome, Refusal};
+use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::quota::Report;
 
 fn cluster(formats: Formats) -> Cluster {
@@ -141,21 +141,20 @@ fn takes_and_charges_pass_while_jobs_fill_the_budget() {
 }
 
 #[test]
-fn permits_that_do_not_wait_pass_while_jobs_fill_the_budget() {
+fn permits_pass_while_another_backlog_fills_the_budget() {
+    const BUDGET_BYTES: u64 = 2 << 20;
     const FULL: Outcome = Outcome::Refused(Refusal::ClusterFull);
 
     let mut cluster = cluster(Formats::of(3));
     cluster.apply(Command::SetMemoryBudget {
-        bytes: BUDGET_BYTES_MIN,
+        bytes: BUDGET_BYTES,
     });
-    let backlog = (0..1_000).map(|number| job(&format!("j{number}")).launch());
+    let backlog = (0..1_000).map(|number| confirmed(&format!("j{number}"), "busy", 1_000_000));
     assert_eq!(cluster.apply_all(backlog.collect())[999], FULL);
-    assert_eq!(cluster.apply(confirmed("all", "busy", 1_000_000)), FULL);
+    assert_eq!(cluster.apply(confirmed("early", "quiet", 1)), FULL);
 
     cluster.upgrade(LATEST);
-    cluster.apply(confirmed("all", "busy", 1_000_000));
-    assert_eq!(cluster.used_by("busy", 0), 1_000_000);
-    assert_eq!(cluster.apply(confirmed("waits", "busy", 1)), FULL);
+    assert_eq!(cluster.apply(confirmed("more", "busy", 1)), FULL);
     assert_eq!(cluster.apply(job("other").launch()), FULL);
 
     let permits = (0..200).map(|number| confirmed(&format!("p{number}"), "quiet", 1));
@@ -165,11 +164,12 @@ fn permits_that_do_not_wait_pass_while_jobs_fill_the_budget() {
         .position(|outcome| *outcome == FULL)
         .unwrap();
     assert_eq!(cluster.used_by("quiet", 0), granted as u64);
-    let excess = cluster.pool.memory().unfinished_bytes - BUDGET_BYTES_MIN;
-    assert!(excess.abs_diff(BUDGET_BYTES_MIN / 16) < 4_096, "{excess}");
+    let excess = cluster.pool.memory().unfinished_bytes - BUDGET_BYTES;
+    assert!(excess.abs_diff(BUDGET_BYTES / 16) < 4_096, "{excess}");
     cluster.finish("p0", Report::default());
     cluster.finish("p1", Report::default());
-    assert_ne!(cluster.apply(confirmed("next", "quiet", 1)), FULL);
+    cluster.apply(confirmed("waits", "quiet", 1_000_000));
+    assert_eq!(cluster.pool.standing("waits"), Some(JobStatus::Queued));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::{permit, put, request, take, tokens};
 use crate::quotas::harness::{Cluster, Formats, LATEST, costs};
 use fermata_pool::command::{Command, Override};
 use fermata_pool::limits::Style;
-use fermata_pool::named_quota::{Length, Period, QuotaRate, ZoneCalendar};
+use fermata_pool::named_quota::{Length, Period, QuotaRate, QuotaReset, ZoneCalendar};
 use fermata_pool::quota::Report;
 use fermata_pool::time::Instant;
 
@@ -108,6 +108,26 @@ fn windows(cluster: &Cluster, after: &str) -> Vec<String> {
         .collect()
 }
 
+/// One reset for all tenants (S126), against one for each tenant's window.
+fn reset_first_rate(lazy: &mut Cluster, eager: &mut Cluster) {
+    let Some(quota) = eager
+        .pool
+        .quota("q")
+        .map(|stored| stored.definition.clone())
+    else {
+        return;
+    };
+    let Some(rate) = quota.per_tenant.rates.first() else {
+        return;
+    };
+    let mut reset = Box::<QuotaReset>::default();
+    (reset.quota, reset.rates) = ("q".into(), vec![rate.clone()]);
+    lazy.apply(Command::ResetQuota(reset));
+    let scopes =
+        (0..TENANTS).map(|tenant| quota.window_id(rate, Some(&format!("t{tenant}"))).into());
+    eager.apply_all(scopes.map(|scope| Command::Reset { scope }).collect());
+}
+
 #[test]
 fn late_edits_give_the_same_counts_as_immediate_ones() {
     let mut compared = 0;
@@ -126,6 +146,7 @@ fn late_edits_give_the_same_counts_as_immediate_ones() {
             match step {
                 10 => lazy.upgrade(LATEST),
                 _ if step % 7 == 0 => lazy.restart(),
+                11.. if step % 9 == 0 => reset_first_rate(&mut lazy, &mut eager),
                 _ => {}
             }
             let after = ["", "quota:q/tokens/20s/t5"][step % 2];

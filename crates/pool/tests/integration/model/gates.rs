@@ -316,8 +316,7 @@ impl Model {
         if self.job(number).limits.is_none() {
             self.resolve_limits(number);
             let job = self.job(number);
-            if self.names_missing_quota(job.limits.expect("resolved")) || !job_spec::costs_fit(&job)
-            {
+            if self.names_missing_quota(job.limits.expect("resolved")) || !self.costs_fit(&job) {
                 return self.end(number, Err(Reason::RateLimited));
             }
         }

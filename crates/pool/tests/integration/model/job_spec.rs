@@ -1,7 +1,7 @@
 //! The model's limit resolution (S7, S79) and mismatch warnings (S35, S80).
 
 use super::history::{Job, Model, Number, Plan, Scope};
-use super::named_quotas::{governed_rates, reserve_at, settings_of};
+use super::named_quotas::{governed_rates, settings_of};
 use fermata_pool::command::Launch;
 use fermata_pool::limits::{Align, JobLimit, Limit, LimitKind, Mode, RateLimit, RetryLimit, Style};
 use fermata_pool::named_quota::Quota;
@@ -154,13 +154,6 @@ pub(crate) fn charges(job: &Job<'_>) -> Vec<(Scope, Rate, u64)> {
         (units > 0).then_some((scope, rate, units))
     };
     rates(job).into_iter().filter_map(with_cost).collect()
-}
-
-/// Whether each cost is within the declared capacity, less any reserve (S62, S81).
-pub(crate) fn costs_fit(job: &Job<'_>) -> bool {
-    rates(job).iter().all(|(scope, rate, _)| {
-        cost(job, scope) + reserve_at(job, scope, capacity(rate)) <= capacity(rate)
-    })
 }
 
 /// Whether each cost names a window of the job or a unit of its quota (S62, S81).

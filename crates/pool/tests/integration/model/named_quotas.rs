@@ -1,7 +1,7 @@
 //! The model's named quotas: definitions, edits, calendars and takes (S78–S86).
 
 use super::commands::Response;
-use super::history::{Fact, Job, Model, Number, Phase, Scope, update_quotas};
+use super::history::{Fact, Job, Model, Number, Phase, Scope, override_change, update_quotas};
 use super::job_spec;
 use super::receipts::Receipt;
 use super::windows::Window;
@@ -142,6 +142,22 @@ struct Earlier {
     bucket: Scope,
     unit: Box<str>,
     window: Option<Window>,
+}
+
+/// Whether the scope's latest override was set from format 4, while a quota had that pool or window (S125).
+pub(crate) fn is_quota_override(facts: &[Fact], scope: &str) -> bool {
+    let set_at = facts
+        .iter()
+        .rposition(|fact| override_change(fact).is_some_and(|it| it.0 == scope));
+    let earlier = &facts[..set_at.unwrap_or(0)];
+    let has_scope = |quota: &Quota| {
+        let rates = rates_of(quota, tenant_of(&quota.name, scope));
+        scope == format!("cap:{}", quota.name) || rates.iter().any(|(id, _)| **id == *scope)
+    };
+    earlier
+        .iter()
+        .any(|fact| matches!(fact, Fact::Configured(Command::RaiseFormat { to: 4.. })))
+        && quotas_in(earlier).into_iter().any(has_scope)
 }
 
 impl Model {
@@ -439,7 +455,7 @@ impl Model {
         (plan.params, plan.take) = (None, Some(identity.clone()));
         plan.queue_timeout_s = Some(request.timeout_s);
         let job = self.applicant(&launch, &plan, &launch.limits);
-        if !job_spec::costs_are_known(&job) || !(request.is_charge || job_spec::costs_fit(&job)) {
+        if !job_spec::costs_are_known(&job) || !(request.is_charge || self.costs_fit(&job)) {
             return Err("invalid_request");
         }
         let passes =

@@ -2,7 +2,7 @@
 
 use super::history::{Fact, Job, Model, Number, Scope, override_change};
 use super::job_spec;
-use super::named_quotas::{period_end, reserve_at};
+use super::named_quotas::{is_quota_override, period_end, reserve_at};
 use fermata_pool::command::{Command, Override};
 use fermata_pool::limits::{Align, Style};
 use fermata_pool::quota::Rate;
@@ -26,6 +26,8 @@ pub(crate) struct Window {
     pub(crate) sizes: Option<Override>,
     /// The count of a large override (S68).
     large_count: Option<u64>,
+    /// Whether the override is that of a quota (S125).
+    keeps_burst: bool,
     /// The time that this state refers to.
     pub(crate) at: Instant,
     /// Where a fixed window ends.
@@ -118,7 +120,17 @@ impl Window {
 
     /// The effective burst.
     fn burst(&self) -> u64 {
-        self.override_count().unwrap_or(self.settings.burst)
+        let Rate {
+            count: own, burst, ..
+        } = self.settings;
+        match self.override_count() {
+            None => burst,
+            Some(count) if !self.keeps_burst => count,
+            Some(count) if count <= own => burst.min(count),
+            Some(count) => {
+                (u128::from(count) * u128::from(burst.min(own)) / u128::from(own)) as u64
+            }
+        }
     }
 
     /// The effective length.
@@ -432,6 +444,7 @@ impl Model {
                 if let Some(window) = &mut window {
                     window.resize(&ends, |it| {
                         (it.sizes, it.large_count) = (change.cloned(), sizes.1);
+                        it.keeps_burst = is_quota_override(ends.facts, name);
                     });
                     may_expire = true;
                 }
@@ -541,6 +554,20 @@ impl Model {
         Some((cost + reserve_at(job, scope, capacity), Some(capacity)))
     }
 
+    /// Whether each cost is within the declared capacity or that of a quota's override, less any reserve
+    /// (S62, S81, S125).
+    pub(crate) fn costs_fit(&self, job: &Job<'_>) -> bool {
+        job_spec::rates(job).iter().all(|(scope, rate, _)| {
+            let fits = |size| job_spec::cost(job, scope) + reserve_at(job, scope, size) <= size;
+            let may_be_raised = job.quota.is_some() && is_quota_override(&self.facts, scope);
+            let (declared, in_effect) = (
+                job_spec::capacity(rate),
+                self.unused_window(scope, *rate).max(),
+            );
+            fits(declared) || (may_be_raised && fits(in_effect))
+        })
+    }
+
     /// When the scope's rate next admits a start of this cost.
     pub(crate) fn opening(&self, scope: &str, cost: u64) -> Opening {
         if self.override_count(scope).is_some_and(|count| count < cost) {
@@ -585,6 +612,7 @@ fn opened(
         at: now,
         end: now,
         large_count: large,
+        keeps_burst: sizes.is_some() && is_quota_override(ends.facts, ends.name),
         charges: Vec::new(),
         pruned_until: Instant::EPOCH,
         tokens: 0,

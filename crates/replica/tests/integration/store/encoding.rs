@@ -183,6 +183,8 @@ fn ordinal(command: &Command) -> usize {
         Command::EndSession { .. } => 48,
         Command::SetFailedRetention { .. } => 49,
         Command::AuditBulk(_) => 50,
+        Command::OverrideQuota(_) => 51,
+        Command::ResetQuota(_) => 52,
     }
 }
 

@@ -1,11 +1,11 @@
-//! Pins the attributes and rows of format 4 (S115–S120).
+//! Pins the attributes and rows of format 4 (S115–S126).
 
 use super::encoding::{fixture_of, restored_fixture};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Entry};
 use fermata_pool::limits::Style;
-use fermata_pool::named_quota::{Length, Quota, QuotaRate, QuotaUse};
+use fermata_pool::named_quota::{Length, Quota, QuotaOverride, QuotaRate, QuotaReset, QuotaUse};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::format::{decode_entry, encode_entry};
 
@@ -84,4 +84,37 @@ fn snapshot_with_a_receipt_a_tenant_an_edit_and_a_migration() {
     );
     assert_eq!(pool.takes_granted("new"), Some(1));
     assert!(pool.has_maintenance());
+}
+
+#[test]
+fn entry_and_snapshot_with_an_override_and_a_reset() {
+    let length = Length::Seconds {
+        per_seconds: 10,
+        style: Style::Fixed,
+        burst: None,
+    };
+    let mut raise = Box::<QuotaOverride>::default();
+    (raise.quota, raise.tenant) = ("q".into(), Some("a".into()));
+    raise.rates.push(QuotaRate::new("requests", 9, length));
+    let mut reset = Box::<QuotaReset>::default();
+    (reset.quota, reset.tenant) = ("q".into(), Some("a".into()));
+    let entry = Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
+        commands: vec![
+            Command::Takeover,
+            Command::RaiseFormat { to: 4 },
+            put_quota(5),
+            Command::By {
+                actor: "ops".into(),
+                command: Box::new(Command::OverrideQuota(raise)),
+            },
+            Command::ResetQuota(reset),
+        ],
+    };
+    let bytes = fixture_of(4, "entry-controls", &encode_entry(&entry).unwrap());
+    let mut pool = Pool::new();
+    pool.apply(1, &decode_entry(&bytes).unwrap());
+    let pool = restored_fixture(4, "snapshot-controls", pool);
+    assert_eq!(pool.override_author("quota:q/requests/10s/a"), Some("ops"));
 }

@@ -3169,7 +3169,7 @@ export interface components {
         QuotaResetRequest: {
             /** @description Only predicts the result. */
             dry_run?: boolean;
-            /** @description The rates to reset; by default all but calendar periods. */
+            /** @description The rates to reset; by default those shorter than a day. */
             rates?: components["schemas"]["RateName"][] | null;
             /** @description Resets only this tenant's rates, instead of the shared ones and those of all tenants. */
             tenant?: string | null;

@@ -106,8 +106,8 @@ function OverrideForm(props: {
       />
       {coupled && (
         <p class="notice warn">
-          The override of {coupled.rate ? nameRate(coupled.rate) : "jobs at once"} gets this expiry
-          and note too.
+          The override of {coupled.rate ? nameRate(coupled.rate) : "jobs at once"} shares this
+          expiry. To change it, enter that limit too.
         </p>
       )}
     </FormDialog>

@@ -32,7 +32,7 @@ function describeStarts(preview?: QuotaReset) {
 
 export function QuotaResetDialog({ name, tenant }: { name: string; tenant?: string }) {
   const title = `Reset ${describeScope(name, tenant)}?`;
-  // Until the user chooses, the server does: everything but calendar periods.
+  // Until the user chooses, the server does: the rates that are shorter than a day.
   const [chosen, setChosen] = useState<QuotaRate[]>();
   async function send(rates: QuotaRate[] | undefined, dry_run: boolean) {
     const body = { tenant, rates: rates?.map(rateName), dry_run };

@@ -6,7 +6,7 @@ use crate::collections::name_arena::NameArena;
 use crate::collections::violations::Required;
 use crate::model::named_quota::{QuotaRate, RATES_MAX};
 use crate::model::tenant::{TenantEdit, TenantSet};
-use crate::model::time::Instant;
+use crate::model::time::{Instant, Stamp};
 use crate::parts::definitions::Definitions;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
@@ -74,7 +74,33 @@ impl Windows {
             after: after.to_vec(),
             period_ends: after.iter().map(period_end).collect(),
             first_window,
+            discarded: Vec::new(),
         };
+        self.record_edit(set, edit);
+    }
+
+    /// Forgets what the rows of a quota have used of these rates.
+    pub(crate) fn reset_tenant_rates(
+        &mut self,
+        quota: &str,
+        discarded: Vec<QuotaRate>,
+        stamp: Stamp,
+    ) {
+        if let Some(set) = self.tenants.by_quota.get(quota)
+            && !discarded.is_empty()
+        {
+            self.record_edit(
+                *set,
+                TenantEdit {
+                    stamp,
+                    discarded,
+                    ..TenantEdit::default()
+                },
+            );
+        }
+    }
+
+    fn record_edit(&mut self, set: u64, edit: TenantEdit) {
         self.change_set(set, |set| {
             set.version += 1;
             set.edits.push(edit);

@@ -39,12 +39,16 @@ impl<'a> Meters<'a> {
     }
 
     pub(super) fn close_expired(&mut self, now: Instant, history: &History) {
-        self.open.retain(|(_, meter)| {
-            let is_expired = meter.is_expired(RateOverride::default(), now, history);
-            if is_expired && meter.settings.style == Style::Sliding {
+        self.close_if(|_, meter| meter.is_expired(RateOverride::default(), now, history));
+    }
+
+    fn close_if(&mut self, is_over: impl Fn(&QuotaRate, &Meter) -> bool) {
+        self.open.retain(|(rate, meter)| {
+            let is_over = is_over(rate, meter);
+            if is_over && meter.settings.style == Style::Sliding {
                 self.closed.push(meter.number);
             }
-            !is_expired
+            !is_over
         });
     }
 
@@ -99,6 +103,7 @@ impl<'a> Meters<'a> {
     /// Applies an edit that opens no window.
     pub(super) fn adjust(&mut self, edit: &'a TenantEdit, history: &History) {
         self.close_expired(edit.stamp.at, history);
+        self.close_if(|rate, _| edit.discarded.iter().any(|named| named.has_window_of(rate)));
         for (rate, period_end) in edit.after.iter().zip(&edit.period_ends) {
             if let Some(position) = self.position(rate) {
                 let next = continued(

@@ -11,7 +11,7 @@ use super::teams::{A, B, NOBODY, names, populate, scopes, state_of_b, submitter,
 use super::*;
 
 /// Reads in which not even an admin finds a team's name. For any other, the fixture must have one.
-const WITHOUT_NAMES: [&str; 15] = [
+const WITHOUT_NAMES: [&str; 16] = [
     "/",
     "/assets/{id}",
     "/livez",
@@ -27,9 +27,14 @@ const WITHOUT_NAMES: [&str; 15] = [
     "/v1/settings/retention",
     "/v1/stats",
     "/v1/pools/{id}/impact",
+    "/v1/quotas/{id}/overrides",
 ];
 /// The routes that a viewer may read, but not with `read: "own"`.
-const DENIED: [&str; 2] = ["/v1/stats", "/v1/pools/{id}/impact"];
+const DENIED: [&str; 3] = [
+    "/v1/quotas/{id}/overrides",
+    "/v1/stats",
+    "/v1/pools/{id}/impact",
+];
 /// Turns the document's example bodies into valid requests of team A.
 const EXAMPLE_NAMES: [(&str, &str); 5] = [
     (r#""id":"sync-43","#, ""),

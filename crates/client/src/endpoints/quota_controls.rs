@@ -1,0 +1,77 @@
+//! Overrides and resets of a quota by its name (S124, S126).
+
+use fermata_api::quota_controls::{
+    QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest, QuotaResetView,
+};
+use fermata_api::routes;
+use http::Method;
+
+use crate::error::ClientError;
+use crate::transport::Client;
+use crate::transport::request::ApiRequest;
+
+const FORMAT: u32 = 4;
+
+/// Operating a quota. Below format 4, these requests fail with `membership_conflict`.
+impl Client {
+    /// Returns the overrides of a quota and of its tenants.
+    ///
+    /// # Errors
+    /// Codes include `unknown_pool`.
+    pub async fn quota_overrides(&self, name: &str) -> Result<QuotaOverrides, ClientError> {
+        let response = self.get(routes::path(routes::QUOTA_OVERRIDES, name)).await;
+        self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Overrides the named limits, and returns all overrides of that tenant, or the quota's own.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request` and `unknown_pool`.
+    pub async fn override_quota(
+        &self,
+        name: &str,
+        request: &QuotaOverrideRequest,
+    ) -> Result<QuotaOverrides, ClientError> {
+        let call = ApiRequest::new(Method::POST, routes::path(routes::QUOTA_OVERRIDES, name));
+        let response = self.send(&call.json(request)?).await?.value();
+        self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Clears the overrides of a tenant, or else the quota's own.
+    ///
+    /// # Errors
+    /// Codes include `unknown_pool`.
+    pub async fn clear_quota_overrides(
+        &self,
+        name: &str,
+        tenant: Option<&str>,
+    ) -> Result<(), ClientError> {
+        let mut target = routes::path(routes::QUOTA_OVERRIDES, name);
+        if let Some(tenant) = tenant {
+            target = format!("{target}?tenant={}", routes::encode(tenant));
+        }
+        let response = self.delete(target).await;
+        self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Discards what the selected rates have counted, or predicts the result.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request` and `unknown_pool`. Not retried after an unknown outcome,
+    /// because a second reset would allow extra starts.
+    pub async fn reset_quota(
+        &self,
+        name: &str,
+        request: &QuotaResetRequest,
+    ) -> Result<QuotaResetView, ClientError> {
+        let call =
+            ApiRequest::new(Method::POST, routes::path(routes::QUOTA_RESET, name)).json(request)?;
+        let call = if request.dry_run {
+            call.read_only()
+        } else {
+            call.once_only()
+        };
+        let response = self.send(&call).await?.value();
+        self.explain_old_nodes(FORMAT, response).await
+    }
+}

@@ -1,0 +1,124 @@
+//! Overrides and resets the limits of a quota by name (S124, S126).
+
+use crate::engine::Pool;
+use crate::model::attribute::Attribute;
+use crate::model::command::Command;
+use crate::model::definitions::Override;
+use crate::model::limits::{AMOUNT_MAX, COUNT_MAX, InvalidField, within};
+use crate::model::named_quota::{Quota, pool_of};
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::quota_controls::{QuotaOverride, QuotaReset};
+use crate::model::time::Instant;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+impl Pool {
+    /// The overrides of single windows that the request amounts to.
+    pub(crate) fn override_steps(&self, request: &QuotaOverride) -> Result<Vec<Command>, Refusal> {
+        let quota = &self.definitions.quota_named(&request.quota)?.1.quota;
+        request.check(quota).map_err(Refusal::Invalid)?;
+        let pool = pool_of(&quota.name);
+        self.check_shared_expiry(quota, request)?;
+        let mut counts = BTreeMap::new();
+        if let Some(max) = request.max {
+            within("max", max.into(), 0, AMOUNT_MAX).map_err(Refusal::Invalid)?;
+            counts.insert(pool.clone(), None);
+        }
+        for rate in &request.rates {
+            within("count", rate.count, 0, COUNT_MAX).map_err(Refusal::Invalid)?;
+            counts.insert(
+                quota.window_id(rate, request.tenant.as_deref()),
+                Some(rate.count),
+            );
+        }
+        self.windows
+            .check_override_room(counts.keys().map(String::as_str))?;
+        let steps = counts.into_iter().map(|(id, count)| {
+            // `max` and the first rate share the pool's override, so keep the one that is not named.
+            let old = self.windows.override_of(&id).cloned().unwrap_or_default();
+            let keeps_note = request.note.is_empty() && old.expires_at == request.expires_at;
+            let sizes = Override {
+                count: None,
+                window_s: old.window_s.filter(|_| count.is_none()),
+                amount: request.max.filter(|_| id == pool).or(old.amount),
+                expires_at: request.expires_at,
+                note: if keeps_note {
+                    old.note
+                } else {
+                    request.note.clone()
+                },
+            };
+            let count = count
+                .or(self.windows.override_count(&id))
+                .map(Attribute::Count);
+            let scope = id.into();
+            Command::PutOverride { scope, sizes }.with(Vec::from_iter(count))
+        });
+        Ok(steps.collect())
+    }
+
+    /// `max` and the first rate have one expiry, so overriding one of them must not end the other's
+    /// override early, or prolong it.
+    fn check_shared_expiry(&self, quota: &Quota, request: &QuotaOverride) -> Result<(), Refusal> {
+        let old = self.windows.override_of(&pool_of(&quota.name));
+        let (Some(old), Some(first), None) = (old, quota.rates.first(), &request.tenant) else {
+            return Ok(());
+        };
+        let names_first = request.rates.iter().any(|rate| rate.has_window_of(first));
+        let other = match (request.max.is_some(), names_first) {
+            _ if old.expires_at == request.expires_at => return Ok(()),
+            (true, false) if old.count.is_some() || old.window_s.is_some() => first.name(),
+            (false, true) if old.amount.is_some() => "max".into(),
+            _ => return Ok(()),
+        };
+        let end = |at: Option<Instant>| at.map_or("no expiry".into(), |at| format!("{at}"));
+        let allowed = format!(
+            "{} as for the override of {other}, which shares it; or override {other} too",
+            end(old.expires_at)
+        );
+        Err(Refusal::Invalid(InvalidField::new(
+            "expires_at",
+            end(request.expires_at),
+            allowed,
+        )))
+    }
+
+    pub(crate) fn reset_quota(&mut self, request: &QuotaReset) -> Result<Outcome, Refusal> {
+        let stored = Arc::clone(self.definitions.quota_named(&request.quota)?.1);
+        let (quota, tenant) = (&stored.quota, request.tenant.as_deref());
+        request.check(quota).map_err(Refusal::Invalid)?;
+        let of_all_tenants = request.rates_of_all_tenants(quota);
+        if !of_all_tenants.is_empty() && !self.windows.can_edit_tenants(&quota.name) {
+            let allowed =
+                "none until earlier changes have reached every tenant; try again in a minute";
+            return Err(Refusal::Invalid(InvalidField::new(
+                "rates",
+                "a per-tenant rate",
+                allowed,
+            )));
+        }
+        if let Some(tenant) = tenant {
+            self.windows.expand(&quota.name, tenant, &mut self.header);
+        }
+        let rates = quota
+            .rates_of(tenant)
+            .iter()
+            .filter(|rate| request.covers(rate));
+        let mut scopes = Vec::from_iter(
+            rates.filter_map(|rate| self.windows.number(&quota.window_id(rate, tenant))),
+        );
+        for rate in &of_all_tenants {
+            let expanded = self.windows.tenants_with_window(&quota.name, rate, "");
+            scopes.extend(expanded.map(|(_, scope)| scope));
+        }
+        self.windows
+            .reset_tenant_rates(&quota.name, of_all_tenants, self.header.stamp);
+        for scope in scopes {
+            self.reset_scope(scope);
+        }
+        Ok(Outcome::Done)
+    }
+}

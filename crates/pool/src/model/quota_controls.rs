@@ -1,0 +1,140 @@
+//! Requests that override or reset a quota, and name its rates by unit and length (S124, S126).
+
+use crate::model::calendar::Period;
+use crate::model::id::{check_key, quoted};
+use crate::model::limits::InvalidField;
+use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::time::Instant;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// New values for some limits of a quota, or of one of its tenants.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct QuotaOverride {
+    /// The quota.
+    pub quota: Box<str>,
+    /// The tenant whose rates are meant.
+    pub tenant: Option<Box<str>>,
+    /// Replaces the quota's `max`.
+    pub max: Option<u32>,
+    /// Each replaces the count of the rate with its unit and length.
+    pub rates: Vec<QuotaRate>,
+    /// When the new values expire.
+    pub expires_at: Option<Instant>,
+    /// The reason.
+    pub note: Box<str>,
+}
+
+/// Selects the rates whose usage a reset discards.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct QuotaReset {
+    /// The quota.
+    pub quota: Box<str>,
+    /// Without one, the reset covers the shared rates and all tenants.
+    pub tenant: Option<Box<str>>,
+    /// Only their units and lengths matter. Empty means all rates shorter than a day.
+    pub rates: Vec<QuotaRate>,
+}
+
+impl QuotaOverride {
+    pub(crate) fn check(&self, quota: &Quota) -> Result<(), InvalidField> {
+        let Some(tenant) = &self.tenant else {
+            if self.max.is_none() && self.rates.is_empty() {
+                return Err(InvalidField::new(
+                    "rates",
+                    "no value",
+                    "max, or at least one rate",
+                ));
+            }
+            return check_names(&self.rates, quota.rates.iter(), "shared rates");
+        };
+        if let Some(max) = self.max {
+            return Err(InvalidField::new(
+                "max",
+                max,
+                "no value, because only rates can be overridden for one tenant",
+            ));
+        }
+        if self.rates.is_empty() {
+            return Err(InvalidField::new("rates", "no value", "at least one rate"));
+        }
+        check_tenant_rates(quota, tenant, &self.rates)
+    }
+}
+
+impl QuotaReset {
+    /// Whether the reset selects rates of this unit and length.
+    #[must_use]
+    pub fn covers(&self, rate: &QuotaRate) -> bool {
+        if self.rates.is_empty() {
+            return rate.settings().window_s < Period::Day.nominal_s();
+        }
+        self.rates.iter().any(|named| named.has_window_of(rate))
+    }
+
+    pub(crate) fn check(&self, quota: &Quota) -> Result<(), InvalidField> {
+        match &self.tenant {
+            Some(tenant) => check_tenant_rates(quota, tenant, &self.rates),
+            None => check_names(&self.rates, quota.all_rates(), "rates"),
+        }
+    }
+
+    /// The selected per-tenant rates, if the reset is for all tenants.
+    pub(crate) fn rates_of_all_tenants(&self, quota: &Quota) -> Vec<QuotaRate> {
+        let rates = quota.per_tenant.rates.iter();
+        rates
+            .filter(|rate| self.tenant.is_none() && self.covers(rate))
+            .cloned()
+            .collect()
+    }
+}
+
+fn check_tenant_rates(
+    quota: &Quota,
+    tenant: &str,
+    named: &[QuotaRate],
+) -> Result<(), InvalidField> {
+    check_key("tenant", tenant)?;
+    if quota.per_tenant.rates.is_empty() {
+        return Err(InvalidField::new(
+            "tenant",
+            format!("{tenant:?}"),
+            "no value, because the quota has no per-tenant rates",
+        ));
+    }
+    check_names(named, quota.per_tenant.rates.iter(), "per-tenant rates")
+}
+
+fn check_names<'a>(
+    named: &[QuotaRate],
+    defined: impl Iterator<Item = &'a QuotaRate>,
+    kind: &str,
+) -> Result<(), InvalidField> {
+    let mut defined = Vec::from_iter(defined.map(QuotaRate::name));
+    defined.sort();
+    defined.dedup();
+    for (position, rate) in named.iter().enumerate() {
+        let allowed = if defined.is_empty() {
+            format!("no value, because the quota has no {kind}")
+        } else if !defined.contains(&rate.name()) {
+            format!("one of the quota's {kind}: {}", defined.join(", "))
+        } else if named[..position]
+            .iter()
+            .any(|earlier| earlier.has_window_of(rate))
+        {
+            "each rate at most once".into()
+        } else {
+            continue;
+        };
+        return Err(InvalidField::new(
+            format!("rates[{position}]"),
+            quoted(&rate.name()),
+            allowed,
+        ));
+    }
+    Ok(())
+}

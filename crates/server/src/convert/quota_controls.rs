@@ -1,0 +1,123 @@
+//! Converts the overrides and resets of a quota (S124, S126).
+
+use fermata_api::named_quotas::{Period, QuotaRate};
+use fermata_api::problem::ProblemDetails;
+use fermata_api::quota_controls::{
+    LimitOverride, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest, QuotaResetView,
+    RateReset,
+};
+use fermata_pool::Pool;
+use fermata_pool::limits::InvalidField;
+use fermata_pool::named_quota::{QuotaOverride, QuotaReset};
+use fermata_pool::time::Instant;
+
+use super::from_api::{invalid, number};
+use super::named_quotas::{self, WindowLabel, stored_rates};
+use super::to_api::{text, time};
+
+fn named_rate(
+    unit: String,
+    per_seconds: Option<u64>,
+    period: Option<Period>,
+    count: u64,
+) -> QuotaRate {
+    let mut rate = QuotaRate::new(count, 0).with_unit(unit);
+    (rate.per_seconds, rate.period) = (per_seconds, period);
+    rate
+}
+
+pub(crate) fn stored_override(
+    quota: &str,
+    body: QuotaOverrideRequest,
+) -> Result<QuotaOverride, ProblemDetails> {
+    let rates = body
+        .rates
+        .into_iter()
+        .map(|rate| named_rate(rate.unit, rate.per_seconds, rate.period, rate.count));
+    let mut request = QuotaOverride::default();
+    request.quota = quota.into();
+    request.tenant = body.tenant.map(Into::into);
+    request.max = body.max.map(|max| number("max", max)).transpose()?;
+    request.rates = stored_rates("rates", rates.collect())?;
+    request.expires_at = body.expires_at.map(|at| Instant::from_ms(at.unix_ms()));
+    request.note = body.note.unwrap_or_default().into();
+    Ok(request)
+}
+
+pub(crate) fn stored_reset(
+    quota: &str,
+    body: QuotaResetRequest,
+) -> Result<QuotaReset, ProblemDetails> {
+    if body.rates.as_ref().is_some_and(Vec::is_empty) {
+        let allowed = "at least one, or no value for those shorter than a day";
+        return Err(invalid(InvalidField::new("rates", "0 rates", allowed)));
+    }
+    let rates = body
+        .rates
+        .into_iter()
+        .flatten()
+        .map(|rate| named_rate(rate.unit, rate.per_seconds, rate.period, 0));
+    let mut request = QuotaReset::default();
+    request.quota = quota.into();
+    request.tenant = body.tenant.map(Into::into);
+    request.rates = stored_rates("rates", rates.collect())?;
+    Ok(request)
+}
+
+/// Omits the override of a removed rate, which has no effect.
+pub(crate) fn overrides(pool: &Pool, name: &str) -> Option<QuotaOverrides> {
+    let quota = pool.quota(name)?.definition;
+    let mut view = QuotaOverrides::default();
+    for (id, sizes) in pool.quota_overrides(name) {
+        let mut item = LimitOverride::default();
+        item.tenant = WindowLabel::of(pool, id).tenant;
+        item.expires_at = sizes.expires_at.map(time);
+        item.note = text(&sizes.note);
+        item.author = pool.override_author(id).map(author);
+        if let Some(max) = sizes.amount {
+            (item.defined, item.value) = (quota.max, max.into());
+            view.items.push(item.clone());
+        }
+        let sets_rate = sizes.count.is_some() || sizes.window_s.is_some();
+        if let Some(rate) = pool.quota_rate_of(id).filter(|_| sets_rate) {
+            item.rate = named_quotas::rate(rate);
+            item.defined = Some(rate.count);
+            item.value = pool.override_count(id).unwrap_or(rate.count);
+            item.window_s = sizes.window_s.map(u64::from);
+            view.items.push(item);
+        }
+    }
+    Some(view)
+}
+
+/// Viewers read this too, and only admins may see the address that a key was used from.
+fn author(actor: &str) -> String {
+    match actor.split_once('@') {
+        Some((key, _)) if key != "anonymous" => key.to_owned(),
+        _ => actor.to_owned(),
+    }
+}
+
+/// Everything but `may_start`.
+pub(crate) fn reset_view(pool: &Pool, request: &QuotaReset, at: Instant) -> Option<QuotaResetView> {
+    let (quota, tenant) = (
+        pool.quota(&request.quota)?.definition,
+        request.tenant.as_deref(),
+    );
+    let usage = pool.quota_usage(&quota.name, tenant, at)?;
+    let own = quota
+        .rates_of(tenant)
+        .iter()
+        .zip(usage.rates.iter().map(|rate| Some(rate.used)));
+    let of_all_tenants = quota.per_tenant.rates.iter().filter(|_| tenant.is_none());
+    let mut view = QuotaResetView::default();
+    view.queued = usage.queued;
+    for (rate, used) in own.chain(of_all_tenants.map(|rate| (rate, None))) {
+        let mut item = RateReset::new(named_quotas::rate(rate)?);
+        item.per_tenant = tenant.is_some() || used.is_none();
+        item.used = used;
+        item.discarded = request.covers(rate);
+        view.rates.push(item);
+    }
+    Some(view)
+}
