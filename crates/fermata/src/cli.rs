@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand, ValueEnum as _};
+use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand, ValueEnum as _};
 
 use crate::commands::{
     apply, audit, backoff, backup, category, certs, cluster, completions, demo, dev, event, exec,
@@ -20,7 +20,7 @@ const FORMAT_VARIABLE: &str = "FERMATA_OUTPUT";
 
 /// A Raft-replicated limiter for job starts, with concurrency limits, rate limits and queues
 #[derive(Debug, Parser)]
-#[command(name = "fermata", version, after_help = EXIT_CODES, help_template = help_template(), max_term_width = 100)]
+#[command(name = "fermata", version, after_help = EXIT_CODES, max_term_width = 100)]
 pub(crate) struct Cli {
     /// Output format; with json, streamed results are printed one per line
     #[arg(
@@ -118,8 +118,7 @@ const GROUPS: [(&str, &str); 7] = [
 ];
 
 /// Lists the commands by task, for which clap has no setting.
-fn help_template() -> String {
-    let commands = Command::augment_subcommands(clap::Command::default());
+fn help_template(commands: &clap::Command) -> String {
     let style = commands.get_styles().get_header();
     let mut text = "{about}\n\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in GROUPS {
@@ -138,6 +137,14 @@ fn help_template() -> String {
     text + &format!("\n{style}Options:{style:#}\n{{options}}{{after-help}}")
 }
 
+fn parse(argv: Vec<OsString>) -> Result<Cli, clap::Error> {
+    let command = Cli::command();
+    let template = help_template(&command);
+    let mut command = command.help_template(template);
+    let mut matches = command.try_get_matches_from_mut(argv)?;
+    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+}
+
 pub(crate) fn main() -> ExitCode {
     abort_on_panic();
     fermata_supervisor::reset_signals();
@@ -145,7 +152,7 @@ pub(crate) fn main() -> ExitCode {
     if let Some(done) = internal::run(&arguments) {
         return finish(done, format_of_environment);
     }
-    let cli = match Cli::try_parse_from(subcommand_first(std::env::args_os().collect())) {
+    let cli = match parse(subcommand_first(std::env::args_os().collect())) {
         Ok(cli) => cli,
         Err(mut error) => {
             print_usage(&mut error);
