@@ -137,7 +137,7 @@ def test_withdrawn_permit_refunds_the_units_that_it_did_not_name(each: Each, clu
         assert cluster.used(quota) == {"tokens": 0, "images": 0}
 
 
-def test_exception_releases_the_permit(each: Each, cluster):
+def test_exception_releases_the_permit(each: Each, cluster, pytestconfig):
     @each
     def _(case: Case):
         driver, quota = case.driver(), case.quota(max=1, tokens=100)
@@ -146,6 +146,8 @@ def test_exception_releases_the_permit(each: Each, cluster):
         assert cluster.usage(quota)["running"] == 0
         assert cluster.used(quota) == {"requests": 1, "tokens": 20}
         assert cluster.job(id)["code"] != 0
+        if pytestconfig.getoption("--released") != "0.3.0":
+            assert cluster.job(id)["description"] == "WorkError"
 
 
 def test_ctrl_c_releases_the_permit_and_leaves_the_queue(each: Each, cluster):

@@ -222,3 +222,27 @@ def test_estimate_is_fitted_to_the_quota_and_charged_in_full(node, call):
         call([(200, {})], "anthropic", content=b'{"model": "m", "max_tokens": 80}', priority=-1)
     assert [body["cost"] for body in node.bodies("jobs")] == [{"output_tokens": 45}] * 2
     assert [body["cost"] for body in node.bodies("completed")] == [{"output_tokens": 80}] * 2
+
+
+@pytest.mark.parametrize(
+    ("response", "descriptions"),
+    [
+        ((500, {}), ["HTTP 500"]),
+        ((404, {}), [None]),
+        ((429, {"retry-after": "0"}), [None, None]),
+        ((429, {}, b"insufficient_quota"), ["HTTP 429"]),
+        ((503, {"retry-after": "0"}), ["HTTP 503", None]),
+        ((529, {"retry-after": "0"}), ["HTTP 529", None]),
+    ],
+)
+def test_failed_status_describes_only_its_attempt(node, call, response, descriptions):
+    call([response, (200, {})], "openai")
+    outcomes = [(body["code"], body.get("description")) for body in node.bodies("completed")]
+    assert outcomes == [(1 if description else 0, description) for description in descriptions]
+
+
+@pytest.mark.parametrize("response", [(OSError("secret"), {}), (200, SSE, b"a", OSError("secret"))])
+def test_broken_request_or_body_sends_the_exception_type(node, call, response):
+    with pytest.raises(OSError):
+        call([response])
+    assert [(body["code"], body["description"]) for body in node.bodies("completed")] == [(1, "OSError")]

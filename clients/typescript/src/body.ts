@@ -48,10 +48,13 @@ export class ResponseBody {
   }
 
   /** Returns the whole body. `onEnd` is awaited when it ends, fails or is cancelled. */
-  stream(observe: Observer | undefined, onEnd: (isComplete: boolean) => Promise<void>) {
+  stream(
+    observe: Observer | undefined,
+    onEnd: (isComplete: boolean, error?: unknown) => Promise<void>,
+  ) {
     let isCancelled = false;
     // A reader that has fallen behind would not notice a broken connection.
-    this.#reader?.closed.catch(() => onEnd(false));
+    this.#reader?.closed.catch((error) => onEnd(false, error));
     const pull = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
       try {
         const chunk = this.#peeked.shift() ?? (await this.#reader?.read())?.value;
@@ -62,7 +65,7 @@ export class ResponseBody {
         if (!isCancelled) controller.close();
       } catch (error) {
         this.discard(error);
-        await onEnd(false);
+        await onEnd(false, error);
         throw error;
       }
     };

@@ -1,4 +1,4 @@
-// A `fetch` that holds a permit for each request. Only the estimated cost reaches the cluster.
+// A `fetch` that holds a permit for each request. Only the cost and the outcome reach the cluster.
 import { setTimeout as sleep } from "node:timers/promises";
 import { follow } from "./abort";
 import { abortable, isJson, isStream, messageObserver, ResponseBody } from "./body";
@@ -80,6 +80,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         const body = new ResponseBody(response);
         const json = () => body.json();
         const refusal = await limiter.preset.refusal?.({ status, headers, url: request.url, json });
+        if (status >= 500 || refusal === "permanent") permit.noteFailedStatus(status);
         if (refusal === undefined || refusal === null) {
           hold.settleAtEnd(meter, response);
           const observe = meter.read && messageObserver(headers, meter.read);
@@ -147,15 +148,16 @@ class Hold {
     this.#permit.beforeExit = () => this.#settle?.(false);
   }
 
-  readonly end = (isComplete: boolean): Promise<void> => {
+  readonly end = (isComplete: boolean, error?: unknown): Promise<void> => {
     this.#settle?.(isComplete);
     this.#stop();
+    if (error !== undefined) return this.#permit.fail(error);
     return this.#permit.end(isComplete ? "succeeded" : "failed");
   };
 
   fail(reason: unknown): Promise<void> {
     this.#controller.abort(reason);
-    return this.end(false);
+    return this.end(false, reason);
   }
 
   requeue(): Promise<Permit> {

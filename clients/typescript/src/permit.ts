@@ -3,6 +3,7 @@ import { onAbort } from "./abort";
 import { Borrower, Lender } from "./borrowing";
 import { checkCost } from "./cost";
 import { FermataError, LeaseLost, messageOf, shown } from "./errors";
+import { describe } from "./failure";
 import { checkNoOptions } from "./options";
 import type {
   PresetCost,
@@ -158,6 +159,23 @@ export class Permit {
     return this.#lender.run(() => work(this), mayBorrow);
   }
 
+  /**
+   * Records a vendor's status as the failure, whatever then happens to the body.
+   * @internal
+   */
+  noteFailedStatus(status: number): void {
+    this.#report.failure = `HTTP ${status}`;
+  }
+
+  /** @internal */
+  fail(error: unknown): Promise<void> {
+    // Work that reports the vendor's refusal and then throws it has not failed.
+    if (!this.#released && this.#report.throttledMs === undefined) {
+      this.#report.failure ??= describe(error, this.#origin.signal);
+    }
+    return this.end("failed");
+  }
+
   /** @internal */
   end(outcome: Report["outcome"]): Promise<void> {
     if (this.#released) return this.#released;
@@ -196,8 +214,8 @@ export class Permit {
   #detach(): Report {
     holders.take(this.#origin.lease);
     this.#unfollow?.();
-    const { outcome, cost, actualCost, throttledMs } = this.#report;
-    return { outcome, cost, actualCost, throttledMs };
+    const { outcome, failure, cost, actualCost, throttledMs } = this.#report;
+    return { outcome, failure, cost, actualCost, throttledMs };
   }
 
   #checkLease(): void {

@@ -109,6 +109,8 @@ export type Grant = [
 /** How the work under a permit ended. */
 export interface Report {
   outcome: "succeeded" | "failed" | "unused";
+  /** An error's type or an HTTP status. Work that did not succeed and has none was withdrawn. */
+  failure?: string;
   cost?: Cost;
   /** A preset's actual cost, which replaces `cost`. */
   actualCost?: PresetCost;

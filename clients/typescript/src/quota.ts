@@ -91,7 +91,7 @@ export class Quota {
       await permit.release();
       return result;
     } catch (error) {
-      await permit.end("failed");
+      await permit.fail(error);
       throw error;
     }
   }

@@ -156,7 +156,13 @@ test("refused request keeps its job and is sent again", async (t) => {
   const [first, second] = cluster.bodies("/v1/jobs");
   assert.deepEqual(first, second);
   assert.deepEqual(completions(), [
-    { attempt: 1, code: 1, cost: { tokens: 0 }, throttled: { retry_after_s: 7 } },
+    {
+      attempt: 1,
+      code: 1,
+      description: "withdrawn",
+      cost: { tokens: 0 },
+      throttled: { retry_after_s: 7 },
+    },
     { attempt: 2, code: 0, cost: { tokens: 41 } },
   ]);
 });
@@ -179,7 +185,9 @@ test("permanent refusal reaches the caller and starts no backoff", async (t) => 
   const response = await quota.fetch("openai")(vendor.url);
   assert.equal(response.headers.get("x-should-retry"), "false");
   assert.deepEqual(await response.json(), body);
-  assert.deepEqual(completions(), [{ attempt: 1, code: 1, cost: { requests: 1 } }]);
+  assert.deepEqual(completions(), [
+    { attempt: 1, code: 1, description: "HTTP 429", cost: { requests: 1 } },
+  ]);
 });
 
 test("timeout is a 429 and an outage a 503", async (t) => {

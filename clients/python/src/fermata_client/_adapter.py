@@ -14,6 +14,7 @@ from ._errors import FermataError
 from ._exchange import Exchange, denial
 from ._limiter import Limiter
 from ._messages import Request, Response
+from ._outcome import describe
 
 
 class Adapter(HTTPAdapter):
@@ -46,7 +47,7 @@ class Adapter(HTTPAdapter):
             # This includes a refused connection and an unknown host.
             if isinstance(reason, urllib3.exceptions.ConnectTimeoutError):
                 exchange.refund_unsent()
-            exchange.lease.release(failed=True)
+            exchange.lease.release(describe(type(error)))
             raise
 
     def _denied(self, request: Any, error: FermataError) -> requests.Response:
@@ -93,7 +94,8 @@ def _observe(exchange: Exchange, raw: Any) -> None:
             try:
                 chunk = next(chunks, None)
                 exchange.on_chunk(chunk or b"")
-            except BaseException:
+            except BaseException as error:
+                exchange.on_body_error(error)
                 end(is_complete=False)
                 raise
             finally:

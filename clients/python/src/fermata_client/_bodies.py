@@ -43,6 +43,12 @@ class _Buffer:
         self._received += len(chunk)
         self._chunks.append(chunk)
 
+    def _fail(self, error: Exception) -> None:
+        self._error = error
+        # Closing a body can break a read that is in progress.
+        if not self._has_ended:
+            self._exchange.on_body_error(error)
+
     def _pop(self) -> bytes | None:
         if self._chunks:
             self._delivered += len(self._chunks[0])
@@ -89,7 +95,7 @@ class Body(_Buffer):
                 elif not self._has_ended:
                     self._add(chunk)
             except Exception as error:
-                self._error = error
+                self._fail(error)
                 self._end(is_complete=False)
         if self._has_ended:
             self.close()
@@ -175,7 +181,7 @@ class AsyncBody(_Buffer):
                     return self._add(chunk)
                 self._exchange.settle(is_complete=True)
             except Exception as error:
-                self._error = error
+                self._fail(error)
             await self.close()
 
     async def _read_ahead(self) -> None:

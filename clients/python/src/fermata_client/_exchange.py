@@ -1,6 +1,6 @@
 """The decisions about one limited HTTP request, for every HTTP library.
 
-Only the cost, and the delay of a refusal, reach the cluster.
+Only the cost, the delay of a refusal, and the status or type of a failure reach the cluster.
 """
 
 import math
@@ -13,6 +13,7 @@ from ._lease import Lease
 from ._limiter import Limiter
 from ._messages import PERMANENT, Request, Response
 from ._options import DURATION_MAX_S
+from ._outcome import WITHDRAWN, describe
 from ._runtime import log, now
 from ._usage import UsageReader
 
@@ -75,6 +76,8 @@ class Exchange:
         """Records a refusal, and returns whether the request should wait for another turn."""
         self._status = response.status
         refusal = self._limiter.preset.refusal(response)
+        if response.status >= 500 or refusal == PERMANENT:
+            self.lease.outcome.failed_status = response.status
         if refusal is None:
             return False
         self._is_settled = True
@@ -108,6 +111,11 @@ class Exchange:
             raise LeaseLost(f"permit {self.lease.id} is not held: {reason}")
         if self._reader and not self._is_settled:
             self._reader.feed(chunk)
+
+    def on_body_error(self, error: BaseException) -> None:
+        """Fails the permit, unless the reader was only interrupted."""
+        if not self.lease.is_released and (failure := describe(type(error))) != WITHDRAWN:
+            self.lease.outcome.fail(failure)
 
     def settle(self, is_complete: bool) -> None:
         """Replaces the estimate when a body ends. A request without a response keeps its estimate."""

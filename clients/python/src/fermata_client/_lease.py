@@ -15,6 +15,7 @@ from ._costs import Amounts, PresetCost
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._lending import Borrower, Lender, enclosing_tenant, is_refusal
 from ._options import DURATION_MAX_S, Options
+from ._outcome import WITHDRAWN, Outcome
 from ._runtime import Blocked, Caller, is_on_loop, log, loop, now, resolve, spawn, wait_until
 from ._strict import strict
 from ._watch import Report
@@ -66,13 +67,13 @@ class Lease:
         self.retry_after: float | None = None
         self.shares_backoff = True
         """Whether `retry_after` pauses the whole quota, or only this caller."""
+        self.outcome = Outcome()
         self.is_released = False
         self._estimate = estimate
         self._as_borrower = Borrower(options.borrow)
         self._as_lender: Lender | None = None
         self._hold_timer: asyncio.TimerHandle | None = None
         self._pid = os.getpid()
-        self._code = 0
         self._loss: str | None = None
         self._usable_until = math.inf
         self._renewed_at = -math.inf
@@ -109,24 +110,24 @@ class Lease:
     def _quota_key(self) -> QuotaKey:
         return self.cluster.config.quota_key(self.options.quota)
 
-    def start_release(self, failed: bool = False) -> bool:
+    def start_release(self, failure: str | None = None) -> bool:
         """Releases the permit or leaves the queue in the background. Returns whether to wait for that."""
         if self.is_inherited() or self.is_released:
             return False
-        self._code = int(failed)
+        self.outcome.fail(failure)
         loop().post(functools.partial(self._as_lender.end, self._close) if self._as_lender else self._close)
         self.is_released = True
         # The garbage collector may close a generator that holds a permit on the loop's own thread.
         return not is_on_loop()
 
-    def release(self, failed: bool = False, wait: float = RELEASE_WAIT_S) -> None:
-        if self.start_release(failed):
+    def release(self, failure: str | None = None, wait: float = RELEASE_WAIT_S) -> None:
+        if self.start_release(failure):
             caller = Blocked()
             loop().post(self._reply_once_closed, caller)
             caller.result(wait)
 
-    async def arelease(self, failed: bool = False, wait: float = RELEASE_WAIT_S) -> None:
-        if self.start_release(failed):
+    async def arelease(self, failure: str | None = None, wait: float = RELEASE_WAIT_S) -> None:
+        if self.start_release(failure):
             caller = asyncio.get_running_loop().create_future()
             loop().post(self._reply_once_closed, caller)
             await wait_until(caller, now() + wait)
@@ -144,7 +145,7 @@ class Lease:
             self.cluster.run(self._acquire())
         except BaseException as error:
             self._discard_start()
-            self.release(failed=True, wait=_withdrawal_wait(error))
+            self.release(WITHDRAWN, wait=_withdrawal_wait(error))
             raise
 
     async def aacquire(self) -> None:
@@ -152,7 +153,7 @@ class Lease:
             await self.cluster.arun(self._acquire())
         except BaseException as error:
             self._discard_start()
-            await self.arelease(failed=True, wait=_withdrawal_wait(error))
+            await self.arelease(WITHDRAWN, wait=_withdrawal_wait(error))
             raise
 
     def _discard_start(self) -> None:
@@ -243,7 +244,7 @@ class Lease:
 
     async def _requeue(self, delay: float) -> None:
         job = await self._complete(self.cluster.config.unavailable_timeout) if self._attempt else None
-        self._throttled_attempt = self._attempt
+        self._throttled_attempt, self.outcome = self._attempt, Outcome()
         self._attempt, self.retry_after, self.settled, self.actual_cost = None, None, {}, None
         if job is None or job["state"] in _FINAL_STATES:
             # The cluster is not backing off for this refusal, or may not be.
@@ -448,9 +449,8 @@ class Lease:
         cost = preset_cost.units
         if self._estimate:
             cost = await _definitions.adjusted(self.cluster, quota, preset_cost, _costs.counted)
-        is_throttled = self.retry_after is not None and self.shares_backoff
-        throttled = {"retry_after_s": self.retry_after} if is_throttled else None
-        report = present(attempt=self._attempt, code=self._code, throttled=throttled)
+        backoff = self.retry_after if self.shares_backoff else None
+        report = present(attempt=self._attempt) | self.outcome.report(backoff)
         return await self._settle(self.id, report, cost, preset_cost, patience)
 
     async def _settle(
@@ -484,7 +484,7 @@ class Lease:
         if job and job["state"] == "active":
             named = PresetCost(dict.fromkeys(["requests", *body.get("cost", {})], 0))
             cost = await _definitions.adjusted(self.cluster, body["quota"], named, _costs.refunded)
-            report = {"attempt": job["attempt"], "code": 1, "description": "withdrawn"}
+            report = {"attempt": job["attempt"], "code": 1, "description": WITHDRAWN}
             await self._settle(body["id"], report, cost, PresetCost(cost), patience)
 
     async def _post(self, job_id: str, action: str, body: Json | None, patience: float) -> Json | None:

@@ -15,6 +15,7 @@ from ._errors import FermataError, LeaseLost
 from ._lease import FencingToken, Lease
 from ._lending import GeneratorScope
 from ._options import DURATION_MAX_S, Options, seconds
+from ._outcome import WITHDRAWN, describe
 from ._runtime import log
 from ._strict import strict
 
@@ -73,7 +74,7 @@ class _Permit:
 def _release_forgotten(lease: Lease) -> None:
     if lease.loss() is None:
         log.warning("permit %s was dropped without a release", lease.id)
-    lease.start_release(failed=True)
+    lease.start_release(WITHDRAWN)
 
 
 @strict
@@ -190,6 +191,10 @@ def _finished(result: Any) -> Any:
     )
 
 
+def _failure(kind: type[BaseException] | None) -> str | None:
+    return None if kind is None or kind is GeneratorExit else describe(kind)
+
+
 class PermitRequest(_Request):
     """A context manager for one permit, or a decorator."""
 
@@ -205,7 +210,7 @@ class PermitRequest(_Request):
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self._lender.leave()
-        self._lease.release(failed=kind not in (None, GeneratorExit))
+        self._lease.release(_failure(kind))
 
 
 class AsyncPermitRequest(_Request):
@@ -223,4 +228,4 @@ class AsyncPermitRequest(_Request):
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self._lender.leave()
-        await self._lease.arelease(failed=kind not in (None, GeneratorExit))
+        await self._lease.arelease(_failure(kind))

@@ -16,6 +16,7 @@ from ._errors import FermataError
 from ._exchange import Exchange, denial
 from ._limiter import Limiter
 from ._messages import Request, Response
+from ._outcome import describe
 
 
 def _library(request: Any) -> Any:
@@ -108,7 +109,7 @@ class Transport(_Transport, httpx2.BaseTransport):
                 if response is not None:
                     response.close()
             finally:
-                exchange.lease.release(failed=True)
+                exchange.lease.release(describe(type(error)))
             raise
 
     def close(self) -> None:
@@ -145,7 +146,7 @@ class AsyncTransport(_Transport, httpx2.AsyncBaseTransport):
                 if response is not None:
                     await response.aclose()
             finally:
-                await exchange.lease.arelease(failed=True)
+                await exchange.lease.arelease(describe(type(error)))
             raise
 
     async def aclose(self) -> None:

@@ -6,6 +6,9 @@ import type { Cluster } from "./cluster";
 import { hasEnded } from "./renewal";
 import { counted, isCostError, refunded } from "./units";
 
+/** The description of a non-zero code that the cluster does not count as a failure. */
+const WITHDRAWN = "withdrawn";
+
 /** The requests that end one job. They keep trying for as long as its lease may last. */
 export class Completion {
   /** Set if the cluster rejected a part of the report. */
@@ -21,12 +24,13 @@ export class Completion {
   /** Completes the job's attempt. Returns whether the job goes on to another one. */
   async complete(
     job: JobView,
-    { outcome, cost, actualCost, throttledMs }: Report,
+    { outcome, failure, cost, actualCost, throttledMs }: Report,
   ): Promise<boolean> {
-    const code = outcome === "succeeded" ? 0 : 1;
+    const description = failure ?? (outcome === "succeeded" ? undefined : WITHDRAWN);
+    const code = description === undefined ? 0 : 1;
     const throttled = throttledMs === undefined ? undefined : { retry_after_s: throttledMs / 1000 };
     const send = async (cost?: Cost) => {
-      const body = { attempt: job.attempt, code, cost, throttled };
+      const body = { attempt: job.attempt, code, description, cost, throttled };
       return !(await this.#post(`${jobPath(this.id)}/completed`, body)).ended_at;
     };
     try {
