@@ -60,9 +60,15 @@ pub struct AuditEntry {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omitted: Vec<String>,
     /// The precise action if [`AuditAction`] has no value for it: `create_key`, `revoke_key`,
-    /// `clear_backoff`, `put_quota`, `delete_quota`, `retry_jobs` or `cancel_jobs`.
+    /// `clear_backoff`, `put_quota`, `delete_quota`, `retry_jobs`, `dismiss_jobs` or `cancel_jobs`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
+    /// The quota that it concerns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+    /// The tenant, if it concerns only one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
 }
 
 impl From<AuditRecord> for AuditEntry {
@@ -73,6 +79,8 @@ impl From<AuditRecord> for AuditEntry {
             after: None,
             omitted: Vec::new(),
             operation: None,
+            quota: None,
+            tenant: None,
         }
     }
 }

@@ -157,6 +157,9 @@ pub struct RetryRequest {
     /// The last launch number to consider, from the previous step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub through: Option<u64>,
+    /// The id of a group of `GET /v1/failures`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error_group: Option<String>,
 }
 
 impl From<&RetryRequest> for JobSearch {
@@ -168,6 +171,7 @@ impl From<&RetryRequest> for JobSearch {
             tenant: request.tenant.clone(),
             result: request.result,
             reason: request.reason,
+            error_group: request.error_group.clone(),
             since: request.since,
             until: request.until,
             ..Self::default()

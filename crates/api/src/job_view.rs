@@ -281,6 +281,15 @@ pub struct Job {
     /// Whether the request's launch joined this job instead of creating one; absent if not (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
+    /// Why it failed: the last line of its error, or else its exit code or abort reason (S127).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The same for jobs whose errors differ only in numbers and ids.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error_group: Option<String>,
+    /// Whether its failure was dismissed; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dismissed: bool,
 }
 
 impl Job {

@@ -42,6 +42,7 @@ pub mod decode;
 pub mod events;
 pub mod excerpt;
 pub mod extended;
+pub mod failures;
 pub mod flow;
 pub mod headers;
 pub mod incidents;

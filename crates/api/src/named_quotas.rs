@@ -267,12 +267,15 @@ pub struct QuotaUsage {
     /// The arrivals, starts and time to drain of its pool. Absent while that is quiet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flow: Option<Flow>,
-    /// Its worker jobs that failed in the last 24 hours and were not rerun.
+    /// Its jobs and permits that failed in the last 24 hours, and were neither rerun nor dismissed.
     #[serde(default, skip_serializing_if = "integer::is_zero")]
     pub recent_failures: u64,
     /// The memory of its tenants. Absent while they use none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant_memory: Option<TenantMemory>,
+    /// When its own backoff ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backoff_until: Option<Timestamp>,
 }
 
 /// What the tenants of a quota take of the memory budget (S121).
@@ -325,6 +328,9 @@ pub struct TenantUsage {
     pub queued: u64,
     /// One entry per rate of `per_tenant`, in the order of the definition.
     pub rates: Vec<RateUsage>,
+    /// When its own backoff ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backoff_until: Option<Timestamp>,
 }
 
 /// The body of `POST /v1/quotas/{id}/take`, which charges all rates or none (S86).

@@ -84,17 +84,30 @@ pub struct QuotaOverrideRequest {
     pub note: Option<String>,
 }
 
-/// The query of `DELETE /v1/quotas/{id}/overrides`.
+/// The query that clears a quota's overrides or backoff.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a query")]
 #[non_exhaustive]
-pub struct ClearOverridesQuery {
-    /// Clears this tenant's overrides instead of the quota's own.
+pub struct ClearQuery {
+    /// Clears this tenant's instead of the quota's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
     /// Makes a follower redirect to the leader with 307 instead of forwarding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect: Option<bool>,
+}
+
+/// The body of `POST /v1/quotas/{id}/backoff`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+#[serde(deny_unknown_fields, expecting = "an object with `for_s`")]
+pub struct QuotaBackoffRequest {
+    /// Seconds for which nothing starts. A backoff that ends later stays in effect.
+    #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::LONG_BACKOFF_S_MAX }>")]
+    pub for_s: u64,
+    /// Stops only this tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
 }
 
 /// Overrides of one quota.

@@ -76,6 +76,12 @@ pub struct BackoffView {
     /// The API key that set its end, if there was one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+    /// The quota that it concerns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+    /// The tenant, if it concerns only one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
 }
 
 impl BackoffView {
@@ -87,6 +93,8 @@ impl BackoffView {
             until,
             remaining_ms,
             key: None,
+            quota: None,
+            tenant: None,
         }
     }
 }

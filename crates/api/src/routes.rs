@@ -84,6 +84,12 @@ pub const QUOTA_CHARGE: &str = "/v1/quotas/{id}/charge";
 pub const QUOTA_OVERRIDES: &str = "/v1/quotas/{id}/overrides";
 /// `POST`: discards what some rates of a quota have counted.
 pub const QUOTA_RESET: &str = "/v1/quotas/{id}/reset";
+/// `POST`, `DELETE`: the backoff of a quota or of one of its tenants.
+pub const QUOTA_BACKOFF: &str = "/v1/quotas/{id}/backoff";
+/// `GET`: failed jobs, grouped by their error.
+pub const FAILURES: &str = "/v1/failures";
+/// `POST`: dismisses matching failures.
+pub const DISMISS: &str = "/v1/failures/dismiss";
 /// `GET`: the usage history of a pool, bucket or quota.
 pub const USAGE: &str = "/v1/usage/{id}";
 /// One override: `PUT`, `GET`, `DELETE`.

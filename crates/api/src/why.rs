@@ -155,6 +155,9 @@ pub struct GateStatus {
     /// capacity of every matching server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub oversized: bool,
+    /// The gate in words, if it belongs to a quota.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 impl GateStatus {
@@ -174,6 +177,7 @@ impl GateStatus {
             period: None,
             reserve: None,
             oversized: false,
+            name: None,
         }
     }
 }

@@ -61,6 +61,12 @@ pub struct JobSearch {
     /// Makes a follower redirect to the leader with 307 instead of forwarding.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redirect: Option<bool>,
+    /// The id of a group of `GET /v1/failures`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error_group: Option<String>,
+    /// Jobs that were dismissed, or were not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dismissed: Option<bool>,
 }
 
 impl From<JobsQuery> for JobSearch {

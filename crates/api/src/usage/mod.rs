@@ -11,6 +11,9 @@ use crate::named_quotas::RateUsage;
 use crate::query::Consistency;
 use crate::time::Timestamp;
 
+/// The most tenants that a history lists.
+pub const USAGE_TENANTS_MAX: u64 = 20_000;
+
 /// The query of `GET /v1/usage/{id}`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -38,6 +41,16 @@ pub struct UsageQuery {
     /// Makes a follower redirect to the leader with 307 instead of forwarding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect: Option<bool>,
+    /// Days follow the quota's time zone, and the range is not widened to whole days.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_days: Option<bool>,
+    /// How many tenants to list, up to 20,000; 100 by default.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "crate::integer::optional_text::<_, _, 1, USAGE_TENANTS_MAX>"
+    )]
+    pub limit: Option<u64>,
 }
 
 /// The length of a point.
@@ -50,7 +63,7 @@ pub enum UsageStep {
     /// Available for the last 35 days.
     #[default]
     Hour,
-    /// A day of UTC, available for the last 35 days.
+    /// A day, of UTC unless `local_days` is set, available for the last 35 days.
     Day,
 }
 
@@ -97,7 +110,7 @@ pub struct UsageHistory {
     pub total: UsageFigures,
     /// Every recorded period that overlaps the range, oldest first. At most 1,441.
     pub points: Vec<UsagePoint>,
-    /// With `by=tenant`: the largest tenants of the range, largest first. At most 100.
+    /// With `by=tenant`: the largest tenants of the range, largest first. At most `limit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenants: Option<Vec<TenantCounts>>,
     /// With `by=tenant`: the rest of the total, including work without a tenant. Its longest wait
@@ -106,6 +119,12 @@ pub struct UsageHistory {
     pub other: Option<UsageCounts>,
     /// The current usage of the quota's rates. Empty without a quota.
     pub rates: Vec<RateUsage>,
+    /// The zone of the quota's first calendar period.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
+    /// With `by=tenant`: the unit of the scarcest rate, by which tenants are sorted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ranked_by: Option<String>,
 }
 
 /// One period of a history.
@@ -175,7 +194,10 @@ pub struct RatePeak {
 pub struct TenantCounts {
     /// The tenant.
     pub tenant: String,
-    /// Its sums over the periods in which it was among the largest.
+    /// Its sums. Outside a quota's whole days, only periods in which it was among the largest count.
     #[serde(flatten)]
     pub counts: UsageCounts,
+    /// For the first 8 tenants, the amount of `ranked_by` in each point.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub amounts: Vec<u64>,
 }

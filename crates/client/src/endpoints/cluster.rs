@@ -1,6 +1,6 @@
 //! Cluster membership, leadership transfer and the audit log.
 
-use fermata_api::audit::AuditRecord;
+use fermata_api::audit::{AuditEntry, AuditRecord};
 use fermata_api::cluster::{
     CertificateView, ClusterStatus, ClusterView, InvariantViolations, MemberBody, NetworkView,
     SecurityWarning, TransferRequest,
@@ -29,6 +29,14 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn audit(&self, query: &PageQuery) -> Result<Page<AuditRecord>, ClientError> {
+        self.page(routes::AUDIT, query).await
+    }
+
+    /// Like [`Client::audit`], with each record's operation, quota and tenant.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn audit_entries(&self, query: &PageQuery) -> Result<Page<AuditEntry>, ClientError> {
         self.page(routes::AUDIT, query).await
     }
 

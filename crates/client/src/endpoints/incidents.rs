@@ -1,5 +1,6 @@
 //! Impact checks and bulk actions.
 
+use fermata_api::failures::{DismissProgress, DismissRequest, Failures, FailuresQuery};
 use fermata_api::incidents::{
     CancelProgress, CancelRequest, ImpactQuery, ImpactView, RetryProgress, RetryRequest,
 };
@@ -57,5 +58,26 @@ impl Client {
         request: &RetryRequest,
     ) -> Result<RetryProgress, ClientError> {
         self.post(routes::RETRY.to_owned(), request).await
+    }
+
+    /// Groups the failures that were neither rerun nor dismissed by their error.
+    ///
+    /// # Errors
+    /// Codes include `not_found` if the leader is too old for this request.
+    pub async fn failures(&self, query: &FailuresQuery) -> Result<Failures, ClientError> {
+        self.get(format!("{}{}", routes::FAILURES, query_string(query)?))
+            .await
+    }
+
+    /// Dismisses up to 1,000 matching failures. Repeat with the returned cursor until there is none.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request`, and `membership_conflict` before format 4.
+    pub async fn dismiss_failures(
+        &self,
+        request: &DismissRequest,
+    ) -> Result<DismissProgress, ClientError> {
+        let response = self.post(routes::DISMISS.to_owned(), request).await;
+        self.explain_old_nodes(4, response).await
     }
 }

@@ -1,8 +1,9 @@
 //! Overrides and resets of a quota by its name (S124, S126).
 
 use fermata_api::quota_controls::{
-    QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest, QuotaResetView,
+    QuotaBackoffRequest, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest, QuotaResetView,
 };
+use fermata_api::quotas::BackoffView;
 use fermata_api::routes;
 use http::Method;
 
@@ -46,7 +47,42 @@ impl Client {
         name: &str,
         tenant: Option<&str>,
     ) -> Result<(), ClientError> {
-        let mut target = routes::path(routes::QUOTA_OVERRIDES, name);
+        self.clear(routes::path(routes::QUOTA_OVERRIDES, name), tenant)
+            .await
+    }
+
+    /// Stops the starts of a tenant, or else of the whole quota, for at least `for_s` seconds.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request` and `unknown_pool`.
+    pub async fn back_off_quota(
+        &self,
+        name: &str,
+        tenant: Option<&str>,
+        for_s: u64,
+    ) -> Result<BackoffView, ClientError> {
+        let mut request = QuotaBackoffRequest::default();
+        (request.for_s, request.tenant) = (for_s, tenant.map(str::to_owned));
+        let response = self
+            .post(routes::path(routes::QUOTA_BACKOFF, name), &request)
+            .await;
+        self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Ends the backoff of a tenant, or else the quota's own.
+    ///
+    /// # Errors
+    /// Codes include `unknown_pool`.
+    pub async fn clear_quota_backoff(
+        &self,
+        name: &str,
+        tenant: Option<&str>,
+    ) -> Result<(), ClientError> {
+        self.clear(routes::path(routes::QUOTA_BACKOFF, name), tenant)
+            .await
+    }
+
+    async fn clear(&self, mut target: String, tenant: Option<&str>) -> Result<(), ClientError> {
         if let Some(tenant) = tenant {
             target = format!("{target}?tenant={}", routes::encode(tenant));
         }

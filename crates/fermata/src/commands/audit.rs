@@ -1,8 +1,9 @@
 //! `fermata audit`: shows the audit log.
 
-use fermata_api::audit::{AuditAction, AuditEntry, AuditRecord, FieldValues};
+use fermata_api::audit::{AuditAction, AuditEntry, FieldValues};
 
 use super::pagination::{ListArgs, show_page};
+use super::quota::overrides::subject;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
@@ -41,7 +42,7 @@ pub(crate) fn run(args: &AuditArgs, printer: Printer) -> Result<(), CommandError
     }
     let page = block_on(
         args.list
-            .fetch_unfiltered(async |query| client.audit(&query).await),
+            .fetch_unfiltered(async |query| client.audit_entries(&query).await),
     )?;
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
@@ -50,30 +51,37 @@ pub(crate) fn run(args: &AuditArgs, printer: Printer) -> Result<(), CommandError
     })
 }
 
-fn row(record: &AuditRecord) -> [Cell; 6] {
+fn target(entry: &AuditEntry) -> Option<String> {
+    let quota = entry
+        .quota
+        .as_ref()
+        .map(|quota| subject(quota, entry.tenant.as_deref()));
+    quota.or_else(|| entry.record.target.clone())
+}
+
+fn row(entry: &AuditEntry) -> [Cell; 6] {
+    let record = &entry.record;
     [
         cell(record.at),
         maybe(record.actor.as_ref()),
-        cell(action(record)),
-        maybe(record.target.as_ref()),
+        cell(action(entry)),
+        maybe(target(entry)),
         maybe(record.revision),
         maybe(record.change.as_ref()),
     ]
 }
 
-/// The API reports changes to quotas and bulk actions as changes to the settings, for the sake of released clients.
-fn action(record: &AuditRecord) -> &'static str {
-    let target = record.target.as_deref().unwrap_or_default();
-    match (record.action, target) {
-        (AuditAction::PutSettings, "jobs:retry") => "jobs rerun",
-        (AuditAction::PutSettings, "jobs:cancel") => "jobs cancelled",
-        (AuditAction::PutSettings, _) if target.starts_with("quota:") => {
-            match record.change.as_deref() {
-                Some("quota deleted") => "quota deleted",
-                _ => "quota put",
-            }
-        }
-        (action, _) => action.words(),
+/// For the sake of released clients, the API reports newer operations under older actions.
+fn action(entry: &AuditEntry) -> &'static str {
+    match (entry.operation.as_deref(), entry.record.action) {
+        (Some("retry_jobs"), _) => "jobs rerun",
+        (Some("cancel_jobs"), _) => "jobs cancelled",
+        (Some("dismiss_jobs"), _) => "failures dismissed",
+        (Some("put_quota"), _) => "quota put",
+        (Some("delete_quota"), _) => "quota deleted",
+        (Some("clear_backoff"), _) => "backoff cleared",
+        (_, AuditAction::ResetWindow) if entry.quota.is_some() => "quota reset",
+        (_, action) => action.words(),
     }
 }
 
@@ -84,8 +92,8 @@ fn with_values(entry: &AuditEntry) -> String {
         "{}  {}  {}  {}",
         record.at,
         record.actor.as_deref().unwrap_or("-"),
-        action(record),
-        record.target.as_deref().unwrap_or_default()
+        action(entry),
+        target(entry).unwrap_or_default()
     )];
     match entry.before.as_ref().or(entry.after.as_ref()) {
         Some(fields) => lines.extend(fields.keys().map(|name| {

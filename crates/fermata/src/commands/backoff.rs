@@ -9,10 +9,10 @@ use super::batch::for_each;
 use super::impact::Impact;
 use super::pagination::{ListArgs, show_page};
 use super::quota::overrides::subject;
-use crate::config::arguments::{is_quota, key, pool_or_name};
+use crate::config::arguments::{is_quota, key, name_or_id};
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
-use crate::config::scope::{pool_id, tenant_window_id};
+use crate::config::scope::ScopeKind;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::output::table::{Cell, cell, maybe, table};
@@ -41,9 +41,9 @@ enum BackoffAction {
     /// Start or extend a backoff
     Set {
         /// Quota name, or the id of a pool or rate bucket
-        #[arg(value_parser = pool_or_name)]
+        #[arg(value_parser = name_or_id)]
         id: String,
-        /// Only this tenant, of a quota with per-tenant rates
+        /// Only this tenant of the quota
         #[arg(long, value_name = "NAME", value_parser = key)]
         tenant: Option<String>,
         /// Minimum duration from now, at most 32d (1d before data format 3)
@@ -53,9 +53,9 @@ enum BackoffAction {
     /// End backoffs now
     Clear {
         /// Quota names, or ids of pools or rate buckets
-        #[arg(required = true, value_parser = pool_or_name)]
+        #[arg(required = true, value_parser = name_or_id)]
         id: Vec<String>,
-        /// Only this tenant, of a quota with per-tenant rates
+        /// Only this tenant of the quota
         #[arg(long, value_name = "NAME", value_parser = key)]
         tenant: Option<String>,
     },
@@ -68,24 +68,33 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
     block_on(async {
         match &args.action {
             BackoffAction::Set { id, tenant, for_s } => {
-                let target = Target::find(&client, id, tenant.as_deref()).await?;
-                let backoff = client.back_off(&target.id, *for_s).await?;
-                warn_if_unused(&client, &target.id, printer).await;
+                let tenant = tenant.as_deref();
+                let backoff = if is_quota(id, tenant)? {
+                    client.back_off_quota(id, tenant, *for_s).await?
+                } else {
+                    let backoff = client.back_off(id, *for_s).await?;
+                    warn_if_unused(&client, id, printer).await;
+                    backoff
+                };
                 printer.show(&backoff, |_| {
                     let (until, left) = (backoff.until, remaining(&backoff));
-                    format!("{} backs off until {until} ({left})\n", target.name)
+                    format!("{} backs off until {until} ({left})\n", name(id, tenant))
                 })
             }
             BackoffAction::Clear { id, tenant } => {
                 for_each(id, printer.format, async |id| {
-                    let target = Target::find(&client, id, tenant.as_deref()).await?;
-                    for window in target.other_ids.iter().chain([&target.id]) {
-                        let cleared = client.clear_backoff(window).await;
-                        cleared.map_err(|error| CommandError::for_item("backoff", id, error))?;
+                    let tenant = tenant.as_deref();
+                    if is_quota(id, tenant)? {
+                        client.clear_quota_backoff(id, tenant).await?;
+                    } else {
+                        client
+                            .clear_backoff(id)
+                            .await
+                            .map_err(|error| CommandError::for_item("backoff", id, error))?;
+                        warn_if_unused(&client, id, printer).await;
                     }
-                    warn_if_unused(&client, &target.id, printer).await;
                     let response = serde_json::json!({ "cleared": id });
-                    printer.show_next(&response, |_| format!("{} cleared\n", target.name))
+                    printer.show_next(&response, |_| format!("{} cleared\n", name(id, tenant)))
                 })
                 .await
             }
@@ -94,57 +103,8 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
     })
 }
 
-struct Target {
-    /// For messages.
-    name: String,
-    /// Work needs all its rates, so a backoff of this one window stops it.
-    id: String,
-    /// The other windows that may hold a backoff.
-    other_ids: Vec<String>,
-}
-
-impl Target {
-    async fn find(
-        client: &Client,
-        given: &str,
-        tenant: Option<&str>,
-    ) -> Result<Self, CommandError> {
-        if !is_quota(given, tenant)? {
-            return Ok(Self {
-                name: given.to_owned(),
-                id: given.to_owned(),
-                other_ids: Vec::new(),
-            });
-        }
-        let (name, quota) = (subject(given, tenant), client.get_quota(given).await?);
-        let Some(tenant) = tenant else {
-            let others = quota.usage.unwrap_or_default().rates.into_iter().skip(1);
-            let other_ids = others
-                .filter(|rate| rate.backoff_until.is_some())
-                .map(|rate| rate.window)
-                .collect();
-            return Ok(Self {
-                name,
-                id: pool_id(given),
-                other_ids,
-            });
-        };
-        let rates = quota.per_tenant.unwrap_or_default().rates;
-        let mut ids = rates
-            .iter()
-            .map(|rate| tenant_window_id(given, rate, tenant));
-        let id = ids.next().ok_or_else(|| CommandError::Setting {
-            name: "--tenant",
-            given: tenant.to_owned(),
-            allowed: "but the quota has no per-tenant rate; add one with `quota set --tenant-rate`"
-                .to_owned(),
-        })?;
-        Ok(Self {
-            name,
-            id,
-            other_ids: ids.collect(),
-        })
-    }
+fn name(given: &str, tenant: Option<&str>) -> String {
+    ScopeKind::of(given).map_or_else(|| subject(given, tenant), |_| given.to_owned())
 }
 
 /// Points out a mistyped id. The change has succeeded, so a failed lookup is ignored.
@@ -166,7 +126,10 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
 
 fn row(backoff: &BackoffView) -> [Cell; 4] {
     [
-        cell(&backoff.id),
+        cell(backoff.quota.as_ref().map_or_else(
+            || backoff.id.clone(),
+            |quota| subject(quota, backoff.tenant.as_deref()),
+        )),
         cell(backoff.until),
         cell(remaining(backoff)),
         maybe(backoff.key.as_ref()),

@@ -12,14 +12,14 @@ use super::batch::for_each;
 use super::impact::{Impact, unless_refused};
 use super::pagination::{ListArgs, show_page};
 use super::quota::overrides::{describe, quota_name, subject};
-use crate::config::arguments::{is_quota, key, pool_or_name};
+use crate::config::arguments::{is_quota, key, name_or_id};
 use crate::config::duration::seconds;
 use crate::config::quota_rate::overriding_rate;
 use crate::config::rate::rate;
 use crate::config::remote::RemoteArgs;
 use crate::config::time::ExpiryArgs;
 use crate::error::CommandError;
-use crate::output::printer::{Printer, Tone};
+use crate::output::printer::{Format, Printer, Tone};
 use crate::output::table::{Cell, cell, maybe, table};
 use crate::process::runtime::block_on;
 use crate::text::printable;
@@ -49,7 +49,7 @@ enum OverrideAction {
     /// Remove overrides
     Clear {
         /// Quota names, or ids of pools or rate buckets
-        #[arg(required = true, value_parser = pool_or_name)]
+        #[arg(required = true, value_parser = name_or_id)]
         id: Vec<String>,
         /// Clear this tenant's overrides instead of the quota's own
         #[arg(long, value_name = "NAME", value_parser = key)]
@@ -72,7 +72,7 @@ Examples:
 )]
 struct SetArgs {
     /// Quota name, or the id of a pool or rate bucket
-    #[arg(value_parser = pool_or_name)]
+    #[arg(value_parser = name_or_id)]
     id: String,
     /// A rate with its new count, such as 100/1m or tokens=45k/1m; may be repeated for a quota
     #[arg(long, value_name = "RATE", conflicts_with_all = ["count", "window_s"])]
@@ -250,7 +250,8 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
         .fetch_unfiltered(async |query| client.overrides(&query).await)
         .await?;
     let (mut parts, mut others) = (Vec::new(), Vec::from_iter(&page.items));
-    for name in BTreeSet::from_iter(page.items.iter().filter_map(|view| quota_name(&view.id))) {
+    let described = page.items.iter().filter(|_| printer.format == Format::Text);
+    for name in BTreeSet::from_iter(described.filter_map(|view| quota_name(&view.id))) {
         let limits = unless_refused(client.quota_overrides(&name).await)?.unwrap_or_default();
         if !limits.items.is_empty() {
             parts.push(format!(

@@ -6,7 +6,7 @@ use clap::ArgGroup;
 use fermata_api::quotas::Throttled;
 use fermata_client::Report;
 
-use crate::config::arguments::quota_or_pool;
+use crate::config::arguments::as_pool_id;
 use crate::config::cost::actual_cost;
 use crate::config::duration::milliseconds;
 use crate::error::CommandError;
@@ -40,7 +40,7 @@ pub(crate) struct ReportArgs {
     #[arg(long, value_name = "DURATION", value_parser = retry_after)]
     throttled: Option<u64>,
     /// The quota or window that was throttled [default: all of the job's]
-    #[arg(long, value_name = "ID", value_parser = quota_or_pool, requires = "throttled")]
+    #[arg(long, value_name = "ID", value_parser = as_pool_id, requires = "throttled")]
     window: Option<String>,
 }
 

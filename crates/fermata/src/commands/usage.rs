@@ -1,16 +1,18 @@
 //! `fermata usage`: the history of a quota, pool or rate bucket.
 
-use fermata_api::named_quotas::RateUsage;
+use fermata_api::named_quotas::{Quota, RateUsage};
 use fermata_api::problem::ErrorCode;
 use fermata_api::time::Timestamp;
 use fermata_api::usage::{
-    RatePeak, UsageCounts, UsageFigures, UsageGroup, UsageHistory, UsageQuery, UsageStep,
+    RatePeak, USAGE_TENANTS_MAX, UsageCounts, UsageFigures, UsageGroup, UsageHistory, UsageQuery,
+    UsageStep,
 };
 use fermata_client::{Client, ClientError};
 
+use super::impact::unless_refused;
 use crate::config::remote::RemoteArgs;
 use crate::config::scope::ScopeKind;
-use crate::config::time::{now_us, past};
+use crate::config::time::{Past, now_us};
 use crate::error::CommandError;
 use crate::output::printer::{Format, Printer, Tone, print_document};
 use crate::output::table::{Cell, cell, fields, maybe, of, table, table_of};
@@ -23,7 +25,8 @@ const PEAKS_NOTE: &str = "Peaks include estimates that were later settled lower;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The cluster keeps minutes for a day, and hours for 35 days. The range is widened to whole steps.
+The cluster keeps minutes for a day, and hours for 35 days. If a quota has a daily, weekly or monthly
+rate, midnights and days follow that rate's time zone. Otherwise midnights are local, and days are UTC.
 
 Examples:
   fermata usage openai
@@ -32,16 +35,16 @@ Examples:
 pub(crate) struct UsageArgs {
     #[command(flatten)]
     remote: RemoteArgs,
-    /// A quota or event, or an id such as cap:salesforce, event:sync or rate:github
+    /// A quota or event, or an id such as event:sync or rate:github
     name: String,
-    /// Start this long ago (12h, 30d), at a local midnight (yesterday, today, month, 2026-03-02) or at an
+    /// Start this long ago (12h, 30d), at a midnight (yesterday, today, month, 2026-03-02) or at an
     /// RFC 3339 timestamp [default: 24 hours before the end]
-    #[arg(long, value_name = "TIME", value_parser = past)]
-    since: Option<Timestamp>,
+    #[arg(long, value_name = "TIME", value_parser = Past::parse)]
+    since: Option<Past>,
     /// End at this time [default: now]
-    #[arg(long, value_name = "TIME", value_parser = past)]
-    until: Option<Timestamp>,
-    /// The length of a row; days are those of UTC [default: by the range]
+    #[arg(long, value_name = "TIME", value_parser = Past::parse)]
+    until: Option<Past>,
+    /// The length of a row [default: by the range]
     #[arg(long, value_enum)]
     step: Option<Step>,
     /// Show the totals of each tenant instead of each period
@@ -66,22 +69,38 @@ enum Group {
 
 pub(crate) fn run(args: &UsageArgs, printer: Printer) -> Result<(), CommandError> {
     let client = args.remote.client()?;
-    let query = query(args, printer);
-    let history = block_on(async { Ok(fetch(&client, &args.name, &query).await?) })?;
+    let history = block_on(async {
+        let quota = match ScopeKind::of(&args.name) {
+            None => unless_refused(client.get_quota(&args.name).await)?,
+            Some(_) => None,
+        };
+        let mut query = query(args, quota, printer);
+        match fetch(&client, &args.name, &query).await {
+            // Older nodes have neither parameter.
+            Err(error) if error.code() == Some(ErrorCode::UnknownField) => {
+                (query.local_days, query.limit) = (None, None);
+                Ok(fetch(&client, &args.name, &query).await?)
+            }
+            response => Ok(response?),
+        }
+    })?;
     if args.csv {
         return print_document(&history.to_csv().replace("\r\n", "\n"));
     }
     printer.show(&history, |printer| details(&history, printer))
 }
 
-fn query(args: &UsageArgs, printer: Printer) -> UsageQuery {
-    let end_ms = args.until.map_or(now_us() / 1_000, Timestamp::unix_ms);
-    let is_long = args
-        .since
-        .is_some_and(|it| end_ms - it.unix_ms() > HOURLY_TEXT_MS_MAX);
+fn query(args: &UsageArgs, quota: Option<Quota>, printer: Printer) -> UsageQuery {
+    let (local_days, quota) = (quota.as_ref().map(|_| true), quota.unwrap_or_default());
+    let [since, until] =
+        [&args.since, &args.until].map(|time| Some(time.as_ref()?.of_quota(&quota)));
+    let end_ms = until.map_or(now_us() / 1_000, Timestamp::unix_ms);
+    let is_long = since.is_some_and(|it| end_ms - it.unix_ms() > HOURLY_TEXT_MS_MAX);
     let lists_periods = printer.format == Format::Text && !args.csv && args.by.is_none();
     let mut query = UsageQuery::default();
-    (query.since, query.until) = (args.since, args.until);
+    (query.since, query.until) = (since, until);
+    query.local_days = local_days;
+    query.limit = args.by.map(|_| USAGE_TENANTS_MAX);
     query.by = args.by.map(|Group::Tenant| UsageGroup::Tenant);
     query.step = match args.step {
         Some(Step::Minute) => Some(UsageStep::Minute),
@@ -104,7 +123,8 @@ async fn fetch(
     match client.usage(&ScopeKind::Capacity.id(name), query).await {
         Err(error) if error.code() == Some(ErrorCode::UnknownPool) => {
             if client.get_event(name).await.is_err() {
-                return Err(error);
+                // This error has no ID in it, and suggests a similar name.
+                return Err(client.get_quota(name).await.err().unwrap_or(error));
             }
             client.usage(&ScopeKind::Event.id(name), query).await
         }
@@ -113,7 +133,10 @@ async fn fetch(
 }
 
 fn details(history: &UsageHistory, printer: Printer) -> String {
-    let pool = ("pool", Some(cell(&history.pool)));
+    let pool = match &history.quota {
+        Some(quota) => ("quota", Some(cell(quota))),
+        None => ("pool", Some(cell(&history.pool))),
+    };
     if history.points.is_empty() {
         let recorded = match history.recorded_since {
             Some(since) => format!("nothing in this range; this step is recorded since {since}"),
@@ -123,6 +146,7 @@ fn details(history: &UsageHistory, printer: Printer) -> String {
     }
     let total = &history.total;
     let range = [
+        ("time zone", history.time_zone.as_ref().map(cell)),
         ("from", Some(cell(history.since))),
         ("to", Some(cell(history.until))),
     ];
@@ -144,7 +168,7 @@ fn details(history: &UsageHistory, printer: Printer) -> String {
     }
     let budgets = Vec::from_iter(history.rates.iter().filter_map(budget_row));
     if !budgets.is_empty() {
-        let heading = ["WINDOW", "USED NOW", "RUNS OUT AT", "RESETS AT"];
+        let heading = ["BUDGET", "USED NOW", "RUNS OUT AT", "RESETS AT"];
         parts.push(table(printer, heading, &budgets));
     }
     parts.push(match history.tenants {
@@ -195,7 +219,7 @@ fn peak_row(history: &UsageHistory, peak: &RatePeak) -> [Cell; 4] {
 
 fn budget_row(rate: &RateUsage) -> Option<[Cell; 4]> {
     Some([
-        cell(&rate.window),
+        cell(&rate.unit),
         of(rate.used, Some(rate.limit)).with_suffix(&rate.unit),
         Cell::new(Tone::Bad, rate.runs_out_at?.to_string()),
         maybe(rate.resets_at),
@@ -211,7 +235,7 @@ fn tenants(history: &UsageHistory, printer: Printer) -> String {
     });
     let other = history.other.iter().map(|it| ("(other)".to_owned(), it));
     let rows = named.chain(other).map(|(name, counts)| {
-        let first = [cell(name), largest_share(counts, &history.total.counts)];
+        let first = [cell(name), share(counts, history)];
         Vec::from_iter(first.into_iter().chain(sums(history, counts)))
     });
     let mut heading = heading(history, "TENANT");
@@ -219,13 +243,15 @@ fn tenants(history: &UsageHistory, printer: Printer) -> String {
     table_of(printer, &heading, &Vec::from_iter(rows))
 }
 
-/// The largest share of the starts or of any unit, by which tenants are sorted (S104).
-fn largest_share(counts: &UsageCounts, total: &UsageCounts) -> Cell {
-    let units = counts.units.iter();
-    let units = units.filter_map(|(unit, part)| Some((*part, *total.units.get(unit)?)));
-    let pairs = units.chain([(counts.starts, total.starts)]);
-    let shares = pairs.filter_map(|(part, all)| (u128::from(part) * 100).checked_div(all.into()));
-    maybe(shares.max().map(|it| format!("{it}%")))
+/// The share of the unit by which tenants are sorted. Older nodes name none.
+fn share(counts: &UsageCounts, history: &UsageHistory) -> Cell {
+    let amount = |counts: &UsageCounts| match &history.ranked_by {
+        Some(unit) => counts.units.get(unit).copied().unwrap_or(0),
+        None => counts.starts,
+    };
+    let percent =
+        (u128::from(amount(counts)) * 100).checked_div(amount(&history.total.counts).into());
+    maybe(percent.map(|percent| format!("{percent}%")))
 }
 
 /// Omits the periods without activity or jobs.
@@ -237,7 +263,7 @@ fn periods(history: &UsageHistory, printer: Printer) -> String {
     let points = history.points.iter().filter(|it| is_busy(&it.figures));
     let rows = points.map(|point| {
         let figures = &point.figures;
-        let mut row = vec![cell(point.at)];
+        let mut row = vec![local_date(history, point.at).unwrap_or_else(|| cell(point.at))];
         row.extend(sums(history, &figures.counts));
         row.push(cell(figures.peak_queued));
         let peaks = rates().map(|rate| figures.peaks.iter().find(|it| it.rate == *rate));
@@ -248,4 +274,15 @@ fn periods(history: &UsageHistory, printer: Printer) -> String {
     heading.push("WAITING".to_owned());
     heading.extend(rates().cloned());
     table_of(printer, &heading, &Vec::from_iter(rows))
+}
+
+/// The date of a daily point in the quota's zone.
+fn local_date(history: &UsageHistory, start: Timestamp) -> Option<Cell> {
+    let zone = history
+        .time_zone
+        .as_ref()
+        .filter(|_| history.step == UsageStep::Day)?;
+    // A day begins with the hour that its midnight is in.
+    let hour_end = jiff::Timestamp::from_millisecond(start.unix_ms() + 3_599_999).ok()?;
+    Some(cell(hour_end.in_tz(zone).ok()?.date()))
 }

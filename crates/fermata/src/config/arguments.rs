@@ -66,7 +66,7 @@ pub(crate) fn pool(text: &str) -> Result<String, String> {
 }
 
 /// Parses a name, or the id of a pool or rate bucket. [`ScopeKind::of`] tells them apart.
-pub(crate) fn pool_or_name(text: &str) -> Result<String, String> {
+pub(crate) fn name_or_id(text: &str) -> Result<String, String> {
     match ScopeKind::of(text) {
         None => key(text).or_else(|_| pool(text)),
         Some(_) => pool(text),
@@ -74,8 +74,8 @@ pub(crate) fn pool_or_name(text: &str) -> Result<String, String> {
 }
 
 /// Parses the name of a quota or the id of a pool, and returns the id.
-pub(crate) fn quota_or_pool(text: &str) -> Result<String, String> {
-    pool_or_name(text).map(|text| pool_id(&text))
+pub(crate) fn as_pool_id(text: &str) -> Result<String, String> {
+    name_or_id(text).map(|text| pool_id(&text))
 }
 
 /// Returns a parser for integers in the given range.
@@ -101,7 +101,7 @@ pub(crate) fn priority(text: &str) -> Result<Priority, String> {
         .ok_or_else(|| "expected an integer from -100 to 100".to_owned())
 }
 
-/// Whether a result of [`pool_or_name`] is a name. Only a quota can be given with a tenant.
+/// Whether a result of [`name_or_id`] is a name. Only a quota can be given with a tenant.
 pub(crate) fn is_quota(target: &str, tenant: Option<&str>) -> Result<bool, CommandError> {
     match (ScopeKind::of(target), tenant) {
         (Some(_), Some(tenant)) => Err(CommandError::Setting {

@@ -1,8 +1,6 @@
 //! The prefixes of pool and window IDs (S9, S78). The CLI does not depend on the state machine, which
 //! has its own type for them.
 
-use fermata_api::named_quotas::QuotaRate;
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ScopeKind {
     Capacity,
@@ -59,13 +57,4 @@ pub(crate) fn pool_id(name_or_id: &str) -> String {
         Some(_) => name_or_id.to_owned(),
         None => ScopeKind::Capacity.id(name_or_id),
     }
-}
-
-pub(crate) fn tenant_window_id(quota: &str, rate: &QuotaRate, tenant: &str) -> String {
-    let quota = quota.replace('%', "%25").replace('/', "%2F");
-    let length = match rate.period {
-        Some(period) => period.as_str().to_owned(),
-        None => format!("{}s", rate.per_seconds.unwrap_or(0)),
-    };
-    ScopeKind::QuotaRate.id(&format!("{quota}/{}/{length}/{tenant}", rate.unit))
 }

@@ -4,6 +4,7 @@
 //! nodes'. Responses show the result in UTC.
 
 use fermata_api::bounds::DURATION_S_MAX;
+use fermata_api::named_quotas::Quota;
 use fermata_api::time::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
@@ -81,6 +82,33 @@ pub(crate) fn past(text: &str) -> Result<Timestamp, String> {
              2026-03-02, or an RFC 3339 timestamp"
                 .to_owned()
         })
+}
+
+/// A result of [`past`] that can still be moved to a quota's calendar.
+#[derive(Clone, Debug)]
+pub(crate) struct Past {
+    text: String,
+    local: Timestamp,
+}
+
+impl Past {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        Ok(Self {
+            text: text.to_owned(),
+            local: past(text)?,
+        })
+    }
+
+    /// The same midnight in the zone of the quota's first period, if it has one.
+    pub(crate) fn of_quota(&self, quota: &Quota) -> Timestamp {
+        let mut rates = quota
+            .rates
+            .iter()
+            .chain(quota.per_tenant.iter().flat_map(|limits| &limits.rates));
+        let zone = rates.find_map(|rate| TimeZone::get(rate.time_zone.as_ref()?).ok());
+        zone.and_then(|zone| midnight(&self.text, now(), &zone))
+            .unwrap_or(self.local)
+    }
 }
 
 /// The start of the named day.

@@ -134,6 +134,11 @@ impl CommandError {
             Self::InvalidInput { .. } | Self::RerunGone { .. } => self.to_string(),
             // Its title speaks of a path, but it also covers resources without a code, such as keys.
             _ if problem.code == ErrorCode::NotFound => "Not found".to_owned(),
+            _ if problem.code == ErrorCode::UnknownPool
+                && problem.field.as_deref() == Some("quota") =>
+            {
+                "Quota not found".to_owned()
+            }
             _ => problem.code.title().to_owned(),
         };
         let mut text = format!(

@@ -43,7 +43,7 @@ fn backlog_is_explained_at_a_glance() {
     let (details, tenants) = shown.split_once("\n\n").expect("two parts");
     let head = cluster.json(&["job", "why", "acme"]);
     for expected in [
-        "throttled: the next job needs 3000 tokens of cap:llm, which has 300 left",
+        "throttled: the next job needs 3000 tokens of the rate tokens/1h, which has 300 left",
         "in about ",
         head["earliest_at"].as_str().expect("a time"),
     ] {

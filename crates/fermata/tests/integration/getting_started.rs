@@ -60,6 +60,9 @@ async fn documented_commands_work() {
     let output = tutorial.run("Limit an existing command").await;
     assert_eq!(output, "report 1\nexit code 75\n");
 
+    let output = tutorial.run("Handle an incident").await;
+    assert!(output.contains(r#""value": 45000"#), "{output}");
+
     assert_eq!(tutorial.blocks.next(), None, "a block was not run");
     node.signal(Signal::INT);
     node.finish().await;

@@ -85,7 +85,7 @@ fn set_keeps_what_it_does_not_mention() {
     cluster.run_line("quota show q").assert_exit(3, "not found");
     let audit = ok(&cluster, "audit").assert_exit(0, "quota put");
     assert!(!audit.stdout.contains("settings put"), "{audit:?}");
-    ok(&cluster, "audit --values").assert_exit(0, "quota deleted  quota:q");
+    ok(&cluster, "audit --values").assert_exit(0, "quota deleted  quota q");
 }
 
 #[test]

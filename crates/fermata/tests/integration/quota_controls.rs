@@ -62,16 +62,17 @@ fn override_changes_only_the_named_limits() {
     for line in ["override list", "quota show q", "quota list"] {
         ok(&cluster, line, halved);
     }
+    ok(&cluster, "audit", "tokens/1h from 90000 to 45000");
     for (flags, code, message) in [
         (
             "q --rate 7/1h --rate tokens=7/1m",
             4,
-            "tokens/3600s, tokens/month",
+            "tokens/1h, tokens/month",
         ),
         ("q --rate 7/1h --rate 8/60m", 4, "at most once"),
         ("q --rate 7/1h --tenant a", 4, "per-tenant rates"),
         ("q --rate 7/1h,burst=2", 2, "only the count"),
-        ("q --max 7 --for 1h", 4, "or override requests/3600s too"),
+        ("q --max 7 --for 1h", 4, "or override requests/1h too"),
         ("q --rate 7/1h --for 1h", 4, "or override max too"),
         ("q --count 7", 2, "use --rate"),
         ("cap:q --rate 7/1h --tenant a", 2, "name of a quota"),
@@ -146,7 +147,7 @@ fn reset_keeps_the_month_and_predicts_the_starts() {
     let record = &cluster.json(&["audit"])["items"][0];
     assert_eq!(
         record["change"],
-        "discarded 1 of requests/3600s, 90000 of tokens/3600s, every tenant's tokens/3600s"
+        "discarded 1 of requests/1h, 90000 of tokens/1h, every tenant's tokens/1h"
     );
 
     let queued = cluster.json(&["job", "list", "--quota", "q", "--state", "queued"]);
@@ -215,4 +216,104 @@ fn rates_are_read_as_by_the_clients() {
         run(&["quota", "set", "q", "--rate", text.as_str().unwrap()]).assert_exit(2, "--rate");
     }
     run(&["quota", "set", "q", "--rate", "50m/month"]).assert_exit(2, "M for millions");
+}
+
+#[test]
+fn tenant_without_rates_waits_out_its_pause() {
+    let cluster = Cluster::start();
+    ok(&cluster, "quota set q --max 5", "");
+    ok(&cluster, "backoff set q --tenant a --for 1h", "");
+    ok(&cluster, "backoff list", "tenant a of quota q");
+    ok(
+        &cluster,
+        "job submit --quota q --executor caller --tenant a --id a",
+        "queued",
+    );
+    ok(
+        &cluster,
+        "job submit --quota q --executor caller --tenant b",
+        "starting",
+    );
+    ok(&cluster, "job why a", "backoff until");
+    ok(
+        &cluster,
+        "quota show q",
+        "throttled: the next job's tenant is paused",
+    );
+    ok(&cluster, "backoff clear q --tenant a", "");
+    ok(&cluster, "job show a", "starting");
+}
+
+#[test]
+fn status_and_usage_follow_the_scarcest_rate() {
+    let cluster = cluster();
+    ok(
+        &cluster,
+        "quota charge q --cost requests=9 --cost tokens=200 --tenant small",
+        "",
+    );
+    ok(
+        &cluster,
+        "quota charge q --cost tokens=89800 --tenant large",
+        "",
+    );
+    ok(
+        &cluster,
+        "quota show q",
+        "at_limit: the rate tokens/1h is used up",
+    );
+    ok(&cluster, "usage q --since 1h --by tenant", " 0%");
+    let usage = cluster.json(&["usage", "q", "--by", "tenant"]);
+    assert_eq!(
+        [&usage["ranked_by"], &usage["tenants"][0]["tenant"]],
+        ["tokens", "large"]
+    );
+}
+
+#[test]
+fn failures_are_grouped_rerun_and_dismissed() {
+    let cluster = cluster();
+    let fixed = cluster.path("fixed");
+    let script = format!(
+        "test -e {} && exit; echo working; echo \"no $FERMATA_JOB\" | tr . ' '; exit 1",
+        fixed.display()
+    );
+    let _worker = cluster.worker("w", &[], &script);
+    for id in ["database.1", "database.2", "input.3"] {
+        cluster
+            .run_line(&format!("job submit --quota q --id {id} --wait end"))
+            .assert_exit(1, "");
+    }
+    ok(&cluster, "job list --quota q --failed", "no input 3");
+    let groups = || cluster.json(&["job", "failures", "--quota", "q"])["groups"].clone();
+    let found = groups();
+    assert_eq!(
+        json!([found[0]["error"], found[0]["jobs"], found[1]["jobs"]]),
+        json!(["no database 2", 2, 1])
+    );
+    let [database, input] = [0, 1].map(|group| found[group]["id"].as_str().unwrap());
+    cluster.file("fixed", "");
+    ok(
+        &cluster,
+        &format!("job retry --group {database}"),
+        "2 jobs rerun",
+    );
+    ok(&cluster, "quota show q", "1 job failed");
+    ok(
+        &cluster,
+        &format!("job dismiss --group {input}"),
+        "1 failure dismissed",
+    );
+    ok(&cluster, "audit", "failures dismissed");
+    ok(&cluster, "job retry --failed", "0 jobs rerun");
+    assert_eq!(groups(), json!([]));
+    cluster
+        .run_line("job dismiss --group database")
+        .assert_exit(4, "error_group");
+
+    cluster
+        .run_line("exec --quota q -- false")
+        .assert_exit(1, "");
+    ok(&cluster, "quota show q", "failing: 1 job failed");
+    assert_eq!(groups()[0]["permits"], 1);
 }

@@ -32,11 +32,11 @@ fn quota_history_as_text_json_and_csv() {
     for row in [
         "tokens 950",
         "tokens/month 950/1000 95%",
-        "cap:llm 950/1000 tokens",
+        "tokens 950/1000 tokens",
         "Peaks include estimates",
         "TENANT SHARE STARTS",
         "=cmd() 73% 1 1 700",
-        "\"(other)\" 33% 1 1 200",
+        "\"(other)\" 21% 1 1 200",
         "(other) 33% 1 1 50",
     ] {
         assert_has_row(&text, row);
@@ -69,7 +69,7 @@ fn bare_name_may_be_an_event() {
     assert_eq!(cluster.json(&["usage", "sync"])["pool"], "event:sync");
     let unknown = cluster.run_line("usage typo");
     assert!(
-        unknown.stderr.contains("\"cap:typo\" has no usage history"),
+        unknown.stderr.contains("quota \"typo\" not found"),
         "{unknown:?}"
     );
 }

@@ -6,6 +6,10 @@
 //! One entry evaluates at most [`MOVES_PER_ENTRY_MAX`](crate::MOVES_PER_ENTRY_MAX) heads and due
 //! jobs. If work remains, [`Pool::next_deadline`] asks for another entry immediately.
 
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::collections::violations::{self, Required};
 use crate::engine::Pool;
 use crate::engine::context::{ApplyContext, PendingOutcome};
@@ -16,9 +20,6 @@ use crate::model::legacy::commands::{legacy_command, upgrade};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
 use crate::schema::tables::Tables;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 impl Pool {
     /// Enables or disables [`Applied::checks`]. The setting is not replicated, and costs nothing
@@ -167,6 +168,7 @@ impl Pool {
                 self.attempt_missing(job, *attempt, from, context)
             }
             Command::UseQuota(request) => self.use_quota_scoped(request, attributes, context),
+            Command::Dismiss(job) => self.dismiss(*job),
             Command::CallerSeen { job } => self.caller_seen(job),
             Command::LeaseExpired { job } => self.lease_expired(job, context),
             Command::StartActionFailed {
@@ -213,7 +215,7 @@ impl Pool {
                 quota,
                 if_revision,
                 calendars,
-            } => self.put_quota(quota, *if_revision, calendars),
+            } => self.put_quota(quota, *if_revision, calendars, attributes),
             Command::DeleteQuota { quota, if_revision } => self.delete_quota(quota, *if_revision),
             Command::SetCalendar(calendar) => self.set_calendar(calendar),
             Command::PutSettings {
@@ -268,6 +270,7 @@ impl Pool {
             }
             Command::Launch(_)
             | Command::UseQuota(_)
+            | Command::Dismiss(_)
             | Command::AuditBulk(_)
             | Command::OverrideQuota(_)
             | Command::PutOverride { .. }

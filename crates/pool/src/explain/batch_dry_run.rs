@@ -9,6 +9,13 @@
 //! buckets. After a launch that uses `random`, servers are not named and their capacity is an
 //! estimate.
 
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+
 use crate::collections::ranked::Ranked;
 use crate::engine::Pool;
 use crate::engine::jobs::resolve::{PendingSpecs, ResolvedLaunch};
@@ -31,12 +38,6 @@ use crate::model::time::{Calendar, Instant, Stamp};
 use crate::parts::gates::Applicant;
 use crate::parts::jobs::Timer;
 use crate::schema::rows::Row;
-use alloc::borrow::Cow;
-use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::fmt;
 
 /// Maximum number of jobs and servers to copy. Copying blocks the state machine.
 pub const ROWS_MAX: usize = 20_000;
@@ -273,6 +274,9 @@ impl Pool {
         touched
             .buckets
             .extend(self.gates().needs_of(job).filter_map(|need| need.scope));
+        touched
+            .buckets
+            .extend(self.gates().tenant_backoff(job, self.now()));
         let quota = job.quota.as_ref().map(|stored| stored.quota.name.clone());
         touched.tenants.extend(quota.zip(job.queue.tenant.clone()));
     }

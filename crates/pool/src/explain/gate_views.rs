@@ -1,5 +1,9 @@
 //! Describes each gate of a job: slot holders, window counts and server capacity.
 
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::explain::forecast::Forecast;
 use crate::explain::prediction::Subject;
@@ -13,9 +17,6 @@ use crate::model::rate::{RateOverride, saturate};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::parts::gates::{Applicant, Need};
-use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 
 /// Bounds the scan for servers to list. A server counts once per matching target.
 const SCANNED_SERVERS_MAX: usize = 4 * SHOWN_MAX;
@@ -48,7 +49,17 @@ impl Pool {
             view.is_open &= need.scope.is_some() || need.units(RateOverride::default()).is_some();
             view
         };
-        let mut gates = Vec::from_iter(self.gates().tenant_needs_of(&subject.job).map(of_quota));
+        let backoff = self
+            .gates()
+            .tenant_backoff(&subject.job, subject.at)
+            .and_then(|scope| {
+                Some(over_time(
+                    Gate::Rate(scope),
+                    self.rate_of(self.scope_name(scope)?, None, 0, subject.at),
+                ))
+            });
+        let mut gates = Vec::from_iter(backoff);
+        gates.extend(self.gates().tenant_needs_of(&subject.job).map(of_quota));
         let amount = quota.map_or(rules.amount, |quota| quota.max.map_or(0, saturate));
         gates.push(over_time(Gate::Slot, self.slot_of(*pool, amount)));
         let own = Gate::Rate(*pool);

@@ -3,6 +3,8 @@
 //! The interval after an override expires comes from a copy of the window without the override. On a
 //! sliding window, that costs a scan of the starts that still count, at most the rate.
 
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::explain::forecast::{Forecast, OpenIntervals};
 use crate::model::command::Executor;
@@ -16,7 +18,6 @@ use crate::model::window::Opening;
 use crate::model::window::history::History;
 use crate::model::window::meter::{Charge, Meter};
 use crate::parts::gates::Applicant;
-use alloc::vec::Vec;
 
 impl Pool {
     /// Forecasts a job's gates from `at`, assuming that `starts` jobs in its pool start first.
@@ -48,6 +49,7 @@ impl Pool {
         let server = (applicant.interned.spec.executor == Executor::Server).then_some(Gate::Server);
         let gates = [Gate::TenantSlot]
             .into_iter()
+            .chain(self.gates().tenant_backoff(applicant, at).map(Gate::Rate))
             .chain(of_tenant)
             .chain([Gate::Slot]);
         let gates = gates.chain(rates.map(Gate::Rate)).chain(server);

@@ -3,10 +3,18 @@
 //! Stored structs cannot gain fields, so a new field is a new [`Attribute`]. A command carries its
 //! attributes in [`Command::With`], and the job or definition that it creates keeps them.
 
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::mem::discriminant;
+
+use serde::{Deserialize, Serialize};
+
 use crate::model::command::Command;
 use crate::model::format::{
-    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, NAMED_QUOTAS, SEPARATE_SENDERS,
-    SHARED_CLUSTERS, WORKER_CHURN,
+    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, NAMED_QUOTAS, QUOTA_CONTROLS,
+    SEPARATE_SENDERS, SHARED_CLUSTERS, WORKER_CHURN,
 };
 use crate::model::job::JobNumber;
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
@@ -15,12 +23,6 @@ use crate::model::rerun::JobLink;
 use crate::model::restrictions::Restrictions;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::mem::discriminant;
-use serde::{Deserialize, Serialize};
 
 /// An optional field. Stored by position: only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +74,10 @@ pub enum Attribute {
     Lease(u32),
     /// A cancellation ends an active job without waiting for its executor (S117).
     Force,
+    /// An operator has dealt with a failure. Only stored jobs have it (S127).
+    Dismissed,
+    /// When the current period began, for each of a stored quota's periods (S129).
+    PeriodStarts(Vec<Instant>),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -94,13 +100,14 @@ enum Target {
     Backoff,
     NewKey,
     Cancel,
+    Quota,
 }
 
 impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
         use Target::{
-            Backoff, Cancel, Completion, Event, Launch, NewKey, Override, QuotaUse, Server,
+            Backoff, Cancel, Completion, Event, Launch, NewKey, Override, Quota, QuotaUse, Server,
         };
         match self {
             Self::Key(_) => (
@@ -129,6 +136,8 @@ impl Attribute {
             Self::QueueDeadline(_) => ("queue deadline", NAMED_QUOTAS, &[]),
             Self::Borrows(_) => ("borrows", BORROWED_SLOTS, &[Launch]),
             Self::Lease(_) => ("lease of a take", ABANDONED_WORK, &[QuotaUse]),
+            Self::Dismissed => ("dismissed", QUOTA_CONTROLS, &[]),
+            Self::PeriodStarts(_) => ("period starts", QUOTA_CONTROLS, &[Quota]),
             Self::Force => ("force", ABANDONED_WORK, &[Cancel]),
         }
     }
@@ -189,6 +198,7 @@ pub(crate) fn check_attributes(
         Command::UseQuota(_) => Some(Target::QuotaUse),
         Command::BackOff { .. } => Some(Target::Backoff),
         Command::CreateKey(_) => Some(Target::NewKey),
+        Command::PutQuota { .. } => Some(Target::Quota),
         Command::Cancel { .. } => Some(Target::Cancel),
         _ => None,
     };

@@ -1,13 +1,15 @@
 //! Stored audit records (S53).
 
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
 use crate::model::access::Role;
 use crate::model::definitions::{Algo, EventKind, Node, ResolveLimits, StartAction};
 use crate::model::limits::Limit;
 use crate::model::named_quota::QuotaRate;
 use crate::model::time::Instant;
-use alloc::boxed::Box;
-use alloc::vec::Vec;
-use serde::{Deserialize, Serialize};
 
 /// Maximum number of admins' records, and of other keys' records. The oldest are dropped first.
 pub const AUDIT_RECORDS_MAX: usize = 10_000;
@@ -67,6 +69,7 @@ pub enum Action {
     DeleteQuota,
     RetryJobs,
     CancelJobs,
+    DismissJobs,
 }
 
 /// The before and after values of the [`AuditRecord`] with the same number. Since format 2.

@@ -6,10 +6,17 @@
 //! Commands are untrusted. The HTTP server validates them to fail early, and the state machine
 //! validates them again, because only then is the state known.
 
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
 use crate::model::access::ApiKey;
 use crate::model::attribute::Attribute;
 use crate::model::calendar::ZoneCalendar;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
+use crate::model::job::JobNumber;
 use crate::model::limits::Limit;
 use crate::model::named_quota::{Quota, QuotaUse};
 use crate::model::quota::{LaunchOptions, Report, Take};
@@ -17,10 +24,6 @@ use crate::model::quota_controls::{QuotaOverride, QuotaReset};
 use crate::model::rerun::BulkStep;
 use crate::model::time::{Instant, Stamp};
 use crate::model::trace::TraceContext;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use serde::{Deserialize, Serialize};
 
 /// The term of the leader that proposed an entry (S39).
 #[derive(
@@ -344,6 +347,8 @@ pub enum Command {
     OverrideQuota(Box<QuotaOverride>),
     /// Discards what some rates of a quota have counted (S126). Since format 4.
     ResetQuota(Box<QuotaReset>),
+    /// Takes a failed job out of the recent failures (S127). Since format 4.
+    Dismiss(JobNumber),
 }
 
 /// A change of membership or leadership.

@@ -3,11 +3,12 @@
 //! Ids appear in URL paths and are typed by hand, so their alphabet is small. Keys name external
 //! resources, so they allow any text without control characters. Both are compared byte for byte.
 
-use crate::model::limits::InvalidField;
-use crate::model::scope_id::is_key;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
+
+use crate::model::limits::InvalidField;
+use crate::model::scope_id::is_key;
 
 pub use crate::model::scope_id::{KEY_BYTES_MAX, QuotaWindow, ScopeId, is_unit};
 
@@ -78,7 +79,9 @@ pub fn check_scope_name(field: &str, name: &str) -> Result<(), InvalidField> {
         ScopeId::Capacity(key) | ScopeId::Rate(key) => is_key(key),
         ScopeId::Event(id) | ScopeId::Job(id) => is_id(id),
         ScopeId::Node { node, job } => is_id(node) && is_id(job),
-        ScopeId::QuotaRate(_) => scope.quota_window().is_some(),
+        ScopeId::QuotaRate(_) => scope
+            .quota_window()
+            .is_some_and(|window| !window.is_whole_tenant()),
     });
     if good {
         return Ok(());
@@ -89,6 +92,21 @@ pub fn check_scope_name(field: &str, name: &str) -> Result<(), InvalidField> {
         "cap:KEY, event:ID, node:NODE@JOB, job:ID or rate:KEY"
     };
     Err(InvalidField::new(field, quoted(name), allowed))
+}
+
+/// Like [`check_scope_name`], and also accepts a whole tenant.
+///
+/// # Errors
+/// Reports `id` as invalid otherwise.
+pub fn check_backoff_scope(name: &str) -> Result<(), InvalidField> {
+    if is_whole_tenant(name) {
+        return Ok(());
+    }
+    check_scope_name("id", name)
+}
+
+pub(crate) fn is_whole_tenant(scope: &str) -> bool {
+    QuotaWindow::parse(scope).is_some_and(|window| window.is_whole_tenant())
 }
 
 /// Quotes, escapes and truncates text for an error message.

@@ -6,6 +6,7 @@ pub mod audit;
 pub(crate) mod calendar;
 pub(crate) mod command;
 pub(crate) mod definitions;
+pub(crate) mod failure;
 pub mod format;
 pub mod id;
 pub(crate) mod interned_spec;

@@ -2,8 +2,18 @@
 //!
 //! These types are stored since format 3.
 
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
 use crate::collections::digest::hash_of;
 use crate::model::calendar::Period;
+use crate::model::format::Features;
 use crate::model::id::{QuotaWindow, ScopeId, check_id, check_key, check_unit};
 use crate::model::job::ScopeNumber;
 use crate::model::limits::{
@@ -12,13 +22,6 @@ use crate::model::limits::{
 use crate::model::quota::{Cost, LaunchOptions, check_tenant_and_costs};
 use crate::model::rate::{Rate, saturate};
 use crate::model::validation::check_priority;
-use alloc::borrow::Cow;
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use serde::{Deserialize, Serialize};
 
 /// Maximum number of quotas.
 pub const QUOTAS_MAX: usize = 100_000;
@@ -151,6 +154,18 @@ impl Quota {
         self.all_rates().filter_map(QuotaRate::period)
     }
 
+    /// The zone of its first period, which its days of usage follow.
+    #[must_use]
+    pub fn time_zone(&self) -> Option<&str> {
+        self.periods().next().map(|(zone, _)| zone)
+    }
+
+    /// Its periods, and from format 4 the days of its usage (S130).
+    pub fn calendars(&self, features: Features) -> impl Iterator<Item = (&str, Period)> {
+        let zone = self.time_zone().filter(|_| features.keeps_daily_totals());
+        self.periods().chain(zone.map(|zone| (zone, Period::Day)))
+    }
+
     /// The window ID of one of the quota's rates, or of that rate for a tenant.
     #[must_use]
     pub fn window_id(&self, rate: &QuotaRate, tenant: Option<&str>) -> String {
@@ -264,10 +279,17 @@ impl QuotaRate {
         self.unit == other.unit && length(self) == length(other)
     }
 
-    /// Its unit and length, such as `tokens/60s` or `tokens/month`.
+    /// Its unit and length, as people type them, such as `tokens/1m` or `tokens/month`.
     #[must_use]
     pub fn name(&self) -> String {
-        format!("{}/{}", self.unit, self.length_text())
+        let Length::Seconds { per_seconds, .. } = self.length else {
+            return format!("{}/{}", self.unit, self.length_text());
+        };
+        let mut units = [("d", 86_400), ("h", 3_600), ("m", 60)].into_iter();
+        let (suffix, unit_s) = units
+            .find(|(_, unit_s)| per_seconds.is_multiple_of(*unit_s))
+            .unwrap_or(("s", 1));
+        format!("{}/{}{suffix}", self.unit, per_seconds / unit_s)
     }
 
     fn length_text(&self) -> Cow<'static, str> {

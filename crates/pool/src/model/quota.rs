@@ -2,13 +2,15 @@
 //!
 //! These types are stored since format 2.
 
-use crate::model::id::{check_key, check_scope_name, is_unit};
-use crate::model::limits::{COUNT_MAX, InvalidField, RateLimit, validate_rate, within};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
 use serde::{Deserialize, Serialize};
+
+use crate::model::id::{check_backoff_scope, check_key, check_scope_name, is_unit};
+use crate::model::limits::{COUNT_MAX, InvalidField, RateLimit, validate_rate, within};
 
 pub use crate::model::rate::Rate;
 
@@ -180,7 +182,7 @@ impl Take {
 /// # Errors
 /// Returns the first invalid field.
 pub fn check_backoff(scope: &str, for_s: u64) -> Result<(), InvalidField> {
-    check_scope_name("id", scope)?;
+    check_backoff_scope(scope)?;
     within("for_s", for_s, 1, LONG_BACKOFF_S_MAX)
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct RateOverride {
     /// Whether the count may exceed the format 1 bound of sliding windows (S68).
     is_large: bool,
     /// A quota's override from format 4 keeps a small burst small, and admits larger costs (S125).
-    pub(crate) is_quotas: bool,
+    pub(crate) belongs_to_quota: bool,
 }
 
 /// Narrows a number to 32 bits, saturating.
@@ -43,12 +43,15 @@ impl RateOverride {
             count: large_count.or(sizes.count.map(u64::from)),
             window_s: sizes.window_s,
             is_large: large_count.is_some(),
-            is_quotas: false,
+            belongs_to_quota: false,
         })
     }
 
-    pub(crate) fn of_quota(self, is_quotas: bool) -> RateOverride {
-        RateOverride { is_quotas, ..self }
+    pub(crate) fn of_quota(self, belongs_to_quota: bool) -> RateOverride {
+        RateOverride {
+            belongs_to_quota,
+            ..self
+        }
     }
 
     pub(crate) fn changes_length_of(self, rate: &Rate) -> bool {
@@ -98,7 +101,7 @@ impl Rate {
     /// aligned to UTC.
     pub(crate) fn under(mut self, sizes: RateOverride) -> Rate {
         if let Some(count) = sizes.count {
-            self.burst = if sizes.is_quotas {
+            self.burst = if sizes.belongs_to_quota {
                 self.burst_for(count)
             } else {
                 count

@@ -1,9 +1,11 @@
 //! Links between jobs and their reruns, and the audit records of bulk actions (S100).
 
-use crate::model::job::JobNumber;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+
 use serde::{Deserialize, Serialize};
+
+use crate::model::job::JobNumber;
 
 /// Refers to a job that may have been evicted. Stored since format 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +33,8 @@ pub enum BulkKind {
     Retry,
     /// Cancels it.
     Cancel,
+    /// Dismisses it. Since format 4.
+    Dismiss,
 }
 
 /// One step of a bulk action, for the audit log. Stored since format 3.

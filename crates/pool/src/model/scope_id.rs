@@ -43,6 +43,9 @@ pub struct QuotaWindow<'a> {
     pub tenant: Option<&'a str>,
 }
 
+/// The unit and length in the ID of a whole tenant.
+const ANY: &str = "*";
+
 /// Maximum length of a key, in bytes.
 pub const KEY_BYTES_MAX: usize = 128;
 
@@ -147,8 +150,9 @@ impl<'a> ScopeId<'a> {
             Cow::Borrowed(quota)
         };
         let tenant = parts.next();
-        let is_valid =
-            is_key(&quota) && is_unit(unit) && is_length(length) && tenant.is_none_or(is_key);
+        let names_rates = (is_unit(unit) && is_length(length))
+            || ([unit, length] == [ANY; 2] && tenant.is_some());
+        let is_valid = is_key(&quota) && names_rates && tenant.is_none_or(is_key);
         is_valid.then_some(QuotaWindow {
             quota,
             unit,
@@ -179,6 +183,24 @@ impl<'a> QuotaWindow<'a> {
             return ["quota:", &escaped, "/"].concat();
         }
         ["quota:", quota, "/"].concat()
+    }
+
+    /// The ID under which a tenant backs off, whatever rates it has (S128).
+    #[must_use]
+    pub fn whole_tenant(quota: &str, tenant: &str) -> String {
+        QuotaWindow {
+            quota: quota.into(),
+            unit: ANY,
+            length: ANY,
+            tenant: Some(tenant),
+        }
+        .name()
+    }
+
+    /// Whether this names a whole tenant instead of a rate.
+    #[must_use]
+    pub fn is_whole_tenant(&self) -> bool {
+        self.unit == ANY
     }
 
     pub(crate) fn name(&self) -> String {

@@ -2,14 +2,16 @@
 //!
 //! These types are stored since format 3, and every constant is part of that format.
 
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
 use crate::model::calendar::Period;
 use crate::model::id::ScopeId;
 use crate::model::named_quota::QuotaRate;
 use crate::model::time::{Instant, SECOND_US};
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use serde::{Deserialize, Serialize};
 
 /// Maximum nominal size of all closed points.
 pub const POINT_BYTES_MAX: u64 = 128 << 20;
@@ -443,4 +445,14 @@ impl Series {
         let is_latest = step.start_of(at) == step.start_of(self.minute);
         self.open[step as usize].as_ref().filter(|_| is_latest)
     }
+}
+
+/// A day in a quota's time zone, from the hour in which a tenant first used it. Since format 4.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsageDay {
+    pub(crate) quota: Box<str>,
+    pub(crate) start: Instant,
+    pub(crate) end: Instant,
+    /// The number of its totals. 0 once it is dropped, when they only await their removal.
+    pub(crate) tenants: u32,
 }

@@ -18,6 +18,7 @@ mod tenants;
 mod usage;
 mod windows;
 
+pub use crate::model::failure::JobError;
 pub use crate::model::retention::{FAILED_RETENTION_S_DEFAULT, JobResult, RECENT_FAILURES_S};
 pub use crate::model::stats::Stats;
 pub use definitions::Stored;
@@ -27,6 +28,6 @@ pub use quotas::{QuotaUsage, QuotaUsers, RateUsage};
 pub use rates::{JobRate, WindowUsage};
 pub use scopes::ScopeView;
 pub use selection::JobSelector;
-pub use series::{Figures, Resolution, TenantFilter, UsageHistory};
+pub use series::{Figures, HistoryOptions, Resolution, TenantFilter, UsageHistory};
 pub use tenants::TenantView;
 pub use usage::UsageCursor;

@@ -1,5 +1,9 @@
 //! Views of quotas and their usage.
 
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::definitions::Override;
 use crate::model::id::QuotaWindow;
@@ -10,9 +14,6 @@ use crate::model::time::Instant;
 use crate::query::definitions::Stored;
 use crate::query::jobs::JobView;
 use crate::schema::header::StoredQuota;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// What a quota, or one of its tenants, uses now.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,23 +82,21 @@ impl Pool {
     pub fn quota_usage(&self, name: &str, tenant: Option<&str>, at: Instant) -> Option<QuotaUsage> {
         let (pool, stored) = self.definitions.quota_named(name).ok()?;
         let (quota, at) = (&stored.quota, at.max(self.now()));
-        let (running, queued, rates) = match tenant.map(Arc::from) {
+        let (running, queued) = match tenant.map(Arc::from) {
             Some(it) => (
                 self.jobs.states().slots_of(pool, &it),
                 self.waiters.waiting_of(pool, &it),
-                &quota.per_tenant.rates,
             ),
             None => (
                 self.windows.scope(pool)?.running.into(),
                 self.waiters.waiting_in(pool) as u64,
-                &quota.rates,
             ),
         };
         let usage = |rate| self.rate_usage(pool, rate, quota.window_id(rate, tenant), at);
         Some(QuotaUsage {
             running,
             queued,
-            rates: rates.iter().map(usage).collect(),
+            rates: quota.rates_of(tenant).iter().map(usage).collect(),
         })
     }
 
@@ -153,8 +152,15 @@ impl Pool {
                 .tenants_with_window(&quota.name, rate, after)
                 .next()
         });
+        let prefix = QuotaWindow::whole_tenant(&quota.name, "");
+        let next_scope = self
+            .windows
+            .names_after(&QuotaWindow::whole_tenant(&quota.name, after))
+            .next();
+        let backing_off = next_scope.and_then(|(id, _)| id.strip_prefix(&prefix));
         waiting
             .chain(running)
+            .chain(backing_off.map(Arc::from))
             .chain(
                 self.windows
                     .tenant_after(&quota.name, after)

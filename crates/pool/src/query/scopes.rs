@@ -1,5 +1,8 @@
 //! One view of both pools and buckets, for monitoring. No view reads more than a queue's head.
 
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::id::ScopeId;
 use crate::model::interned_spec::pool_name_of;
@@ -9,10 +12,7 @@ use crate::model::rate::saturate;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::query::jobs::JobView;
-use crate::query::pools::PoolView;
-use crate::query::pools::WindowView;
-use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
+use crate::query::pools::{PoolView, WindowView};
 
 /// The job specs of a pool that are read to find its events.
 const SPECS_MAX: usize = 256;
@@ -80,7 +80,7 @@ impl Pool {
     pub fn scope_views(&self, after: &str, at: Instant) -> impl Iterator<Item = ScopeView<'_>> {
         self.window_ids(after).map(move |id| {
             self.scope_view(&id, at)
-                .unwrap_or_else(|| ScopeView::of_bucket(self.windows.lend_name(&id), None))
+                .unwrap_or_else(|| ScopeView::of_bucket(self.windows.intern_window_id(&id), None))
         })
     }
 

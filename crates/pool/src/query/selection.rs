@@ -1,7 +1,11 @@
 //! Pages of filtered jobs, and the counts of recent failures (S99).
 
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
-use crate::model::attribute::find_attribute;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::failure::JobError;
 use crate::model::id::ScopeId;
 use crate::model::job::{JobNumber, State};
 use crate::model::outcome::Reason;
@@ -12,10 +16,8 @@ use crate::parts::jobs::{
     reason_bit,
 };
 use crate::query::jobs::{JobView, JobsPage, StateKind};
-use alloc::boxed::Box;
-use alloc::vec::Vec;
 
-/// Selects the jobs that match all given fields. All are indexed, except the server and which
+/// Selects the jobs that match all given fields. All are indexed, except the server, error, dismissal and which
 /// unfinished state a job is in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -44,6 +46,12 @@ pub struct JobSelector {
     pub since: Option<Instant>,
     /// That time must be before this one.
     pub until: Option<Instant>,
+    /// The [group](JobError::group) of its error.
+    pub error_group: Option<u32>,
+    /// Whether it was dismissed.
+    pub dismissed: Option<bool>,
+    /// Selects only failures that count in their pool's status, however old.
+    pub is_open_failure: bool,
 }
 
 impl JobSelector {
@@ -234,9 +242,20 @@ impl Pool {
             && (selector.owner.is_none()
                 || asked(&selector.owner, self.jobs.job_owner(view.number)))
             && (selector.pool.is_none() || asked(&selector.pool, self.pool_name(view).as_deref()))
+            && (!selector.is_open_failure || self.jobs.is_open_failure(view.number, view.job))
+            && selector.dismissed.is_none_or(|wanted| {
+                wanted
+                    == self
+                        .jobs
+                        .attributes(view.number)
+                        .contains(&Attribute::Dismissed)
+            })
+            && selector.error_group.is_none_or(|group| {
+                JobError::of(view.job).is_some_and(|error| error.group == group)
+            })
     }
 
-    /// How many of a shared pool's worker jobs failed in the day before `at`, and were not rerun.
+    /// How many of a shared pool's jobs failed in the day before `at`, and were neither rerun nor dismissed.
     #[must_use]
     pub fn recent_failures(&self, pool: &str, at: Instant) -> u64 {
         let failures = self.jobs.open_failures().pools.get(pool);

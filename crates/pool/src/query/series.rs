@@ -1,23 +1,25 @@
 //! Reads the usage history, and projects when a calendar rate runs out (S102–S104).
 
-use crate::engine::Pool;
-use crate::model::calendar::Period;
-use crate::model::named_quota::pool_of;
-use crate::model::series::{
-    Counts, Peaks, Point, PointKey, Series, SeriesNumber, Step, Totals, round_down,
-};
-use crate::model::time::{Instant, SECOND_US};
-use crate::parts::usage::Usage;
-use crate::query::quotas::RateUsage;
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::ops::Range;
 
-/// Maximum number of tenants in a [`UsageHistory`].
+use crate::engine::Pool;
+use crate::model::calendar::Period;
+use crate::model::named_quota::{UNIT_DEFAULT, pool_of};
+use crate::model::series::{Counts, Peaks, Step, Totals, UNIT_UNNAMED, round_down};
+use crate::model::time::{Instant, SECOND_US};
+use crate::parts::usage::Reader;
+use crate::query::quotas::RateUsage;
+
+/// The default number of tenants in a [`UsageHistory`].
 const TENANTS_LISTED_MAX: usize = 100;
 
+/// How many tenants have [`UsageHistory::amounts`].
+const TENANTS_CHARTED_MAX: usize = 8;
 /// The shortest time over which a pace is measured, so that one early start is not a trend.
 const PACE_US_MIN: i64 = 3_600 * SECOND_US;
 
@@ -79,43 +81,25 @@ pub struct UsageHistory {
     pub tenants: Vec<(Arc<str>, Counts)>,
     /// The part of the total that `tenants` leaves.
     pub other: Counts,
+    /// The end of the last point.
+    pub until: Instant,
+    /// The unit of the scarcest rate, by which the tenants are sorted.
+    pub ranked_by: Option<Box<str>>,
+    /// For the first tenants, their amount of that unit in each point.
+    pub amounts: Vec<Vec<u64>>,
 }
 
-/// One series at one step.
-struct Reader<'a> {
-    usage: &'a Usage,
-    number: SeriesNumber,
-    series: &'a Series,
-    step: Step,
+/// The options of [`Pool::usage_history_with`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HistoryOptions {
+    /// When the days of the range begin. With them, the range is not widened to whole days.
+    pub midnights: Vec<Instant>,
+    /// How many tenants to list.
+    pub tenants_max: Option<usize>,
 }
 
-impl<'a> Reader<'a> {
-    fn recorded_since(&self, now: Instant) -> Instant {
-        self.series.since[self.step as usize].max(self.step.horizon(now))
-    }
-
-    /// The starts of the periods that overlap a range.
-    fn periods(&self, range: Range<Instant>) -> impl DoubleEndedIterator<Item = Instant> + use<> {
-        let (first, seconds) = (self.step.start_of(range.start), self.step.seconds());
-        let length_us = range.end.since_us(first).cast_unsigned();
-        let count = length_us.div_ceil(seconds * SECOND_US.cast_unsigned());
-        (0..count).map(move |position| first.plus_s(position * seconds))
-    }
-
-    fn point(&self, at: Instant) -> Option<&'a Point> {
-        let closed = |is_quota| {
-            let key = PointKey {
-                step: self.step,
-                is_quota,
-                at,
-                series: self.number,
-            };
-            self.usage.closed_point(&key)
-        };
-        let open = self.series.open_at(self.step, at).map(|it| &it.point);
-        open.or_else(|| closed(true)).or_else(|| closed(false))
-    }
-
+impl Reader<'_> {
     /// The figures of each period, newest first. A quiet one has the levels that the next point
     /// found.
     fn figures(&self, range: Range<Instant>) -> impl Iterator<Item = (Instant, Figures)> {
@@ -133,61 +117,101 @@ impl<'a> Reader<'a> {
             (at, Figures { counts, peaks })
         })
     }
+}
 
-    fn largest_tenants(
-        &self,
-        range: Range<Instant>,
-        total: &Counts,
-        is_listed: TenantFilter<'_>,
-    ) -> Vec<(Arc<str>, Counts)> {
-        let mut sums: BTreeMap<&Arc<str>, Counts> = BTreeMap::new();
-        for at in self.periods(range) {
-            if self.series.open_at(self.step, at).is_some() {
-                for (name, tracked) in self.usage.tracked_tenants(self.number, self.step) {
-                    sums.entry(name).or_default().merge(&tracked.counts);
-                }
-            }
-            for (name, counts) in self.point(at).iter().flat_map(|it| &it.tenants) {
-                sums.entry(name).or_default().merge(counts);
-            }
-        }
-        let mut sums = Vec::from_iter(sums.into_iter().filter(|(name, _)| is_listed(name)));
-        sums.sort_by_cached_key(|(_, counts)| Reverse(counts.size_within(total)));
-        let largest = sums.into_iter().take(TENANTS_LISTED_MAX);
-        largest.map(|(name, it)| (Arc::clone(name), it)).collect()
+impl UsageHistory {
+    fn rank(&mut self, sums: BTreeMap<&Arc<str>, Counts>, tenants_max: usize) {
+        let (mut sums, unit) = (
+            Vec::from_iter(sums),
+            self.ranked_by.as_deref().unwrap_or_default(),
+        );
+        sums.sort_by_cached_key(|(_, counts)| Reverse((counts.units_of(unit), counts.weight())));
+        self.tenants = sums
+            .into_iter()
+            .take(tenants_max)
+            .map(|(name, counts)| (Arc::clone(name), counts))
+            .collect();
+    }
+
+    fn amounts_by_point(&self, reader: &Reader<'_>) -> Vec<Vec<u64>> {
+        let unit = self.ranked_by.as_deref().unwrap_or_default();
+        let starts = self.points.iter().map(|(at, _)| *at);
+        let ranges = starts.clone().zip(starts.skip(1).chain([self.until]));
+        let amounts_of = |name| {
+            let sums = ranges
+                .clone()
+                .map(|(start, end)| reader.tenants(&(start..end), Some(name)));
+            sums.map(|sums| sums.values().map(|counts| counts.units_of(unit)).sum())
+                .collect()
+        };
+        self.tenants
+            .iter()
+            .take(TENANTS_CHARTED_MAX)
+            .map(|(name, _)| amounts_of(name))
+            .collect()
     }
 }
 
 impl Pool {
-    fn reader(&self, scope: &str, step: Step) -> Option<Reader<'_>> {
-        let (number, series) = self.usage.series_named(scope)?;
-        Some(Reader {
-            usage: &self.usage,
-            number,
-            series,
-            step,
-        })
-    }
-
     /// The periods of a pool or bucket that overlap a range, up to the one that contains `now`.
     /// `None` if it has no history.
     #[must_use]
     pub fn usage_history(
         &self,
         scope: &str,
-        (range, resolution): (Range<Instant>, Resolution),
+        range: (Range<Instant>, Resolution),
         tenants: Option<TenantFilter<'_>>,
         now: Instant,
     ) -> Option<UsageHistory> {
-        let (reader, now) = (self.reader(scope, resolution.step())?, now.max(self.now()));
-        let start_of = |at| round_down(at, resolution.seconds());
+        self.usage_history_with(scope, range, tenants, &HistoryOptions::default(), now)
+    }
+
+    /// [`Pool::usage_history`] with local days, or another number of tenants.
+    #[must_use]
+    pub fn usage_history_with(
+        &self,
+        scope: &str,
+        (range, resolution): (Range<Instant>, Resolution),
+        tenants: Option<TenantFilter<'_>>,
+        options: &HistoryOptions,
+        now: Instant,
+    ) -> Option<UsageHistory> {
+        let (reader, now) = (
+            self.usage.reader(scope, resolution.step())?,
+            now.max(self.now()),
+        );
+        let has_local_days = !options.midnights.is_empty();
+        let whole_s = if has_local_days {
+            reader.step.seconds()
+        } else {
+            resolution.seconds()
+        };
         let mut history = UsageHistory {
             recorded_since: reader.recorded_since(now),
             ..UsageHistory::default()
         };
-        let start = start_of(range.start).max(reader.step.start_of(history.recorded_since));
-        let end = start_of(range.end.plus_us(-1)).plus_s(resolution.seconds());
-        let end = end.min(reader.step.start_of(now).plus_s(reader.step.seconds()));
+        let from = round_down(range.start, whole_s);
+        let start = from.max(reader.step.start_of(history.recorded_since));
+        // An hour with a midnight in it belongs to the later day.
+        history.until = if options.midnights.contains(&range.end) {
+            round_down(range.end, whole_s)
+        } else {
+            round_down(range.end.plus_us(-1), whole_s).plus_s(whole_s)
+        };
+        history.until = history.until.min(round_down(now, whole_s).plus_s(whole_s));
+        let start_of = |at| {
+            if !has_local_days || resolution != Resolution::Day {
+                return round_down(at, resolution.seconds());
+            }
+            let starts = options
+                .midnights
+                .iter()
+                .map(|midnight| Step::Hour.start_of(*midnight));
+            starts.filter(|start| *start <= at).fold(from, Instant::max)
+        };
+        let end = history
+            .until
+            .min(reader.step.start_of(now).plus_s(reader.step.seconds()));
         if start >= end {
             return Some(history);
         }
@@ -204,13 +228,32 @@ impl Pool {
             }
         }
         if let Some(is_listed) = tenants {
-            history.tenants = reader.largest_tenants(start..end, &history.total.counts, is_listed);
+            let mut sums = reader.tenants(&(start..end), None);
+            sums.retain(|name, _| is_listed(name));
+            history.ranked_by = Some(self.scarcest_unit(scope, &history.total.peaks));
+            history.rank(sums, options.tenants_max.unwrap_or(TENANTS_LISTED_MAX));
+            history.amounts = history.amounts_by_point(&reader);
         }
         history.other = history.total.counts.clone();
         for (_, counts) in &history.tenants {
             history.other.subtract(counts);
         }
         Some(history)
+    }
+
+    /// The unit of the rate that came closest to its limit.
+    fn scarcest_unit(&self, scope: &str, peaks: &Peaks) -> Box<str> {
+        let Some(quota) = self.definitions.quota_of_pool(scope) else {
+            return UNIT_UNNAMED.into();
+        };
+        let scarcest = peaks
+            .rates
+            .iter()
+            .max_by_key(|peak| (u128::from(peak.used) << 32).checked_div(peak.limit.into()));
+        let unit = scarcest
+            .map(|peak| &*peak.unit)
+            .or_else(|| Some(&quota.all_rates().next()?.unit));
+        unit.unwrap_or(UNIT_DEFAULT).into()
     }
 
     /// The pools and buckets that have a history, in name order.
@@ -221,7 +264,7 @@ impl Pool {
     /// The counters of a pool or bucket, if it has a history.
     #[must_use]
     pub fn usage_totals(&self, scope: &str) -> Option<&Totals> {
-        Some(&self.reader(scope, Step::Hour)?.series.totals)
+        Some(&self.usage.reader(scope, Step::Hour)?.series.totals)
     }
 
     /// When a calendar rate of a quota is used up at its current pace, if that is before it resets
@@ -239,12 +282,10 @@ impl Pool {
         if usage.remaining == 0 {
             return (usage.limit > 0).then_some(now);
         }
-        let reader = self.reader(&pool_of(quota), Step::Hour)?;
+        let reader = self.usage.reader(&pool_of(quota), Step::Hour)?;
         let start = Step::Hour.start_of(now).plus_us(-hours * 3_600 * SECOND_US);
         let start = start.max(reader.recorded_since(now));
-        let points = reader.periods(start..now.plus_us(1));
-        let amounts = points.filter_map(|at| Some(reader.point(at)?.counts.units_of(&rate.unit)));
-        let used: u128 = amounts.map(u128::from).sum();
+        let used = u128::from(reader.units(&rate.unit, start..now.plus_us(1)));
         let elapsed_us = now.since_us(start).max(PACE_US_MIN).cast_unsigned();
         let left_us = (u128::from(usage.remaining) * u128::from(elapsed_us)).checked_div(used)?;
         let at = now.plus_us(i64::try_from(left_us).ok()?);

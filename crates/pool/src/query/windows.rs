@@ -1,12 +1,13 @@
 //! Views of rate windows, whether they are in a scope or in a tenant's row.
 
+use alloc::borrow::Cow;
+
 use crate::engine::Pool;
 use crate::model::job::ScopeNumber;
 use crate::model::rate::saturate;
 use crate::model::time::Instant;
 use crate::parts::windows::OpenWindow;
 use crate::query::pools::WindowView;
-use alloc::borrow::Cow;
 
 fn view_of<'a>(name: &'a str, window: &OpenWindow<'_>, at: Instant) -> Option<WindowView<'a>> {
     let shown = window.meter.summary(window.sizes, at, window.history())?;
@@ -45,7 +46,7 @@ impl Pool {
         }
         let at = at.max(self.now());
         let window = self.windows.read_named(name, at)?;
-        view_of(self.windows.lend_name(name), &window, at)
+        view_of(self.windows.intern_window_id(name), &window, at)
     }
 
     /// [`Pool::window`] for long listings: the state need not keep a copy of a tenant's window ID.

@@ -2,6 +2,10 @@
 //!
 //! Each kind of row is in one table, which its part declares in its own `tables.rs`.
 
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
 use crate::model::access::{GroupSource, JobOrigin, KeyHash, Restrictions, StoredKey};
 use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
@@ -19,16 +23,15 @@ use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::quota::LaunchOptions;
 use crate::model::receipt::Receipt;
 use crate::model::scope::{Gate, Scope};
-use crate::model::series::{Point, PointKey, Series, SeriesNumber, Step, TrackedTenant};
+use crate::model::series::{
+    Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
+};
 use crate::model::server::Server;
 use crate::model::session::EndedSessions;
 use crate::model::share::ShareClock;
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::schema::header::{Header, StoredCategory, StoredEvent, StoredQuota};
-use alloc::borrow::Cow;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 
 macro_rules! rows {
     ($($(#[$doc:meta])* $variant:ident($($field:ty),+) since $format:ident;)*) => {
@@ -175,4 +178,8 @@ rows! {
     TenantMigration(ScopeNumber) since COMPACT_TENANTS;
     /// Marks an override as that of a quota, and has its author (S125).
     QuotaOverride(ScopeNumber, Arc<str>) since QUOTA_CONTROLS;
+    /// A day on which tenants used a quota (S130).
+    UsageDay(u64, Cow<'a, UsageDay>) since QUOTA_CONTROLS;
+    /// What a tenant used on such a day (S130).
+    DailyTotal((u64, Arc<str>), Cow<'a, Counts>) since QUOTA_CONTROLS;
 }

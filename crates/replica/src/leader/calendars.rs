@@ -1,11 +1,13 @@
 //! Replaces stored calendars that are running out, or that differ from the leader's zone rules
 //! (S83).
 
-use crate::core::Core;
+use std::time::Duration;
+
 use fermata_pool::command::Command;
 use fermata_pool::named_quota::ZoneCalendar;
 use fermata_pool::time::Instant;
-use std::time::Duration;
+
+use crate::core::Core;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3_600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,9 +30,16 @@ pub(super) async fn keep_fresh(core: &Core) {
 
 /// Calendars exist only on formats that have the command.
 async fn replacements(core: &Core) -> Vec<Command> {
-    let (stored, last_stamp): (Vec<ZoneCalendar>, _) = core
-        .state
-        .read(|pool| (pool.calendars().cloned().collect(), pool.stamp().at));
+    let (stored, last_stamp): (Vec<ZoneCalendar>, _) = core.state.read(|pool| {
+        let missing = pool
+            .missing_calendars()
+            .into_iter()
+            .map(|(zone, period)| ZoneCalendar::new(&zone, period, Vec::new()));
+        (
+            pool.calendars().cloned().chain(missing).collect(),
+            pool.stamp().at,
+        )
+    });
     let mut commands = Vec::new();
     for stored in stored {
         let (period, now) = ((&*stored.time_zone, stored.period), core.now());

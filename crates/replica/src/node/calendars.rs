@@ -1,9 +1,12 @@
 //! Supplies the calendars of a quota that is about to be stored (S83).
 
-use super::replica::Replica;
 use fermata_calendar::CalendarError;
+use fermata_pool::Pool;
 use fermata_pool::limits::InvalidField;
-use fermata_pool::named_quota::{Quota, ZoneCalendar};
+use fermata_pool::named_quota::{Period, Quota, ZoneCalendar};
+use fermata_pool::time::Instant;
+
+use super::replica::Replica;
 
 impl Replica {
     /// The calendars for a command that stores `quota`, one for each of its zones and periods. The
@@ -40,6 +43,26 @@ impl Replica {
                 })?);
             }
         }
+        for period in quota.calendars(core.state.read(Pool::features)) {
+            if calendars
+                .iter()
+                .all(|known| (&*known.time_zone, known.period) != period)
+            {
+                calendars.extend(core.zones.calendar(period, last_stamp, now));
+            }
+        }
         Ok(calendars)
+    }
+
+    /// The boundaries of a period from the last 40 days on. Empty if the zone cannot be opened.
+    #[must_use]
+    pub fn recent_boundaries(&self, period: (&str, Period)) -> Vec<Instant> {
+        let from = self.now().plus_us(-40 * 86_400 * 1_000_000);
+        self.inner
+            .core
+            .zones
+            .calendar(period, from, from)
+            .map(|calendar| calendar.boundaries)
+            .unwrap_or_default()
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fermata_api::audit::{self, AuditAction, AuditEntry, FieldValues};
+use fermata_pool::Pool;
 use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, Value};
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -50,6 +51,7 @@ pub(crate) fn record(
             | Action::PutQuota
             | Action::DeleteQuota
             | Action::RetryJobs
+            | Action::DismissJobs
             | Action::CancelJobs => AuditAction::PutSettings,
             Action::ClearBackoff => AuditAction::DeleteOverride,
         },
@@ -57,6 +59,7 @@ pub(crate) fn record(
             Action::CreateKey | Action::RevokeKey => Some(format!("key:{}", record.target)),
             Action::PutQuota | Action::DeleteQuota => Some(format!("quota:{}", record.target)),
             Action::RetryJobs => Some("jobs:retry".to_owned()),
+            Action::DismissJobs => Some("jobs:dismiss".to_owned()),
             Action::CancelJobs => Some("jobs:cancel".to_owned()),
             _ => text(&record.target),
         },
@@ -86,10 +89,23 @@ pub(crate) fn operation(action: Action) -> Option<String> {
         Action::RevokeKey => Some("revoke_key".to_owned()),
         Action::ClearBackoff => Some("clear_backoff".to_owned()),
         Action::RetryJobs => Some("retry_jobs".to_owned()),
+        Action::DismissJobs => Some("dismiss_jobs".to_owned()),
         Action::CancelJobs => Some("cancel_jobs".to_owned()),
         Action::PutQuota => Some("put_quota".to_owned()),
         Action::DeleteQuota => Some("delete_quota".to_owned()),
         _ => None,
+    }
+}
+
+/// The quota and tenant that a record concerns.
+pub(crate) fn subject(pool: &Pool, record: &AuditRecord) -> (Option<String>, Option<String>) {
+    match record.action {
+        Action::PutQuota | Action::DeleteQuota => (text(&record.target), None),
+        Action::PutOverride | Action::DeleteOverride | Action::Reset | Action::ClearBackoff => {
+            let label = named_quotas::WindowLabel::of(pool, &record.target);
+            (label.quota, label.tenant)
+        }
+        _ => (None, None),
     }
 }
 
@@ -109,7 +125,10 @@ fn summary(action: Action, values: &AuditValues) -> Option<String> {
         (Action::CreateKey, Some((_, Value::Role(role)))) => {
             format!("key created: {}", keys::role(*role))
         }
-        (Action::RetryJobs | Action::CancelJobs, Some((_, Value::Json(filter)))) => {
+        (
+            Action::RetryJobs | Action::CancelJobs | Action::DismissJobs,
+            Some((_, Value::Json(filter))),
+        ) => {
             let jobs = json(&values.fields.last()?.after)?;
             format!("{jobs} matching {}", String::from_utf8_lossy(filter))
         }
@@ -171,8 +190,32 @@ fn reset_summary(values: &AuditValues) -> Option<String> {
 }
 
 fn override_summary(values: &AuditValues, side: Side) -> String {
+    let defined = |field| {
+        values
+            .fields
+            .iter()
+            .find(|change| change.field == field)
+            .map(side)
+    };
     let describe = |change: &FieldChange| {
         let name = name(change.field);
+        match (
+            change.field,
+            side(change),
+            defined(Field::Max),
+            defined(Field::Rates),
+        ) {
+            (Field::Max, ..) => return None,
+            (Field::Amount, Value::Unsigned(value), Some(Value::Unsigned(max)), _) => {
+                return Some(format!("max from {max} to {value}"));
+            }
+            (Field::Count, Value::Unsigned(value), _, Some(Value::Rates(rates))) => {
+                return rates
+                    .first()
+                    .map(|rate| format!("{} from {} to {value}", rate.name(), rate.count));
+            }
+            _ => {}
+        }
         match side(change) {
             Value::Unsigned(number) => Some(format!("{name} {number}")),
             Value::Instant(at) => Some(format!("{name} {at}")),

@@ -8,6 +8,7 @@ pub(crate) mod from_api;
 pub(crate) mod keys;
 mod meta_log;
 pub(crate) mod named_quotas;
+pub(crate) mod names;
 pub(crate) mod normalize;
 pub(crate) mod quota_controls;
 pub(crate) mod quotas;

@@ -119,6 +119,7 @@ pub(crate) fn view(
         let (status, detail) = status::status(pool, &id, at);
         (usage.status, usage.status_detail) = (Some(status), detail);
         usage.flow = status::flow(pool, &id, (at, calendar));
+        usage.backoff_until = pool.backoff_until(&id, at).map(time);
         usage.recent_failures = pool.recent_failures(&id, at);
         usage.tenant_memory = pool
             .tenant_memory(name)
@@ -198,6 +199,9 @@ pub(crate) fn tenant(pool: &Pool, name: &str, tenant: &str, at: Instant) -> Opti
     let usage = pool.quota_usage(name, Some(tenant), at)?;
     let mut shown = TenantUsage::default();
     shown.tenant = tenant.to_owned();
+    shown.backoff_until = pool
+        .backoff_until(&QuotaWindow::whole_tenant(name, tenant), at)
+        .map(time);
     shown.running = usage.running;
     shown.queued = usage.queued;
     shown.rates = rates.iter().zip(usage.rates).map(rate_usage).collect();
@@ -230,8 +234,8 @@ impl WindowLabel {
         // The window of a removed rate stays until it expires, so the id is the better source.
         if let Some(window) = QuotaWindow::parse(id) {
             return Self {
+                unit: (!window.is_whole_tenant()).then(|| window.unit.to_owned()),
                 quota: Some(window.quota.into_owned()),
-                unit: Some(window.unit.to_owned()),
                 period: pool.quota_rate_of(id).and_then(period),
                 tenant: window.tenant.map(str::to_owned),
             };

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use fermata_api::problem::ProblemDetails;
 use fermata_api::quotas::{BackoffView, TakeRequest, TenantView, Throttled};
-use fermata_pool::Pool;
 use fermata_pool::format::Features;
 use fermata_pool::limits::RateLimit;
-use fermata_pool::query;
 use fermata_pool::quota::{Cost, LaunchOptions, Report, Take, Throttle};
 use fermata_pool::scope::Gate;
 use fermata_pool::time::Instant;
+use fermata_pool::{Pool, query};
 
 use super::from_api::{self, invalid};
+use super::named_quotas::WindowLabel;
 use super::rates::gate;
 use super::to_api::{millis_until, time};
 
@@ -66,6 +66,8 @@ pub(crate) fn take(body: TakeRequest, key: Box<str>) -> Result<Take, ProblemDeta
 
 pub(crate) fn backoff(pool: &Pool, id: &str, until: Instant, at: Instant) -> BackoffView {
     let mut view = BackoffView::new(id.to_owned(), time(until), millis_until(until, at));
+    let label = WindowLabel::of(pool, id);
+    (view.quota, view.tenant) = (label.quota, label.tenant);
     view.key = pool.backoff_key(id).map(str::to_owned);
     view
 }

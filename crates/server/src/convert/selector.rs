@@ -63,7 +63,24 @@ pub(crate) fn selector(search: &JobSearch) -> Result<JobSelector, ProblemDetails
     selector.result = search.result.and_then(result);
     selector.reason = search.reason.and_then(reason);
     selector.retried = search.retried;
+    selector.dismissed = search.dismissed;
+    selector.error_group = search.error_group.as_deref().map(error_group).transpose()?;
     selector.since = search.since.map(instant);
     selector.until = search.until.map(instant);
     Ok(selector)
+}
+
+pub(crate) fn group_id(group: u32) -> String {
+    format!("{group:08x}")
+}
+
+fn error_group(id: &str) -> Result<u32, ProblemDetails> {
+    let group = u32::from_str_radix(id, 16).ok().filter(|_| id.len() == 8);
+    group.ok_or_else(|| {
+        invalid(InvalidField::new(
+            "error_group",
+            format!("{id:?}"),
+            "the 8 hexadecimal digits of a group of failures",
+        ))
+    })
 }

@@ -8,6 +8,8 @@ use fermata_pool::id::{QuotaWindow, ScopeId};
 use fermata_pool::outlook::{self, Stall};
 use fermata_pool::time::{Calendar, Instant};
 
+use super::named_quotas::further_windows;
+use super::names;
 use super::to_api::time;
 
 /// The events that a pool names.
@@ -46,29 +48,53 @@ fn status_of_work(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option<St
         1 => Some("1 job failed in the last 24 hours".to_owned()),
         jobs => Some(format!("{jobs} jobs failed in the last 24 hours")),
     };
-    match (state.stall(id, at).map(|it| describe(&it)), failing) {
+    let further = || further_windows(state, id);
+    let stall = state
+        .stall(id, at)
+        .or_else(|| further().find_map(|window| state.stall(&window, at)));
+    let is_used_up = |window: &String| {
+        state
+            .window_usage(window, at)
+            .is_some_and(|usage| usage.remaining == 0)
+    };
+    match (stall.map(|stall| describe(state, &stall)), failing) {
         (Some((status, why)), Some(failing)) => (status, Some(format!("{why}; {failing}"))),
         (Some((status, why)), None) => (status, Some(why)),
         (None, Some(failing)) => (PoolStatus::Failing, Some(failing)),
-        (None, None) => match state.window_usage(id, at) {
-            Some(usage) if usage.remaining == 0 => {
-                (PoolStatus::AtLimit, Some("the rate is used up".to_owned()))
+        (None, None) => match [id.to_owned()]
+            .into_iter()
+            .chain(further())
+            .find(is_used_up)
+        {
+            Some(window) => {
+                let rate = state
+                    .quota_rate_of(&window)
+                    .map_or("the rate".to_owned(), |_| name(state, &window));
+                (PoolStatus::AtLimit, Some(format!("{rate} is used up")))
             }
-            _ => (PoolStatus::Ok, None),
+            None => (PoolStatus::Ok, None),
         },
     }
 }
 
 /// Names no job or tenant, since those may be another owner's (S113).
-pub(crate) fn describe(stall: &Stall) -> (PoolStatus, String) {
+pub(crate) fn describe(state: &Pool, stall: &Stall) -> (PoolStatus, String) {
     match stall {
+        // The quota still serves its other tenants.
+        Stall::Paused { by } | Stall::BackingOff { by } if is_tenants(by) => (
+            PoolStatus::Throttled,
+            "the next job's tenant is paused".to_owned(),
+        ),
         Stall::Paused { by } => {
-            let why = format!("an override of {} allows no starts", name(by));
+            let why = format!(
+                "an override of {} allows no starts",
+                names::owner(state, by)
+            );
             (PoolStatus::Paused, why)
         }
         Stall::BackingOff { by } => (
             PoolStatus::BackingOff,
-            format!("{} is in a backoff", name(by)),
+            format!("{} is in a backoff", names::owner(state, by)),
         ),
         Stall::Rate {
             window,
@@ -77,7 +103,10 @@ pub(crate) fn describe(stall: &Stall) -> (PoolStatus, String) {
             left,
             capacity,
         } => {
-            let (window, unit) = (name(window), unit.as_deref().unwrap_or("units"));
+            let limit = state
+                .quota_rate_of(window)
+                .map_or("the rate limit of ", |_| "");
+            let (window, unit) = (name(state, window), unit.as_deref().unwrap_or("units"));
             let needs = format!("the next job needs {cost} {unit} of {window}");
             if cost > capacity {
                 let why = format!("{needs}, which never has more than {capacity}");
@@ -86,7 +115,7 @@ pub(crate) fn describe(stall: &Stall) -> (PoolStatus, String) {
                 let why = format!("{needs}, which has {left} left");
                 (PoolStatus::Throttled, why)
             } else {
-                let why = format!("jobs wait for the rate limit of {window}");
+                let why = format!("jobs wait for {limit}{window}");
                 (PoolStatus::Throttled, why)
             }
         }
@@ -116,10 +145,16 @@ pub(crate) fn scope_of(stall: &Stall) -> Option<&str> {
     }
 }
 
-/// The id of a tenant's window contains the tenant.
-fn name(window: &str) -> &str {
-    let tenant = QuotaWindow::parse(window).and_then(|window| window.tenant);
-    tenant.map_or(window, |_| "its tenant's rate")
+fn is_tenants(window: &str) -> bool {
+    QuotaWindow::parse(window).is_some_and(|window| window.tenant.is_some())
+}
+
+fn name(state: &Pool, window: &str) -> String {
+    match state.quota_rate_of(window) {
+        _ if is_tenants(window) => "its tenant's rate".to_owned(),
+        Some(rate) => format!("the rate {}", rate.name()),
+        None => window.to_owned(),
+    }
 }
 
 /// Adds the status, the recent failures and the events.

@@ -15,7 +15,7 @@ use fermata_pool::command::{
 use fermata_pool::job::{Attempt, State};
 use fermata_pool::limits::{Align, Limit, LimitKind, Mode, Style};
 use fermata_pool::outcome::{JobStatus, Reason};
-use fermata_pool::query::{JobView, Stored};
+use fermata_pool::query::{JobError, JobView, Stored};
 use fermata_pool::server::Server;
 use fermata_pool::terms::{Source, SourcedLimit};
 use fermata_pool::time::Instant;
@@ -91,6 +91,9 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
             shown.code = job.exit_code();
             shown.result = super::selector::result_of(job);
             shown.reason = end.result.err().map(reason);
+            (shown.error, shown.error_group) = JobError::of(job)
+                .map(|error| (error.line, super::selector::group_id(error.group)))
+                .unzip();
             shown.description = text(&end.description);
             if let Some(last) = &end.last {
                 shown.server = last.server.as_deref().map(Into::into);
@@ -118,6 +121,7 @@ fn show_links(pool: &Pool, view: &JobView<'_>, shown: &mut Job) {
     for attribute in pool.job_attributes(view.number) {
         match attribute {
             Attribute::DedupKey(key) => shown.dedup_key = Some(String::from(&**key)),
+            Attribute::Dismissed => shown.dismissed = true,
             Attribute::Borrows(lender) => shown.borrows = Some(String::from(&**lender)),
             Attribute::RetryOf(link) => shown.retry_of = Some(pool.linked_id(link).into()),
             Attribute::RetriedAs(link) => shown.retried_as = Some(pool.linked_id(link).into()),

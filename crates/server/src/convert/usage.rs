@@ -62,15 +62,18 @@ pub(crate) fn history(
     let (first, last) = (history.points.first(), history.points.last());
     shown.since = time(first.map_or(range.start, |(at, _)| *at));
     let end = range.end.max(range.start);
-    shown.until = time(last.map_or(end, |(at, _)| at.plus_s(shown.step_s)));
+    shown.until = time(last.map_or(end, |_| history.until));
     shown.total = figures(&history.total);
     shown.points = Vec::from_iter(history.points.iter().map(|(at, it)| {
         let mut point = UsagePoint::default();
         (point.at, point.figures) = (time(*at), figures(it));
         point
     }));
+    shown.ranked_by = history.ranked_by.map(String::from);
+    let mut amounts = history.amounts.into_iter();
     let tenants = history.tenants.iter().map(|(name, it)| {
         let mut tenant = TenantCounts::default();
+        tenant.amounts = amounts.next().unwrap_or_default();
         (tenant.tenant, tenant.counts) = (name.to_string(), counts(it));
         tenant
     });

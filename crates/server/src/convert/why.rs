@@ -147,6 +147,7 @@ fn add_rate(pool: &Pool, subject: &Subject<'_>, at: Instant, shown: &mut GateSta
     let GateDetail::Rate { id, max, .. } = &mut shown.what else {
         return;
     };
+    shown.name = super::names::quota_rate(pool, id);
     let label = WindowLabel::of(pool, id);
     (shown.unit, shown.period, shown.tenant) = (label.unit, label.period, label.tenant);
     shown.backoff_until = pool.backoff_until(id, at).map(time);

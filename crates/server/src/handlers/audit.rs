@@ -45,6 +45,7 @@ pub(crate) async fn list(
                 let view = audit::record(number, record, values);
                 let mut entry = audit::entry(view, values.filter(|_| with_values));
                 entry.operation = audit::operation(record.action);
+                (entry.quota, entry.tenant) = audit::subject(pool, record);
                 entry
             })
             .collect();

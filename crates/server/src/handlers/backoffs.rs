@@ -1,13 +1,17 @@
 //! Starting, clearing and listing backoffs (S66).
 
+use std::collections::BTreeSet;
+
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::query::{CallQuery, PageQuery};
+use fermata_api::quota_controls::{ClearQuery, QuotaBackoffRequest};
 use fermata_api::quotas::{BackoffRequest, BackoffView};
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::format::QUOTAS;
+use fermata_pool::id::{QuotaWindow, check_key};
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::pool_of;
 use fermata_pool::quota::check_backoff;
@@ -18,7 +22,7 @@ use crate::convert::quotas;
 use crate::convert::visibility::{Visibility, select};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
-use crate::protocol::extract::{Json, Query, Scope};
+use crate::protocol::extract::{BackoffScope, Json, Key, Query};
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
@@ -28,19 +32,75 @@ pub(crate) async fn extend(
     State(app): State<AppState>,
     principal: Principal,
     Extension(deadline): Extension<Deadline>,
-    Scope(id): Scope,
+    BackoffScope(id): BackoffScope,
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(BackoffRequest { for_s, .. }): Json<BackoffRequest>,
 ) -> Result<Response, ApiError> {
-    check_backoff(&id, for_s).map_err(invalid)?;
-    if !is_capped_on(&principal, &id) {
-        principal.authorize_scope(&id)?;
+    back_off(&app, &principal, deadline, id, for_s).await
+}
+
+pub(crate) async fn extend_quota(
+    State(app): State<AppState>,
+    principal: Principal,
+    Extension(deadline): Extension<Deadline>,
+    Key(name): Key,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(body): Json<QuotaBackoffRequest>,
+) -> Result<Response, ApiError> {
+    let id = scope_of(&name, body.tenant.as_deref())?;
+    authorize(&principal, &id)?;
+    app.confirm(deadline).await?;
+    let visibility = principal.visibility();
+    if !app
+        .replica
+        .read(|pool| pool.quota(&name).is_some() && visibility.sees_quota(pool, &name))
+    {
+        return Err(app.unknown_quota(&name, &visibility).into());
     }
+    back_off(&app, &principal, deadline, id, body.for_s).await
+}
+
+fn scope_of(quota: &str, tenant: Option<&str>) -> Result<Box<str>, ApiError> {
+    let Some(tenant) = tenant else {
+        return Ok(pool_of(quota).into());
+    };
+    check_key("tenant", tenant).map_err(invalid)?;
+    Ok(QuotaWindow::whole_tenant(quota, tenant).into())
+}
+
+/// A key that may stop a quota may also stop those of its tenants that it may name.
+fn authorize(principal: &Principal, id: &str) -> Result<(), ApiError> {
+    let whole = QuotaWindow::parse(id).filter(QuotaWindow::is_whole_tenant);
+    if let Some(tenant) = whole.as_ref().and_then(|window| window.tenant)
+        && let (Some(key), Some(listed)) = (&principal.key, &principal.restrictions().tenants)
+        && !listed.iter().any(|name| **name == *tenant)
+    {
+        return Err(ApiError::forbidden_field(
+            key,
+            InvalidField::new("tenant", format!("{tenant:?}"), "one of the key's tenants"),
+        ));
+    }
+    let id = whole.map_or_else(|| id.to_owned(), |window| pool_of(&window.quota));
+    if is_capped_on(principal, &id) {
+        return Ok(());
+    }
+    principal.authorize_scope(&id)
+}
+
+async fn back_off(
+    app: &AppState,
+    principal: &Principal,
+    deadline: Deadline,
+    id: Box<str>,
+    for_s: u64,
+) -> Result<Response, ApiError> {
+    check_backoff(&id, for_s).map_err(invalid)?;
+    authorize(principal, &id)?;
     if let (Some(key), Some(0)) = (&principal.key, principal.restrictions().backoff_max_s) {
         let fault = InvalidField::new("for_s", for_s, "no backoff, because `backoff_max_s` is 0");
         return Err(ApiError::forbidden_field(key, fault));
     }
-    let (scope, sender) = (id.clone(), app.sender_attribute(&principal));
+    let (scope, sender) = (id.clone(), app.sender_attribute(principal));
     let command = Command::BackOff { scope, for_s }.with(Vec::from_iter(sender));
     app.propose(deadline, command).await?;
     let at = app.replica.now();
@@ -63,11 +123,45 @@ pub(crate) async fn clear(
     State(app): State<AppState>,
     Extension(deadline): Extension<Deadline>,
     actor: Actor,
-    Scope(scope): Scope,
+    BackoffScope(scope): BackoffScope,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     app.propose_by(actor, deadline, Command::ClearBackoff { scope })
         .await?;
+    Ok(no_content())
+}
+
+/// Also clears the backoffs of single rates, which would keep the work waiting.
+pub(crate) async fn clear_quota(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Key(name): Key,
+    Query(query): Query<ClearQuery>,
+) -> Result<Response, ApiError> {
+    let (tenant, at) = (query.tenant.as_deref(), app.replica.now());
+    let mut scopes = BTreeSet::from([scope_of(&name, tenant)?]);
+    app.confirm(deadline).await?;
+    let found = app.replica.read(|pool| {
+        let windows = pool
+            .quota_usage(&name, tenant, at)?
+            .rates
+            .into_iter()
+            .map(|rate| rate.window);
+        scopes.extend(
+            windows
+                .filter(|id| pool.backoff_until(id, at).is_some())
+                .map(Box::from),
+        );
+        Some(())
+    });
+    found.ok_or_else(|| app.unknown_quota(&name, &Visibility::ALL))?;
+    let actor = actor.into_name();
+    let commands = scopes.into_iter().map(|scope| Command::By {
+        actor: actor.clone(),
+        command: Box::new(Command::ClearBackoff { scope }),
+    });
+    app.propose_all(deadline, commands.collect()).await?;
     Ok(no_content())
 }
 

@@ -2,6 +2,7 @@
 
 use fermata_pool::Pool;
 
+use crate::convert::names;
 use crate::convert::visibility::Visibility;
 
 pub(crate) struct Cause {
@@ -22,7 +23,7 @@ pub(crate) fn cause(
     let field = of_tenant.is_some().then(|| "tenant".to_owned());
     let detail = of_tenant.unwrap_or_else(|| {
         let largest = largest_backlog(pool, name, visibility).unwrap_or_default();
-        format!("the queue of {name} is full{largest}")
+        format!("the queue of {} is full{largest}", names::owner(pool, name))
     });
     Cause { detail, field }
 }

@@ -10,6 +10,7 @@ pub(crate) mod bulk_cancel;
 pub(crate) mod cluster;
 pub(crate) mod definitions;
 pub(crate) mod dry_run;
+pub(crate) mod failures;
 pub(crate) mod full_queue;
 mod hidden;
 pub(crate) mod impact;

@@ -8,8 +8,9 @@ use fermata_api::named_quotas::{Quota, TenantUsage};
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::format::NAMED_QUOTAS;
+use fermata_pool::format::{NAMED_QUOTAS, QUOTA_CONTROLS};
 use fermata_pool::named_quota::pool_of;
 use http::{HeaderMap, StatusCode};
 
@@ -38,11 +39,22 @@ pub(crate) async fn put(
 ) -> Result<Response, ApiError> {
     let expected = app.expected(Resource::Quota(&name), &headers, body.revision)?;
     let quota = Box::new(named_quotas::stored(body, &name)?);
+    let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
+    let now = app.replica.now();
+    let starts = quota.periods().map_while(|period| {
+        app.replica
+            .recent_boundaries(period)
+            .into_iter()
+            .rfind(|at| *at <= now)
+    });
+    let starts = (app.replica.read(Pool::format) >= QUOTA_CONTROLS)
+        .then(|| Attribute::PeriodStarts(starts.collect()));
     let command = Command::PutQuota {
-        calendars: app.replica.calendars_for(&quota).map_err(invalid)?,
+        calendars,
         quota,
         if_revision: expected.revision,
-    };
+    }
+    .with(Vec::from_iter(starts));
     app.edit(actor, deadline, expected, command).await?;
     quota_response(&app, &Visibility::ALL, &name)
 }

@@ -58,7 +58,7 @@ fn cannot_help(pool: &Pool, id: &str, sizes: &ImpactQuery, at: Instant) -> Optio
         _ => false,
     };
     (!addresses_it && loosens(pool, id, sizes, at)).then(|| {
-        let (_, why) = describe(&stall);
+        let (_, why) = describe(pool, &stall);
         format!("this override starts no waiting job: {why}")
     })
 }

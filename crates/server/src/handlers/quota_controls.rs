@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::query::CallQuery;
 use fermata_api::quota_controls::{
-    ClearOverridesQuery, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest,
+    ClearQuery, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest,
 };
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
@@ -42,6 +42,7 @@ pub(crate) async fn set_overrides(
 ) -> Result<Response, ApiError> {
     let tenant = body.tenant.clone();
     let request = quota_controls::stored_override(&name, body)?;
+    app.confirm(deadline).await?;
     // Only this error suggests a similar name.
     read_quota(&app, &name, |pool| pool.quota(&name).map(drop))?;
     app.propose_by(actor, deadline, Command::OverrideQuota(Box::new(request)))
@@ -56,11 +57,13 @@ pub(crate) async fn clear_overrides(
     Extension(deadline): Extension<Deadline>,
     actor: Actor,
     Key(name): Key,
-    Query(query): Query<ClearOverridesQuery>,
+    Query(query): Query<ClearQuery>,
 ) -> Result<Response, ApiError> {
     if let Some(tenant) = &query.tenant {
         check_key("tenant", tenant).map_err(invalid)?;
     }
+    // Finding nothing commits nothing, so a deposed leader would not notice.
+    app.confirm(deadline).await?;
     let actor = actor.into_name();
     let deletion = |id: &str| Command::By {
         actor: actor.clone(),

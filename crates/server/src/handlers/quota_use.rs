@@ -5,13 +5,12 @@
 //! still being committed. It is denied only if its id is unused once earlier proposals are applied,
 //! and otherwise goes through the log.
 
-use fermata_api::batch::TightestRate;
-use fermata_pool::time::Instant;
 use std::sync::{Arc, OnceLock};
 
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use fermata_api::batch::TightestRate;
 use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::jobs::{AbortReason, Job, JobState, Priority};
 use fermata_api::named_quotas::{QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery};
@@ -22,6 +21,7 @@ use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::named_quota::{QuotaUse, RateLeft, pool_of};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
+use fermata_pool::time::Instant;
 use http::{HeaderMap, StatusCode};
 
 use super::operation::{Operation, Pending, Reply, Runner, Step};
@@ -400,13 +400,27 @@ impl AppState {
             let needs = pool.quota_use_rates(request, at);
             let overridden = || {
                 let sizes = rates::overridden(pool, &name, pool.override_of(&name)?);
-                Some(format!("{name} is overridden: {sizes}"))
+                Some(format!(
+                    "quota \"{}\" is overridden: {sizes}",
+                    request.quota
+                ))
             };
-            rate_headers::blocking(pool, needs, Some(&name), visibility, at, &self.calendar())
-                .or_else(overridden)
+            rate_headers::blocking(
+                pool,
+                needs,
+                (Some(&name), request.tenant.as_deref()),
+                visibility,
+                at,
+                &self.calendar(),
+            )
+            .or_else(overridden)
         });
-        let mut cause =
-            cause.unwrap_or_else(|| format!("{name} is in use by waiting jobs or other takes"));
+        let mut cause = cause.unwrap_or_else(|| {
+            format!(
+                "quota \"{}\" is in use by waiting jobs or other takes",
+                request.quota
+            )
+        });
         let usage = |pool: &Pool| Some(pool.quota_usage(&request.quota, None, at)?.queued);
         if request.timeout_s == 0 && self.replica.read(usage) > Some(0) {
             cause.push_str("; other work is waiting, so set timeout_s to get a turn");

@@ -6,22 +6,23 @@
 //! - The values are a snapshot; other clients may use the remaining units.
 //! - Pool and bucket names are percent-encoded, because header strings cannot hold arbitrary UTF-8.
 
-use fermata_api::named_quotas::Period;
 use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::fmt::Write;
 
+use fermata_api::named_quotas::Period;
 use fermata_api::routes::encode;
-use fermata_pool::Pool;
+use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::UNIT_DEFAULT;
 use fermata_pool::query::{JobRate, JobView};
-use fermata_pool::quota;
 use fermata_pool::time::{Calendar, Instant};
+use fermata_pool::{Pool, quota};
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::convert::named_quotas::WindowLabel;
+use crate::convert::names;
 use crate::convert::to_api::{millis_until, time};
 use crate::convert::visibility::Visibility;
 
@@ -96,16 +97,18 @@ pub(crate) fn tightest_of(
 pub(crate) fn blocking(
     pool: &Pool,
     rates: Vec<JobRate>,
-    pool_name: Option<&str>,
+    (pool_name, tenant): (Option<&str>, Option<&str>),
     visibility: &Visibility,
     at: Instant,
     calendar: Calendar<'_>,
 ) -> Option<String> {
     let reserved = rates.iter().find_map(|rate| {
         let holder = rate.reserved_by.as_ref()?;
-        Some(match visibility.sees_job_id(pool, holder) {
-            true => format!("{} is reserved for job \"{holder}\"", rate.window),
-            false => format!("{} is reserved for another job", rate.window),
+        let name = names::quota_rate(pool, &rate.window).unwrap_or_else(|| rate.window.clone());
+        Some(if visibility.sees_job_id(pool, holder) {
+            format!("{name} is reserved for job \"{holder}\"")
+        } else {
+            format!("{name} is reserved for another job")
         })
     });
     let short = rates.into_iter().filter_map(|rate| {
@@ -116,14 +119,23 @@ pub(crate) fn blocking(
             .and_then(|_| WindowLabel::of(pool, &rate.window).period);
         let rate = Rate {
             period,
+            name: names::owner(pool, &rate.window),
             ..Rate::of_job(pool, rate, at, calendar)
         };
         Some((rate.slack(), rate.shortfall(cost)?))
     });
-    // A pool can back off without having a rate.
+    // A pool or tenant can back off without having a rate.
+    let backoff = |id: &str| {
+        pool.backoff_until(id, at)
+            .map(|until| backing_off(&names::owner(pool, id), until))
+    };
     let pool_backoff = || {
-        let name = pool_name?;
-        Some(backing_off(name, pool.backoff_until(name, at)?))
+        backoff(pool_name?).or_else(|| {
+            backoff(&QuotaWindow::whole_tenant(
+                &pool.quota_of_pool(pool_name?)?.name,
+                tenant?,
+            ))
+        })
     };
     let short = short.min_by_key(|(slack, _)| *slack).map(|(_, text)| text);
     short.or_else(pool_backoff).or(reserved)

@@ -108,6 +108,7 @@ pub(crate) async fn step(
         body.result.get_or_insert(JobResult::Failed);
     }
     let mut filter = filter(&body)?;
+    filter.dismissed = Some(false);
     filter.owner = principal.restricted_key().map(|key| Box::from(&*key.owner));
     // A step that finds nothing commits nothing, so a deposed leader would not notice.
     app.confirm(deadline).await?;

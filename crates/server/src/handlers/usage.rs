@@ -8,7 +8,8 @@ use fermata_pool::Pool;
 use fermata_pool::format::USAGE_HISTORY;
 use fermata_pool::id::ScopeId;
 use fermata_pool::limits::InvalidField;
-use fermata_pool::query::TenantFilter;
+use fermata_pool::named_quota::Period;
+use fermata_pool::query::{HistoryOptions, TenantFilter};
 use fermata_pool::series::has_history;
 use fermata_pool::time::Instant;
 use http::StatusCode;
@@ -34,12 +35,28 @@ pub(crate) async fn get(
     }
     let now = app.replica.now();
     let range = usage::range(&query, now)?;
+    let zone = app
+        .replica
+        .read(|pool| Some(pool.quota_of_pool(&id)?.time_zone()?.to_owned()));
+    let mut options = HistoryOptions::default();
+    options.tenants_max = query.limit.map(|limit| limit as usize);
+    if query.local_days == Some(true) {
+        options.midnights = app
+            .replica
+            .recent_boundaries((zone.as_deref().unwrap_or("UTC"), Period::Day));
+    }
     let is_listed: TenantFilter<'_> = &|tenant| visibility.sees_tenant(tenant);
     let (history, quota, rates) = app.replica.read(|pool| {
         if !visibility.sees_scope(pool, &id) {
             return Err(not_found(&id, None));
         }
-        let history = pool.usage_history(&id, range.clone(), query.by.map(|_| is_listed), now);
+        let history = pool.usage_history_with(
+            &id,
+            range.clone(),
+            query.by.map(|_| is_listed),
+            &options,
+            now,
+        );
         if history.is_none() {
             check_exists(pool, &id, now)?;
         }
@@ -52,6 +69,7 @@ pub(crate) async fn get(
         Ok((history, quota, rates))
     })?;
     let mut shown = usage::history(&id, range, history, query.by.is_some());
+    shown.time_zone = zone;
     (shown.quota, shown.rates) = (quota, rates.unwrap_or_default());
     if query.format == Some(UsageFormat::Csv) {
         let headers = [

@@ -9,6 +9,7 @@ use fermata_api::decode::{field_error, parse};
 use fermata_api::excerpt::excerpt;
 use fermata_api::headers;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_pool::id::check_backoff_scope;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Uri};
@@ -31,6 +32,9 @@ pub(crate) struct Id(pub(crate) Box<str>);
 /// The name of a pool or bucket in the path, percent-decoded and checked.
 pub(crate) struct Scope(pub(crate) Box<str>);
 
+/// Like [`Scope`], or the ID of a whole tenant, as the list of backoffs has it.
+pub(crate) struct BackoffScope(pub(crate) Box<str>);
+
 /// The key of a bucket or the name of a quota in the path, percent-decoded and checked.
 pub(crate) struct Key(pub(crate) Box<str>);
 
@@ -48,6 +52,16 @@ impl<S: Send + Sync> FromRequestParts<S> for Id {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         let segment = segment(parts)?;
         Ok(Self(from_api::id("id", &segment)?))
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for BackoffScope {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let segment = segment(parts)?;
+        check_backoff_scope(&segment).map_err(from_api::invalid)?;
+        Ok(Self(segment.into()))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use fermata_api::failures::{DismissProgress, DismissRequest, Failures, FailuresQuery};
 use fermata_api::incidents::{CancelProgress, CancelRequest, RetryProgress, RetryRequest};
 use fermata_api::jobs::{
     AttemptAnswer, Batch, BatchResponse, CancelOptions, CompletionReport, HeartbeatRequest, Job,
@@ -9,10 +10,10 @@ use fermata_api::jobs::{
 };
 use fermata_api::routes;
 use fermata_api::why::{DryRunResponse, Explanation};
-use fermata_pool::format::FAILED_JOBS;
+use fermata_pool::format::{FAILED_JOBS, QUOTA_CONTROLS};
 
 use super::route::{Route, get, post};
-use crate::handlers::{attempts, bulk_cancel, jobs, launch, retry, why};
+use crate::handlers::{attempts, bulk_cancel, failures, jobs, launch, retry, why};
 use crate::middleware::auth::policy::Access::{Admin, Executor, Submitter, Viewer};
 use crate::middleware::launch_ids;
 use crate::middleware::leader_forwarding::{
@@ -135,6 +136,18 @@ pub(super) fn incident_routes() -> Vec<Route> {
                     r#"{"event": "sync", "result": "failed"}"#,
                 )
                 .ok(&[of::<RetryProgress>])
+            }),
+        get(routes::FAILURES, Viewer, failures::list)
+            .filtered()
+            .describe("list_failures", "Group failed jobs by their error", |it| {
+                it.query(inline::<FailuresQuery>).ok(&[of::<Failures>])
+            }),
+        post(routes::DISMISS, Submitter, failures::dismiss)
+            .filtered()
+            .needs_format(QUOTA_CONTROLS)
+            .describe("dismiss_failures", "Dismiss matching failures", |it| {
+                it.body(&[of::<DismissRequest>], r#"{"event": "sync"}"#)
+                    .ok(&[of::<DismissProgress>])
             }),
         post(routes::CANCEL, Admin, bulk_cancel::step).describe(
             "cancel_jobs",

@@ -6,13 +6,15 @@ use fermata_api::named_quotas::{
 };
 use fermata_api::query::PageQuery;
 use fermata_api::quota_controls::{
-    ClearOverridesQuery, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest, QuotaResetView,
+    ClearQuery, QuotaBackoffRequest, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest,
+    QuotaResetView,
 };
+use fermata_api::quotas::BackoffView;
 use fermata_api::routes;
 use fermata_pool::format::{NAMED_QUOTAS, QUOTA_CONTROLS};
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::{named_quotas, quota_controls, quota_use};
+use crate::handlers::{backoffs, named_quotas, quota_controls, quota_use};
 use crate::middleware::auth::policy::Access::{Admin, Submitter, Viewer};
 use crate::openapi::Operation;
 use crate::openapi::schemas::{inline, of, page};
@@ -114,8 +116,24 @@ fn controls() -> Vec<Route> {
         )
         .needs_format(QUOTA_CONTROLS)
         .describe("clear_quota_overrides", "Clear a quota's overrides", |it| {
-            named(it).query(inline::<ClearOverridesQuery>).no_content()
+            named(it).query(inline::<ClearQuery>).no_content()
         }),
+        post(routes::QUOTA_BACKOFF, Submitter, backoffs::extend_quota)
+            .filtered()
+            .needs_format(QUOTA_CONTROLS)
+            .describe("back_off_quota", "Pause a quota or a tenant", |it| {
+                named(it)
+                    .body(
+                        &[of::<QuotaBackoffRequest>],
+                        r#"{"for_s": 30, "tenant": "acme"}"#,
+                    )
+                    .ok(&[of::<BackoffView>])
+            }),
+        delete(routes::QUOTA_BACKOFF, Admin, backoffs::clear_quota)
+            .needs_format(QUOTA_CONTROLS)
+            .describe("clear_quota_backoff", "Resume a quota or a tenant", |it| {
+                named(it).query(inline::<ClearQuery>).no_content()
+            }),
         post(routes::QUOTA_RESET, Admin, quota_controls::reset)
             .needs_format(QUOTA_CONTROLS)
             .describe("reset_quota", "Reset rates of a quota", |it| {

@@ -10,7 +10,7 @@ use super::filters::{CommonFilters, warn_of_unknown};
 use super::{PROGRESS_INTERVAL, StateFilter, view};
 use crate::commands::batch::for_each;
 use crate::commands::impact::count;
-use crate::config::arguments::{id, quota_or_pool};
+use crate::config::arguments::{as_pool_id, id};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 
@@ -39,7 +39,7 @@ pub(super) struct CancelArgs {
     #[arg(long, requires = "id", conflicts_with_all = ["pool", "event", "tenant"])]
     force: bool,
     /// Cancel the jobs of this quota or pool
-    #[arg(long, visible_alias = "quota", value_name = "NAME", value_parser = quota_or_pool)]
+    #[arg(long, visible_alias = "quota", value_name = "NAME", value_parser = as_pool_id)]
     pool: Option<String>,
     /// Cancel the jobs of this event
     #[arg(long, value_parser = id)]

@@ -36,6 +36,9 @@ pub(super) struct ResultFilters {
     /// Only jobs that were aborted for this reason, such as server_lost or time_limit
     #[arg(long, value_parser = reason)]
     pub(super) reason: Option<AbortReason>,
+    /// Only the failures of this group, as `job failures` lists it
+    #[arg(long, value_name = "ID", conflicts_with = "result")]
+    pub(super) group: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -53,7 +56,10 @@ enum ResultArg {
 impl ResultFilters {
     pub(super) fn result(&self) -> Option<JobResult> {
         Some(
-            match self.result.or(self.failed.then_some(ResultArg::Failed))? {
+            match self
+                .result
+                .or((self.failed || self.group.is_some()).then_some(ResultArg::Failed))?
+            {
                 ResultArg::Succeeded => JobResult::Succeeded,
                 ResultArg::Failed => JobResult::Failed,
                 ResultArg::Cancelled => JobResult::Cancelled,

@@ -1,6 +1,7 @@
 //! `fermata job`: submits, lists, watches, cancels and reruns jobs.
 
 mod cancel;
+mod failures;
 mod filters;
 mod logs;
 mod retry;
@@ -75,8 +76,13 @@ enum JobAction {
     Watch(watch::WatchArgs),
     /// Cancel jobs; running jobs are stopped by their workers
     Cancel(cancel::CancelArgs),
+    /// Count failed jobs by their error
+    #[command(after_help = failures::HELP)]
+    Failures(failures::Filters),
     /// Rerun jobs that failed or were aborted
     Retry(retry::RetryArgs),
+    /// Stop counting failures in the status, without rerunning them
+    Dismiss(failures::DismissArgs),
 }
 
 /// A job must match all given filters.
@@ -153,6 +159,8 @@ pub(crate) fn run(args: &JobArgs, printer: Printer) -> Result<(), CommandError> 
                 printer.show(&why, |printer| why::details(&why, printer))
             }
             JobAction::Watch(watch) => watch::run(&client, watch, printer).await,
+            JobAction::Failures(filters) => failures::list(&client, filters, printer).await,
+            JobAction::Dismiss(dismiss) => failures::dismiss(&client, dismiss, printer).await,
             JobAction::Retry(retry) => retry::run(&client, retry, printer).await,
             JobAction::Cancel(cancel) => cancel::run(&client, cancel, printer).await,
         }
@@ -173,6 +181,7 @@ async fn show_list(
     search.tenant.clone_from(&filters.common.tenant);
     (search.result, search.reason) = (filters.ended.result(), filters.ended.reason);
     (search.since, search.until) = (filters.common.since, filters.common.until);
+    search.error_group.clone_from(&filters.ended.group);
     search.retried = filters.not_retried.then_some(false);
     let page = filters
         .list

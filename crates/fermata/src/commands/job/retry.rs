@@ -13,7 +13,7 @@ use super::filters::{CommonFilters, ResultFilters, hint_at_rejected, warn_of_unk
 use super::{PROGRESS_INTERVAL, view};
 use crate::commands::batch::for_each;
 use crate::commands::impact::count;
-use crate::config::arguments::{id, quota_or_pool};
+use crate::config::arguments::{as_pool_id, id};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::text::printable;
@@ -23,9 +23,9 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    group = ArgGroup::new("which").required(true).multiple(true).args(["id", "failed", "result", "reason"]),
+    group = ArgGroup::new("which").required(true).multiple(true).args(["id", "failed", "result", "reason", "group"]),
     override_usage = "fermata job retry [OPTIONS] <ID>...
-       fermata job retry [OPTIONS] <--failed|--result <RESULT>|--reason <REASON>>",
+       fermata job retry [OPTIONS] <--failed|--group <ID>|--result <RESULT>|--reason <REASON>>",
     after_help = "\
 A rerun is a new job with the same params, tenant, cost, priority and owner, and it obeys all limits.
 Each job is rerun at most once, so the command is safe to repeat. A submitter reruns only its owner's jobs.
@@ -35,19 +35,20 @@ later, or use --wait.
 
 Examples:
   fermata job retry import-7
+  fermata job retry --quota openai --group 5c1e09ab
   fermata job retry --event sync --failed --since 12h --dry-run
   fermata job retry --event sync --failed --since 12h --wait"
 )]
 pub(super) struct RetryArgs {
     /// Job ids
     #[arg(value_parser = id, conflicts_with_all = [
-        "pool", "event", "tenant", "since", "until", "failed", "result", "reason", "again", "dry_run", "wait",
+        "pool", "event", "tenant", "since", "until", "failed", "result", "reason", "group", "again", "dry_run", "wait",
     ])]
     id: Vec<String>,
     #[command(flatten)]
     ended: ResultFilters,
     /// Only jobs of this quota or pool
-    #[arg(long, visible_alias = "quota", value_name = "NAME", value_parser = quota_or_pool)]
+    #[arg(long, visible_alias = "quota", value_name = "NAME", value_parser = as_pool_id)]
     pool: Option<String>,
     /// Only jobs of this event
     #[arg(long, value_parser = id)]
@@ -96,6 +97,7 @@ async fn retry_matching(
     request.event.clone_from(&args.event);
     request.tenant.clone_from(&args.filters.tenant);
     (request.result, request.reason) = (args.ended.result(), args.ended.reason);
+    request.error_group.clone_from(&args.ended.group);
     (request.since, request.until) = (args.filters.since, args.filters.until);
     (request.again, request.dry_run) = (args.again, true);
     let mut bulk = BulkRetry {

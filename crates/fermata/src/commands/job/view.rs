@@ -7,16 +7,27 @@ use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, enabled, fields, maybe};
 use crate::text::{indented, job_status, json_name, printable};
 
-pub(super) const HEADING: [&str; 11] = [
-    "JOB", "STATE", "RESULT", "POOL", "PRIORITY", "ATTEMPT", "SERVER", "LAUNCHED", "TENANT",
-    "EVENT", "ENDED",
+pub(super) const HEADING: [&str; 12] = [
+    "JOB",
+    "STATE",
+    "RESULT",
+    "QUOTA/POOL",
+    "PRIORITY",
+    "ATTEMPT",
+    "SERVER",
+    "LAUNCHED",
+    "TENANT",
+    "EVENT",
+    "ENDED",
+    "ERROR",
 ];
 
-pub(super) fn row(job: &Job) -> [Cell; 11] {
+pub(super) fn row(job: &Job) -> [Cell; 12] {
     let kind = job.take.then(|| "take".to_owned());
     let links = [
         job.retry_of.as_ref().map(|_| "is a rerun".to_owned()),
         job.retried_as.as_ref().map(|_| "was rerun".to_owned()),
+        job.dismissed.then(|| "dismissed".to_owned()),
     ];
     let parts = [kind, result(job)].into_iter().chain(links);
     let outcome: Vec<_> = parts.flatten().collect();
@@ -24,7 +35,7 @@ pub(super) fn row(job: &Job) -> [Cell; 11] {
         cell(&job.id),
         state(job),
         cell(outcome.join(", ")),
-        maybe(job.pool.as_ref()),
+        maybe(job.quota.as_ref().or(job.pool.as_ref())),
         cell(job.priority.get()),
         cell(job.attempt),
         maybe(job.server.as_ref()),
@@ -32,6 +43,7 @@ pub(super) fn row(job: &Job) -> [Cell; 11] {
         maybe(job.tenant.as_ref()),
         maybe(job.event.as_ref()),
         maybe(job.ended_at),
+        maybe(job.error.as_ref()),
     ]
 }
 
@@ -68,7 +80,10 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("code", job.code.map(cell)),
         ("reason", job.reason.map(|reason| cell(json_name(&reason)))),
         ("event", job.event.as_ref().map(cell)),
-        ("pool", job.pool.as_ref().map(cell)),
+        (
+            "pool",
+            job.pool.as_ref().filter(|_| job.quota.is_none()).map(cell),
+        ),
         ("quota", job.quota.as_ref().map(cell)),
         ("take", job.take.then(|| cell("yes"))),
         ("tenant", job.tenant.as_ref().map(cell)),

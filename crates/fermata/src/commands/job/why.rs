@@ -108,7 +108,7 @@ fn line(why: &Explanation, state: &str, more: Option<String>) -> String {
     let pool = why.pool.as_ref().map(|pool| format!("pool {pool}"));
     let tenant = why.tenant.as_ref().map(|it| format!("tenant {it}"));
     let quota = why.quota.as_ref().map(|it| format!("quota {it}"));
-    let parts = [more, pool, quota, tenant].into_iter().flatten();
+    let parts = [more, quota.or(pool), tenant].into_iter().flatten();
     let more: String = parts.map(|part| format!("  {part}")).collect();
     format!("{}  {state}{}\n", why.id, printable(&more))
 }
@@ -170,7 +170,10 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
             if !ahead.is_empty() {
                 details.push_str(&format!("; behind {}", ahead.join(", ")));
             }
-            (format!("rate {id}"), details)
+            (
+                gate.name.clone().unwrap_or_else(|| format!("rate {id}")),
+                details,
+            )
         }
         GateDetail::Server { weight, servers } => {
             let rooms: Vec<_> = servers.iter().map(room).collect();

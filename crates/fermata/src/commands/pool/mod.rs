@@ -10,7 +10,7 @@ use super::batch::for_each;
 use super::impact::{Impact, count};
 use super::pagination::ListArgs;
 use super::quota::reset as quota_reset;
-use crate::config::arguments::{pool_or_name, quota_or_pool};
+use crate::config::arguments::{as_pool_id, name_or_id};
 use crate::config::remote::RemoteArgs;
 use crate::config::scope::ScopeKind;
 use crate::error::CommandError;
@@ -51,13 +51,13 @@ enum PoolAction {
     #[command(visible_alias = "get")]
     Show {
         /// A quota or event, or the id of a pool, rate bucket or quota's window
-        #[arg(value_parser = pool_or_name)]
+        #[arg(value_parser = name_or_id)]
         id: String,
     },
     /// List the tenants that have queued jobs in a pool
     Tenants {
         /// Quota name or pool id
-        #[arg(value_parser = quota_or_pool)]
+        #[arg(value_parser = as_pool_id)]
         id: String,
         /// Order of the tenants [default: backlog, or name for JSON]
         #[arg(long, value_name = "ORDER")]
@@ -69,7 +69,7 @@ enum PoolAction {
     #[command(group = ArgGroup::new("which").required(true).args(["id", "all"]))]
     Reset {
         /// Pool or rate bucket ids. A quota's name acts as in `fermata quota reset`
-        #[arg(value_parser = pool_or_name)]
+        #[arg(value_parser = name_or_id)]
         id: Vec<String>,
         /// Reset every window and bucket
         #[arg(long)]

@@ -14,7 +14,7 @@ use crate::config::quota_rate::format_rate;
 use crate::config::time::after_s;
 use crate::error::CommandError;
 use crate::output::flow;
-use crate::output::printer::Printer;
+use crate::output::printer::{Format, Printer};
 use crate::output::table::{Cell, cell, fields, maybe, of, table};
 
 #[derive(Serialize)]
@@ -35,7 +35,7 @@ pub(super) async fn list(
         .await?;
     let overrides = Overrides::read(client).await?;
     let mut rows = Vec::new();
-    for quota in &page.items {
+    for quota in page.items.iter().filter(|_| printer.format == Format::Text) {
         let name = quota.name.as_deref().unwrap_or_default();
         rows.push(row(
             quota,
@@ -204,7 +204,7 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
     }
     if !tenants.items.is_empty() {
         let rows = Vec::from_iter(tenants.items.iter().map(|it| tenant_row(it, &each)));
-        let heading = ["TENANT", "RUNNING", "WAITING", "RATES"];
+        let heading = ["TENANT", "RUNNING", "WAITING", "RATES", "BACKOFF UNTIL"];
         parts.push(table(printer, heading, &rows));
     }
     parts.join("\n")
@@ -221,11 +221,12 @@ fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 6] {
     ]
 }
 
-fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 4] {
+fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 5] {
     [
         cell(&usage.tenant),
         of(usage.running, limits.max),
         of(usage.queued, limits.queue),
         rates_in_use(&limits.rates, &usage.rates),
+        maybe(usage.backoff_until),
     ]
 }

@@ -1,17 +1,20 @@
 //! What an administrative command is about to change.
 
+use alloc::sync::Arc;
+
 use crate::engine::audit::discards::Discards;
 use crate::model::access::{ApiKey, Restrictions};
 use crate::model::attribute::Attribute;
 use crate::model::audit::Field;
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
-use crate::model::named_quota::Quota;
+use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::time::Instant;
-use alloc::sync::Arc;
 
 pub(super) type CountedOverride<'a> = (&'a Override, Option<u64>);
 
+/// The `max` and the rate of a quota that an override replaces.
+pub(super) type Defined<'a> = (Option<u64>, Option<&'a QuotaRate>);
 pub(super) type KeyVersion<'a> = (&'a ApiKey, Option<&'a Arc<Restrictions>>);
 
 pub(super) type EventVersion<'a> = (&'a Event, &'a [Attribute]);
@@ -27,7 +30,11 @@ pub(super) enum Change<'a> {
     Key(Option<KeyVersion<'a>>, Option<KeyVersion<'a>>),
     KeysRequired(bool, bool),
     /// With the full count of each version.
-    Override(Option<CountedOverride<'a>>, Option<CountedOverride<'a>>),
+    Override(
+        Option<CountedOverride<'a>>,
+        Option<CountedOverride<'a>>,
+        Defined<'a>,
+    ),
     /// The end of the backoff that is cleared, if there is one.
     ClearBackoff(Option<Instant>),
     Drain(&'a ServerDefinition),

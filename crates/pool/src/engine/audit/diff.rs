@@ -1,5 +1,9 @@
 //! Computes the before and after values of a change (S53).
 
+use alloc::vec;
+use alloc::vec::Vec;
+
+use super::change::Defined;
 use crate::engine::audit::change::{Change, CountedOverride, EventVersion, KeyVersion};
 use crate::model::access::Restrictions;
 use crate::model::attribute::{Attribute, find_attribute};
@@ -8,8 +12,6 @@ use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Node, ServerDefinition, Settings};
 use crate::model::limits::{Limit, LimitKind};
 use crate::model::named_quota::{Quota, QuotaRate};
-use alloc::vec;
-use alloc::vec::Vec;
 
 /// Nominal size of a limit or workflow node without its strings. `size_of` would differ between
 /// platforms, and replicas must omit the same fields.
@@ -65,7 +67,9 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
         Change::Quota(old, new) => (old.map(quota), new.map(quota)),
         Change::Server(old, new) => (old.map(server), new.map(server)),
         Change::Settings(old, new) => (Some(settings(old)), Some(settings(new))),
-        Change::Override(old, new) => (old.map(override_fields), new.map(override_fields)),
+        Change::Override(old, new, defined) => [old, new]
+            .map(|side| Some(override_fields(side?, defined)))
+            .into(),
         Change::ClearBackoff(until) => (
             until.and_then(|until| one(Field::ExpiresAt, Value::Instant(until))),
             None,
@@ -204,13 +208,18 @@ fn api_key((key, restrictions): KeyVersion<'_>) -> Fields {
     ]
 }
 
-fn override_fields((sizes, count): CountedOverride<'_>) -> Fields {
+fn override_fields((sizes, count): CountedOverride<'_>, (max, rate): Defined<'_>) -> Fields {
     vec![
         (Field::Count, optional(count, number)),
         (Field::Window, optional(sizes.window_s, number)),
         (Field::Amount, optional(sizes.amount, number)),
         (Field::ExpiresAt, optional(sizes.expires_at, Value::Instant)),
         (Field::Note, text(&sizes.note)),
+        (Field::Max, optional(sizes.amount.and(max), number)),
+        (
+            Field::Rates,
+            optional(count.and(rate), |rate| Value::Rates(vec![rate.clone()])),
+        ),
     ]
 }
 

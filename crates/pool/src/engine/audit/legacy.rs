@@ -1,12 +1,13 @@
 //! The audit text that format 1 stores. It enters the digest, so no output here may change.
 
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
 use crate::engine::audit::change::Change;
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::legacy::quote::quote;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 pub(super) fn describe(change: &Change<'_>) -> String {
     match *change {
@@ -14,9 +15,9 @@ pub(super) fn describe(change: &Change<'_>) -> String {
         Change::Category(old, Some(new)) => category_change(old, new),
         Change::Server(old, Some(new)) => server_change(old, new),
         Change::Settings(old, new) => settings_change(old, new),
-        Change::Override(_, Some((new, _))) => override_text(new),
-        Change::Override(Some((old, _)), None) => format!("was: {}", override_text(old)),
-        Change::Override(None, None) => "none was set".into(),
+        Change::Override(_, Some((new, _)), _) => override_text(new),
+        Change::Override(Some((old, _)), None, _) => format!("was: {}", override_text(old)),
+        Change::Override(None, None, _) => "none was set".into(),
         Change::Members(MemberChange::Added { peer, .. }) => {
             format!("reached by its peers at {peer}")
         }

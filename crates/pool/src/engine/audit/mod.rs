@@ -10,6 +10,9 @@ mod diff;
 mod discards;
 mod legacy;
 
+use alloc::boxed::Box;
+use alloc::string::{String, ToString};
+
 use crate::engine::Pool;
 use crate::engine::audit::change::{Change, CountedOverride, EventVersion};
 use crate::model::attribute::{Attribute, find_attribute};
@@ -18,8 +21,6 @@ use crate::model::command::{Command, MemberChange};
 use crate::model::legacy::commands::legacy_command;
 use crate::model::named_quota::{Quota, pool_of};
 use crate::parts::access::AuditDraft;
-use alloc::boxed::Box;
-use alloc::string::{String, ToString};
 
 /// The action, target and change of an audited command.
 type Audited<'a> = (Action, Box<str>, Change<'a>);
@@ -56,7 +57,19 @@ impl Pool {
         let old = self.windows.override_of(scope);
         let old = old.map(|sizes| (sizes, self.windows.override_count(scope)));
         let action = new.map_or(Action::DeleteOverride, |_| Action::PutOverride);
-        (action, scope.into(), Change::Override(old, new))
+        let defined = self.features().has_quota_overrides().then(|| {
+            (
+                self.definitions
+                    .quota_of_pool(scope)
+                    .and_then(|quota| quota.max),
+                self.definitions.quota_rate_of(scope),
+            )
+        });
+        (
+            action,
+            scope.into(),
+            Change::Override(old, new, defined.unwrap_or_default()),
+        )
     }
 
     fn quota_change<'a>(&'a self, name: &str, new: Option<&'a Quota>) -> Audited<'a> {
@@ -70,21 +83,16 @@ impl Pool {
     }
 
     fn reset_change(&self, command: &Command) -> Option<Audited<'_>> {
-        let (action, target, discards) = match command {
-            Command::Reset { scope } => {
-                (Action::Reset, scope.clone(), self.discards_of_scope(scope))
-            }
-            Command::ResetQuota(request) => (
-                Action::Reset,
-                pool_of(&request.quota).into(),
-                self.discards_of_quota(request)?,
-            ),
-            _ => (Action::ResetAll, "".into(), self.discards_of_all()),
+        let (action, target) = match command {
+            Command::Reset { scope } => (Action::Reset, scope.clone()),
+            Command::ResetQuota(request) => (Action::Reset, pool_of(&request.quota).into()),
+            _ => (Action::ResetAll, "".into()),
         };
-        let change = if self.features().audits_discards() {
-            Change::Discard(discards)
-        } else {
-            Change::Reset
+        let change = match command {
+            _ if !self.features().audits_discards() => Change::Reset,
+            Command::Reset { scope } => Change::Discard(self.discards_of_scope(scope)),
+            Command::ResetQuota(request) => Change::Discard(self.discards_of_quota(request)?),
+            _ => Change::Discard(self.discards_of_all()),
         };
         Some((action, target, change))
     }
@@ -165,6 +173,7 @@ impl Pool {
             | Command::Take(_)
             | Command::UseQuota(_)
             | Command::SetCalendar(_)
+            | Command::Dismiss(_)
             | Command::AuditBulk(_)
             | Command::OverrideQuota(_)
             | Command::EndSession { .. }

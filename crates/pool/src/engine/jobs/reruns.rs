@@ -1,7 +1,11 @@
-//! Reruns finished jobs (S100).
+//! Reruns and dismisses finished jobs (S100, S127).
 //!
 //! A rerun is an ordinary launch that names the original job. The original then links to it, which
 //! makes a repeated request harmless for as long as the original is retained.
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::engine::context::{ApplyContext, PendingOutcome};
@@ -17,9 +21,6 @@ use crate::model::rerun::JobLink;
 use crate::model::retention::JobResult;
 use crate::model::submission::Submission;
 use crate::parts::waiters::Decision;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 fn not_retryable(given: &str, allowed: &str) -> Refusal {
     Refusal::Invalid(InvalidField::new("retry_of", given, allowed))
@@ -133,6 +134,17 @@ impl Pool {
         self.check_admission(submission, context)?;
         let number = self.create_job(submission, fingerprint, owner, context)?;
         self.jobs.link_to_rerun(original, number);
+        Ok(PendingOutcome::first(number))
+    }
+
+    pub(crate) fn dismiss(&mut self, number: JobNumber) -> Result<PendingOutcome, Refusal> {
+        if self.jobs.get(number).and_then(JobResult::of) != Some(JobResult::Failed) {
+            return Err(Refusal::UnknownJob);
+        }
+        if self.jobs.attributes(number).contains(&Attribute::Dismissed) {
+            return Ok(PendingOutcome::repeated(number));
+        }
+        self.jobs.add_attribute(number, Attribute::Dismissed);
         Ok(PendingOutcome::first(number))
     }
 

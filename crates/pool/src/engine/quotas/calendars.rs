@@ -1,13 +1,16 @@
 //! Stores the period boundaries that the leader supplies (S83).
 
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
-use crate::model::calendar::ZoneCalendar;
+use crate::model::calendar::{Period, ZoneCalendar};
 use crate::model::job::ScopeNumber;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::outcome::{Outcome, Refusal};
-use alloc::format;
-use alloc::vec::Vec;
 
 impl Pool {
     /// Checks that each period of a quota has a valid calendar.
@@ -33,10 +36,26 @@ impl Pool {
 
     pub(crate) fn set_calendar(&mut self, calendar: &ZoneCalendar) -> Result<Outcome, Refusal> {
         calendar.check(self.now()).map_err(Refusal::Invalid)?;
-        if self.definitions.has_calendar(calendar) {
+        if self.definitions.has_calendar(calendar)
+            || self.missing_calendars().contains(&calendar.key())
+        {
             self.store_calendar(calendar);
         }
         Ok(Outcome::Done)
+    }
+
+    /// The zones and periods that quotas need but have no calendar for, as after the rise to format 4.
+    #[must_use]
+    pub fn missing_calendars(&self) -> BTreeSet<(Box<str>, Period)> {
+        let needed = self
+            .definitions
+            .quotas_by_pool()
+            .flat_map(|(_, stored)| stored.quota.calendars(self.features()));
+        let mut missing = BTreeSet::from_iter(needed.map(|(zone, period)| (zone.into(), period)));
+        for calendar in self.definitions.calendars() {
+            missing.remove(&calendar.key());
+        }
+        missing
     }
 
     /// Stores a calendar. If that moves the next boundary, open windows move with it.

@@ -1,5 +1,11 @@
 //! Overrides and resets the limits of a quota by name (S124, S126).
 
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::attribute::Attribute;
 use crate::model::command::Command;
@@ -9,11 +15,6 @@ use crate::model::named_quota::{Quota, pool_of};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::quota_controls::{QuotaOverride, QuotaReset};
 use crate::model::time::Instant;
-use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 impl Pool {
     /// The overrides of single windows that the request amounts to.
@@ -76,7 +77,7 @@ impl Pool {
         };
         let end = |at: Option<Instant>| at.map_or("no expiry".into(), |at| format!("{at}"));
         let allowed = format!(
-            "{} as for the override of {other}, which shares it; or override {other} too",
+            "{}, because the override of {other} must end at the same time; or override {other} too",
             end(old.expires_at)
         );
         Err(Refusal::Invalid(InvalidField::new(

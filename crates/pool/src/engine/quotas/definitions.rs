@@ -1,6 +1,10 @@
 //! Stores and deletes quotas (S78, S82).
 
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::InvalidField;
@@ -8,8 +12,6 @@ use crate::model::named_quota::{QUOTAS_MAX, Quota, pool_of};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::preconditions::{check_count, check_revision};
 use crate::schema::header::StoredQuota;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 impl Pool {
     pub(crate) fn put_quota(
@@ -17,6 +19,7 @@ impl Pool {
         quota: &Quota,
         if_revision: Option<u64>,
         calendars: &[ZoneCalendar],
+        attributes: &[Attribute],
     ) -> Result<Outcome, Refusal> {
         quota.check().map_err(Refusal::Invalid)?;
         self.check_calendars(quota, calendars)
@@ -70,7 +73,7 @@ impl Pool {
         // Calendars retime the windows of the old rates, so they precede the new row.
         for calendar in calendars {
             if quota
-                .periods()
+                .calendars(self.features())
                 .any(|it| it == (&*calendar.time_zone, calendar.period))
             {
                 self.store_calendar(calendar);
@@ -79,6 +82,9 @@ impl Pool {
         self.definitions.store_quota(pool, stored);
         self.touch_quota(pool);
         self.move_windows(old.as_ref().map(|it| &it.quota), quota);
+        if let Some((old, starts)) = old.as_ref().zip(find_attribute!(attributes, PeriodStarts)) {
+            self.recount_periods(pool, (&old.quota, quota), starts);
+        }
         self.scheduler().resume_heads(suspended);
         self.move_backoff_to_pool(quota);
         if let Some(old) = old {
@@ -108,7 +114,7 @@ impl Pool {
 
     /// Drops what only a replaced or deleted version of a quota needed.
     fn drop_old_quota(&mut self, pool: ScopeNumber, old: &StoredQuota) {
-        self.definitions.release_quota(pool, old);
+        self.definitions.release_quota(pool, old, self.features());
         for scope in old.scopes(pool) {
             self.scheduler().drop_unused_scope(scope);
         }

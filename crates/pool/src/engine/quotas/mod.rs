@@ -10,6 +10,7 @@ mod controls;
 mod definitions;
 mod overrides;
 mod receipts;
+mod recount;
 mod tenants;
 mod uses;
 mod windows;

@@ -4,7 +4,6 @@ use crate::engine::Pool;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, pool_of};
 use crate::model::outcome::Refusal;
-use alloc::format;
 
 impl Pool {
     /// Rejects an edit after which an override would apply to another rate or unit.
@@ -16,10 +15,10 @@ impl Pool {
         let firsts = old.rates.first().zip(new.rates.first());
         let has_new_unit = firsts.is_some_and(|(before, after)| before.unit != after.unit);
         let mut affected = moved.chain(has_new_unit.then(|| pool_of(&new.name)));
-        let Some(id) = affected.find(|id| self.windows.named_rate_override(id).is_set()) else {
+        if !affected.any(|id| self.windows.named_rate_override(&id).is_set()) {
             return Ok(());
-        };
-        let given = format!("an order that changes which rate the override of {id:?} applies to");
+        }
+        let given = "another first rate, while the old or the new one has an override";
         let allowed = "the same first rate, or clear its override first";
         Err(Refusal::Invalid(InvalidField::new("rates", given, allowed)))
     }

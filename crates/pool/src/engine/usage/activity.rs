@@ -1,5 +1,7 @@
 //! Turns starts, reports, failures and throttles into the activity of a series (S102).
 
+use alloc::sync::Arc;
+
 use crate::engine::Pool;
 use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
@@ -12,7 +14,6 @@ use crate::model::series::{Activity, UNIT_UNNAMED};
 use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
 use crate::schema::header::StoredQuota;
-use alloc::sync::Arc;
 
 /// The rates of a quota and of its tenants, and the default unit.
 const UNITS_MAX: usize = 2 * RATES_MAX + 1;
@@ -179,6 +180,15 @@ impl Pool {
         if let Some(series) = self.touch_history(scope) {
             self.usage
                 .add_activity(series, when, activity, self.features());
+            if let (at, Some(tenant)) = when
+                && self.features().keeps_daily_totals()
+                && let Some(stored) = self.definitions.quota_at(scope)
+            {
+                self.usage
+                    .add_to_day(&stored.quota.name, (at, tenant), activity, |at| {
+                        self.definitions.midnight_after(&stored.quota, at)
+                    });
+            }
         }
     }
 

@@ -1,13 +1,14 @@
 //! Starts, extends, clears and sweeps backoffs (S66).
 
+use alloc::sync::Arc;
+
 use crate::engine::Pool;
-use crate::model::id::check_scope_name;
+use crate::model::id::check_backoff_scope;
 use crate::model::job::ScopeNumber;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::quota::check_backoff;
 use crate::model::retention::SWEPT_PER_ENTRY_MAX;
 use crate::model::time::Instant;
-use alloc::sync::Arc;
 
 impl Pool {
     /// The id of the API key that set the end of a backoff (S106).
@@ -43,7 +44,7 @@ impl Pool {
     }
 
     pub(crate) fn clear_backoff(&mut self, name: &str) -> Result<Outcome, Refusal> {
-        check_scope_name("id", name).map_err(Refusal::Invalid)?;
+        check_backoff_scope(name).map_err(Refusal::Invalid)?;
         if let Some(scope) = self.windows.number(name) {
             self.remove_backoff(scope);
         }
@@ -62,6 +63,7 @@ impl Pool {
 
     pub(crate) fn remove_backoff(&mut self, scope: ScopeNumber) {
         if self.windows.remove_backoff(scope) {
+            self.scheduler().resume_tenant(scope);
             self.scheduler().refresh_rate(scope);
             self.scheduler().drop_unused_scope(scope);
         }

@@ -1,5 +1,8 @@
 //! Overrides and window resets (S32, S33).
 
+use alloc::format;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::audit::ACTOR_BYTES_MAX;
 use crate::model::definitions::Override;
@@ -10,8 +13,6 @@ use crate::model::outcome::{Outcome, Refusal};
 use crate::model::rate::saturate;
 use crate::model::validation::truncate;
 use crate::parts::windows::NewOverride;
-use alloc::format;
-use alloc::vec::Vec;
 
 impl Pool {
     /// `large_count` replaces the override's own count, which has only 32 bits (S68).
@@ -40,9 +41,9 @@ impl Pool {
         }
         self.windows.check_override_room([name])?;
         let scope = self.windows.ensure_scope(name, &mut self.header);
-        let is_quotas = self.definitions.quota_at(scope).is_some()
+        let belongs_to_quota = self.definitions.quota_at(scope).is_some()
             || self.definitions.quota_rate_of(name).is_some();
-        let author = (is_quotas && self.features().has_quota_overrides())
+        let author = (belongs_to_quota && self.features().has_quota_overrides())
             .then(|| truncate(actor, ACTOR_BYTES_MAX).into());
         self.change_override(
             scope,

@@ -230,4 +230,9 @@ impl Features {
     pub(crate) fn audits_discards(self) -> bool {
         self.format >= QUOTA_CONTROLS
     }
+
+    /// The usage history has each tenant's totals by day (S130).
+    pub(crate) fn keeps_daily_totals(self) -> bool {
+        self.format >= QUOTA_CONTROLS
+    }
 }

@@ -7,11 +7,14 @@
 mod features;
 mod named_quotas;
 
+use alloc::format;
+
 use crate::model::attribute::Attribute;
 use crate::model::command::Command;
+use crate::model::id::is_whole_tenant;
 use crate::model::limits::{InvalidField, Limit};
 use crate::model::outcome::Refusal;
-use alloc::format;
+use crate::model::rerun::BulkKind;
 
 pub use features::Features;
 
@@ -118,6 +121,12 @@ impl Command {
                 let formats = attributes.iter().map(Attribute::format);
                 formats.fold(command.format().max(ATTRIBUTES), u32::max)
             }
+            Command::AuditBulk(step) if step.kind == BulkKind::Dismiss => QUOTA_CONTROLS,
+            Command::BackOff { scope, .. } | Command::ClearBackoff { scope }
+                if is_whole_tenant(scope) =>
+            {
+                QUOTA_CONTROLS
+            }
             _ if self.has_named_quota_values() => NAMED_QUOTAS,
             _ if self.large_count().is_some() => QUOTAS,
             Command::PutEvent { event, .. } => match &event.on_start {
@@ -153,7 +162,9 @@ impl Command {
             | Command::RaiseFormat { .. }
             | Command::ServerTold { .. } => FORMAT_FIRST,
             Command::SetFailedRetention { .. } | Command::AuditBulk(_) => FAILED_JOBS,
-            Command::OverrideQuota(_) | Command::ResetQuota(_) => QUOTA_CONTROLS,
+            Command::Dismiss(_) | Command::OverrideQuota(_) | Command::ResetQuota(_) => {
+                QUOTA_CONTROLS
+            }
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
             Command::EndSession { .. } => SEPARATE_SENDERS,
             Command::LaunchWith { .. }

@@ -1,5 +1,8 @@
 //! Keeps one audit record for all steps of a bulk action (S100).
 
+use alloc::string::String;
+use alloc::vec::Vec;
+
 use crate::model::audit::{
     ACTOR_BYTES_MAX, Action, AuditValues, Field, FieldChange, VALUES_BYTES_MAX, Value,
 };
@@ -11,8 +14,6 @@ use crate::model::validation::truncate;
 use crate::parts::access::Access;
 use crate::parts::access::audit_log::AuditDraft;
 use crate::schema::header::Header;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// A step looks for the record of its action among this many of the newest.
 const RECORDS_SEARCHED_MAX: usize = 100;
@@ -37,6 +38,7 @@ impl Access {
         .map_err(Refusal::Invalid)?;
         let action = match step.kind {
             BulkKind::Retry => Action::RetryJobs,
+            BulkKind::Dismiss => Action::DismissJobs,
             BulkKind::Cancel => Action::CancelJobs,
         };
 

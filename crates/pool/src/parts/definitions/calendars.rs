@@ -2,6 +2,7 @@
 //! nodes' time zone databases may differ (S83).
 
 use crate::model::calendar::{Period, ZoneCalendar};
+use crate::model::named_quota::Quota;
 use crate::model::rate::RateOverride;
 use crate::model::time::{Instant, Stamp};
 use crate::parts::definitions::Definitions;
@@ -38,6 +39,15 @@ impl Definitions {
         let calendar = self.tables.calendars.get(&(zone.into(), period));
         let known = calendar.and_then(|calendar| calendar.after(at).first().copied());
         known.unwrap_or(at.plus_s(u64::from(period.nominal_s()) + 86_400))
+    }
+
+    /// The end of a quota's day of usage. It is that of UTC unless the quota's zone has a calendar.
+    pub(crate) fn midnight_after(&self, quota: &Quota, at: Instant) -> Instant {
+        let calendar = quota
+            .time_zone()
+            .and_then(|zone| self.tables.calendars.get(&(zone.into(), Period::Day)));
+        let known = calendar.and_then(|calendar| calendar.after(at).first().copied());
+        known.unwrap_or(Stamp::utc(at).boundaries.day)
     }
 
     /// The timestamp from which a window takes its boundary: with the end of its period in place

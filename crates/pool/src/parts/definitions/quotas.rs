@@ -3,8 +3,14 @@
 //! An edit has three steps, between which the caller moves windows and heads: `pin_scopes` for the new
 //! version, `store_quota` or `remove_quota`, and `release_quota` for the old version.
 
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::sync::Arc;
+use core::ops::Bound;
+
 use crate::collections::violations::Required;
 use crate::model::definitions::{Event, Override};
+use crate::model::format::Features;
 use crate::model::id::{QuotaWindow, ScopeId};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ScopeNumber;
@@ -13,10 +19,6 @@ use crate::model::named_quota::{Quota, QuotaRate, pool_of};
 use crate::model::outcome::Refusal;
 use crate::parts::definitions::Definitions;
 use crate::schema::header::{Header, StoredQuota};
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::sync::Arc;
-use core::ops::Bound;
 
 impl Definitions {
     pub(crate) fn quota_count(&self) -> usize {
@@ -89,12 +91,7 @@ impl Definitions {
             ..
         } = id.quota_window()?;
         let quota = &self.quota_named(&name).ok()?.1.quota;
-        let rates = if tenant.is_some() {
-            &quota.per_tenant.rates
-        } else {
-            &quota.rates
-        };
-        let mut rates = rates.iter();
+        let mut rates = quota.rates_of(tenant).iter();
         let rate = rates.find(|rate| quota.window_id(rate, tenant) == window)?;
         Some((quota, rate, tenant.is_some()))
     }
@@ -169,7 +166,12 @@ impl Definitions {
     }
 
     /// Unpins the scopes and drops the calendars that only a replaced or deleted quota needed.
-    pub(crate) fn release_quota(&mut self, pool: ScopeNumber, old: &StoredQuota) {
+    pub(crate) fn release_quota(
+        &mut self,
+        pool: ScopeNumber,
+        old: &StoredQuota,
+        features: Features,
+    ) {
         let new = self.quota_at(pool).cloned();
         for scope in old.scopes(pool) {
             if new
@@ -179,8 +181,9 @@ impl Definitions {
                 self.quota_scopes.remove(&scope);
             }
         }
-        for period in old.quota.periods() {
-            let is_user = |stored: &Arc<StoredQuota>| stored.quota.periods().any(|it| it == period);
+        for period in old.quota.calendars(features) {
+            let is_user =
+                |stored: &Arc<StoredQuota>| stored.quota.calendars(features).any(|it| it == period);
             let mut quotas = new
                 .iter()
                 .chain(self.tables.quotas.iter().map(|(_, it)| it));

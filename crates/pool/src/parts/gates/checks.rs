@@ -99,10 +99,21 @@ impl<'a> Gates<'a> {
         if !self.has_tenant_slot(job) {
             return Err(self.blocked_at(job, Gate::TenantSlot));
         }
+        if let Some(scope) = self.tenant_backoff(job, at) {
+            return Err(self.blocked_at(job, Gate::Rate(scope)));
+        }
         let closed = self.closed_tenant_rates(job, at).next();
         // An unused tenant rate has no scope to name, so report the pool's rate instead.
         let gate = closed.map(|need| Gate::Rate(need.scope.unwrap_or(job.pool)));
         gate.map_or(Ok(()), |gate| Err(self.blocked_at(job, gate)))
+    }
+
+    /// The scope at which the job's tenant backs off, if it does (S128).
+    pub(crate) fn tenant_backoff(self, job: &Applicant, at: Instant) -> Option<ScopeNumber> {
+        let scope = self
+            .windows
+            .whole_tenant(&job.quota.as_ref()?.quota.name, job.queue.tenant.as_ref()?)?;
+        self.windows.backoff_of(scope, at).map(|_| scope)
     }
 
     pub(crate) fn closed_tenant_rates(

@@ -1,5 +1,11 @@
 //! Rejects costs that name none of a job's windows, or can never fit one (S62, S81).
 
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
 use crate::model::id::is_unit;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Difference, Note};
@@ -10,13 +16,7 @@ use crate::model::quota::Cost;
 use crate::model::rate::{Rate, RateOverride};
 use crate::parts::gates::Gates;
 use crate::parts::gates::applicant::Applicant;
-use crate::parts::gates::needs::JobWindow;
-use crate::parts::gates::needs::Need;
-use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec::Vec;
+use crate::parts::gates::needs::{JobWindow, Need};
 
 impl Gates<'_> {
     /// Rejects a cost of the job for a window or unit that it does not use (S62, S81).
@@ -57,7 +57,7 @@ impl Gates<'_> {
     fn raising_override(self, need: &Need<'_>) -> RateOverride {
         let (sizes, rate) = (self.override_of(need), need.rate.settings());
         let raises = rate.under(sizes).capacity() > rate.capacity();
-        if raises && sizes.is_quotas {
+        if raises && sizes.belongs_to_quota {
             sizes
         } else {
             RateOverride::default()
@@ -81,7 +81,15 @@ impl Gates<'_> {
         let (window, reserve) = (need.window(), need.reserve(sizes));
         let most = need.rate.settings().under(sizes).capacity() - reserve;
         let less = if reserve > 0 { " less its reserve" } else { "" };
-        let allowed = format!("at most {most}, the capacity of {window:?}{less}");
+        let whose = if need.is_tenants {
+            "the tenant's"
+        } else {
+            "the"
+        };
+        let allowed = format!(
+            "at most {most}, the capacity of {whose} rate {}{less}",
+            need.rate.name()
+        );
         let is_by_id = job.options().costs.iter().any(|it| *it.window == *window);
         let field = if is_by_id { &*window } else { &need.rate.unit };
         Err(InvalidField::new(field, need.cost, allowed).under("cost"))

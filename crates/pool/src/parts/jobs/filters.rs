@@ -1,6 +1,9 @@
 //! Keeps the indexes of job filters up to date (S99).
 
-use crate::model::attribute::find_attribute;
+use alloc::boxed::Box;
+use alloc::string::String;
+
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::Executor;
 use crate::model::interned_spec::pool_name_of;
 use crate::model::job::{Job, JobNumber, State};
@@ -11,15 +14,13 @@ use crate::parts::jobs::index::listing::{
     ABORTED, COMPLETE, Class, Labels, Listing, OpenFailures, reason_bit,
 };
 use crate::parts::jobs::index::postings::Summary;
-use alloc::boxed::Box;
-use alloc::string::String;
 
 /// What the indexes know of a job.
 struct Listed {
     labels: Labels,
     class: Class,
     summary: Summary,
-    /// Set for a failed worker job that was not rerun, with its pool if that is shared.
+    /// Set for an open failure, with its pool if that is shared.
     open_failure: Option<Option<Box<str>>>,
 }
 
@@ -38,6 +39,19 @@ impl Jobs {
 
     pub(crate) fn open_failures(&self) -> &OpenFailures {
         &self.open_failures
+    }
+
+    /// Whether a job has failed, and was neither rerun nor dismissed.
+    pub(crate) fn is_open_failure(&self, number: JobNumber, job: &Job) -> bool {
+        let (State::Ended(end), Some(JobResult::Failed)) = (&job.state, JobResult::of(job)) else {
+            return false;
+        };
+        let is_handled = self
+            .attributes(number)
+            .iter()
+            .any(|attribute| matches!(attribute, Attribute::RetriedAs(_) | Attribute::Dismissed));
+        !is_handled
+            && (self.interned(job).spec.executor == Executor::Server || !end.is_unused_permit())
     }
 
     fn listed(&self, number: JobNumber) -> Option<Listed> {
@@ -66,9 +80,7 @@ impl Jobs {
             _ => 0,
         };
         let is_retried = find_attribute!(attributes, RetriedAs).is_some();
-        let is_open = result == Some(JobResult::Failed)
-            && !is_retried
-            && interned.spec.executor == Executor::Server;
+        let is_open = result == Some(JobResult::Failed) && self.is_open_failure(number, job);
         let at = listed_time(job);
         Some(Listed {
             labels,

@@ -1,11 +1,12 @@
 //! What earlier attempts mean for a job's next ones, and the link from a job to its rerun.
 
+use alloc::sync::Arc;
+
 use crate::model::attribute::Attribute;
 use crate::model::job::{FAILED_SERVERS_MAX, INTERRUPTIONS_MAX, JobNumber, PastAttempts, State};
 use crate::model::quota::THROTTLES_MAX;
 use crate::model::rerun::JobLink;
 use crate::parts::jobs::Jobs;
-use alloc::sync::Arc;
 
 impl Jobs {
     /// How often a job was requeued because the vendor refused it (S67).
@@ -72,12 +73,14 @@ impl Jobs {
         let Some(link) = admitted.map(|job| JobLink::new(rerun, Arc::clone(&job.id))) else {
             return;
         };
-        let mut attributes = self.attributes(original).to_vec();
-        attributes.push(Attribute::RetriedAs(link));
-        self.uncount_and_unlist(original);
-        self.tables
-            .job_attributes
-            .insert(original, attributes.into());
-        self.count_and_list(original);
+        self.add_attribute(original, Attribute::RetriedAs(link));
+    }
+
+    pub(crate) fn add_attribute(&mut self, number: JobNumber, attribute: Attribute) {
+        let mut attributes = self.attributes(number).to_vec();
+        attributes.push(attribute);
+        self.uncount_and_unlist(number);
+        self.tables.job_attributes.insert(number, attributes.into());
+        self.count_and_list(number);
     }
 }

@@ -1,17 +1,24 @@
 //! The usage history: what each pool and bucket used per minute and hour (S102–S104).
 //!
-//! It only receives facts, and no decision reads it. For each entry, the caller:
+//! It only receives facts, and only a change of period reads it. For each entry, the caller:
 //!
 //! 1. *touches* each scope that changes, which closes the points whose period has ended;
 //! 2. adds activity, such as starts and units, to the open points;
 //! 3. at the end, takes back the touched scopes, reports their levels, and sweeps.
 
+mod days;
 mod index;
 mod periods;
+mod reader;
 mod tables;
 mod tenants;
 #[cfg(test)]
 mod tests;
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
 
 use crate::collections::violations::Required;
 use crate::model::job::ScopeNumber;
@@ -19,10 +26,9 @@ use crate::model::series::{Point, PointKey, RateLevel, Series, SeriesNumber};
 use crate::model::time::Instant;
 use crate::parts::usage::index::SeriesIndex;
 use crate::parts::usage::tables::UsageTables;
-use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
-use alloc::string::String;
-use alloc::vec::Vec;
+
+pub(crate) use days::TENANTS_PER_DAY_MAX;
+pub(crate) use reader::Reader;
 
 /// One series for each recorded pool or bucket. A series outlives its scope, so it is found by name.
 ///
@@ -36,6 +42,7 @@ pub(crate) struct Usage {
     index: SeriesIndex,
     /// `None` stands for a scope that got no series, because there are too many.
     touched: BTreeMap<ScopeNumber, Option<Touch>>,
+    days: days::DayIndex,
 }
 
 /// A series that the current entry has changed.
@@ -149,6 +156,7 @@ impl Usage {
 
     pub(crate) fn rebuild_indexes(&mut self) {
         self.index = self.derive_index();
+        self.days = self.derive_day_index();
     }
 
     fn derive_index(&self) -> SeriesIndex {
@@ -177,7 +185,10 @@ impl Usage {
             }
         }
 
-        if tracked.is_empty() && self.derive_index() == self.index {
+        if tracked.is_empty()
+            && self.derive_index() == self.index
+            && self.derive_day_index() == self.days
+        {
             Ok(())
         } else {
             Err("the usage history does not match its index".into())

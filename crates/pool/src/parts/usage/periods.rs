@@ -1,5 +1,8 @@
 //! Opens, fills, closes and drops the points of a series (S102, S104).
 
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
 use crate::collections::violations::Required;
 use crate::model::format::Features;
 use crate::model::series::{
@@ -9,8 +12,6 @@ use crate::model::series::{
 use crate::model::time::{Instant, SECOND_US};
 use crate::parts::usage::Usage;
 use crate::parts::usage::index::Listing;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 
 /// Maximum number of idle series closed, and of dead ones removed, per entry.
 const SERIES_SWEPT_MAX: usize = 16;
@@ -203,6 +204,7 @@ impl Usage {
             self.expire_points(step, false, now);
             self.expire_points(step, true, now);
         }
+        self.sweep_days(now);
         self.shrink_history(POINT_BYTES_MAX);
     }
 

@@ -1,13 +1,16 @@
 //! The stored rows of this part, which `schema/rows.rs` describes. Everything else is derived from them.
 
-use crate::collections::prefixed::Prefixed;
-use crate::collections::table::Table;
-use crate::model::series::{Point, PointKey, Series, SeriesNumber, Step, TrackedTenant};
-use crate::parts::usage::Usage;
-use crate::schema::tables::tables;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+
+use crate::collections::prefixed::Prefixed;
+use crate::collections::table::Table;
+use crate::model::series::{
+    Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
+};
+use crate::parts::usage::Usage;
+use crate::schema::tables::tables;
 
 tables! {
     struct UsageTables of Usage {}
@@ -24,4 +27,10 @@ tables! {
         as SeriesTenant(key, tenant),
         write |key, row| ((key.0, key.1, Arc::clone(key.2.text())), Cow::Borrowed(row)),
         read ((key.0, key.1, Prefixed::new(key.2)), tenant.into_owned());
+    days: Table<u64, UsageDay> as UsageDay(number, day),
+        write |number, row| (*number, Cow::Borrowed(row)),
+        read (number, day.into_owned());
+    daily_totals: Table<(u64, Prefixed), Counts> as DailyTotal(key, counts),
+        write |key, row| ((key.0, Arc::clone(key.1.text())), Cow::Borrowed(row)),
+        read ((key.0, Prefixed::new(key.1)), counts.into_owned());
 }

@@ -1,13 +1,14 @@
 //! Moves heads of both kinds after a slot is freed, a limit is changed or a gate closes.
 
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::collections::violations::Required;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{QueueKey, queues_of};
 use crate::model::resource::Resource;
 use crate::model::scope::{Gate, Waits};
 use crate::parts::waiters::Scheduler;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// The queues of a quota whose heads are out of the index during an edit.
 #[must_use]
@@ -60,6 +61,13 @@ impl Scheduler<'_> {
         let managed: Vec<JobNumber> = self.waiters.managed.rate_waiters(scope).collect();
         for job in managed {
             self.wake_managed(job, gate);
+        }
+    }
+
+    /// Must follow the end of a backoff, in case it is that of a whole tenant.
+    pub(crate) fn resume_tenant(&mut self, scope: ScopeNumber) {
+        if self.windows.is_whole_tenant(scope) {
+            self.wake_rate_waiters(scope);
         }
     }
 

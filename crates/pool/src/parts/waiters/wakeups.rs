@@ -2,6 +2,8 @@
 //!
 //! Nothing here moves a head. A plain head becomes a *candidate*, and a holder is marked for a *recheck*.
 
+use alloc::sync::Arc;
+
 use crate::model::job::{ScopeNumber, ServerNumber};
 use crate::model::queue::queues_of;
 use crate::model::queue_order::job_of;
@@ -10,7 +12,6 @@ use crate::model::window::Opening;
 use crate::parts::waiters::managed::index::Contended;
 use crate::parts::waiters::plain::WakeSource;
 use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
-use alloc::sync::Arc;
 
 impl Scheduler<'_> {
     /// Wakes the heads whose time has come. Call once per entry, after windows have expired.
@@ -23,6 +24,7 @@ impl Scheduler<'_> {
             if let Some(known) = self.waiters.scopes.get_mut(&number) {
                 known.opening = None;
             }
+            self.resume_tenant(number);
             self.refresh_rate(number);
         }
         self.waiters.managed.expire_spares(now);
@@ -69,7 +71,14 @@ impl Scheduler<'_> {
             Some(Opening::At(at)) => Some(at),
             _ => None,
         });
-        let opening = openings.into_iter().flatten().min();
+        // The heads of a tenant that backs off hold nothing.
+        let resumes_at = self
+            .windows
+            .backoff_of(number, self.header.now())
+            .filter(|_| {
+                self.windows.is_whole_tenant(number) && self.waiters.has_rate_waiters(number)
+            });
+        let opening = openings.into_iter().flatten().chain(resumes_at).min();
         let before = match opening {
             Some(at) => self
                 .waiters

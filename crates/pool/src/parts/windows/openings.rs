@@ -1,5 +1,7 @@
 //! Reads a scope's rate: whether a cost fits now, and if not, when.
 
+use alloc::boxed::Box;
+
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::limits::Style;
 use crate::model::outcome::Refusal;
@@ -13,7 +15,6 @@ use crate::model::window::history::History;
 use crate::model::window::meter::Meter;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
-use alloc::boxed::Box;
 
 /// An open window, with what its arithmetic needs.
 pub(crate) struct OpenWindow<'a> {
@@ -72,8 +73,8 @@ impl Windows {
     pub(crate) fn rate_override(&self, number: ScopeNumber, scope: &Scope) -> RateOverride {
         let sizes = scope.sizes.as_ref();
         let large_count = sizes.and_then(|_| self.tables.large_overrides.get(&number));
-        let is_quotas = sizes.is_some() && self.override_author(number).is_some();
-        RateOverride::new(sizes, large_count.copied()).of_quota(is_quotas)
+        let belongs_to_quota = sizes.is_some() && self.override_author(number).is_some();
+        RateOverride::new(sizes, large_count.copied()).of_quota(belongs_to_quota)
     }
 
     pub(crate) fn rate_override_at(&self, number: ScopeNumber) -> RateOverride {

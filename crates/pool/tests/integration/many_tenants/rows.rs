@@ -219,3 +219,37 @@ fn tenant_returns_to_its_row_after_a_wait_or_a_backoff() {
         (2, 10, 9)
     );
 }
+
+#[test]
+fn paused_tenant_resumes_on_time_through_an_edit_and_a_restart() {
+    let mut cluster = Cluster::new(LATEST);
+    cluster.apply_all(vec![
+        put("q", &[tokens(10, 600, Style::Fixed)]),
+        take("q", 0, 1),
+    ]);
+    let mut waiting = request("q", 0, 1);
+    (waiting.id, waiting.timeout_s) = (Some("take".into()), 100);
+    cluster.apply_all(vec![
+        Command::BackOff {
+            scope: "quota:q/*/*/t0".into(),
+            for_s: 30,
+        },
+        permit("paused", "q", 0, 1),
+        Command::UseQuota(waiting),
+        permit("other", "q", 1, 1),
+        put("q", &[]),
+    ]);
+    cluster.restart();
+    assert_eq!(cluster.starts, ["other"]);
+    assert_eq!(cluster.pool.next_deadline(), Some(cluster.now.plus_s(30)));
+    cluster.tick();
+    assert_eq!(cluster.starts, ["other", "paused"]);
+    assert_eq!(
+        cluster
+            .pool
+            .quota_usage("q", None, cluster.now)
+            .unwrap()
+            .queued,
+        0
+    );
+}

@@ -46,8 +46,14 @@ fn large_tenant_is_found_after_thousands_of_small_ones() {
     cluster.now = minute(60);
     cluster.apply_all(Vec::new());
     assert_eq!(rows(&mut cluster), [1, 2, 0]);
+    // With later activity, the range is only part of a day, so the daily totals do not apply.
+    cluster.apply(charge(None, 1));
     for resolution in [Resolution::Minute, Resolution::Hour] {
-        let history = of_quota(&cluster, resolution);
+        let range = (minute(0)..minute(60), resolution);
+        let history = cluster
+            .pool
+            .usage_history("cap:q", range, Some(&|_| true), cluster.now)
+            .unwrap();
         assert_eq!(history.tenants.len(), TENANTS_KEPT_MAX);
         let (name, counts) = &history.tenants[0];
         assert_eq!((&**name, counts.units_of("tokens")), ("late", 400));

@@ -1,5 +1,6 @@
 //! The usage history (S102–S104).
 
+mod days;
 mod examples;
 mod limits;
 mod tally;

@@ -4,8 +4,6 @@
 //! means that a type change altered the encoding and needs a new version. `frozen_fixtures.rs`
 //! rejects edits to the fixtures of every released format.
 
-use super::snapshots::{apply, build, digest, launch_entry};
-use super::{entries, entry, id, membership, open, run, wal_file};
 use fermata_pool::Pool;
 use fermata_pool::command::{
     Algo, Category, Claim, Command, Entry, Event, EventKind, Executor, Header, Holder, Launch,
@@ -35,6 +33,9 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{RaftLogReader, RaftStateMachine};
 use raft_log::codeq::{Decode, Encode};
 use tempfile::TempDir;
+
+use super::snapshots::{apply, build, digest, launch_entry};
+use super::{entries, entry, id, membership, open, run, wal_file};
 
 fn hex(bytes: &[u8]) -> String {
     let lines: Vec<String> = bytes
@@ -185,6 +186,7 @@ fn ordinal(command: &Command) -> usize {
         Command::AuditBulk(_) => 50,
         Command::OverrideQuota(_) => 51,
         Command::ResetQuota(_) => 52,
+        Command::Dismiss(_) => 53,
     }
 }
 

@@ -16,7 +16,7 @@ use serde::{Serialize, Serializer};
 
 use super::in_batch;
 use crate::convert::visibility::Visibility;
-use crate::convert::{rates, summary, to_api};
+use crate::convert::{names, rates, summary, to_api};
 use crate::handlers::full_queue::{self, Cause};
 use crate::handlers::rate_headers::{self, Rate};
 use crate::protocol::response::{self, json, large_json};
@@ -237,7 +237,10 @@ impl AppState {
             rate_headers::blocking(
                 pool,
                 rates,
-                name.as_deref(),
+                (
+                    name.as_deref(),
+                    pool.launch_options(view.number).tenant.as_deref(),
+                ),
                 visibility,
                 at,
                 &self.calendar(),
@@ -254,9 +257,12 @@ impl AppState {
                     |pool: &Pool| full_queue::cause(pool, name, job.tenant.as_deref(), visibility);
                 return Some(self.replica.read(cause));
             }
-            AbortReason::ConcurrencyLimited => self
-                .blocking_tenant_max(job)
-                .unwrap_or_else(|| format!("{name} has no free slot")),
+            AbortReason::ConcurrencyLimited => self.blocking_tenant_max(job).unwrap_or_else(|| {
+                format!(
+                    "{} has no free slot",
+                    self.replica.read(|pool| names::owner(pool, name))
+                )
+            }),
             AbortReason::NoServer => self.replica.read(|pool| {
                 let targets = pool.job(&job.id)?.terms.targets.join(", ");
                 let of = match targets.is_empty() {
@@ -289,7 +295,10 @@ impl AppState {
         self.replica.read(|pool| {
             let name = pool.pool_name(&pool.job(job)?)?;
             let sizes = rates::overridden(pool, &name, pool.override_of(&name)?);
-            Some(format!("; {name} is overridden: {sizes}"))
+            Some(format!(
+                "; {} is overridden: {sizes}",
+                names::owner(pool, &name)
+            ))
         })
     }
 

@@ -5,6 +5,11 @@
 //! label. It skips the parts whose summary rules out its time range, its reason or, by a Bloom
 //! filter, its other labels. Labels are hashed, and the caller checks each candidate.
 
+use alloc::boxed::Box;
+use alloc::collections::btree_map::Entry;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
 use crate::collections::digest::hash_of;
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::SortedMap;
@@ -15,10 +20,6 @@ use crate::model::outcome::Reason;
 use crate::model::retention::JobResult;
 use crate::model::time::{Instant, SECOND_US};
 use crate::parts::jobs::index::postings::{Bits, Postings, Summary};
-use alloc::boxed::Box;
-use alloc::collections::btree_map::Entry;
-use alloc::vec::Vec;
-use core::ops::Bound;
 
 /// The label that every job has.
 const ANY: u64 = 0;
@@ -148,7 +149,7 @@ impl Listing {
     }
 }
 
-/// Failed worker jobs that were not rerun, by end time.
+/// Failed jobs that were neither rerun nor dismissed, by end time.
 #[derive(Debug, Default)]
 pub(crate) struct OpenFailures {
     pub(crate) all: Ranked,

@@ -7,6 +7,9 @@
 //! opens for it. Being sent back to a gate that it cleared earlier is what starvation looks like, so
 //! the head then also holds, or *keeps*, others that it has cleared.
 
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
 use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
 use crate::model::limits::Mode;
@@ -18,8 +21,6 @@ use crate::model::window::Opening;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::index::{ManagedHead, Status};
 use crate::parts::waiters::{Scheduler, WaitersView};
-use alloc::vec::Vec;
-use core::cmp::Reverse;
 
 /// Maximum number of cleared gates that a head remembers. Only edits can give it that many.
 const CLEARED_MAX: usize = 64;
@@ -87,6 +88,9 @@ impl Scheduler<'_> {
             return first;
         }
         let now = self.header.now();
+        if let Some(scope) = self.gates().tenant_backoff(job, now) {
+            return Gate::Rate(scope);
+        }
         let is_skipped = |gate| self.gates().mode_at(job, gate) == Some(Mode::Skip);
         let of_tenant = self.gates().tenant_needs_of(job).map(|need| {
             let opening = match need.scope {
@@ -269,7 +273,7 @@ impl WaitersView<'_> {
                     .is_open_for(&head.job, scope, self.gates.header.now())
             }
             Status::Holds(Gate::Server, _) => self.has_server(&head.job),
-            Status::Holds(Gate::Due, _) | Status::Due | Status::Oversized(_) => false,
+            Status::Holds(Gate::Due, _) | Status::Due | Status::Aside(_) => false,
         }
     }
 
@@ -298,7 +302,12 @@ impl WaitersView<'_> {
             stored.is_some_and(|it| it.cleared.contains(&GateId::Rate(window.into())))
         };
         let mut closed = self.gates.closed_tenant_rates(job, self.gates.header.now());
-        !self.gates.has_tenant_slot(job) || closed.any(|need| !is_cleared(&need.window()))
+        !self.gates.has_tenant_slot(job)
+            || self
+                .gates
+                .tenant_backoff(job, self.gates.header.now())
+                .is_some()
+            || closed.any(|need| !is_cleared(&need.window()))
     }
 }
 

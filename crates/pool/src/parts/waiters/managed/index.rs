@@ -1,5 +1,9 @@
 //! Indexes managed heads by the gate that they wait for, their pool and their tenant (S64, S70).
 
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber};
 use crate::model::queue::{Place, Rank};
@@ -10,9 +14,6 @@ use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::lines::Lines;
 use crate::parts::waiters::managed::spare::{Hold, Size, Spare};
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// What a managed head is doing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,8 +22,9 @@ pub(crate) enum Status {
     Due,
     /// It waits for this gate, and holds back later heads.
     Holds(Gate, Resource),
-    /// Its cost cannot fit this rate until an override or quota changes, so it holds nothing (S62).
-    Oversized(ScopeNumber),
+    /// It waits and holds nothing, because its cost cannot fit this rate until an override or quota
+    /// changes (S62), or because its tenant backs off here (S128).
+    Aside(ScopeNumber),
 }
 
 #[derive(Debug)]
@@ -41,7 +43,7 @@ impl ManagedHead {
     pub(crate) fn holds(&self) -> impl Iterator<Item = (Gate, &Resource)> {
         let awaited = match &self.status {
             Status::Holds(gate, resource) => Some((*gate, resource)),
-            Status::Due | Status::Oversized(_) => None,
+            Status::Due | Status::Aside(_) => None,
         };
         let kept = self.kept.iter().map(|(gate, resource)| (*gate, resource));
         awaited.into_iter().chain(kept)
@@ -66,7 +68,7 @@ pub(crate) struct ManagedHeads {
     rate_holders: SortedMap<ScopeNumber, JobNumber>,
     /// Holders of the server gate: by target, then weight.
     server_holders: SortedMap<Box<str>, SortedSet<(u32, JobNumber)>>,
-    oversized: SortedSet<(ScopeNumber, JobNumber)>,
+    aside: SortedSet<(ScopeNumber, JobNumber)>,
     reservers: SortedMap<ServerNumber, Rank>,
     reservations: SortedSet<(Rank, ServerNumber)>,
     next_fits: SortedSet<(Instant, JobNumber)>,
@@ -115,7 +117,7 @@ impl Status {
         match self {
             Status::Due => Gate::Due,
             Status::Holds(gate, _) => *gate,
-            Status::Oversized(scope) => Gate::Rate(*scope),
+            Status::Aside(scope) => Gate::Rate(*scope),
         }
     }
 }
@@ -176,8 +178,8 @@ impl ManagedHeads {
         let holder = head.rank;
         match head.status {
             Status::Due => self.lines.insert_due(holder),
-            Status::Oversized(scope) => {
-                self.oversized.insert((scope, holder.job));
+            Status::Aside(scope) => {
+                self.aside.insert((scope, holder.job));
             }
             Status::Holds(..) => {
                 self.lines.stale.insert(holder.job);
@@ -208,8 +210,8 @@ impl ManagedHeads {
     fn leave(&mut self, head: &ManagedHead) {
         match head.status {
             Status::Due => self.lines.remove_due(head.rank),
-            Status::Oversized(scope) => {
-                self.oversized.remove(&(scope, head.rank.job));
+            Status::Aside(scope) => {
+                self.aside.remove(&(scope, head.rank.job));
             }
             Status::Holds(..) => {}
         }
@@ -294,12 +296,12 @@ impl ManagedHeads {
         self.get(*self.rate_holders.get(&scope)?)
     }
 
-    /// The holder and the oversized heads of a rate.
+    /// The holder of a rate, and the heads that wait for it without holding it.
     pub(crate) fn rate_waiters(&self, scope: ScopeNumber) -> impl Iterator<Item = JobNumber> {
         let all = (scope, JobNumber(0))..=(scope, JobNumber(u64::MAX));
-        let oversized = self.oversized.range(all).map(|(_, job)| *job);
+        let aside = self.aside.range(all).map(|(_, job)| *job);
         let holder = self.rate_holders.get(&scope).copied();
-        holder.into_iter().chain(oversized)
+        holder.into_iter().chain(aside)
     }
 
     /// Schedules a recheck of the holders that fit on a server, or could reserve it (S94).

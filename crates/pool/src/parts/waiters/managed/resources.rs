@@ -3,6 +3,8 @@
 //! A `Gate` is relative to a job, as in "its slot". A `Resource` is the same for all jobs, so holds are
 //! indexed by it. A `GateId` stays valid while a bucket has no scope, so a head remembers gates by it.
 
+use alloc::vec::Vec;
+
 use crate::model::queue::GateId;
 use crate::model::resource::Resource;
 use crate::model::scope::Gate;
@@ -10,7 +12,6 @@ use crate::parts::gates::Applicant;
 use crate::parts::waiters::WaitersView;
 use crate::parts::waiters::managed::index::Status;
 use crate::parts::waiters::managed::spare::Size;
-use alloc::vec::Vec;
 
 impl WaitersView<'_> {
     /// What a job needs of the gates that a head can hold, in gate order.
@@ -71,9 +72,10 @@ impl WaitersView<'_> {
 
     pub(in crate::parts::waiters) fn status_at(self, job: &Applicant, gate: Gate) -> Status {
         if let Gate::Rate(number) = gate
-            && self.gates.is_oversized_at(job, number)
+            && (self.gates.is_oversized_at(job, number)
+                || self.gates.windows.is_whole_tenant(number))
         {
-            return Status::Oversized(number);
+            return Status::Aside(number);
         }
         let resource = self.resource_at(job, gate);
         resource.map_or(Status::Due, |resource| Status::Holds(gate, resource))

@@ -1,16 +1,17 @@
 //! Moves a tenant's windows between its row and scopes. Data of format 3 migrates the same way.
 
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
 use super::TenantIndex;
 use crate::collections::digest::hash_of;
 use crate::collections::violations::Required;
-use crate::model::id::QuotaWindow;
+use crate::model::id::{QuotaWindow, is_whole_tenant};
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::QuotaRate;
 use crate::model::time::Instant;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
-use alloc::boxed::Box;
-use alloc::vec::Vec;
 
 /// How many scopes of format 3 one entry looks at.
 const MIGRATED_PER_ENTRY_MAX: usize = 500;
@@ -49,6 +50,22 @@ impl Windows {
 
     pub(crate) fn is_expanded(&self, quota: &str, name: &str) -> bool {
         self.has_tenant_scopes() && self.scopes_of_tenant(quota, name).next().is_some()
+    }
+
+    /// The scope of a tenant's own backoff, which may have ended.
+    pub(crate) fn whole_tenant(&self, quota: &str, name: &str) -> Option<ScopeNumber> {
+        if self.tables.backoffs.len() == 0 {
+            return None;
+        }
+        self.scopes_of_tenant(quota, name)
+            .find_map(|(scope, id)| id.is_whole_tenant().then_some(scope))
+    }
+
+    pub(crate) fn is_whole_tenant(&self, scope: ScopeNumber) -> bool {
+        self.has_tenant_scopes()
+            && self
+                .scope(scope)
+                .is_some_and(|scope| is_whole_tenant(&scope.name))
     }
 
     fn scopes_of_tenant(

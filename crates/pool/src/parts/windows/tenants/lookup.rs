@@ -1,5 +1,13 @@
 //! Finds, reads and lists tenant rows.
 
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Included, Unbounded};
+
 use super::meters::Meters;
 use super::row_hash;
 use crate::model::id::QuotaWindow;
@@ -12,13 +20,6 @@ use crate::model::window::history::History;
 use crate::model::window::packed::PackedWindow;
 use crate::parts::windows::{OpenWindow, Windows};
 use crate::schema::rows::Row;
-use alloc::borrow::Cow;
-use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::ops::Bound::{Excluded, Included, Unbounded};
 
 /// A tenant that has a row.
 #[derive(Clone, Copy, Debug)]
@@ -183,7 +184,7 @@ impl Windows {
     }
 
     /// Keeps a window ID until the next entry, for a view that borrows it. Rows store no IDs.
-    pub(crate) fn lend_name(&self, id: &str) -> &str {
+    pub(crate) fn intern_window_id(&self, id: &str) -> &str {
         self.tenants.name_arena.intern(id)
     }
 

@@ -59,7 +59,7 @@ async fn assert_no_room(node: &Node, tenant: &str, cause: &str, field: Option<&s
 #[tokio::test]
 async fn a_full_queue_names_the_tenant_that_fills_it() {
     let node = exhausted(4, json!({}), &["a", "b", "b", "b"]).await;
-    let cause = "the queue of cap:llm is full, and tenant \"b\" has 3 of the 4 queued; \
+    let cause = "the queue of quota \"llm\" is full, and tenant \"b\" has 3 of the 4 queued; \
                  set per_tenant.queue to leave room for other tenants";
     assert_no_room(&node, "c", cause, None).await;
 

@@ -1,0 +1,178 @@
+//! Each tenant's totals by day, for billing (S130).
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::Usage;
+use crate::collections::prefixed::Prefixed;
+use crate::model::series::{Activity, Counts, Step, UsageDay};
+use crate::model::time::Instant;
+
+/// How many tenants of a quota have a total on one day.
+pub(crate) const TENANTS_PER_DAY_MAX: u32 = 10_000;
+const TOTALS_MAX: usize = 1_000_000;
+/// More than the commands of an entry add.
+const REMOVED_PER_ENTRY_MAX: usize = 2_000;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct DayIndex {
+    /// The days of each quota, oldest first.
+    kept: BTreeMap<Box<str>, Vec<u64>>,
+    dropped: BTreeSet<u64>,
+}
+
+impl Usage {
+    pub(crate) fn days_of(
+        &self,
+        quota: &str,
+    ) -> impl DoubleEndedIterator<Item = (u64, &UsageDay)> + use<'_> {
+        let numbers = self.days.kept.get(quota).into_iter().flatten();
+        numbers.filter_map(|number| Some((*number, self.tables.days.get(number)?)))
+    }
+
+    pub(crate) fn daily_totals(&self, day: u64) -> impl Iterator<Item = (&Arc<str>, &Counts)> {
+        let rows = self
+            .tables
+            .daily_totals
+            .range((day, Prefixed::new(Arc::default()))..);
+        rows.map_while(move |((of, tenant), counts)| {
+            (*of == day).then_some((tenant.text(), counts))
+        })
+    }
+
+    pub(crate) fn daily_total(&self, day: u64, tenant: &Arc<str>) -> Option<&Counts> {
+        self.tables
+            .daily_totals
+            .get(&(day, Prefixed::new(Arc::clone(tenant))))
+    }
+
+    /// Adds activity to the day that contains `at`. `midnight_after` finds the end of a new day.
+    pub(crate) fn add_to_day(
+        &mut self,
+        quota: &str,
+        (at, tenant): (Instant, &Arc<str>),
+        activity: &Activity<'_>,
+        midnight_after: impl FnOnce(Instant) -> Instant,
+    ) {
+        let found = self
+            .days_of(quota)
+            .rfind(|(_, day)| day.start <= at)
+            .filter(|(_, day)| at < day.end)
+            .map(|(number, day)| (number, day.tenants));
+        let key = |day| (day, Prefixed::new(Arc::clone(tenant)));
+        if let Some((day, tenants)) = found {
+            let counted = self
+                .tables
+                .daily_totals
+                .change(&key(day), |counts| counts.add(activity));
+            if counted.is_some() || tenants >= TENANTS_PER_DAY_MAX {
+                return;
+            }
+        }
+        // A settlement only corrects a start that was counted.
+        if activity.starts == 0 && !activity.units.is_empty() {
+            return;
+        }
+        let day = found.map_or_else(|| self.open_day(quota, at, midnight_after), |(day, _)| day);
+        let mut counts = Counts::default();
+        counts.add(activity);
+        self.tables.daily_totals.insert(key(day), counts);
+        self.tables.days.change(&day, |day| day.tenants += 1);
+    }
+
+    fn open_day(
+        &mut self,
+        quota: &str,
+        at: Instant,
+        midnight_after: impl FnOnce(Instant) -> Instant,
+    ) -> u64 {
+        // Days are whole hours of the history, so that both give the same sums.
+        let start = Step::Hour.start_of(at);
+        let end = Step::Hour.start_of(midnight_after(start.plus_s(3_600).plus_us(-1)));
+        let number = self
+            .tables
+            .days
+            .iter()
+            .next_back()
+            .map_or(0, |(last, _)| last + 1);
+        self.tables.days.insert(
+            number,
+            UsageDay {
+                quota: quota.into(),
+                start,
+                end,
+                tenants: 0,
+            },
+        );
+        self.days.kept.entry(quota.into()).or_default().push(number);
+        number
+    }
+
+    pub(super) fn sweep_days(&mut self, now: Instant) {
+        let Some(day) = self
+            .days
+            .dropped
+            .first()
+            .copied()
+            .or_else(|| self.drop_day(now))
+        else {
+            return;
+        };
+        let tenants = Vec::from_iter(
+            self.daily_totals(day)
+                .take(REMOVED_PER_ENTRY_MAX)
+                .map(|(tenant, _)| Arc::clone(tenant)),
+        );
+        if tenants.len() < REMOVED_PER_ENTRY_MAX {
+            self.tables.days.remove(&day);
+            self.days.dropped.remove(&day);
+        }
+        for tenant in tenants {
+            self.tables
+                .daily_totals
+                .remove(&(day, Prefixed::new(tenant)));
+        }
+    }
+
+    /// Drops a day that has expired, or beyond the limit the oldest of the quota with the most totals.
+    fn drop_day(&mut self, now: Instant) -> Option<u64> {
+        let (_, oldest) = self.tables.days.iter().next()?;
+        let quota = if oldest.end <= Step::Hour.horizon(now) {
+            oldest.quota.clone()
+        } else if self.tables.daily_totals.len() > TOTALS_MAX {
+            self.days
+                .kept
+                .keys()
+                .max_by_key(|quota| self.days_of(quota).map(|(_, day)| day.tenants).sum::<u32>())?
+                .clone()
+        } else {
+            return None;
+        };
+        let days = self.days.kept.get_mut(&quota)?;
+        let number = days.remove(0);
+        if days.is_empty() {
+            self.days.kept.remove(&quota);
+        }
+        self.tables.days.change(&number, |day| day.tenants = 0);
+        self.days.dropped.insert(number);
+        Some(number)
+    }
+
+    pub(super) fn derive_day_index(&self) -> DayIndex {
+        let mut index = DayIndex::default();
+        for (number, day) in self.tables.days.iter() {
+            if day.tenants == 0 {
+                index.dropped.insert(*number);
+            } else {
+                index
+                    .kept
+                    .entry(day.quota.clone())
+                    .or_default()
+                    .push(*number);
+            }
+        }
+        index
+    }
+}

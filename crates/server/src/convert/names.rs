@@ -1,0 +1,30 @@
+//! Names pools and windows in messages. Those of a quota get words, and all others keep their IDs.
+
+use fermata_pool::Pool;
+use fermata_pool::id::QuotaWindow;
+
+/// The quota or tenant that a pool or window belongs to.
+pub(crate) fn owner(pool: &Pool, id: &str) -> String {
+    match (QuotaWindow::parse(id), pool.quota_of_pool(id)) {
+        (
+            Some(QuotaWindow {
+                quota,
+                tenant: Some(tenant),
+                ..
+            }),
+            _,
+        ) => format!("tenant \"{tenant}\" of quota \"{quota}\""),
+        (Some(window), _) => format!("quota \"{}\"", window.quota),
+        (None, Some(quota)) => format!("quota \"{}\"", quota.name),
+        (None, None) => id.to_owned(),
+    }
+}
+
+/// The rate that a window counts, with its owner. `None` outside quotas.
+pub(crate) fn quota_rate(pool: &Pool, id: &str) -> Option<String> {
+    let owner = owner(pool, id);
+    match pool.quota_rate_of(id) {
+        Some(rate) => Some(format!("{} of {owner}", rate.name())),
+        None => (owner != id).then_some(owner),
+    }
+}
