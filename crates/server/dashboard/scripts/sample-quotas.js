@@ -48,6 +48,7 @@ const TRAFFIC = [
   ["openai", "tokens", 36_000, "acme"],
   ["openai", "tokens", 14_000, "globex"],
   ["openai", "tokens", 4000, "initech"],
+  ["openai", "tokens", 2500],
   ["deepl", "characters", 14_000],
   ["hubspot", "requests", 260],
   ["twilio", "messages", 120],
@@ -73,17 +74,36 @@ export async function seedHistory(cluster) {
   }
 }
 
-/** A lowered rate with a backlog, a paused tenant and a paused quota. Needs workers. */
+const FAILURES = [
+  [
+    "embed",
+    24,
+    'psycopg.OperationalError: connection to server at "db.internal", port 5432 failed',
+  ],
+  ["classify", 3, "ValueError: the document is empty"],
+];
+
+async function seedFailures(cluster) {
+  for (const [id, count, error] of FAILURES) {
+    await cluster.worker(id, `echo '${error}'; exit 1`);
+    await cluster.api("PUT", `events/${id}`, { quota: "openai", targets: [id] });
+    await cluster.launch(id, count - 1, { tenant: "globex" });
+    await cluster.launch(id, 1, { tenant: "globex", id: `${id}-globex` });
+    await cluster.api("GET", `jobs/${id}-globex?wait=end`);
+    await cluster.api("POST", `servers/${id}/drain`);
+  }
+}
+
+/** A lowered rate with a backlog, failures, a paused tenant and a paused quota. Needs workers. */
 export async function seedIncident(cluster) {
+  await seedFailures(cluster);
   await cluster.api("POST", "quotas/openai/overrides", {
     rates: [perMinute("tokens", 75_000)],
     note: "Vendor incident",
     expires_at: new Date(Date.now() + 7_200_000),
   });
-  await cluster.api("POST", "windows/cap:twilio/backoff", { for_s: 900 });
-  await cluster.api("POST", "windows/quota:openai%2Ftokens%2F60s%2Finitech/backoff", {
-    for_s: 900,
-  });
+  await cluster.api("POST", "quotas/twilio/backoff", { for_s: 900 });
+  await cluster.api("POST", "quotas/openai/backoff", { tenant: "initech", for_s: 900 });
   for (const [id, quota] of [
     ["chat", "openai"],
     ["sms", "twilio"],

@@ -1,5 +1,6 @@
 // Runs sample traffic on three nodes and writes docs/images/dashboard.png.
-// Usage: node scripts/screenshot.js [DIR]    DIR also gets every page in light, dark and phone size.
+// Usage: node scripts/screenshot.js [DIR [PATTERN]]
+// DIR also gets every page, or those whose name matches, in light, dark and phone size.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -55,10 +56,13 @@ const PAGES = [
   ["job-cost", "jobs/summary-initech", "This job costs"],
   ["launch-cost", "events/summarize", "Cost in", "Launch"],
   ["quotas", "quotas", "openai"],
-  ["quota", "quotas/openai", "globex"],
+  ["quota", "quotas/openai", "Usage by tenant"],
   ["quota-pause", "quotas/openai", "Duration", "Pause"],
   ["quota-override", "quotas/openai", "Jobs at once", "Override"],
   ["quota-reset", "quotas/openai", "will start", "Reset"],
+  ["failures", "jobs?quota=openai&result=failed", "Failures by error"],
+  ["failures-dismiss", "quotas/openai", "will be dismissed", "Dismiss"],
+  ["job-failed", "jobs/embed-globex", "OperationalError"],
   ["quota-limits", "quotas/openai?view=limits", "Time zone"],
   ["quota-new", "quotas?view=new", "Rate 1"],
   ["quota-pool", "pools/cap:openai", "Next job"],
@@ -137,7 +141,7 @@ async function seedTenants(cluster) {
   await cluster.launch("summarize", 1, { id: "summary-initech", tenant: "initech", cost });
 }
 
-const directory = process.argv[2];
+const [directory, pattern = ""] = process.argv.slice(2);
 const cluster = new Cluster();
 const browser = await launchBrowser();
 try {
@@ -156,7 +160,13 @@ try {
   await seedHistory(cluster);
   await logIn(page, key);
   await see(page, "messages/min");
-  if (directory) await captureLooks(page, directory, "quotas-healthy");
+  if (directory) {
+    await captureLooks(page, directory, "quotas-healthy");
+    await visit(page, "quotas/openai?range=30d");
+    await see(page, "Usage by tenant");
+    await captureLooks(page, directory, "quota-healthy");
+    await visit(page, "");
+  }
   await startWorkers(cluster);
   await seedIncident(cluster);
   await see(page, /^Waiting$/);
@@ -171,6 +181,7 @@ try {
     await sleep(1000);
   }
   for (const [name, path, text, action] of directory ? PAGES : []) {
+    if (!name.match(pattern)) continue;
     await visit(page, path);
     if (action) await button(page, action).first().press("Enter");
     await see(page, text);

@@ -3,12 +3,12 @@ import type { Period } from "./api/types";
 const DAY_MS = 86_400_000;
 const QUARTER_HOUR_MS = 900_000;
 
-function dateFormat(timeZone?: string) {
+export function dateFormat(timeZone?: string, options?: Intl.DateTimeFormatOptions) {
   try {
-    return new Intl.DateTimeFormat("en", { timeZone });
+    return new Intl.DateTimeFormat("en", { ...options, timeZone });
   } catch {
     // The server can know a zone that is newer than the browser.
-    return new Intl.DateTimeFormat("en", { timeZone: "UTC" });
+    return new Intl.DateTimeFormat("en", { ...options, timeZone: "UTC" });
   }
 }
 

@@ -1,5 +1,5 @@
 import type { Limit, Override, Period, QuotaRate } from "./api/types";
-import { isBucket } from "./ids";
+import { isBucket, parseQuotaBucket, quotaPool } from "./ids";
 
 const numbers = new Intl.NumberFormat("en");
 
@@ -81,6 +81,24 @@ export const nameRate = (rate: QuotaRate) => `${rate.unit} ${ratePer(rate)}`;
 
 export const describeScope = (quota: string, tenant?: string | null) =>
   tenant ? `tenant ${tenant} of ${quota}` : quota;
+
+/** `tokens/60s` becomes `tokens per minute`. */
+export function nameRateKey(key: string) {
+  const slash = key.lastIndexOf("/");
+  const length = key.slice(slash + 1);
+  return `${key.slice(0, slash)} ${per(
+    parseInt(length),
+    PERIODS.find((name) => name === length),
+  )}`;
+}
+
+/** A quota's pool or window in words. Only `quota` tells its pool from a capacity key. */
+export function nameWindow(id: string, quota?: string | null) {
+  const bucket = parseQuotaBucket(id);
+  if (bucket)
+    return `${bucket.quota} (${list(nameRateKey(bucket.rate), bucket.tenant && `tenant ${bucket.tenant}`)})`;
+  return quota && id === quotaPool(quota) ? quota : id;
+}
 
 /** `1,200 tokens`. Only a quota's rates have a unit. */
 export const quantity = (count: number, unit?: string | null) =>

@@ -6,8 +6,10 @@ export const isBucket = (id: string) => id.startsWith("rate:") || id.startsWith(
 
 /** Splits `quota:NAME/UNIT/LENGTH[/TENANT]`. */
 export function parseQuotaBucket(id: string) {
-  const [, name, tenant] = /^quota:([^/]+)\/[^/]+\/[^/]+(?:\/(.+))?$/s.exec(id) ?? [];
-  return name ? { quota: name.replaceAll("%2F", "/").replaceAll("%25", "%"), tenant } : undefined;
+  const [, name, rate = "", tenant] = /^quota:([^/]+)\/([^/]+\/[^/]+)(?:\/(.+))?$/s.exec(id) ?? [];
+  return name
+    ? { quota: name.replaceAll("%2F", "/").replaceAll("%25", "%"), rate, tenant }
+    : undefined;
 }
 
 /** Whether `GET /v1/usage` accepts the ID. A quota's further rates are recorded under its pool. */
@@ -17,5 +19,8 @@ export const hasHistory = (id: string) => /^(cap|event|rate):/.test(id);
 export const rateKey = ({ unit, per_seconds, period }: QuotaRate) =>
   `${unit}/${period ?? `${per_seconds}s`}`;
 
-export const tenantWindow = (quota: string, rate: QuotaRate, tenant: string) =>
-  `quota:${quota.replaceAll("%", "%25").replaceAll("/", "%2F")}/${rateKey(rate)}/${tenant}`;
+export const quotaPool = (name: string) => `cap:${name}`;
+
+/** Pages filter jobs by a quota's name, and the API by its pool. */
+export const byPool = ({ quota, ...filter }: Record<string, string | undefined>) =>
+  quota ? { ...filter, pool: quotaPool(quota) } : filter;

@@ -34,18 +34,9 @@ export function scarcestRate(quota: StoredQuota, row?: Pool | null) {
 export const amountOf = (counts: UsageCounts, unit?: string) =>
   unit ? (Object.hasOwn(counts.units, unit) ? counts.units[unit]! : 0) : counts.starts;
 
-/** The zone of the quota's longest calendar period, if it has one. */
-export function timeZoneOf({ rates, per_tenant }: StoredQuota) {
-  const all = [...rates, ...(per_tenant?.rates ?? [])];
-  const rate = ["month", "week", "day"].flatMap((it) =>
-    all.filter(({ period }) => period === it),
-  )[0];
-  return rate && (rate.time_zone ?? "UTC");
-}
-
-export const latest = (times: (string | null | undefined)[]) =>
+const latest = (times: (string | null | undefined)[]) =>
   times.filter((at) => at != null).sort((a, b) => Date.parse(b) - Date.parse(a))[0];
 
 /** When the last backoff of the quota or of a shared rate ends. */
-export const pausedUntil = ({ usage }: StoredQuota, row?: Pool | null) =>
-  usage.rates.length ? latest(usage.rates.map((it) => it.backoff_until)) : row?.backoff_until;
+export const pausedUntil = ({ usage }: StoredQuota) =>
+  latest([usage, ...usage.rates].map((it) => it.backoff_until));

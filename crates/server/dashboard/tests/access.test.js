@@ -239,7 +239,7 @@ pageTest(
     await button(page, "Cancel job").waitFor();
     const job = new URL(page.url()).hash.slice(2);
     for (const [path, text] of Object.entries({
-      pools: "cap:shared",
+      pools: /^shared$/,
       "pools/cap:shared": "Backlog by tenant",
       "pools/cap:shared?range=30d": "Peak usage",
       quotas: "1 / 1 requests",
@@ -247,7 +247,7 @@ pageTest(
       overrides: "9 at once",
       jobs: "green",
       [job]: "Why it waits",
-      "jobs?state=queued": "cap:shared",
+      "jobs?state=queued": /^shared$/,
       "events/report": "Definition",
       cluster: "Follower",
       system: "Timeouts",

@@ -198,7 +198,7 @@ pageTest("a quota shows its peak, who used it, and when it runs out", {}, async 
   const [peaks, tenants] = [card(page, "Peak usage"), card(page, "Usage by tenant")];
   for (const [range, step] of [
     ["1 hour", "minute"],
-    ["30 days", "hour"],
+    ["30 days", "day"],
     ["24 hours", "minute"],
   ]) {
     await link(page, range).click();

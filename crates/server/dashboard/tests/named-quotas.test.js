@@ -119,7 +119,7 @@ pageTest(
     await confirm(page, "Delete");
     await see(page, "New quota");
     await visit(page, "system/audit");
-    await see(row(page, "quota:doomed"), "Delete quota");
+    await see(row(page, "doomed"), "Delete quota");
     await visit(page, "quotas/doomed");
     await see(page, "Quota not found");
   },
@@ -152,8 +152,8 @@ pageTest("usage is shown by rate and tenant in its unit, with links", {}, async 
   await see(page, "per calendar month");
   await see(page, "Waiting pools");
   await visit(page, "pools");
-  await see(row(page, "cap:llm"), "29,700 / 30,000 tokens");
-  await see(row(page, "quota:llm/requests/7200s"), "2 / 50 requests");
+  await see(row(page, "llm"), "29,700 / 30,000 tokens");
+  await see(row(page, "llm (requests per 2h)"), "2 / 50 requests");
 });
 
 pageTest("a job explains its tenant's slots, reserve and timeout", {}, async (page, open) => {
@@ -176,7 +176,7 @@ pageTest("a job explains its tenant's slots, reserve and timeout", {}, async (pa
   await see(why, /queue timeout ends in (29|30)m/);
   await see(card(page, "Launch"), /^Queue timeout\s*30m$/);
   await see(card(page, "Launch"), /^Cost\s*30 tokens$/);
-  await link(why, "quota:crm/tokens/3600s/acme").click();
+  await link(why, "crm (tokens per hour, tenant acme)").click();
   await see(row(page, "acme"), "1 / 900 tokens");
 });
 
@@ -251,7 +251,7 @@ pageTest(
     await gone(link(page, "New quota"));
     await visit(page, "jobs/marked");
     await check(card(page, "Why it waits"), name);
-    await page.getByRole("link", { name: `/3600s/${name}` }).click();
+    await page.getByRole("link", { name: `per hour, tenant ${name}` }).click();
     await check(card(page, "Tenants"), name);
     await link(page, "Limits").click();
     await check(page, "Limits of each tenant");

@@ -80,7 +80,7 @@ pageTest(
 
 pageTest("pausing one tenant lets the others run", {}, async (page, open) => {
   const [name, tenant] = ["eu/50%", "acme/50%"];
-  await define(name, { per_tenant: { rates: [tokens(1000), monthly(9000)] } });
+  await define(name, { rates: [tokens(1000), monthly(9000)] });
   await charge(name, tenant, 10);
   await open("");
   await link(page, name).click();
@@ -103,6 +103,24 @@ pageTest("pausing one tenant lets the others run", {}, async (page, open) => {
   await hasTexts(cells(page, "Queued"), ["0", "0"]);
 });
 
+pageTest(
+  "an idle tenant is paused by name, and resumed from the backoffs",
+  {},
+  async (page, open) => {
+    await define("quiet", { per_tenant: { rates: [tokens(1000)] } });
+    await open("quotas/quiet");
+    await button(page, "Pause").click();
+    await field(page, "Tenant").fill("<u>new</u>");
+    await confirm(page, "Pause");
+    await see(row(page, "<u>new</u>"), "Paused for");
+    await visit(page, "overrides");
+    await button(row(page, "Tenant <u>new</u>"), "Resume").click();
+    await showsNoIds(page);
+    await confirm(page, "Resume");
+    await gone(row(page, "quiet"));
+  },
+);
+
 pageTest("resuming a quota ends the backoffs of all its rates", {}, async (page, open) => {
   await define("mail", LLM);
   await open("quotas/mail");
@@ -111,7 +129,7 @@ pageTest("resuming a quota ends the backoffs of all its rates", {}, async (page,
   await see(page, /Resumes in 1\dm.*paused by bootstrap/);
   await cluster.api("POST", "windows/quota:mail%2Ftokens%2F60s/backoff", { for_s: 600 });
   await permit("mail", { tenant: "acme" });
-  await hasTexts(row(page, "acme").getByRole("button"), ["Cancel jobs"]);
+  await hasTexts(row(page, "acme").getByRole("button"), ["Cancel jobs", "Pause"]);
   await showsNoIds(page);
   await button(page, "Resume").click();
   await confirm(page, "Resume");
@@ -150,12 +168,17 @@ pageTest("a reset starts as many jobs as its preview says", {}, async (page, ope
   await open("quotas/busy");
   await see(page.locator(".quota-status"), /^Waiting$/);
   await showsNoIds(page);
+  let previews = 0;
+  page.on("request", (request) => (previews += request.url().endsWith("/reset")));
   await button(page, "Reset").click();
   const rate = field(page.getByRole("dialog"), "Tokens per hour");
   await rate.uncheck();
   await see(page, "0 of 5 queued jobs will start");
   await rate.check();
   await see(page, "3 of 5 queued jobs will start");
+  // The page behind the dialog polls meanwhile.
+  for (let poll = 0; poll < 3; poll++) await page.waitForResponse("**/v1/quotas/busy");
+  assert.equal(previews, 3);
   await capture(page, "quota-reset");
   await confirm(page, "Reset");
   await see(page.locator(".tile", { hasText: "Running" }), "3 / 3");
@@ -218,13 +241,38 @@ pageTest("the controls of pools lead to a quota's own dialogs", {}, async (page,
     await see(page.getByRole("dialog"), text);
     await confirm(page, "Close");
   }
-  for (const id of ["cap:used", "quota:used/tokens/month"]) {
+  for (const id of ["used", "used (tokens per calendar month)"]) {
     await opens(row(page, id), "Override", "Now 9,000");
     await opens(row(page, id), "Reset", "Keeps 70 tokens");
   }
   await visit(page, "pools/cap:idle");
-  await see(page.locator("h1"), "cap:idle");
+  await see(page.locator("h1"), /^idle$/);
   await opens(page, "Override", "Now 90,000");
   await visit(page, "system");
   await opens(page, "Reset all windows", "Reset one at a time");
+});
+
+pageTest("jobs, pools and the audit log call a quota by its name", {}, async (page, open) => {
+  await define("named", {
+    rates: [tokens(1000), monthly(900)],
+    per_tenant: { rates: [tokens(950)] },
+  });
+  await charge("named", "acme", 900);
+  await permit("named", { id: "late", tenant: "acme", cost: { tokens: 500 } });
+  await cluster.api("POST", "quotas/named/overrides", { rates: [tokens(990)] });
+  await cluster.api("POST", "quotas/named/backoff", { tenant: "acme", for_s: 600 });
+  await open("jobs");
+  await field(page, "Quota").fill("named");
+  await field(page, "State").selectOption("Queued");
+  await hasTexts(cells(page, "Job"), ["late"]);
+  for (const [path, text] of [
+    ["jobs/late", "Why it waits"],
+    ["jobs?pool=cap:named", /^late$/],
+    ["pools", "named (tokens per calendar month)"],
+    ["system/audit", "tokens/1h from 1000 to 990"],
+  ]) {
+    await visit(page, path);
+    await see(page, text);
+    await showsNoIds(page);
+  }
 });

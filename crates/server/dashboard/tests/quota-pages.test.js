@@ -36,10 +36,11 @@ pageTest("tenants rank by the scarcest rate, on the first screen", {}, async (pa
   assert(y + height < page.viewportSize().height);
   const chart = card(page, "Usage by tenant");
   await link(page, "This month").click();
-  await card(page, "Starts per hour").waitFor();
+  await card(page, "Starts per day").waitFor();
   await hasTexts(chart.locator("li"), ["heavy 89,000 (99%)", "chatty 200 (0%)"]);
-  await field(chart, "Unit").selectOption("Requests");
-  await hasTexts(chart.locator("li"), ["chatty 10 (90%)", "heavy 1 (9%)"]);
+  await see(chart, "Tokens by day");
+  await chart.locator("canvas").waitFor();
+  await see(page, "Days and months begin in Etc/GMT");
   await link(page, "Live").click();
   await see(page, "Tokens per hour, up to 5 minutes");
   await showsNoIds(page);

@@ -38,6 +38,22 @@ test("unclear counts are refused with a reason", () => {
   }
 });
 
+test("counts agree with the rates that the clients parse", () => {
+  const file = new URL("../../../../clients/tests/rates.json", import.meta.url);
+  const { valid, invalid } = JSON.parse(readFileSync(file));
+  const countOf = (rate) => /^(?:\w+=)?(.*?)(?:\/| per |$)/.exec(rate)[1];
+  const burstOf = (rate) => /burst=(.*?)(?:,[a-z_]+=|$)/.exec(rate)?.[1];
+  for (const [rate, { count, burst }] of Object.entries(valid)) {
+    assert.deepEqual(parseCount(countOf(rate)), { count }, rate);
+    if (burst) assert.deepEqual(parseCount(burstOf(rate)), { count: burst }, rate);
+  }
+  // These are wrong in their length, which the forms do not parse.
+  assert.deepEqual(
+    invalid.filter((rate) => !parseCount(burstOf(rate) ?? countOf(rate)).problem),
+    ["5/1M", "5/1m,000", "90,000"],
+  );
+});
+
 test("periods begin at midnight in their time zone", () => {
   for (const [period, zone, now, start] of [
     ["month", "Pacific/Auckland", "2026-01-31T12:00Z", "2026-01-31T11:00Z"],

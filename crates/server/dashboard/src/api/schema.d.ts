@@ -460,6 +460,46 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/failures": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Group failed jobs by their error
+         * @description Role: viewer.
+         */
+        get: operations["list_failures"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/failures/dismiss": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Dismiss matching failures
+         * @description Role: submitter.
+         */
+        post: operations["dismiss_failures"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/jobs": {
         parameters: {
             query?: never;
@@ -839,6 +879,30 @@ export interface paths {
          * @description Role: admin.
          */
         delete: operations["delete_quota"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/quotas/{id}/backoff": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Pause a quota or a tenant
+         * @description Role: submitter.
+         */
+        post: operations["back_off_quota"];
+        /**
+         * Resume a quota or a tenant
+         * @description Role: admin.
+         */
+        delete: operations["clear_quota_backoff"];
         options?: never;
         head?: never;
         patch?: never;
@@ -1461,9 +1525,13 @@ export interface components {
             omitted?: string[];
             /**
              * @description The precise action if `AuditAction` has no value for it: `create_key`, `revoke_key`,
-             *     `clear_backoff`, `put_quota`, `delete_quota`, `retry_jobs` or `cancel_jobs`.
+             *     `clear_backoff`, `put_quota`, `delete_quota`, `retry_jobs`, `dismiss_jobs` or `cancel_jobs`.
              */
             operation?: string | null;
+            /** @description The quota that it concerns. */
+            quota?: string | null;
+            /** @description The tenant, if it concerns only one. */
+            tenant?: string | null;
         };
         AuditEntryPage: {
             /** @description The next page's cursor, if there is one. */
@@ -1525,11 +1593,15 @@ export interface components {
             id: string;
             /** @description The API key that set its end, if there was one. */
             key?: string | null;
+            /** @description The quota that it concerns. */
+            quota?: string | null;
             /**
              * Format: int64
              * @description Milliseconds until it ends.
              */
             remaining_ms: number;
+            /** @description The tenant, if it concerns only one. */
+            tenant?: string | null;
             /** @description When it ends. */
             until: components["schemas"]["Timestamp"];
         };
@@ -1727,6 +1799,39 @@ export interface components {
          * @enum {string}
          */
         Denial: "unauthenticated" | "forbidden" | "foreign_origin" | "csrf";
+        /** @description The result of one step of a dismissal. */
+        DismissProgress: {
+            /**
+             * Format: int64
+             * @description The cursor for the next step; absent after the last.
+             */
+            before?: number | null;
+            /**
+             * Format: int64
+             * @description The failures that this step dismissed.
+             */
+            dismissed: number;
+        };
+        /** @description One step of `POST /v1/failures/dismiss`. A job must match all filters. */
+        DismissRequest: {
+            /**
+             * Format: int64
+             * @description The cursor from the previous step.
+             */
+            before?: number | null;
+            /** @description Only counts the jobs. */
+            dry_run?: boolean;
+            /** @description The id of a group of `GET /v1/failures`. */
+            error_group?: string | null;
+            /** @description The event's id. */
+            event?: string | null;
+            /** @description The pool's id. */
+            pool?: string | null;
+            since?: components["schemas"]["Timestamp"] | null;
+            /** @description The tenant. */
+            tenant?: string | null;
+            until?: components["schemas"]["Timestamp"] | null;
+        };
         /**
          * @description Whether a backlog is shrinking.
          * @enum {string}
@@ -1816,6 +1921,41 @@ export interface components {
          * @enum {string}
          */
         Executor: "server" | "caller";
+        /** @description Failures whose errors differ only in numbers and ids. */
+        FailureGroup: {
+            /** @description The error of the newest job. */
+            error: string;
+            /** @description The id of that job. */
+            example: string;
+            /** @description The earliest end. */
+            first_at: components["schemas"]["Timestamp"];
+            /** @description The value for the filter `error_group`. */
+            id: string;
+            /**
+             * Format: int64
+             * @description The number of jobs, including permits.
+             */
+            jobs: number;
+            /** @description The latest end. */
+            last_at: components["schemas"]["Timestamp"];
+            /**
+             * Format: int64
+             * @description How many of them are permits, which cannot be rerun.
+             */
+            permits: number;
+        };
+        /** @description The failures that were neither rerun nor dismissed. */
+        Failures: {
+            /** @description False if only the newest 100,000 failed jobs were read. */
+            complete: boolean;
+            /** @description The 100 largest groups, largest first. */
+            groups: components["schemas"]["FailureGroup"][];
+            /**
+             * Format: int64
+             * @description The failures in further groups.
+             */
+            other: number;
+        };
         /** @description The jobs that enter and leave a pool, as estimated by the responding node. */
         Flow: {
             /**
@@ -1897,6 +2037,8 @@ export interface components {
              * @description The units that the job needs; absent if 1 (S62).
              */
             cost?: number | null;
+            /** @description The gate in words, if it belongs to a quota. */
+            name?: string | null;
             /** @description Whether it would let the job through now. */
             open: boolean;
             opens_at?: components["schemas"]["Timestamp"] | null;
@@ -1948,6 +2090,8 @@ export interface components {
              * @description The units that the job needs; absent if 1 (S62).
              */
             cost?: number | null;
+            /** @description The gate in words, if it belongs to a quota. */
+            name?: string | null;
             /** @description Whether it would let the job through now. */
             open: boolean;
             opens_at?: components["schemas"]["Timestamp"] | null;
@@ -1991,6 +2135,8 @@ export interface components {
              * @description The units that the job needs; absent if 1 (S62).
              */
             cost?: number | null;
+            /** @description The gate in words, if it belongs to a quota. */
+            name?: string | null;
             /** @description Whether it would let the job through now. */
             open: boolean;
             opens_at?: components["schemas"]["Timestamp"] | null;
@@ -2253,8 +2399,14 @@ export interface components {
             deduplicated?: boolean;
             /** @description The executor's description of the result. */
             description?: string | null;
+            /** @description Whether its failure was dismissed; absent if not. */
+            dismissed?: boolean;
             due_at?: components["schemas"]["Timestamp"] | null;
             ended_at?: components["schemas"]["Timestamp"] | null;
+            /** @description Why it failed: the last line of its error, or else its exit code or abort reason (S127). */
+            error?: string | null;
+            /** @description The same for jobs whose errors differ only in numbers and ids. */
+            error_group?: string | null;
             /** @description The event from which it was launched. */
             event?: string | null;
             /** @description Who executes it. */
@@ -3095,6 +3247,16 @@ export interface components {
             revision?: number | null;
             usage?: components["schemas"]["QuotaUsage"] | null;
         };
+        /** @description The body of `POST /v1/quotas/{id}/backoff`. */
+        QuotaBackoffRequest: {
+            /**
+             * Format: int64
+             * @description Seconds for which nothing starts. A backoff that ends later stays in effect.
+             */
+            for_s: number;
+            /** @description Stops only this tenant. */
+            tenant?: string | null;
+        };
         /** @description The body of `POST /v1/quotas/{id}/charge`, which records usage even beyond the limit (S86). */
         QuotaCharge: {
             /** @description The cost by unit or window id; 1 by default (S81). */
@@ -3206,6 +3368,7 @@ export interface components {
         };
         /** @description The current usage of a quota. */
         QuotaUsage: {
+            backoff_until?: components["schemas"]["Timestamp"] | null;
             flow?: components["schemas"]["Flow"] | null;
             /**
              * Format: int64
@@ -3216,7 +3379,7 @@ export interface components {
             rates: components["schemas"]["RateUsage"][];
             /**
              * Format: int64
-             * @description Its worker jobs that failed in the last 24 hours and were not rerun.
+             * @description Its jobs and permits that failed in the last 24 hours, and were neither rerun nor dismissed.
              */
             recent_failures?: number;
             /**
@@ -3499,6 +3662,8 @@ export interface components {
             again?: boolean;
             /** @description Only counts the jobs. `retried` then includes those for which there is no room. */
             dry_run?: boolean;
+            /** @description The id of a group of `GET /v1/failures`. */
+            error_group?: string | null;
             /** @description The event's id. */
             event?: string | null;
             /** @description The pool's id. */
@@ -3888,6 +4053,8 @@ export interface components {
         };
         /** @description The sums of one tenant. */
         TenantCounts: components["schemas"]["UsageCounts"] & {
+            /** @description For the first 8 tenants, the amount of `ranked_by` in each point. */
+            amounts?: number[];
             /** @description The tenant. */
             tenant: string;
         };
@@ -3931,6 +4098,7 @@ export interface components {
         TenantSort: "name" | "backlog";
         /** @description A tenant with unfinished work or an open window: an item of `GET /v1/quotas/{id}/tenants`. */
         TenantUsage: {
+            backoff_until?: components["schemas"]["Timestamp"] | null;
             /**
              * Format: int64
              * @description Its waiting jobs and takes.
@@ -4123,6 +4291,8 @@ export interface components {
             pool: string;
             /** @description The quota that governs the pool. */
             quota?: string | null;
+            /** @description With `by=tenant`: the unit of the scarcest rate, by which tenants are sorted. */
+            ranked_by?: string | null;
             /** @description The current usage of the quota's rates. Empty without a quota. */
             rates: components["schemas"]["RateUsage"][];
             recorded_since?: components["schemas"]["Timestamp"] | null;
@@ -4135,8 +4305,10 @@ export interface components {
              * @description The same in seconds.
              */
             step_s: number;
-            /** @description With `by=tenant`: the largest tenants of the range, largest first. At most 100. */
+            /** @description With `by=tenant`: the largest tenants of the range, largest first. At most `limit`. */
             tenants?: components["schemas"]["TenantCounts"][] | null;
+            /** @description The zone of the quota's first calendar period. */
+            time_zone?: string | null;
             /** @description All points together. */
             total: components["schemas"]["UsageFigures"];
             /** @description The end of the last point, or the requested end if there is none. */
@@ -5599,6 +5771,93 @@ export interface operations {
             503: components["responses"]["Status503"];
         };
     };
+    list_failures: {
+        parameters: {
+            query?: {
+                /** @description The read consistency. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description The event's id. */
+                event?: string;
+                /** @description The pool's id. */
+                pool?: string;
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+                /** @description The earliest end time. */
+                since?: components["schemas"]["Timestamp"];
+                /** @description The tenant. */
+                tenant?: string;
+                /** @description The jobs ended before this time. */
+                until?: components["schemas"]["Timestamp"];
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Failures"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    dismiss_failures: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "event": "sync"
+                 *     }
+                 */
+                "application/json": components["schemas"]["DismissRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DismissProgress"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
     list_jobs: {
         parameters: {
             query?: {
@@ -5606,6 +5865,10 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
+                /** @description Jobs that were dismissed, or were not. */
+                dismissed?: boolean;
+                /** @description The id of a group of `GET /v1/failures`. */
+                error_group?: string;
                 /** @description Jobs of this event. */
                 event?: string;
                 /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
@@ -6698,6 +6961,90 @@ export interface operations {
             503: components["responses"]["Status503"];
         };
     };
+    back_off_quota: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "for_s": 30,
+                 *       "tenant": "acme"
+                 *     }
+                 */
+                "application/json": components["schemas"]["QuotaBackoffRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BackoffView"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    clear_quota_backoff: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+                /** @description Clears this tenant's instead of the quota's own. */
+                tenant?: string;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
     charge_quota: {
         parameters: {
             query?: {
@@ -6848,7 +7195,7 @@ export interface operations {
             query?: {
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
-                /** @description Clears this tenant's overrides instead of the quota's own. */
+                /** @description Clears this tenant's instead of the quota's own. */
                 tenant?: string;
             };
             header?: never;
@@ -7991,6 +8338,10 @@ export interface operations {
                 consistency?: components["schemas"]["Consistency"];
                 /** @description The form of the response; JSON by default. */
                 format?: components["schemas"]["UsageFormat"];
+                /** @description How many tenants to list, up to 20,000; 100 by default. */
+                limit?: number;
+                /** @description Days follow the quota's time zone, and the range is not widened to whole days. */
+                local_days?: boolean;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
                 /** @description The start of the range; 24 hours before its end by default. */

@@ -1,5 +1,6 @@
 import { useLayoutEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
+import { dateFormat } from "../calendar";
 import { number } from "../format";
 import { theme } from "../state/theme";
 import type { Tone } from "./values";
@@ -7,16 +8,20 @@ import type { Tone } from "./values";
 const INTEGER_STEPS = [...Array(13).keys()].flatMap((power) =>
   [1, 2, 5].map((n) => n * 10 ** power),
 );
+const DAY_S = 86400;
+const TICK_SPACE_PX = 90;
+const DATE = { month: "short", day: "numeric" } as const;
 const clock = new Intl.DateTimeFormat("en", { timeStyle: "medium", hourCycle: "h23" });
 const minutes = new Intl.DateTimeFormat("en", { timeStyle: "short", hourCycle: "h23" });
-const days = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
+const days = dateFormat(undefined, DATE);
 const compact = new Intl.NumberFormat("en", { notation: "compact" });
 
 export interface Series {
   label: string;
   values: (number | null)[];
-  tone: Tone;
-  shape: "area" | "bars" | "line" | "limit";
+  tone: Tone | `series-${number}`;
+  /** A `stack` lies on top of the series before it. */
+  shape: "area" | "bars" | "line" | "limit" | "stack";
 }
 
 function tickLabel(seconds: number, step: number) {
@@ -30,14 +35,36 @@ function pointLabel(seconds: number, step: number) {
   return step === 1 ? clock.format(ms) : `${days.format(ms)}, ${minutes.format(ms)}`;
 }
 
+/** Ticks at the points themselves, because the server's days need not begin at the browser's midnight. */
+function daySplits(plot: uPlot, _axis: number, min: number, max: number) {
+  const every = Math.ceil((((max - min) / DAY_S) * TICK_SPACE_PX) / plot.width);
+  return Array.from(plot.data[0]).filter((_, index) => index % every === 0);
+}
+
+function stacked(series: Series[]) {
+  let below: Series["values"] = [];
+  return series.map(({ shape, values }) =>
+    shape === "stack"
+      ? (below = values.map((value, index) => (value ?? 0) + (below[index] ?? 0)))
+      : values,
+  );
+}
+
 function options(
   element: HTMLElement,
   series: Series[],
   step: number,
   height: number,
+  timeZone?: string | null,
 ): uPlot.Options {
+  const daily = step === DAY_S;
+  const dates = dateFormat(timeZone ?? "UTC", DATE);
+  // Takes the date at noon, because a day of whole UTC hours can begin before midnight.
+  const dayLabel = (seconds: number) => dates.format((seconds + DAY_S / 2) * 1000);
+  const isRaised = (index: number) => index > 0 && series[index]?.shape === "stack";
   const style = getComputedStyle(element);
   const color = (name: string) => style.getPropertyValue(`--${name}`).trim();
+  const lineWidth = step > 1 ? 1 : 2;
   const axis = {
     stroke: color("muted"),
     font: `12px ${style.fontFamily}`,
@@ -53,31 +80,40 @@ function options(
       x: { range: (_, min, max) => [Math.min(min, max - Math.max(60, 12 * step)), max] },
       y: { range: (_, _min, max) => [0, Math.max(1, max * 1.1)] },
     },
+    bands: series.flatMap((_, index): uPlot.Band[] =>
+      isRaised(index) ? [{ series: [index + 1, index] }] : [],
+    ),
     axes: [
       {
         ...axis,
         size: 32,
-        space: 90,
-        values: (_, ticks) => ticks.map((s) => tickLabel(s, step)),
+        space: TICK_SPACE_PX,
+        ...(daily && { splits: daySplits }),
+        values: (_, ticks) => ticks.map((s) => (daily ? dayLabel : tickLabel)(s, step)),
       },
       { ...axis, incrs: INTEGER_STEPS, values: (_, ticks) => ticks.map((n) => compact.format(n)) },
     ],
     series: [
-      { label: "Time", value: (_, s) => (s ? pointLabel(s, step) : "") },
-      ...series.map(({ label, tone, shape }): uPlot.Series => ({
+      { label: "Time", value: (_, s) => (s ? (daily ? dayLabel : pointLabel)(s, step) : "") },
+      ...series.map(({ label, tone, shape }, index): uPlot.Series => ({
         label,
         stroke: color(tone),
-        width: shape === "bars" || (step > 1 && shape !== "limit") ? 1 : 2,
-        fill: { area: `${color(tone)}22`, bars: color(tone), line: undefined, limit: undefined }[
-          shape
-        ],
+        width: { stack: 0, bars: 1, limit: 2, area: lineWidth, line: lineWidth }[shape],
+        fill: {
+          area: `${color(tone)}22`,
+          bars: color(tone),
+          stack: color(tone),
+          line: undefined,
+          limit: undefined,
+        }[shape],
         dash: shape === "limit" ? [6, 5] : undefined,
         points: { show: false },
         paths:
           shape === "bars"
             ? uPlot.paths.bars?.({ size: [0.6, 12] })
             : uPlot.paths.stepped?.({ align: 1 }),
-        value: (_, value) => (value == null ? "" : number(value)),
+        value: (plot, value, _, point) =>
+          value == null ? "" : number(value - (isRaised(index) ? plot.data[index]![point!]! : 0)),
       })),
     ],
   };
@@ -89,6 +125,7 @@ export function Chart({
   series,
   step = 1,
   height = 230,
+  timeZone,
 }: {
   label: string;
   times: number[];
@@ -96,13 +133,15 @@ export function Chart({
   /** The seconds between two points. */
   step?: number;
   height?: number;
+  /** Where the days of a daily chart begin. */
+  timeZone?: string | null;
 }) {
   const ref = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot>(null);
-  const data: uPlot.AlignedData = [times, ...series.map(({ values }) => values)];
+  const data: uPlot.AlignedData = [times, ...stacked(series)];
   useLayoutEffect(() => {
     const element = ref.current!;
-    const chart = new uPlot(options(element, series, step, height), data, element);
+    const chart = new uPlot(options(element, series, step, height, timeZone), data, element);
     plot.current = chart;
     let frame = 0;
     const observer = new ResizeObserver(() => {
@@ -115,7 +154,7 @@ export function Chart({
       cancelAnimationFrame(frame);
       chart.destroy();
     };
-  }, [theme.use(), step, series.map(({ label }) => label).join()]);
+  }, [theme.use(), step, timeZone, series.map(({ label }) => label).join()]);
   useLayoutEffect(() => plot.current?.setData(data), [times]);
   return <div class="chart" ref={ref} role="img" aria-label={label} />;
 }

@@ -1,14 +1,25 @@
 import { useLayoutEffect, useState } from "preact/hooks";
 import { route, setQuery } from "../state/route";
 
-/** A search box that is bound to a parameter of the page's URL. */
-export function Filter({ name, label }: { name: string; label: string }) {
+/** A search box that is bound to a parameter of the page's URL. It removes the parameter `replaces`. */
+export function Filter({
+  name,
+  label,
+  replaces,
+}: {
+  name: string;
+  label: string;
+  replaces?: string;
+}) {
   const applied = route.use().query[name] ?? "";
   const [text, setText] = useState(applied);
   useLayoutEffect(() => setText(applied), [applied]);
   useLayoutEffect(() => {
     if (text === applied) return;
-    const timer = setTimeout(() => setQuery({ [name]: text, page: undefined }), 200);
+    const timer = setTimeout(
+      () => setQuery({ [name]: text, page: undefined, ...(replaces && { [replaces]: undefined }) }),
+      200,
+    );
     return () => clearTimeout(timer);
   }, [text]);
   return (

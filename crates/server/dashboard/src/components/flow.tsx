@@ -1,6 +1,6 @@
 import type { Flow } from "../api/types";
 import { number, paces } from "../format";
-import { failuresHref } from "../state/route";
+import { failuresHref, type JobScope } from "../state/route";
 import { Tile } from "./layout";
 import { Countdown, Time } from "./values";
 
@@ -44,16 +44,19 @@ export function DrainTile({ flow }: { flow?: Flow | null }) {
   );
 }
 
-export function FailedTile({ pool, failures }: { pool: string; failures?: number }) {
+export function FailedTile({ scope, failures }: { scope: JobScope; failures?: number }) {
   return (
-    <Tile label="Failed" value={failures ? <a href={failuresHref(pool)}>{number(failures)}</a> : 0}>
-      in 24 hours, and not retried
+    <Tile
+      label="Failed"
+      value={failures ? <a href={failuresHref(scope)}>{number(failures)}</a> : 0}
+    >
+      in 24 hours, not rerun or dismissed
     </Tile>
   );
 }
 
-export function FlowTiles(props: { pool: string; flow?: Flow | null; failures?: number }) {
-  const { pool, flow, failures } = props;
+export function FlowTiles(props: { scope: JobScope; flow?: Flow | null; failures?: number }) {
+  const { scope, flow, failures } = props;
   const [arrivals, starts] = rates(flow);
   return (
     <>
@@ -62,7 +65,7 @@ export function FlowTiles(props: { pool: string; flow?: Flow | null; failures?: 
       </Tile>
       <Tile label="Start rate" value={starts} />
       <DrainTile flow={flow} />
-      <FailedTile pool={pool} failures={failures} />
+      <FailedTile scope={scope} failures={failures} />
     </>
   );
 }

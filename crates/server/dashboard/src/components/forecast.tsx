@@ -16,7 +16,13 @@ function Jobs({ label, ids }: { label: string; ids?: string[] }) {
   ) : null;
 }
 
-function RateUsage({ gate }: { gate: Extract<Gate, { gate: "rate" }> }) {
+function RateUsage({
+  gate,
+  quota,
+}: {
+  gate: Extract<Gate, { gate: "rate" }>;
+  quota?: string | null;
+}) {
   const { id, max, window, cost, backoff_until, reserved_by, ahead, override } = gate;
   const { tenant, unit, period } = gate;
   const left = unit ? "left" : "tokens left";
@@ -29,7 +35,7 @@ function RateUsage({ gate }: { gate: Extract<Gate, { gate: "rate" }> }) {
         ? `${number(window?.count ?? 0)} of ${quantity(max, unit)} ${window?.style === "token_bucket" ? left : "used"}`
         : "no limit"}{" "}
       {period && (period === "day" ? "today " : `this ${period} `)}
-      in <WindowLink id={id} />
+      in <WindowLink id={id} quota={quota} />
       {cost != null && <small>This job costs {quantity(cost, unit)}</small>}
       {gate.oversized && <small>The cost does not fit until the limit is raised</small>}
       {backoff_until && (
@@ -43,7 +49,7 @@ function RateUsage({ gate }: { gate: Extract<Gate, { gate: "rate" }> }) {
   );
 }
 
-function GateUsage({ gate }: { gate: Gate }) {
+function GateUsage({ gate, quota }: { gate: Gate; quota?: string | null }) {
   switch (gate.gate) {
     case "slot":
       return (
@@ -55,7 +61,7 @@ function GateUsage({ gate }: { gate: Gate }) {
         </>
       );
     case "rate":
-      return <RateUsage gate={gate} />;
+      return <RateUsage gate={gate} quota={quota} />;
     case "server": {
       const servers = (gate.servers ?? []).map(({ id, online, enabled, room }) => {
         const name = serverName(id);
@@ -142,7 +148,7 @@ export function ForecastView({ forecast }: { forecast: Forecast }) {
         <div class="gate" key={index}>
           <Badge tone={gate.open ? "good" : "warn"}>{gate.open ? "Open" : "Blocked"}</Badge>
           <div>
-            <GateUsage gate={gate} />
+            <GateUsage gate={gate} quota={forecast.quota} />
             {gate.reserve && (
               <small>
                 Its negative priority leaves a reserve of {quantity(gate.reserve, gate.unit)} unused

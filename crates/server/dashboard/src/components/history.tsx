@@ -1,6 +1,6 @@
 import { get, type Query, resource, withQuery } from "../api/http";
 import type { Topics } from "../api/stream-types";
-import type { UsageHistory } from "../api/types";
+import type { Period, UsageHistory } from "../api/types";
 import { periodStart } from "../calendar";
 import { hasHistory } from "../ids";
 import { clockSteps, inSeconds, serverNow } from "../state/clock";
@@ -10,52 +10,66 @@ import { Empty, LoadState } from "./layout";
 import { LiveCharts } from "./live-charts";
 import { UsageReport } from "./usage-report";
 
-const last = (hours: number, step: string) => () => ({ since: inSeconds(-3600 * hours), step });
+const HOUR_MS = 3_600_000;
+const LOCAL_DAYS = { step: "day", local_days: "true" };
 
-function yesterday(timeZone?: string) {
-  const until = periodStart("day", serverNow(), timeZone);
-  const since = periodStart("day", until.getTime() - 1, timeZone);
-  return { since: since.toISOString(), until: until.toISOString(), step: "hour" };
-}
-
-function thisMonth(timeZone?: string) {
-  return { since: periodStart("month", serverNow(), timeZone).toISOString(), step: "hour" };
+interface Subject {
+  id: string;
+  isQuota?: boolean;
 }
 
 interface Range {
   id: string;
   title: string;
-  query?: (timeZone?: string) => Query;
+  query?: (subject: Subject) => Query | Promise<Query>;
   intervalMs?: number;
 }
 
-interface Subject {
-  id: string;
-  /** Where days and months begin; in the browser's zone by default. */
-  timeZone?: string;
-  /** What tenants are ranked by. */
-  unit?: string;
+const usage = (id: string, query: Query) =>
+  get<UsageHistory>(withQuery(resource("usage", id), query));
+
+/** Tells when periods begin: with the server's days for a quota, and else in the browser's zone. */
+async function calendar({ id, isQuota }: Subject) {
+  const days = isQuota
+    ? await usage(id, { ...LOCAL_DAYS, since: inSeconds(-32 * 86400) })
+    : undefined;
+  return (period: Period, ms: number) => {
+    const midnight = periodStart(period, ms, days && (days.time_zone ?? "UTC"));
+    // The server's days are whole hours of UTC.
+    const day = days?.points.find(
+      ({ at }) => Math.abs(Date.parse(at) - midnight.getTime()) < HOUR_MS,
+    );
+    return day?.at ?? midnight.toISOString();
+  };
+}
+
+const last = (hours: number) => () => ({ since: inSeconds(-3600 * hours), step: "minute" });
+const longStep = ({ isQuota }: Subject) => (isQuota ? LOCAL_DAYS : { step: "hour" });
+const last30Days = (subject: Subject) => ({ since: inSeconds(-30 * 86400), ...longStep(subject) });
+
+async function yesterday(subject: Subject) {
+  const start = await calendar(subject);
+  const until = start("day", serverNow());
+  return { since: start("day", Date.parse(until) - 12 * HOUR_MS), until, step: "hour" };
+}
+
+async function thisMonth(subject: Subject) {
+  const start = await calendar(subject);
+  return { since: start("month", serverNow()), ...longStep(subject) };
 }
 
 const RANGES: Range[] = [
   { id: "live", title: "Live" },
-  { id: "1h", title: "1 hour", query: last(1, "minute"), intervalMs: 5000 },
-  { id: "24h", title: "24 hours", query: last(24, "minute"), intervalMs: 30_000 },
+  { id: "1h", title: "1 hour", query: last(1), intervalMs: 5000 },
+  { id: "24h", title: "24 hours", query: last(24), intervalMs: 30_000 },
   { id: "yesterday", title: "Yesterday", query: yesterday, intervalMs: 300_000 },
   { id: "month", title: "This month", query: thisMonth, intervalMs: 60_000 },
-  { id: "30d", title: "30 days", query: last(30 * 24, "hour"), intervalMs: 60_000 },
+  { id: "30d", title: "30 days", query: last30Days, intervalMs: 60_000 },
 ];
 
-function Recorded({ id, timeZone, unit, range }: Subject & { range: Range }) {
-  const load = () =>
-    get<UsageHistory>(
-      withQuery(resource("usage", id), { ...range.query?.(timeZone), by: "tenant" }),
-    );
-  const state = usePoll(
-    `${id} ${range.id} ${timeZone} ${clockSteps.use()}`,
-    load,
-    range.intervalMs,
-  );
+function Recorded({ id, isQuota, range }: Subject & { range: Range }) {
+  const load = async () => usage(id, { ...(await range.query?.({ id, isQuota })), by: "tenant" });
+  const state = usePoll(`${id} ${range.id} ${isQuota} ${clockSteps.use()}`, load, range.intervalMs);
   if (state.error?.status === 404 || state.data?.points.length === 0) {
     return (
       <div class="card">
@@ -66,7 +80,10 @@ function Recorded({ id, timeZone, unit, range }: Subject & { range: Range }) {
   return (
     <>
       <LoadState {...state} />
-      {state.data && <UsageReport history={state.data} unit={unit} />}
+      {isQuota && state.data?.time_zone && state.data.step !== "minute" && (
+        <small>Days and months begin in {state.data.time_zone}</small>
+      )}
+      {state.data && <UsageReport history={state.data} />}
     </>
   );
 }
@@ -89,10 +106,7 @@ export function History(
     // The minimum height keeps the scroll position while another range loads.
     <div class="stack history">
       <div class="page-header">
-        <div>
-          <h2>History</h2>
-          {props.timeZone && <small>Days and months begin in {props.timeZone}</small>}
-        </div>
+        <h2>History</h2>
         <nav class="tabs" aria-label="Range">
           {RANGES.map((range) => (
             <a

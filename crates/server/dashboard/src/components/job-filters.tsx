@@ -33,10 +33,10 @@ function instant(text = "") {
   return ms >= 0 ? new Date(ms).toISOString() : undefined;
 }
 
-/** The URL's filters as the API takes them. The URL can hold anything, so unknown values are ignored. */
+/** The URL's filters. The URL can hold anything, so unknown values are ignored. */
 export function useJobFilter() {
   const { query } = route.use();
-  const { event, pool, tenant, server } = query;
+  const { event, quota, pool, tenant, server } = query;
   const oneOf = (name: string, values: string[]) => values.find((it) => it === query[name]);
   const hours = PERIODS.find(({ id }) => id === query.since)?.hours;
   const relative = useMemo(() => hours && inSeconds(-3600 * hours), [hours, clockSteps.use()]);
@@ -45,8 +45,11 @@ export function useJobFilter() {
     result: oneOf("result", RESULTS),
     reason: oneOf("reason", REASONS),
     retried: oneOf("retried", ["true", "false"]),
+    dismissed: oneOf("dismissed", ["true", "false"]),
+    error_group: /^[0-9a-f]{8}$/.exec(query.error_group ?? "")?.[0],
     event,
-    pool,
+    quota,
+    pool: quota ? undefined : pool,
     tenant,
     server,
     since: relative || instant(query.since),
@@ -129,6 +132,11 @@ export function JobFilters({ filter, order }: { filter: JobFilter; order: string
         ["false", "Not retried"],
         ["true", "Retried"],
       ])}
+      {select("dismissed", [
+        ["", "Dismissed or not"],
+        ["false", "Not dismissed"],
+        ["true", "Dismissed"],
+      ])}
       <Select
         label="Time"
         value={custom ? "custom" : filter.since && query.since}
@@ -139,8 +147,9 @@ export function JobFilters({ filter, order }: { filter: JobFilter; order: string
         ]}
         query={periodQuery}
       />
+      <Filter name="quota" label="Quota" replaces="pool" />
       <Filter name="event" label="Event" />
-      <Filter name="pool" label="Pool" />
+      <Filter name="pool" label="Pool" replaces="quota" />
       <Filter name="tenant" label="Tenant" />
       <Filter name="server" label="Server" />
       <Select

@@ -1,7 +1,7 @@
 import type { Pool } from "../api/stream-types";
 import type { PoolStatus as Status, WaitsFor } from "../api/types";
 import { describeOverride, plural, sentence, words } from "../format";
-import { failuresHref } from "../state/route";
+import { failuresHref, type JobScope, scopeOf } from "../state/route";
 import { Badge, Countdown, type Tone } from "./values";
 
 const WAITS: Record<string, string> = {
@@ -39,6 +39,12 @@ const STATUSES: Record<Status, [label: string, tone: Tone]> = {
 
 export const isTrouble = (status: Status) => status !== "ok" && status !== "at_limit";
 
+/** Failures are left out, because the pages show them as a link. */
+export const reasonOf = (detail?: string | null) =>
+  sentence(
+    (detail ?? "").replace(/(^|; )\d+ jobs? failed in the last 24 hours/, "").replace(/^; /, ""),
+  );
+
 export function StatusBadge({ status, label }: { status: Status; label?: string }) {
   const [usual, tone] = STATUSES[status] ?? [words(status), "warn"];
   return <Badge tone={tone}>{label ?? usual}</Badge>;
@@ -53,10 +59,10 @@ export function FailuresNotice({ count }: { count?: number }) {
   ) : null;
 }
 
-export function FailuresLink({ pool, count }: { pool: string; count?: number }) {
+export function FailuresLink({ scope, count }: { scope: JobScope; count?: number }) {
   return count ? (
     <small>
-      <a href={failuresHref(pool)}>{plural(count, "failed job")}</a> in 24 hours
+      <a href={failuresHref(scope)}>{plural(count, "failed job")}</a> in 24 hours
     </small>
   ) : null;
 }
@@ -65,7 +71,7 @@ export function PoolStatus({ pool }: { pool: Pool }) {
   const { status, status_detail, backoff_until, backoff_key, override, mismatches } = pool;
   // A pool's own failures, backoff and override have their lines below.
   const explained = { failing: true, backing_off: backoff_until, paused: override?.amount === 0 };
-  const detail = !explained[status as keyof typeof explained] && status_detail;
+  const detail = !explained[status as keyof typeof explained] && reasonOf(status_detail);
   return (
     <>
       <div class="badges">
@@ -73,8 +79,8 @@ export function PoolStatus({ pool }: { pool: Pool }) {
         {override && <Badge tone="info">Override</Badge>}
         {mismatches.length > 0 && <Badge tone="bad">Mismatch</Badge>}
       </div>
-      {detail && <small>{sentence(detail)}</small>}
-      <FailuresLink pool={pool.id} count={pool.recent_failures} />
+      {detail && <small>{detail}</small>}
+      <FailuresLink scope={scopeOf(pool)} count={pool.recent_failures} />
       {backoff_until && (
         <small>
           Backoff ends in <Countdown at={backoff_until} />

@@ -10,18 +10,18 @@ import { DialogButton } from "./dialog";
 export function QuotaControls(props: { quota: StoredQuota; tenant?: string; paused: boolean }) {
   const { quota, tenant } = props;
   const admin = useIsAdmin();
-  // A tenant's controls all act on its own rates.
-  if (tenant && !ratesOf(quota, tenant).length) return null;
+  // A tenant's override and reset act on its own rates.
+  const canEdit = admin && (!tenant || ratesOf(quota, tenant).length > 0);
   const hasRates = Boolean(quota.rates.length || quota.per_tenant?.rates?.length);
   return (
     <>
-      <PauseButtons {...props} />
-      {admin && (
+      <PauseButtons name={quota.name} tenant={tenant} paused={props.paused} />
+      {canEdit && (
         <DialogButton label="Override">
           <QuotaOverrideDialog name={quota.name} tenant={tenant} />
         </DialogButton>
       )}
-      {admin && hasRates && (
+      {canEdit && hasRates && (
         <DialogButton label="Reset">
           <QuotaResetDialog name={quota.name} tenant={tenant} />
         </DialogButton>

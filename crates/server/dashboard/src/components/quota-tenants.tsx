@@ -1,13 +1,12 @@
 import { withQuery } from "../api/http";
-import type { Pool } from "../api/stream-types";
 import type { LimitOverride, QuotaRate, StoredQuota } from "../api/types";
 import { CancelJobsDialog } from "../dialogs/bulk";
 import { nameRate, words } from "../format";
-import { rateKey, tenantWindow } from "../ids";
-import { amountOf, latest } from "../rates";
+import { rateKey } from "../ids";
+import { amountOf } from "../rates";
 import type { RecentUsage } from "../state/quota";
 import { route, setQuery } from "../state/route";
-import { useCanSetLimits, useIsAdmin } from "../state/session";
+import { useCanBackOff, useIsAdmin } from "../state/session";
 import { type TenantRow, useTenants } from "../state/tenants";
 import { DialogButton } from "./dialog";
 import { Filter } from "./filter";
@@ -19,7 +18,6 @@ import { Badge, Bar, Countdown, Ratio, Share, Usage } from "./values";
 
 interface Props {
   quota: StoredQuota;
-  pool?: Pool | null;
   overrides: LimitOverride[];
   recent?: RecentUsage;
 }
@@ -42,13 +40,13 @@ function shareColumn({ rate, span, history }: RecentUsage): Column<TenantRow> {
   };
 }
 
-function rateColumn(quota: string, rate: QuotaRate): Column<TenantRow> {
+function rateColumn(rate: QuotaRate, index: number): Column<TenantRow> {
   const title = words(nameRate(rate));
   return {
     title,
     kind: "wide",
-    cell({ tenant, live, overrides }) {
-      const usage = live?.rates.find((it) => it.window === tenantWindow(quota, rate, tenant));
+    cell({ live, overrides }) {
+      const usage = live?.rates[index];
       const override = overrides.find((it) => it.rate && rateKey(it.rate) === rateKey(rate));
       const limit = usage?.limit ?? override?.value ?? rate.burst ?? rate.count;
       return (
@@ -65,26 +63,22 @@ function rateColumn(quota: string, rate: QuotaRate): Column<TenantRow> {
   };
 }
 
-function useColumns({ quota, pool, recent }: Props): (Column<TenantRow> | false)[] {
+function useColumns({ quota, recent }: Props): (Column<TenantRow> | false)[] {
   const admin = useIsAdmin();
-  const canPause = useCanSetLimits();
+  const canPause = useCanBackOff(quota.pool);
   const { max, queue, rates = [] } = quota.per_tenant ?? {};
-  // A tenant's rates also report the pause of the whole quota.
-  const shared = [pool?.backoff_until, quota.usage.rates[0]?.backoff_until];
-  const pausedUntil = ({ live }: TenantRow) =>
-    latest((live?.rates ?? []).map((it) => it.backoff_until).filter((at) => !shared.includes(at)));
   return [
     {
       title: "Tenant",
       cell: (row) => (
         <>
-          <a class="id" href={withQuery("#/jobs", { pool: quota.pool, tenant: row.tenant })}>
+          <a class="id" href={withQuery("#/jobs", { quota: quota.name, tenant: row.tenant })}>
             {row.tenant}
           </a>
-          {pausedUntil(row) && (
+          {row.live?.backoff_until && (
             <div>
               <Badge tone="warn">
-                Paused for <Countdown at={pausedUntil(row)} />
+                Paused for <Countdown at={row.live?.backoff_until} />
               </Badge>
             </div>
           )}
@@ -92,7 +86,7 @@ function useColumns({ quota, pool, recent }: Props): (Column<TenantRow> | false)
       ),
     },
     recent ? shareColumn(recent) : false,
-    ...rates.map((rate) => rateColumn(quota.name, rate)),
+    ...rates.map(rateColumn),
     {
       title: "Running",
       kind: "numeric",
@@ -110,13 +104,14 @@ function useColumns({ quota, pool, recent }: Props): (Column<TenantRow> | false)
         <>
           {admin && Boolean(row.live?.queued) && (
             <DialogButton label="Cancel jobs">
-              <CancelJobsDialog
-                quota={quota.name}
-                filter={{ pool: quota.pool, tenant: row.tenant }}
-              />
+              <CancelJobsDialog filter={{ quota: quota.name, tenant: row.tenant }} />
             </DialogButton>
           )}
-          <QuotaControls quota={quota} tenant={row.tenant} paused={Boolean(pausedUntil(row))} />
+          <QuotaControls
+            quota={quota}
+            tenant={row.tenant}
+            paused={Boolean(row.live?.backoff_until)}
+          />
         </>
       ),
     },
@@ -156,9 +151,7 @@ export function QuotaTenants(props: Props) {
       />
       {admin && rows.length > 0 && !quota.per_tenant?.rates?.length && (
         <footer>
-          <small>
-            To pause, override or reset one tenant, add a rate for each tenant under Limits.
-          </small>
+          <small>To override or reset one tenant, add a rate for each tenant under Limits.</small>
         </footer>
       )}
     </Card>

@@ -1,71 +1,74 @@
 import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
 import type { UsageHistory } from "../api/types";
-import { words } from "../format";
+import { plural, words } from "../format";
 import { amountOf } from "../rates";
+import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
-import { Bar, Share } from "./values";
+import { seriesOf, useTimes } from "./usage-series";
+import { Share } from "./values";
 
-const BARS_MAX = 8;
+// A step that is narrower than a pixel would not be drawn, so a day of minutes is merged.
+const POINTS_MAX = 180;
+const MERGED_POINTS = 15;
 
-/** The largest tenants of a range. The API has their sums, but no series over time. */
-export function TenantChart(props: {
+const sum = (amounts: number[]) => amounts.reduce((a, b) => a + b, 0);
+
+/** The largest tenants over time, in the server's order and unit. */
+export function TenantChart({
+  history,
+  aside,
+}: {
   history: UsageHistory;
-  unit?: string;
   aside: ComponentChildren;
 }) {
-  const { tenants, total } = props.history;
-  const [chosen, setChosen] = useState<string>();
-  if (!tenants?.length) return null;
-  const units = Object.keys(total.units);
-  const unit = units.find((it) => it === (chosen ?? props.unit)) ?? units[0];
-  const sum = amountOf(total, unit);
-  const largest = tenants
-    .map((counts) => ({ tenant: counts.tenant, amount: amountOf(counts, unit) }))
-    .sort((a, b) => b.amount - a.amount)
-    .slice(0, BARS_MAX);
-  const rest = largest.reduce((left, { amount }) => left - amount, sum);
-  const bars = rest > 0 ? [...largest, { tenant: "", amount: rest }] : largest;
-  const longest = Math.max(1, ...bars.map(({ amount }) => amount));
+  const { points, step, step_s, time_zone } = history;
+  const size = points.length > POINTS_MAX ? MERGED_POINTS : 1;
+  const times = useTimes(history, size);
+  const merge = (amounts: number[]) =>
+    times.slice(1).map((_, index) => sum(amounts.slice(index * size, (index + 1) * size)));
+  const unit = history.ranked_by ?? undefined;
+  const layers = (history.tenants ?? []).flatMap(({ tenant, amounts }, index) => {
+    const tone = `series-${index + 1}` as Series["tone"];
+    return amounts?.length ? [{ label: tenant, tone, amounts }] : [];
+  });
+  if (!layers.length) return null;
+  const rest = points.map((point, index) =>
+    Math.max(0, amountOf(point, unit) - sum(layers.map(({ amounts }) => amounts[index]!))),
+  );
+  if (rest.some(Boolean))
+    layers.push({ label: "Other, or no tenant", tone: "series-0", amounts: rest });
   return (
     <Card
       title="Usage by tenant"
       aside={
         <>
-          {units.length > 1 ? (
-            <select
-              class="small"
-              aria-label="Unit"
-              value={unit}
-              onInput={(event) => setChosen(event.currentTarget.value)}
-            >
-              {units.map((it) => (
-                <option key={it} value={it}>
-                  {words(it)}
-                </option>
-              ))}
-            </select>
-          ) : (
-            words(unit ?? "starts")
-          )}
-          {props.aside}
+          <span>
+            {words(unit ?? "starts")} by {size > 1 ? plural(size, step) : step}
+          </span>
+          {aside}
         </>
       }
     >
-      <ol class="body ranking">
-        {bars.map(({ tenant, amount }) => (
-          <li key={tenant}>
-            <span>{tenant || <i class="muted">Other, or no tenant</i>}</span>{" "}
-            <Bar
-              label={tenant || "Other"}
-              value={amount}
-              max={longest}
-              tone={tenant ? "info" : "neutral"}
-            />
-            <Share value={amount} total={sum} />
-          </li>
-        ))}
-      </ol>
+      <div class="by-tenant">
+        <Chart
+          label="Chart of usage by tenant"
+          times={times}
+          step={step_s}
+          timeZone={time_zone}
+          series={layers.map(({ label, tone, amounts }) =>
+            seriesOf(merge(amounts))(label, tone, "stack", (amount) => amount),
+          )}
+        />
+        <ol class="body ranking">
+          {layers.map(({ label, tone, amounts }) => (
+            <li key={tone}>
+              <i style={{ background: `var(--${tone})` }} />
+              <span>{label}</span>{" "}
+              <Share value={sum(amounts)} total={amountOf(history.total, unit)} />
+            </li>
+          ))}
+        </ol>
+      </div>
     </Card>
   );
 }

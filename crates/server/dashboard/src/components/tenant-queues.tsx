@@ -2,6 +2,7 @@ import { withQuery } from "../api/http";
 import type { Topics } from "../api/stream-types";
 import { CancelJobsDialog } from "../dialogs/bulk";
 import { list, number } from "../format";
+import { scopeOf } from "../state/route";
 import { useIsAdmin, useReadsAll } from "../state/session";
 import { DialogButton } from "./dialog";
 import { Card } from "./layout";
@@ -13,7 +14,7 @@ export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]
   const admin = useIsAdmin();
   const readsAll = useReadsAll();
   if (!row || !queues.length) return null;
-  const { id: pool, tenants = 0, queued } = row;
+  const { tenants = 0, queued } = row;
   return (
     <Card
       title="Backlog by tenant"
@@ -31,7 +32,10 @@ export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]
             {
               title: "Tenant",
               cell: ({ tenant }) => (
-                <a class="id" href={withQuery("#/jobs", { pool, tenant, state: "queued" })}>
+                <a
+                  class="id"
+                  href={withQuery("#/jobs", { ...scopeOf(row), tenant, state: "queued" })}
+                >
                   {tenant}
                 </a>
               ),
@@ -59,7 +63,7 @@ export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]
                   {waits_for?.gate === "rate" && (
                     <span>
                       {" "}
-                      by <WindowLink id={waits_for.id} />
+                      by <WindowLink id={waits_for.id} quota={row.quota} />
                     </span>
                   )}
                 </>
@@ -70,7 +74,7 @@ export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]
               kind: "buttons",
               cell: ({ tenant }) => (
                 <DialogButton label="Cancel jobs">
-                  <CancelJobsDialog filter={{ pool, tenant }} />
+                  <CancelJobsDialog filter={{ ...scopeOf(row), tenant }} />
                 </DialogButton>
               ),
             },

@@ -1,6 +1,6 @@
 import { resource, withQuery } from "../api/http";
 import type { Schemas, UsageCounts, UsageHistory } from "../api/types";
-import { milliseconds, number, per, percent, PERIODS, plural, quantity, words } from "../format";
+import { milliseconds, nameRateKey, number, percent, plural, quantity, words } from "../format";
 import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
 import { type Column, Table } from "./table";
@@ -10,12 +10,7 @@ import { Bar, Count, RunsOut, Share, Time, Usage } from "./values";
 
 type Peak = Schemas["RatePeak"];
 
-/** `tokens/60s` becomes `Tokens per minute`. */
-function describePeak({ rate, unit }: Peak) {
-  const length = rate.slice(rate.lastIndexOf("/") + 1);
-  const period = PERIODS.find((name) => name === length);
-  return `${words(unit)} ${per(parseInt(length), period)}`;
-}
+const describePeak = ({ rate }: Peak) => words(nameRateKey(rate));
 
 function Download({ history, by }: { history: UsageHistory; by?: string }) {
   const { pool, since, until, step } = history;
@@ -25,7 +20,14 @@ function Download({ history, by }: { history: UsageHistory; by?: string }) {
   return (
     <a
       class="button small"
-      href={withQuery(`v1/${resource("usage", pool)}`, { since, until, step, by, format: "csv" })}
+      href={withQuery(`v1/${resource("usage", pool)}`, {
+        since,
+        until,
+        step,
+        local_days: step === "day" ? "true" : undefined,
+        by,
+        format: "csv",
+      })}
       download={`${name}.csv`}
     >
       Download CSV
@@ -75,7 +77,7 @@ function Peaks(history: UsageHistory) {
             cell: ({ used, limit }) => <b>{percent(used, limit)}</b>,
           },
           {
-            title: history.step === "hour" ? "In the hour from" : "At",
+            title: history.step === "minute" ? "At" : `In the ${history.step} from`,
             kind: "numeric",
             cell: (peak) => <Time at={reachedAt(peak)} />,
           },
@@ -110,6 +112,7 @@ function Charts(history: UsageHistory) {
         times={times}
         series={lines}
         step={step_s}
+        timeZone={history.time_zone}
         height={170}
       />
     </Card>
@@ -208,16 +211,12 @@ function Tenants(history: UsageHistory) {
   );
 }
 
-/** Needs at least one point. A quota's tenants are charted in `unit`. */
-export function UsageReport({ history, unit }: { history: UsageHistory; unit?: string }) {
+/** Needs at least one point. */
+export function UsageReport({ history }: { history: UsageHistory }) {
   return (
     <>
       {history.quota && (
-        <TenantChart
-          history={history}
-          unit={unit}
-          aside={<Download history={history} by="tenant" />}
-        />
+        <TenantChart history={history} aside={<Download history={history} by="tenant" />} />
       )}
       <Peaks {...history} />
       {!history.quota && <Tenants {...history} />}

@@ -9,21 +9,24 @@ type Point = UsageHistory["points"][0];
 export const peakOf = (point: Point, rate: string) =>
   point.peaks.find((peak) => peak.rate === rate);
 
-export function useTimes(history?: UsageHistory) {
+/** The times of steps of `size` points each. */
+export function useTimes(history?: UsageHistory, size = 1) {
   return useMemo(() => {
     if (!history?.points.length) return [];
-    const starts = history.points.map(({ at }) => Date.parse(at) / 1000);
-    return [...starts, starts.at(-1)! + history.step_s];
-  }, [history?.points]);
+    const starts = history.points
+      .filter((_, index) => index % size === 0)
+      .map(({ at }) => Date.parse(at) / 1000);
+    return [...starts, starts.at(-1)! + size * history.step_s];
+  }, [history?.points, size]);
 }
 
 export const seriesOf =
-  (points: Point[]) =>
+  <T>(points: T[]) =>
   (
     label: string,
     tone: Series["tone"],
     shape: Series["shape"],
-    value: (point: Point) => number | null,
+    value: (point: T) => number | null,
   ): Series => ({ label, tone, shape, values: [...points, ...points.slice(-1)].map(value) });
 
 /** A rate's peaks and its limit. */

@@ -1,7 +1,7 @@
 import type { ComponentChildren } from "preact";
 import type { Cost, Job, RateUsage } from "../api/types";
-import { abbreviate, duration, isLarge, number, percent, words } from "../format";
-import { parseQuotaBucket } from "../ids";
+import { abbreviate, duration, isLarge, nameWindow, number, percent, words } from "../format";
+import { parseQuotaBucket, quotaPool } from "../ids";
 import { useNow } from "../state/clock";
 import { href } from "../state/route";
 
@@ -33,10 +33,9 @@ export function JobState({ job }: { job: Pick<Job, "state" | "code" | "reason" |
 
 /** What the server sends in place of a name that the key may not see. */
 export const REDACTED = "<redacted>";
-const hidden = () => <i class="muted">hidden</i>;
 
 export function Link({ to, id }: { to: string; id?: string | null }) {
-  if (id === REDACTED) return hidden();
+  if (id === REDACTED) return <i class="muted">hidden</i>;
   return id ? (
     <a class="id" href={href(to, id)}>
       {id}
@@ -46,13 +45,13 @@ export function Link({ to, id }: { to: string; id?: string | null }) {
   );
 }
 
-/** Links to a window's page. A tenant's window has none, and is shown by its quota. */
-export function WindowLink({ id }: { id: string }) {
-  if (id === REDACTED) return hidden();
-  const bucket = parseQuotaBucket(id);
+/** Links to the page of a pool or window, or to that of its quota. */
+export function WindowLink({ id, quota }: { id?: string | null; quota?: string | null }) {
+  const owner = quota && id === quotaPool(quota) ? quota : parseQuotaBucket(id ?? "")?.quota;
+  if (!id || !owner) return <Link to="pools" id={id} />;
   return (
-    <a class="id" href={bucket?.tenant ? href("quotas", bucket.quota) : href("pools", id)}>
-      {id}
+    <a class="id" href={href("quotas", owner)}>
+      {nameWindow(id, quota)}
     </a>
   );
 }
@@ -62,7 +61,7 @@ export function Count({ value }: { value: number }) {
   return <span title={isLarge(value) ? number(value) : undefined}>{abbreviate(value)}</span>;
 }
 
-export function Costs({ cost }: { cost: Cost }) {
+export function Costs({ cost, quota }: { cost: Cost; quota?: string | null }) {
   return (
     <>
       {Object.entries(cost).map(([id, units]) => (
@@ -70,7 +69,7 @@ export function Costs({ cost }: { cost: Cost }) {
           <Count value={units} />{" "}
           {id.includes(":") ? (
             <>
-              <span class="muted">in</span> <WindowLink id={id} />
+              <span class="muted">in</span> <WindowLink id={id} quota={quota} />
             </>
           ) : (
             id

@@ -9,12 +9,12 @@ export const BACKOFF_S_MAX = 32 * 86400;
 
 export const backoffPath = (id: string) => `${resource("windows", id)}/backoff`;
 
-function BackoffDialog({ id }: { id: string }) {
+function BackoffDialog({ id, name }: { id: string; name: string }) {
   const max = session.use()?.backoff_max_s ?? BACKOFF_S_MAX;
   const [draft, setDraft] = useState({ for_s: Math.min(60, max) });
   return (
     <FormDialog
-      title={`Back off ${id}`}
+      title={`Back off ${name}`}
       submit="Set backoff"
       done="Backoff set"
       onSubmit={() => request("POST", backoffPath(id), draft)}
@@ -38,11 +38,11 @@ function BackoffDialog({ id }: { id: string }) {
   );
 }
 
-export function ClearBackoff({ id }: { id: string }) {
+export function ClearBackoff({ id, name = id }: { id: string; name?: string }) {
   return (
     <Confirm
       label="Clear backoff"
-      title={`Clear the backoff of ${id}?`}
+      title={`Clear the backoff of ${name}?`}
       done="Backoff cleared"
       onSubmit={() => request("DELETE", backoffPath(id))}
     >
@@ -52,17 +52,17 @@ export function ClearBackoff({ id }: { id: string }) {
   );
 }
 
-export function BackoffButtons({ id, until }: { id: string; until?: string }) {
+export function BackoffButtons({ id, name, until }: { id: string; name: string; until?: string }) {
   const admin = useIsAdmin();
   const canBackOff = useCanBackOff(id);
   return (
     <>
       {canBackOff && (
         <DialogButton label="Back off">
-          <BackoffDialog id={id} />
+          <BackoffDialog id={id} name={name} />
         </DialogButton>
       )}
-      {admin && until && <ClearBackoff id={id} />}
+      {admin && until && <ClearBackoff id={id} name={name} />}
     </>
   );
 }

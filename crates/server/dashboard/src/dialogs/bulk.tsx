@@ -7,8 +7,10 @@ import { closeDialog, Dialog } from "../components/dialog";
 import { Field } from "../components/form";
 import { Bar, Link, Time } from "../components/values";
 import { number, plural, words } from "../format";
+import { byPool } from "../ids";
 import { refresh } from "../state/poll";
 import { useIsAdmin } from "../state/session";
+import { IfUpgraded } from "./upgrade";
 
 const PROBLEMS_MAX = 5;
 
@@ -95,12 +97,14 @@ function BulkDialog(props: {
   verb: string;
   participle: string;
   filter: Filter;
+  /** Shown in place of the ID of the filter's error group. */
+  errorLine?: string;
   step: Step;
   /** Repeats the preview when it changes. */
   options?: unknown;
   children: (state: { preview?: Progress; started: boolean }) => ComponentChildren;
 }) {
-  const { verb, participle, step } = props;
+  const { verb, participle, filter, errorLine, step } = props;
   const preview = useSteps(step);
   const run = useSteps(step);
   useEffect(() => preview.start(true), [props.options]);
@@ -118,7 +122,8 @@ function BulkDialog(props: {
   return (
     <Dialog title={`${verb} jobs`}>
       <div class="stack">
-        <Selection filter={props.filter} />
+        {errorLine && <p class="error-line">{errorLine}</p>}
+        <Selection filter={errorLine ? { ...filter, error_group: undefined } : filter} />
         {props.children({ preview: preview.progress, started })}
         <div>
           <p
@@ -153,13 +158,15 @@ function BulkDialog(props: {
 
 /** The API rejects empty strings. */
 const given = (filter: Filter) =>
-  Object.fromEntries(Object.entries(filter).filter(([, value]) => value));
+  Object.fromEntries(Object.entries(byPool(filter)).filter(([, value]) => value));
 
 const FAILED_AGAIN = "Reruns that failed too, and are left alone";
 
-export function RetryJobsDialog({ filter }: { filter: Filter }) {
+/** With `errorLine`, it reruns a group, whose total includes reruns that failed too. */
+export function RetryJobsDialog({ filter, errorLine }: { filter: Filter; errorLine?: string }) {
   const admin = useIsAdmin();
-  const [again, setAgain] = useState(false);
+  const isGroup = errorLine != null;
+  const [again, setAgain] = useState(isGroup);
   const step: Step = async (dry_run, previous) => {
     const body = { ...given(filter), again, dry_run, ...previous?.cursor };
     const { data } = await request<Retried>("POST", "retry", body);
@@ -178,14 +185,21 @@ export function RetryJobsDialog({ filter }: { filter: Filter }) {
     };
   };
   return (
-    <BulkDialog verb="Retry" participle="retried" filter={filter} step={step} options={again}>
+    <BulkDialog
+      verb={isGroup ? "Rerun" : "Retry"}
+      participle={isGroup ? "rerun" : "retried"}
+      errorLine={errorLine}
+      filter={filter}
+      step={step}
+      options={again}
+    >
       {({ preview, started }) => (
         <>
           <p class="muted">
             Each rerun is a new job that obeys all limits. No job is retried twice.
             {!admin && " Only your own jobs are retried."}
           </p>
-          {!started && (again || Boolean(preview?.skipped?.[FAILED_AGAIN])) && (
+          {!started && !isGroup && (again || Boolean(preview?.skipped?.[FAILED_AGAIN])) && (
             <Field
               name="again"
               kind="checkbox"
@@ -200,8 +214,32 @@ export function RetryJobsDialog({ filter }: { filter: Filter }) {
   );
 }
 
-/** With `quota`, the dialog shows that name in place of the pool's ID. */
-export function CancelJobsDialog({ filter, quota }: { filter: Filter; quota?: string }) {
+export function DismissGroupDialog(props: { filter: Filter; errorLine: string }) {
+  const admin = useIsAdmin();
+  const step: Step = async (dry_run, previous) => {
+    const body = { ...given(props.filter), dry_run, ...previous?.cursor };
+    const { data } = await request<Schemas["DismissProgress"]>("POST", "failures/dismiss", body);
+    return {
+      count: (previous?.count ?? 0) + data.dismissed,
+      cursor: data.before == null ? undefined : { before: data.before },
+    };
+  };
+  return (
+    <IfUpgraded title="Dismiss jobs">
+      <BulkDialog verb="Dismiss" participle="dismissed" step={step} {...props}>
+        {() => (
+          <p class="muted">
+            The jobs stay in the list, but no longer count in the status, and bulk reruns skip them.
+            This cannot be undone.
+            {!admin && " Only your own jobs are dismissed."}
+          </p>
+        )}
+      </BulkDialog>
+    </IfUpgraded>
+  );
+}
+
+export function CancelJobsDialog({ filter }: { filter: Filter }) {
   const running = filter.state === "starting" || filter.state === "active";
   const step: Step = async (dry_run, previous) => {
     const body = { ...given(filter), dry_run, ...previous?.cursor };
@@ -215,12 +253,7 @@ export function CancelJobsDialog({ filter, quota }: { filter: Filter; quota?: st
     <BulkDialog
       verb="Cancel"
       participle="cancelled"
-      filter={{
-        quota,
-        ...filter,
-        pool: quota ? undefined : filter.pool,
-        state: filter.state ?? "queued or delayed",
-      }}
+      filter={{ ...filter, state: filter.state ?? "queued or delayed" }}
       step={step}
     >
       {() => (

@@ -10,6 +10,7 @@ import { rateName, ratesOf } from "../rates";
 import { inSeconds } from "../state/clock";
 import { usePoll } from "../state/poll";
 import { overridesPath, useOverrides } from "../state/quota";
+import { IfUpgraded, isUpgraded, NEEDS_UPGRADE } from "./upgrade";
 
 interface Scope {
   name: string;
@@ -19,12 +20,16 @@ interface Scope {
 const limitKey = (rate?: QuotaRate | null) => (rate ? rateKey(rate) : "max");
 
 export function ClearOverrides({ name, tenant }: Scope) {
+  async function clear() {
+    if (!(await isUpgraded())) throw NEEDS_UPGRADE;
+    await request("DELETE", withQuery(overridesPath(name), { tenant }));
+  }
   return (
     <Confirm
       label="Clear overrides"
       title={`Clear the overrides of ${describeScope(name, tenant)}?`}
       done="Overrides cleared"
-      onSubmit={() => request("DELETE", withQuery(overridesPath(name), { tenant }))}
+      onSubmit={clear}
     >
       The defined limits apply again at once, which may start queued jobs.
       {!tenant && " Tenants keep their own overrides."}
@@ -114,8 +119,7 @@ function OverrideForm(props: {
   );
 }
 
-export function QuotaOverrideDialog({ name, tenant }: Scope) {
-  const title = `Override ${describeScope(name, tenant)}`;
+function OverrideLoader({ title, name, tenant }: Scope & { title: string }) {
   const quota = usePoll<StoredQuota>(resource("quotas", name));
   const overrides = useOverrides(name);
   if (!quota.data || !overrides.data) {
@@ -123,4 +127,13 @@ export function QuotaOverrideDialog({ name, tenant }: Scope) {
   }
   const current = overrides.data.items.filter((it) => (it.tenant ?? undefined) === tenant);
   return <OverrideForm title={title} quota={quota.data} tenant={tenant} current={current} />;
+}
+
+export function QuotaOverrideDialog(scope: Scope) {
+  const title = `Override ${describeScope(scope.name, scope.tenant)}`;
+  return (
+    <IfUpgraded title={title}>
+      <OverrideLoader title={title} {...scope} />
+    </IfUpgraded>
+  );
 }

@@ -6,7 +6,8 @@ import { Field } from "../components/form";
 import { describeScope, nameRate, number, plural, quantity, words } from "../format";
 import { rateKey } from "../ids";
 import { rateName } from "../rates";
-import { useLastLoaded, usePoll } from "../state/poll";
+import { useLastLoaded, useLoad } from "../state/poll";
+import { IfUpgraded } from "./upgrade";
 
 const NOTHING_CHOSEN = "Tick at least one rate to reset.";
 
@@ -30,8 +31,12 @@ function describeStarts(preview?: QuotaReset) {
     : `${number(may_start)} of ${plural(queued, "queued job")} will start at once.`;
 }
 
-export function QuotaResetDialog({ name, tenant }: { name: string; tenant?: string }) {
-  const title = `Reset ${describeScope(name, tenant)}?`;
+interface Scope {
+  name: string;
+  tenant?: string;
+}
+
+function ResetForm({ title, name, tenant }: Scope & { title: string }) {
   // Until the user chooses, the server does: the rates that are shorter than a day.
   const [chosen, setChosen] = useState<QuotaRate[]>();
   async function send(rates: QuotaRate[] | undefined, dry_run: boolean) {
@@ -39,7 +44,8 @@ export function QuotaResetDialog({ name, tenant }: { name: string; tenant?: stri
     return (await request<QuotaReset>("POST", `${resource("quotas", name)}/reset`, body)).data;
   }
   const query = chosen?.length === 0 ? undefined : `reset ${chosen?.map(rateKey).join()}`;
-  const preview = usePoll(query, () => send(chosen, true));
+  // A dry run is too costly to poll.
+  const preview = useLoad(query, () => send(chosen, true));
   const listed = useLastLoaded(preview.data);
   if (!listed) return <LoadingDialog title={title} error={preview.error} />;
   const choices = choicesOf(listed);
@@ -77,5 +83,14 @@ export function QuotaResetDialog({ name, tenant }: { name: string; tenant?: stri
         {ticked.length ? describeStarts(preview.data) : "Nothing will be reset."}
       </p>
     </FormDialog>
+  );
+}
+
+export function QuotaResetDialog(scope: Scope) {
+  const title = `Reset ${describeScope(scope.name, scope.tenant)}?`;
+  return (
+    <IfUpgraded title={title}>
+      <ResetForm title={title} {...scope} />
+    </IfUpgraded>
   );
 }

@@ -1,7 +1,7 @@
 // The list of overrides has only window IDs and numbers. This finds out what they mean.
 import { get, resource } from "../api/http";
 import type { Impact, LimitOverride, QuotaOverrides, Schemas, StoredQuota } from "../api/types";
-import { rateKey, tenantWindow } from "../ids";
+import { parseQuotaBucket, rateKey } from "../ids";
 import { meteredRates } from "../rates";
 import { impactPath } from "./impact";
 import { useLastLoaded, usePoll } from "./poll";
@@ -13,16 +13,19 @@ type Entry = Schemas["OverrideView"];
 /** `limits` is empty unless the override is on a limit of a quota. */
 export type DetailedOverride = Entry & { impact?: Impact; limits?: LimitOverride[] };
 
-function windowOf(quota: StoredQuota, { rate, tenant }: LimitOverride) {
-  if (!rate) return quota.pool;
-  if (tenant) return tenantWindow(quota.name, rate, tenant);
-  return meteredRates(quota).find((it) => rateKey(it.rate) === rateKey(rate))?.usage.window;
+function isOn(id: string, quota: StoredQuota, { rate, tenant }: LimitOverride) {
+  if (!rate) return id === quota.pool;
+  const key = rateKey(rate);
+  if (!tenant)
+    return meteredRates(quota).some((it) => rateKey(it.rate) === key && it.usage.window === id);
+  const bucket = parseQuotaBucket(id);
+  return bucket?.quota === quota.name && bucket.rate === key && bucket.tenant === tenant;
 }
 
 async function loadLimits(name: string) {
   const quota = await get<StoredQuota>(resource("quotas", name));
   const { items } = await get<QuotaOverrides>(overridesPath(name));
-  return items.map((limit) => ({ ...limit, window: windowOf(quota, limit) }));
+  return items.map((limit) => ({ quota, limit }));
 }
 
 async function load(entries: Entry[]) {
@@ -35,7 +38,7 @@ async function load(entries: Entry[]) {
   return entries.map(({ id }, index) => ({
     id,
     impact: impacts[index],
-    limits: limits.filter(({ window }) => window === id),
+    limits: limits.filter(({ quota, limit }) => isOn(id, quota, limit)).map(({ limit }) => limit),
   }));
 }
 

@@ -49,6 +49,21 @@ export function usePoll<T>(
   return state.path === path ? state : { path };
 }
 
+/** Loads once for each `key`, or not at all without one. */
+export function useLoad<T>(key: string | undefined, load: () => Promise<T>) {
+  const [state, setState] = useState<{ key?: string; data?: T; error?: ApiError }>({});
+  useEffect(() => {
+    if (!key) return setState({});
+    let active = true;
+    load().then(
+      (data) => active && setState({ key, data }),
+      (error) => active && setState({ key, error: toApiError(error) }),
+    );
+    return () => void (active = false);
+  }, [key]);
+  return state.key === key ? state : {};
+}
+
 /** Follows `value` once it has stopped changing, so that typing sends few requests. */
 export function useSettled<T>(value: T) {
   const [settled, setSettled] = useState(value);

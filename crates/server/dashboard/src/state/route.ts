@@ -20,9 +20,17 @@ addEventListener("hashchange", () => route.set(parse()));
 
 export const href = (section: string, id: string) => `#/${resource(section, id)}`;
 
-/** The jobs that a pool's `recent_failures` counts, or those of all pools. */
-export const failuresHref = (pool?: string) =>
-  withQuery("#/jobs", { pool, result: "failed", retried: "false", since: "24h" });
+/** The jobs of a pool or a quota. */
+export type JobScope = { pool?: string; quota?: string };
+
+export const scopeOf = ({ id, quota }: { id: string; quota?: string }): JobScope =>
+  quota ? { quota } : { pool: id };
+
+export const UNRESOLVED = { result: "failed", retried: "false", dismissed: "false" };
+
+/** The jobs that `recent_failures` counts. */
+export const failuresHref = (scope?: JobScope) =>
+  withQuery("#/jobs", { ...scope, ...UNRESOLVED, since: "24h" });
 
 /** Keeps filters in the URL, so that a view can be bookmarked. */
 export function setQuery(changes: Query) {

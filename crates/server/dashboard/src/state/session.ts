@@ -14,6 +14,8 @@ export const partialLogout = createStore(false);
 
 export const useIsAdmin = () => session.use()?.role === "admin";
 
+export const useCanRetry = () => ["admin", "submitter"].includes(session.use()?.role ?? "");
+
 /** Cluster-wide counts are denied to a key that reads only its own work. */
 export const useReadsAll = () => session.use()?.read !== "own";
 

@@ -13,7 +13,7 @@ export interface TenantRow {
   tenant: string;
   /** Its recent use of the scarcest rate. Absent if the history does not list it. */
   amount?: number;
-  /** Absent while it has no unfinished work and no open window. */
+  /** Absent while it has no unfinished work, open window or pause. */
   live?: TenantUsage;
   overrides: LimitOverride[];
 }
@@ -47,6 +47,8 @@ function rank(active: TenantUsage[], overrides: LimitOverride[], recent?: Recent
   }
   return [...rows.values()].sort(
     (a, b) =>
+      // A paused tenant uses nothing, and would sink to the last page.
+      Number(Boolean(b.live?.backoff_until)) - Number(Boolean(a.live?.backoff_until)) ||
       (b.amount ?? 0) - (a.amount ?? 0) ||
       (b.live?.queued ?? 0) - (a.live?.queued ?? 0) ||
       a.tenant.localeCompare(b.tenant),

@@ -2,7 +2,7 @@ import type { AuditEntry, Cluster, QuotaRate } from "../api/types";
 import { Card, Empty, LoadState } from "../components/layout";
 import { type Column, PagedTable } from "../components/table";
 import { Badge, Link, Time } from "../components/values";
-import { describeRate, describeRateOptions, number, words } from "../format";
+import { describeRate, describeRateOptions, list, nameWindow, number, words } from "../format";
 import { usePoll } from "../state/poll";
 
 function action({ operation, action }: AuditEntry) {
@@ -11,12 +11,12 @@ function action({ operation, action }: AuditEntry) {
   return <Badge>{words(name.replace(/^put_/, "save_"))}</Badge>;
 }
 
-function target({ operation, target }: AuditEntry) {
-  if (operation !== "put_quota") return target ?? "–";
+function target({ operation, target, quota, tenant }: AuditEntry) {
+  if (!quota) return target ? nameWindow(target) : "–";
   return (
     <>
-      quota:
-      <Link to="quotas" id={target?.replace(/^quota:/, "")} />
+      {operation === "delete_quota" ? quota : <Link to="quotas" id={quota} />}
+      {tenant && <small>Tenant {tenant}</small>}
     </>
   );
 }
@@ -29,12 +29,27 @@ function quotaValue(value: unknown) {
   return rates.join(" · ") || "none";
 }
 
+/** Puts the JSON filter of a bulk action into words. It does not tell a quota from a capacity key. */
+function describeBulk(change: string) {
+  try {
+    return change.replace(/\{.*\}$/s, (json) => {
+      const { pool, ...rest } = JSON.parse(json) as Record<string, string | undefined>;
+      const others = Object.entries(rest).map(
+        ([name, value]) => `${name.replace("_", " ")} ${value}`,
+      );
+      return list(pool?.replace(/^cap:/, ""), ...others);
+    });
+  } catch {
+    return change;
+  }
+}
+
 function change({ operation, change, before, after }: AuditEntry) {
   const sides = [before, after].filter((side) => side != null);
   const fields = operation?.endsWith("_quota") ? Object.keys({ ...before, ...after }) : [];
   return (
     <>
-      {change ?? "–"}
+      {operation?.endsWith("_jobs") && change ? describeBulk(change) : (change ?? "–")}
       {fields.map((field) => (
         <small key={field}>
           {field}: {sides.map((side) => quotaValue(side[field])).join(" → ")}

@@ -6,7 +6,7 @@ import { ForecastView } from "../components/forecast";
 import { Card, Empty, Facts, LoadState, PageHeader } from "../components/layout";
 import { Table } from "../components/table";
 import { Badge, Costs, JobState, Link, Time } from "../components/values";
-import { describeLimit, describeQueueTimeout, words } from "../format";
+import { describeLimit, describeQueueTimeout, nameWindow, words } from "../format";
 import { usePoll } from "../state/poll";
 import { href } from "../state/route";
 import { useOwnsJob } from "../state/session";
@@ -18,6 +18,10 @@ async function load(path: string) {
   return { job, why, params: fieldText(text, "params") };
 }
 
+/** The meta log names the window of a settled cost by its ID. */
+const withNames = (text: string, { quota }: Job) =>
+  text.replace(/(?<=^settled ).+(?=: charged \d)/s, (id) => nameWindow(id, quota));
+
 function Details({ job, params }: { job: Job; params?: string }) {
   return (
     <>
@@ -26,13 +30,14 @@ function Details({ job, params }: { job: Job; params?: string }) {
           <Facts
             items={{
               Event: <Link to="events" id={job.event} />,
-              Pool: <Link to="pools" id={job.pool} />,
-              Quota: <Link to="quotas" id={job.quota} />,
+              ...(job.quota
+                ? { Quota: <Link to="quotas" id={job.quota} /> }
+                : { Pool: <Link to="pools" id={job.pool} /> }),
               Owner: job.owner,
               Priority: job.priority,
               Tenant: job.tenant,
               "Deduplication key": job.dedup_key,
-              Cost: job.cost && <Costs cost={job.cost} />,
+              Cost: job.cost && <Costs cost={job.cost} quota={job.quota} />,
               Launched: <Time at={job.launched_at} />,
               Due: <Time at={job.due_at} />,
               "Queue timeout":
@@ -101,7 +106,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
           {job.meta?.map(({ at, text }, index) => (
             <li key={index}>
               <Time at={at} />
-              <span>{text}</span>
+              <span>{withNames(text, job)}</span>
             </li>
           )) ?? <li class="muted">No entries</li>}
         </ol>
@@ -161,6 +166,8 @@ export function JobView({ id }: { id: string }) {
           </Confirm>
         )}
       </PageHeader>
+      {job?.error && <p class="notice bad error-line">{job.error}</p>}
+      {job?.dismissed && <p class="notice info">This failure was dismissed.</p>}
       {job && <Reruns job={job} />}
       {state.error?.status === 404 ? (
         <Empty title="Job not found">

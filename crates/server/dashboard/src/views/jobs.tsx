@@ -1,15 +1,17 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { Query } from "../api/http";
+import { type Query, withQuery } from "../api/http";
 import type { Job } from "../api/types";
 import { DialogButton } from "../components/dialog";
+import { FailureGroups } from "../components/failures";
 import { type JobFilter, JobFilters, UNFINISHED, useJobFilter } from "../components/job-filters";
 import { Empty, LoadState, PageHeader } from "../components/layout";
 import { byId, type Column, PAGE_SIZE, PagedTable, Pager, Table } from "../components/table";
 import { Ago, Costs, JobState, Link } from "../components/values";
 import { CancelJobsDialog, RetryJobsDialog } from "../dialogs/bulk";
+import { byPool } from "../ids";
 import { href, route } from "../state/route";
-import { session } from "../state/session";
+import { useCanRetry, useIsAdmin } from "../state/session";
 import { Heartbeat, useStream } from "../state/stream";
 
 function describeServer({ take, server, executor }: Job) {
@@ -24,6 +26,7 @@ const COLUMNS: Column<Job>[] = [
     cell: (job) => (
       <>
         <JobState job={job} />
+        {job.dismissed && <small>Dismissed</small>}
         {job.retry_of && (
           <small>
             <a href={href("jobs", job.retry_of)}>Original job</a>
@@ -37,11 +40,30 @@ const COLUMNS: Column<Job>[] = [
       </>
     ),
   },
+  {
+    title: "Error",
+    kind: "wide",
+    optional: true,
+    cell: ({ error }) =>
+      error && (
+        <span class="error-line clamped" title={error}>
+          {error}
+        </span>
+      ),
+  },
   { title: "Event", cell: (job) => <Link to="events" id={job.event} /> },
-  { title: "Pool", cell: (job) => <Link to="pools" id={job.pool} /> },
+  {
+    title: "Pool",
+    optional: true,
+    cell: ({ pool, quota }) => !quota && pool && <Link to="pools" id={pool} />,
+  },
   { title: "Quota", optional: true, cell: ({ quota }) => quota && <Link to="quotas" id={quota} /> },
   { title: "Tenant", optional: true, cell: (job) => job.tenant },
-  { title: "Cost", optional: true, cell: ({ cost }) => cost && <Costs cost={cost} /> },
+  {
+    title: "Cost",
+    optional: true,
+    cell: ({ cost, quota }) => cost && <Costs cost={cost} quota={quota} />,
+  },
   { title: "Server", cell: describeServer },
   { title: "Attempts", kind: "numeric", cell: (job) => job.attempt },
   { title: "Throttles", kind: "numeric", optional: true, cell: (job) => job.throttles },
@@ -101,23 +123,69 @@ function openJob(event: Event) {
 }
 
 /** Offers an action only if its route has all the filters in use, so that it matches the list. */
-function BulkAction({ state, result, reason, retried, server, ...shared }: JobFilter) {
-  const role = session.use()?.role;
-  if (server || (role !== "admin" && role !== "submitter")) return null;
+function BulkAction({
+  state,
+  result,
+  reason,
+  retried,
+  dismissed,
+  error_group,
+  server,
+  ...shared
+}: JobFilter) {
+  const admin = useIsAdmin();
+  if (!useCanRetry() || server || dismissed === "true") return null;
   if (!state && retried !== "true" && (result ? result !== "succeeded" : reason)) {
     return (
       <DialogButton label="Retry all" primary>
-        <RetryJobsDialog filter={{ ...shared, result, reason }} />
+        <RetryJobsDialog filter={{ ...shared, result, reason, error_group }} />
       </DialogButton>
     );
   }
-  const narrowed = shared.pool || shared.event || shared.tenant;
-  if (role !== "admin") return null;
-  return narrowed && state && UNFINISHED.includes(state) && !(result ?? reason ?? retried) ? (
+  const narrowed = shared.quota || shared.pool || shared.event || shared.tenant;
+  if (!admin) return null;
+  return narrowed &&
+    state &&
+    UNFINISHED.includes(state) &&
+    !(result ?? reason ?? retried ?? error_group) ? (
     <DialogButton label="Cancel all">
       <CancelJobsDialog filter={{ ...shared, state }} />
     </DialogButton>
   ) : null;
+}
+
+/** Likewise, the groups are shown only if they can follow all the filters. */
+function Groups({
+  state,
+  result,
+  reason,
+  retried,
+  dismissed,
+  error_group,
+  server,
+  ...scope
+}: JobFilter) {
+  const { query } = route.use();
+  const resolved = retried === "true" || dismissed === "true";
+  const narrower = state || reason || server;
+  return (
+    <>
+      {error_group && (
+        <p class="notice info">
+          Only the jobs with one error are listed.{" "}
+          <a href={withQuery("#/jobs", { ...query, error_group: undefined })}>Show all errors</a>
+        </p>
+      )}
+      {result === "failed" && !resolved && !narrower && (
+        <FailureGroups
+          key={JSON.stringify(scope)}
+          scope={() => scope}
+          link={query}
+          only={error_group}
+        />
+      )}
+    </>
+  );
 }
 
 export function JobsView() {
@@ -148,13 +216,16 @@ export function JobsView() {
       </PageHeader>
       <div class="card">
         <JobFilters filter={query} order={order} />
+      </div>
+      {!reversed && <Groups {...query} />}
+      <div class="card jobs">
         {reversed ? (
           <Empty title="The range is empty">
             Set Until to a later time than Since.
             <Heartbeat />
           </Empty>
         ) : (
-          <List key={JSON.stringify(query)} query={query} empty={empty} />
+          <List key={JSON.stringify(query)} query={byPool(query)} empty={empty} />
         )}
       </div>
     </>

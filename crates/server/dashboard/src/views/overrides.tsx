@@ -6,6 +6,7 @@ import { byId, type Column, PagedTable, Pager, Table, usePages } from "../compon
 import { Countdown, Link, WindowLink } from "../components/values";
 import { ClearBackoff } from "../dialogs/backoff";
 import { ClearOverride, OverrideDialog } from "../dialogs/override";
+import { Resume } from "../dialogs/pause";
 import { describeOverride, describeScope, plural, sentence, words } from "../format";
 import { parseQuotaBucket } from "../ids";
 import { type DetailedOverride, useOverrideDetails } from "../state/override-details";
@@ -27,9 +28,12 @@ function Effect({ impact, limits }: DetailedOverride) {
   );
 }
 
-function Target({ id, quota }: { id: string; quota?: string | null }) {
+function Target({
+  id,
+  quota,
+  tenant = parseQuotaBucket(id)?.tenant,
+}: Pick<Backoff, "id" | "quota" | "tenant">) {
   if (!quota) return <WindowLink id={id} />;
-  const tenant = parseQuotaBucket(id)?.tenant;
   return (
     <>
       <Link to="quotas" id={quota} />
@@ -117,13 +121,21 @@ export function OverridesView() {
           path="backoffs"
           rowKey={byId}
           columns={[
-            { title: "Pool or key", cell: ({ id }) => <WindowLink id={id} /> },
+            {
+              title: "Quota or pool",
+              cell: ({ id, quota, tenant }) => <Target id={id} quota={quota} tenant={tenant} />,
+            },
             { title: "Ends in", cell: ({ until }) => <Countdown at={until} /> },
             { title: "Caused by key", cell: ({ key }) => key ?? "–" },
             admin && {
               title: "Actions",
               kind: "buttons",
-              cell: ({ id }) => <ClearBackoff id={id} />,
+              cell: ({ id, quota, tenant }) =>
+                quota ? (
+                  <Resume name={quota} tenant={tenant ?? undefined} />
+                ) : (
+                  <ClearBackoff id={id} />
+                ),
             },
           ]}
           empty={

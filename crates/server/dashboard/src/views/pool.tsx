@@ -8,14 +8,14 @@ import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { OverrideWarnings, PoolStatus } from "../components/pool-status";
 import { byId, Table } from "../components/table";
 import { TenantQueues } from "../components/tenant-queues";
-import { Ago, Costs, Countdown, JobState, Link, Ratio } from "../components/values";
+import { Ago, Costs, Countdown, JobState, Link, Ratio, WindowLink } from "../components/values";
 import { BackoffButtons } from "../dialogs/backoff";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
-import { noRate, number, per, words } from "../format";
+import { nameWindow, noRate, number, per, words } from "../format";
 import { isBucket, parseQuotaBucket } from "../ids";
 import { useImpact } from "../state/impact";
-import { href } from "../state/route";
+import { href, scopeOf } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useBlocker, useStream } from "../state/stream";
 
@@ -27,7 +27,7 @@ function Summary({ pool, blocker }: { pool: Pool; blocker?: Pool | null }) {
   return (
     <div class="tiles">
       <Tile
-        label={blocker ? `Usage of ${blocker.id}` : "Usage"}
+        label={blocker ? `Usage of ${nameWindow(blocker.id)}` : "Usage"}
         value={
           rate && (
             <Ratio
@@ -54,7 +54,7 @@ function Summary({ pool, blocker }: { pool: Pool; blocker?: Pool | null }) {
       <Tile label="Queued" value={<Ratio value={pool.queued} max={pool.limits.queue} />}>
         {number(pool.delayed)} delayed
       </Tile>
-      <FlowTiles pool={pool.id} flow={pool.flow} failures={pool.recent_failures} />
+      <FlowTiles scope={scopeOf(pool)} flow={pool.flow} failures={pool.recent_failures} />
     </div>
   );
 }
@@ -77,13 +77,14 @@ function Overview({
   id,
   pool,
   blocker,
+  impact,
 }: {
   id: string;
   pool: Topics["pool"];
   blocker?: Pool | null;
+  impact?: Impact;
 }) {
   const { row } = pool;
-  const impact = useImpact(id, row?.override);
   if (!row && parseQuotaBucket(id)?.tenant) {
     return <p class="notice info">The quota's page shows the usage of its tenants.</p>;
   }
@@ -148,17 +149,18 @@ export function PoolView({ id }: { id: string }) {
   const admin = useIsAdmin();
   const { pool } = useStream(["pool"], { pool: id, limit: JOBS_MAX });
   const blocker = useBlocker(pool?.row);
-  const quota = pool?.row?.quota ?? parseQuotaBucket(id)?.quota;
+  const impact = useImpact(id, pool?.row?.override);
+  const quota = pool?.row?.quota ?? impact?.quota ?? parseQuotaBucket(id)?.quota;
   return (
     <>
-      <PageHeader title={id} parent="pools">
+      <PageHeader title={nameWindow(id, quota)} parent="pools">
         {quota && (
           <a class="button" href={href("quotas", quota)}>
             Quota
           </a>
         )}
         {!isBucket(id) && (
-          <a class="button" href={withQuery("#/jobs", { pool: id })}>
+          <a class="button" href={withQuery("#/jobs", scopeOf({ id, quota }))}>
             All jobs
           </a>
         )}
@@ -172,20 +174,24 @@ export function PoolView({ id }: { id: string }) {
             <OverrideDialog id={id} current={pool.row?.override} />
           </DialogButton>
         )}
-        {pool && <BackoffButtons id={id} until={pool.row?.backoff_until} />}
+        {pool && (
+          <BackoffButtons id={id} name={nameWindow(id, quota)} until={pool.row?.backoff_until} />
+        )}
       </PageHeader>
       <LoadState data={pool} />
       {pool && (
         <>
-          <Overview id={id} pool={pool} blocker={blocker?.row} />
+          <Overview id={id} pool={pool} blocker={blocker?.row} impact={impact} />
           <TenantQueues {...pool} />
-          <History id={id} live={pool} blocker={blocker} initial="live" />
+          <History id={id} live={pool} blocker={blocker} initial="live" isQuota={Boolean(quota)} />
           {isBucket(id) ? (
             <Card title="Waiting pools">
               <Table
                 rows={pool.blocked_pools}
                 rowKey={(name) => name}
-                columns={[{ title: "Pool", cell: (name) => <Link to="pools" id={name} /> }]}
+                columns={[
+                  { title: "Pool", cell: (name) => <WindowLink id={name} quota={quota} /> },
+                ]}
                 empty={
                   <Empty title="No waiting pools">
                     Pools appear here when this rate blocks them.

@@ -6,7 +6,7 @@ import { FlowLines } from "../components/flow";
 import { Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { FailuresNotice, PoolStatus } from "../components/pool-status";
 import { byId, type Column, PAGE_SIZE, Pager, Table } from "../components/table";
-import { Countdown, Link, Ratio, Usage } from "../components/values";
+import { Countdown, Link, Ratio, Usage, WindowLink } from "../components/values";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
 import { noRate, number, per, plural, words } from "../format";
@@ -18,7 +18,7 @@ import { useStream } from "../state/stream";
 const SEARCH_BYTES_MAX = 256;
 const EVENTS_MAX = 3;
 
-function Events({ id, event, events = event ? [event] : [], more_events }: Pool) {
+function Events({ id, quota, event, events = event ? [event] : [], more_events }: Pool) {
   if (!events.length) return <span class="muted">–</span>;
   const hidden = events.length - EVENTS_MAX;
   return (
@@ -30,7 +30,9 @@ function Events({ id, event, events = event ? [event] : [], more_events }: Pool)
       ))}
       {hidden > 0 && (
         <small>
-          <a href={href("pools", id)}>and {more_events ? "others" : `${hidden} more`}</a>
+          <a href={quota ? "#/events" : href("pools", id)}>
+            and {more_events ? "others" : `${hidden} more`}
+          </a>
         </small>
       )}
     </>
@@ -53,12 +55,8 @@ const COLUMNS: Column<Row>[] = [
     sort: "id",
     cell: ({ id, quota }) => (
       <>
-        <Link to="pools" id={id} />
-        {quota && (
-          <small>
-            Quota <Link to="quotas" id={quota} />
-          </small>
-        )}
+        <WindowLink id={id} quota={quota} />
+        {quota && <small>Quota</small>}
       </>
     ),
   },

@@ -3,6 +3,7 @@ import type { Topics } from "../api/stream-types";
 import type { Quota, StoredQuota } from "../api/types";
 import { Confirm } from "../components/dialog";
 import { DocumentForm } from "../components/document-form";
+import { FailureGroups } from "../components/failures";
 import { DrainTile, FailedTile } from "../components/flow";
 import { History } from "../components/history";
 import { Empty, LoadState, PageHeader, Tile } from "../components/layout";
@@ -15,7 +16,9 @@ import { QuotaTenants } from "../components/quota-tenants";
 import { Ratio } from "../components/values";
 import { ClearOverrides } from "../dialogs/quota-override";
 import { paces, words } from "../format";
-import { pausedUntil, scarcestRate, timeZoneOf } from "../rates";
+import { quotaPool } from "../ids";
+import { pausedUntil, scarcestRate } from "../rates";
+import { inSeconds } from "../state/clock";
 import { usePoll } from "../state/poll";
 import { useOverrides, useRecentUsage } from "../state/quota";
 import { href, route } from "../state/route";
@@ -57,7 +60,7 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
           {arrivals} arriving
         </Tile>
         <DrainTile flow={usage.flow} />
-        <FailedTile pool={pool} failures={usage.recent_failures} />
+        <FailedTile scope={{ quota: name }} failures={usage.recent_failures} />
       </div>
       {scarcest && (
         <div class="columns">
@@ -65,15 +68,14 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
           <RecentChart {...recent} />
         </div>
       )}
-      <QuotaTenants quota={quota} pool={live?.row} overrides={overrides} recent={recent.data} />
-      <History
-        id={pool}
-        live={live}
-        blocker={bucket}
-        initial="24h"
-        timeZone={timeZoneOf(quota)}
-        unit={rankBy?.unit}
-      />
+      <QuotaTenants quota={quota} overrides={overrides} recent={recent.data} />
+      {Boolean(usage.recent_failures) && (
+        <FailureGroups
+          scope={() => ({ quota: name, since: inSeconds(-86400) })}
+          link={{ quota: name, since: "24h" }}
+        />
+      )}
+      <History id={pool} live={live} blocker={bucket} initial="24h" isQuota />
     </>
   );
 }
@@ -109,7 +111,7 @@ function Editor({ name }: { name: string }) {
 export function QuotaView({ id }: { id: string }) {
   const state = usePoll<StoredQuota>(resource("quotas", id));
   const quota = state.data;
-  const live = useStream(["pool"], { pool: `cap:${id}`, limit: 1 }).pool;
+  const live = useStream(["pool"], { pool: quotaPool(id), limit: 1 }).pool;
   const view = route.use().query.view === "limits" ? "limits" : undefined;
   if (state.error?.status === 404) {
     return (
@@ -124,7 +126,7 @@ export function QuotaView({ id }: { id: string }) {
   return (
     <>
       <PageHeader title={id} parent="quotas">
-        {quota && <QuotaControls quota={quota} paused={Boolean(pausedUntil(quota, live?.row))} />}
+        {quota && <QuotaControls quota={quota} paused={Boolean(pausedUntil(quota))} />}
       </PageHeader>
       <div class="page-header">
         <div class="actions quota-status">
@@ -140,7 +142,7 @@ export function QuotaView({ id }: { id: string }) {
               {words(tab ?? "usage")}
             </a>
           ))}
-          <a href={withQuery("#/jobs", { pool: `cap:${id}` })}>All jobs</a>
+          <a href={withQuery("#/jobs", { quota: id })}>All jobs</a>
         </nav>
       </div>
       <LoadState {...state} />

@@ -5,7 +5,7 @@ import { Filter } from "../components/filter";
 import { Empty, LoadState, PageHeader } from "../components/layout";
 import { FailuresLink, FailuresNotice, isTrouble } from "../components/pool-status";
 import { RateMeter } from "../components/quota-rates";
-import { QuotaStatus, statusOf } from "../components/quota-status";
+import { QuotaStatus } from "../components/quota-status";
 import { Sparkline } from "../components/sparkline";
 import { type Column, Pager, Table, usePages } from "../components/table";
 import { Countdown, Link, Ratio } from "../components/values";
@@ -66,7 +66,7 @@ const COLUMNS: Column<Row>[] = [
     cell: ({ quota, pool, overridden }) => (
       <>
         <QuotaStatus quota={quota} row={pool} overridden={overridden} />
-        <FailuresLink pool={quota.pool} count={quota.usage.recent_failures} />
+        <FailuresLink scope={{ quota: quota.name }} count={quota.usage.recent_failures} />
       </>
     ),
   },
@@ -112,7 +112,7 @@ function NoQuotas() {
 function QuotaTable({ prefix, pools }: { prefix: string; pools?: Topics["pools"] }) {
   const { page, pager } = usePages<StoredQuota>("quotas", {}, cursorBefore(prefix));
   const quotas = page.data?.items.filter(({ name }) => name.startsWith(prefix)) ?? [];
-  const trouble = (quota: StoredQuota) => Number(isTrouble(statusOf(quota)));
+  const trouble = (quota: StoredQuota) => Number(isTrouble(quota.usage.status ?? "ok"));
   const rows = quotas
     .toSorted((a, b) => trouble(b) - trouble(a))
     .map((quota) => {

@@ -55,7 +55,7 @@ export const field = (scope, label) => scope.getByLabel(label, { exact: true });
 export const card = (page, name) => page.getByRole("region", { name, exact: true });
 export const cells = (scope, label) => scope.locator(`td[data-label="${label}"]`);
 export const row = (page, text) =>
-  page.locator("tbody tr", { has: page.getByText(text, { exact: true }) });
+  page.locator(".scroll tbody tr", { has: page.getByText(text, { exact: true }) });
 
 /** Submits the open dialog and waits until it closes. */
 export async function confirm(page, name) {

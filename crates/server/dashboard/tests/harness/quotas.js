@@ -22,5 +22,11 @@ export const permit = (quota, fields) =>
     jobs: [{ quota, executor: "caller", confirm: true, lease_s: 600, ...fields }],
   });
 
-export const showsNoIds = async (page) =>
-  assert.doesNotMatch(await page.locator("body").innerText(), /(cap|quota):/);
+export async function showsNoIds(page) {
+  const links = await page.locator('a[href^="#"]').evaluateAll((all) => all.map((a) => a.hash));
+  const lines = (await page.locator("body").innerText()).split("\n");
+  assert.deepEqual(
+    [...lines, ...links].filter((text) => /(cap|quota)(:|%3A)/.test(text)),
+    [],
+  );
+}
