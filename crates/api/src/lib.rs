@@ -68,5 +68,6 @@ pub mod stats;
 pub mod time;
 pub mod trace;
 pub mod usage;
+pub mod vendor;
 pub mod watches;
 pub mod why;

@@ -25,6 +25,9 @@ pub struct Throttled {
     /// The window that backs off. Defaults to all of the job's windows, or else its pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<String>,
+    /// Backs off only the job's tenant in its quota, if it has both. This replaces `window`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tenant: bool,
 }
 
 impl Throttled {
@@ -34,6 +37,7 @@ impl Throttled {
         Self {
             retry_after_s,
             window: None,
+            tenant: false,
         }
     }
 

@@ -76,6 +76,8 @@ pub const QUOTA: &str = "/v1/quotas/{id}";
 pub const QUOTAS: &str = "/v1/quotas";
 /// `GET`: the usage of each active tenant of a quota.
 pub const QUOTA_TENANTS: &str = "/v1/quotas/{id}/tenants";
+/// `PUT`, `DELETE`: the plan of a tenant.
+pub const QUOTA_TENANT: &str = "/v1/quotas/{id}/tenants/{tenant}";
 /// `POST`: takes units from all rates of a quota, optionally as a long poll.
 pub const QUOTA_TAKE: &str = "/v1/quotas/{id}/take";
 /// `POST`: records usage that has already happened.

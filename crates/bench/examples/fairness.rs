@@ -5,11 +5,18 @@
 
 #![expect(clippy::expect_used, reason = "a panic fails the benchmark")]
 
+#[path = "../../pool/tests/integration/families/callers.rs"]
+mod callers;
 #[path = "../../pool/tests/integration/fairness/driver.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
 mod driver;
+#[path = "../../pool/tests/integration/quotas/harness.rs"]
+#[expect(dead_code, reason = "the tests use the rest")]
+mod harness;
 #[path = "../../pool/tests/integration/fairness/mixed.rs"]
 mod mixed;
+#[path = "../../pool/tests/integration/families/targets.rs"]
+mod targets;
 #[path = "../../pool/tests/integration/fairness/work.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
 mod work;
@@ -25,6 +32,13 @@ fn main() -> ExitCode {
         println!("{style:?}: {figures}");
         if !figures.meet_targets() {
             eprintln!("{style:?} missed a target");
+            code = ExitCode::FAILURE;
+        }
+    }
+    for figure in targets::measure(120) {
+        println!("{figure}");
+        if !figure.is_met() {
+            eprintln!("missed a target: {figure}");
             code = ExitCode::FAILURE;
         }
     }

@@ -45,16 +45,25 @@ pub(crate) fn week_after(offsets: &Offsets, at_us: i64) -> i64 {
     })
 }
 
-pub(crate) fn month_after(offsets: &Offsets, at_us: i64) -> i64 {
-    date_after(offsets, at_us, |today| {
+pub(crate) fn month_after(offsets: &Offsets, at_us: i64, starts_on: u8) -> i64 {
+    // The day on which the period begins in a day's month, and the first of the next month.
+    let month_of = |day: i64| {
         // DateTime covers one cycle of the calendar, but not every instant.
-        let in_cycle_s = (today * DAY_S).rem_euclid(CYCLE_S);
-        let date = DateTime::from_timestamp(in_cycle_s, 0).unwrap_or_default();
-        today + i64::from(date.num_days_in_month()) - i64::from(date.day0())
+        let date =
+            DateTime::from_timestamp((day * DAY_S).rem_euclid(CYCLE_S), 0).unwrap_or_default();
+        let (first, days) = (day - i64::from(date.day0()), date.num_days_in_month());
+        (
+            first + i64::from(starts_on.clamp(1, days)) - 1,
+            first + i64::from(days),
+        )
+    };
+    date_after(offsets, at_us, |today| match month_of(today) {
+        (start, _) if start > today => start,
+        (_, next) => month_of(next).0,
     })
 }
 
-fn date_after(offsets: &Offsets, at_us: i64, target: fn(i64) -> i64) -> i64 {
+fn date_after(offsets: &Offsets, at_us: i64, target: impl Fn(i64) -> i64) -> i64 {
     let (at_s, cycles_s) = offsets.within_list(at_us.div_euclid(MICROS_PER_SECOND));
     (next_date(offsets, at_s, target) + cycles_s).saturating_mul(MICROS_PER_SECOND)
 }
@@ -84,7 +93,7 @@ fn next_reading(offsets: &Offsets, at_s: i64, unit_s: i64) -> i64 {
 
 /// The first second after `at_s` whose local date is `target(today)` or later, in days since 1970.
 /// Setting the clock back across midnight does not start a new day.
-fn next_date(offsets: &Offsets, at_s: i64, target: fn(i64) -> i64) -> i64 {
+fn next_date(offsets: &Offsets, at_s: i64, target: impl Fn(i64) -> i64) -> i64 {
     let mut from_s = at_s + 1;
     let mut span = offsets.span_at(at_s);
     let midnight_s = target((at_s + span.offset_s).div_euclid(DAY_S)) * DAY_S;

@@ -168,7 +168,12 @@ impl Zone {
 
     /// As [`Zone::week_after`], for the first day of the next month.
     pub fn month_after(&self, at_us: i64) -> i64 {
-        boundaries::month_after(&self.rules.offsets, at_us)
+        self.day_of_month_after(at_us, 1)
+    }
+
+    /// As [`Zone::week_after`], for the next such day of a month, or the last day of a shorter one.
+    pub fn day_of_month_after(&self, at_us: i64, day: u8) -> i64 {
+        boundaries::month_after(&self.rules.offsets, at_us, day)
     }
 
     fn new(name: &str, source: TzdbSource, offsets: Offsets) -> Zone {

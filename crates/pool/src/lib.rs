@@ -97,10 +97,12 @@ pub mod named_quota {
     pub use crate::explain::scarcest_rate::RateLeft;
     pub use crate::model::calendar::*;
     pub use crate::model::named_quota::*;
+    pub use crate::model::pace::Pace;
     pub use crate::model::quota_controls::{QuotaOverride, QuotaReset};
     pub use crate::model::receipt::Receipt;
     pub use crate::model::share::ShareClock;
     pub use crate::model::tenant::{TenantRow, TenantSet};
+    pub use crate::model::vendor::{VendorLimit, VendorReading};
 }
 
 /// Writes the state as rows and restores it from them.

@@ -3,25 +3,27 @@
 //! It replaces the HTTP server with a few messages over the same replica. Each request uses its own
 //! connection, with one frame in each direction.
 
-use crate::clock::true_us;
-use crate::invariants::Observer;
-use crate::network::Network;
+use std::io;
+use std::time::Duration;
+
 use bincode::Options;
 use fermata_audit::{Begin, LogPlace, Record};
 use fermata_pool::Pool;
 use fermata_pool::command::{Command, Holder};
 use fermata_pool::job::{Attempt, State};
-use fermata_pool::named_quota::{Quota, pool_of};
+use fermata_pool::named_quota::{Quota, QuotaOptions, pool_of};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::query::JobView;
 use fermata_replica::environment::{Stream, Transport};
 use fermata_replica::{HeardError, Leadership, ProposeError, Replica};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::io;
-use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::clock::true_us;
+use crate::invariants::Observer;
+use crate::network::Network;
 
 pub(crate) const CLIENT_PORT: u16 = 7400;
 const FRAME_BYTES_MAX: u32 = 1 << 20;
@@ -35,7 +37,7 @@ pub(crate) enum Request {
     /// Commits a command.
     Propose(Command),
     /// Stores a quota, unless it has at least this `queue`. A late repeat thus undoes no edit.
-    PutQuota(Box<Quota>),
+    PutQuota(Box<Quota>, QuotaOptions),
     /// Renews a worker's lease and fetches its offers.
     Poll(Holder),
     /// Renews a caller's lease.
@@ -181,7 +183,10 @@ pub(crate) async fn serve(replica: Replica, network: Network) -> io::Result<()> 
 async fn handle(replica: &Replica, request: Request) -> Response {
     match request {
         Request::Propose(command) => propose(replica, command).await,
-        Request::PutQuota(quota) => put_quota(replica, quota).await,
+        Request::PutQuota(mut quota, options) => {
+            quota.options = options;
+            put_quota(replica, *quota).await
+        }
         Request::Retry(job, id) => retry(replica, &job, &id).await,
         Request::Poll(holder) => poll(replica, holder).await,
         Request::Heartbeat(job) => match replica.caller_heard(&job).await {
@@ -226,7 +231,7 @@ async fn propose(replica: &Replica, command: Command) -> Response {
     }
 }
 
-async fn put_quota(replica: &Replica, quota: Box<Quota>) -> Response {
+async fn put_quota(replica: &Replica, quota: Quota) -> Response {
     let stored_queue = replica.read(|pool| Some(pool.quota_of_pool(&pool_of(&quota.name))?.queue));
     if stored_queue >= Some(quota.queue) {
         return Response::Done(Outcome::Done);
@@ -235,11 +240,7 @@ async fn put_quota(replica: &Replica, quota: Box<Quota>) -> Response {
         Ok(calendars) => calendars,
         Err(invalid) => return Response::Refused(Refusal::Invalid(invalid)),
     };
-    let command = Command::PutQuota {
-        quota,
-        if_revision: None,
-        calendars,
-    };
+    let command = Command::put_quota(quota, None, calendars, Vec::new());
     propose(replica, command).await
 }
 

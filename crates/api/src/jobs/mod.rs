@@ -12,6 +12,7 @@ use crate::costs::costs;
 use crate::problem::{ErrorCode, ProblemDetails, RetryWith};
 use crate::query::Consistency;
 use crate::quotas::Throttled;
+use crate::vendor::VendorReading;
 use crate::{bounds, integer, object};
 
 pub(crate) use launch::decode_batch;
@@ -184,6 +185,9 @@ pub struct CompletionReport {
         deserialize_with = "object::optional_by_name"
     )]
     pub throttled: Option<Throttled>,
+    /// Up to 8 limits from the vendor's response (S134).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vendor: Vec<VendorReading>,
 }
 
 impl CompletionReport {

@@ -77,3 +77,19 @@ fn periods_end_after_extreme_instants() {
         assert!(zone.month_after(at_us) > at_us);
     }
 }
+
+#[test]
+fn month_begins_on_its_day_or_on_the_last_day_of_a_shorter_one() {
+    let zone = Zone::built_in("Europe/Berlin").unwrap();
+    let us = |text: &str| text.parse::<jiff::Timestamp>().unwrap().as_microsecond();
+    let mut at_us = us("2028-01-15T00:00Z");
+    for expected in [
+        "2028-01-31T00:00+01",
+        "2028-02-29T00:00+01",
+        "2028-03-31T00:00+02",
+        "2028-04-30T00:00+02",
+    ] {
+        at_us = zone.day_of_month_after(at_us, 31);
+        assert_eq!(at_us, us(expected));
+    }
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 use fermata_api::jobs::{AttemptAnswer, CompletionReport, HeartbeatRequest, Job, StartedRequest};
 use fermata_api::quotas::Throttled;
 use fermata_api::routes;
+use fermata_api::vendor::VendorReading;
 use http::Method;
 
 use crate::error::ClientError;
@@ -94,6 +95,12 @@ impl CompleteBuilder {
     /// Reports that the attempt was throttled, which requeues the job (S67).
     pub fn throttled(mut self, throttled: Throttled) -> Self {
         self.completion.throttled = Some(throttled);
+        self
+    }
+
+    /// Adds a limit from the vendor's response, for a quota with `follow_vendor`. Needs format 4.
+    pub fn vendor(mut self, reading: VendorReading) -> Self {
+        self.completion.vendor.push(reading);
         self
     }
 

@@ -1,5 +1,6 @@
-//! Overrides and resets of a quota by its name (S124, S126).
+//! Overrides, resets, backoffs and plans of a quota by its name.
 
+use fermata_api::named_quotas::{PlanAssignment, TenantUsage};
 use fermata_api::quota_controls::{
     QuotaBackoffRequest, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest, QuotaResetView,
 };
@@ -80,6 +81,29 @@ impl Client {
     ) -> Result<(), ClientError> {
         self.clear(routes::path(routes::QUOTA_BACKOFF, name), tenant)
             .await
+    }
+
+    /// Assigns a tenant to one of the quota's plans, or with `None` ends its assignment.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request` and `unknown_pool`.
+    pub async fn assign_plan(
+        &self,
+        name: &str,
+        tenant: &str,
+        plan: Option<&str>,
+    ) -> Result<(), ClientError> {
+        let target =
+            routes::path(routes::QUOTA_TENANT, name).replace("{tenant}", &routes::encode(tenant));
+        let response = match plan {
+            Some(plan) => {
+                let mut request = PlanAssignment::default();
+                request.plan = plan.to_owned();
+                self.put(target, &request).await.map(|_: TenantUsage| ())
+            }
+            None => self.delete(target).await,
+        };
+        self.explain_old_nodes(FORMAT, response).await
     }
 
     async fn clear(&self, mut target: String, tenant: Option<&str>) -> Result<(), ClientError> {

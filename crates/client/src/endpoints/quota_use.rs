@@ -59,6 +59,7 @@ pub struct ChargeBuilder {
 /// The result of [`TakeBuilder::send`].
 #[derive(Clone, Debug, PartialEq)]
 #[must_use = "a take may be denied"]
+#[expect(clippy::large_enum_variant, reason = "the variants are released")]
 pub enum TakeOutcome {
     /// All rates were charged, and the caller may proceed.
     Granted(QuotaReceipt),

@@ -54,7 +54,7 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
             object.list::<QuotaRate>("rates")?;
             object.optional::<TenantLimits>("per_tenant")?;
         }
-        "TenantLimits" => object.list::<QuotaRate>("rates")?,
+        "TenantLimits" | "Plan" => object.list::<QuotaRate>("rates")?,
         // The rate itself stays, because its usage is found by position.
         "QuotaRate" => {
             object.optional::<Style>("style")?;

@@ -77,6 +77,7 @@ fn action(entry: &AuditEntry) -> &'static str {
         (Some("retry_jobs"), _) => "jobs rerun",
         (Some("cancel_jobs"), _) => "jobs cancelled",
         (Some("dismiss_jobs"), _) => "failures dismissed",
+        (Some("assign_plan"), _) => "plan assigned",
         (Some("put_quota"), _) => "quota put",
         (Some("delete_quota"), _) => "quota deleted",
         (Some("clear_backoff"), _) => "backoff cleared",

@@ -76,6 +76,7 @@ pub(crate) fn format_rate(rate: &QuotaRate) -> String {
         style.map(|style| format!("style={}", json_name(&style))),
         rate.burst.map(|burst| format!("burst={burst}")),
         zone.map(|zone| format!("time_zone={zone}")),
+        rate.starts_on.map(|day| format!("starts_on={day}")),
     ];
     Vec::from_iter(parts.into_iter().flatten()).join(",")
 }
@@ -116,6 +117,12 @@ fn set_option(rate: &mut QuotaRate, option: &str) -> Result<(), String> {
             let burst = count(value, 1).map_err(|it| format!("burst: {it}"))?;
             rate.burst.replace(burst).is_some()
         }
+        ("starts_on", Some(Period::Month)) => {
+            let day = value.parse().ok().filter(|day| (1..=31).contains(day));
+            rate.starts_on
+                .replace(day.ok_or("starts_on: expected a day from 1 to 31")?)
+                .is_some()
+        }
         ("time_zone", Some(_)) if value.is_empty() => {
             return Err("time_zone: expected an IANA name such as Europe/Berlin".to_owned());
         }
@@ -123,7 +130,7 @@ fn set_option(rate: &mut QuotaRate, option: &str) -> Result<(), String> {
         _ => {
             return Err(format!(
                 "invalid option {name:?}: a duration takes style and burst, and a day, week or \
-                 month takes time_zone"
+                 month takes time_zone; a month also takes starts_on"
             ));
         }
     };

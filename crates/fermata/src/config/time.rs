@@ -4,7 +4,7 @@
 //! nodes'. Responses show the result in UTC.
 
 use fermata_api::bounds::DURATION_S_MAX;
-use fermata_api::named_quotas::Quota;
+use fermata_api::named_quotas::{Period, Quota};
 use fermata_api::time::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
@@ -99,15 +99,25 @@ impl Past {
         })
     }
 
-    /// The same midnight in the zone of the quota's first period, if it has one.
+    /// The same midnight in the zone of the quota's first period, if it has one. `month` is the quota's own.
     pub(crate) fn of_quota(&self, quota: &Quota) -> Timestamp {
-        let mut rates = quota
-            .rates
-            .iter()
-            .chain(quota.per_tenant.iter().flat_map(|limits| &limits.rates));
-        let zone = rates.find_map(|rate| TimeZone::get(rate.time_zone.as_ref()?).ok());
-        zone.and_then(|zone| midnight(&self.text, now(), &zone))
-            .unwrap_or(self.local)
+        let rates = || quota.rates.iter().chain(quota.tenant_rates());
+        let month = rates().find(|rate| self.text == "month" && rate.period == Some(Period::Month));
+        let zone = month
+            .into_iter()
+            .chain(rates())
+            .find_map(|rate| TimeZone::get(rate.time_zone.as_ref()?).ok());
+        let start = zone.and_then(|zone| match month.and_then(|rate| rate.starts_on) {
+            Some(day) => {
+                let today = zone.to_datetime(jiff::Timestamp::now()).date();
+                let mut dates = today.series(jiff::Span::new().days(-1));
+                let first =
+                    dates.find(|date| date.day() == date.days_in_month().min(day.cast_signed()))?;
+                midnight(&first.to_string(), now(), &zone)
+            }
+            None => midnight(&self.text, now(), &zone),
+        });
+        start.unwrap_or(self.local)
     }
 }
 

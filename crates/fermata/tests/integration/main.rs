@@ -31,6 +31,7 @@ mod packaging;
 mod pool_metrics;
 mod process_groups;
 mod quota_controls;
+mod quota_options;
 mod quotas;
 mod recovery;
 mod secure_setup;

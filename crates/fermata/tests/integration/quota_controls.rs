@@ -23,7 +23,7 @@ fn cluster() -> Cluster {
 
 /// Also checks that the command shows no pool or window ID.
 #[track_caller]
-fn ok(cluster: &Cluster, line: &str, expected: &str) {
+pub(crate) fn ok(cluster: &Cluster, line: &str, expected: &str) {
     let outcome = cluster.run_line(line).assert_exit(0, expected);
     let text = outcome.stdout + &outcome.stderr;
     assert!(

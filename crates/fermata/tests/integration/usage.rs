@@ -37,7 +37,7 @@ fn quota_history_as_text_json_and_csv() {
         "TENANT SHARE STARTS",
         "=cmd() 73% 1 1 700",
         "\"(other)\" 21% 1 1 200",
-        "(other) 33% 1 1 50",
+        "(other) 5% 1 1 50",
     ] {
         assert_has_row(&text, row);
     }

@@ -1,5 +1,7 @@
 //! Admin commands that change the header, or a definition that waiting jobs depend on.
 
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::definitions::Settings;
 use crate::model::outcome::{Outcome, Refusal};
@@ -53,6 +55,9 @@ impl Pool {
         self.header.format = self.header.format.max(to);
         if !was_compact && self.features().compacts_tenants() {
             self.windows.begin_migration(&self.header);
+            for pool in Vec::from_iter(self.definitions.quotas_by_pool().map(|(pool, _)| pool)) {
+                self.scheduler().refit_queues(pool, None);
+            }
         }
         if !had_history && self.features().records_usage() {
             self.begin_history();

@@ -169,6 +169,9 @@ impl Pool {
             }
             Command::UseQuota(request) => self.use_quota_scoped(request, attributes, context),
             Command::Dismiss(job) => self.dismiss(*job),
+            Command::AssignPlan(assignment) => self
+                .assign_plan(assignment, attributes)
+                .map(PendingOutcome::Plain),
             Command::CallerSeen { job } => self.caller_seen(job),
             Command::LeaseExpired { job } => self.lease_expired(job, context),
             Command::StartActionFailed {
@@ -271,6 +274,7 @@ impl Pool {
             Command::Launch(_)
             | Command::UseQuota(_)
             | Command::Dismiss(_)
+            | Command::AssignPlan(_)
             | Command::AuditBulk(_)
             | Command::OverrideQuota(_)
             | Command::PutOverride { .. }

@@ -3,6 +3,8 @@
 //! The bound holds only while those jobs must start first, and pay the same rates. So a rate counts
 //! if every job of the pool has it, and the bound ends where one of them could leave without starting.
 
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::explain::prediction::Subject;
 use crate::explain::supply::Supply;
@@ -14,7 +16,6 @@ use crate::model::rate::Rate;
 use crate::model::time::Instant;
 use crate::parts::gates::{Applicant, JobWindow};
 use crate::parts::jobs::Timer;
-use alloc::vec::Vec;
 
 /// Bounds each scan of specs, pools, deadlines or delayed jobs.
 pub(super) const SCANNED_MAX: usize = 64;
@@ -85,7 +86,7 @@ impl Pool {
         specs.push(&job.interned);
         let may_leave =
             |spec: &&InternedSpec| spec.may_be_skipped() || self.definitions.event_is_missing(spec);
-        if !is_known || specs.iter().any(may_leave) {
+        if !is_known || specs.iter().any(may_leave) || self.may_pass_over(job) {
             return None;
         }
         let windows = self.gates().windows_of(job, subject.name);

@@ -16,28 +16,26 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
+use super::partial_copy::WorkingSet;
 use crate::collections::ranked::Ranked;
 use crate::engine::Pool;
 use crate::engine::jobs::resolve::{PendingSpecs, ResolvedLaunch};
-use crate::engine::restore::{Restore, RestoreError};
+use crate::engine::restore::RestoreError;
 use crate::explain::report::Why;
-use crate::model::access::JobOrigin;
 use crate::model::attribute::Attribute;
 use crate::model::command::{Command, Entry, Executor};
 use crate::model::definitions::Algo;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, SpecNumber};
+use crate::model::job::SpecNumber;
 use crate::model::job_spec::JobSpec;
 use crate::model::outcome::{JobStatus, Refusal};
 use crate::model::queue::QueueKey;
 use crate::model::queue_order::job_of;
 use crate::model::quota_controls::QuotaReset;
-use crate::model::scope::{Gate, Head, Scope, Waits};
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant, Stamp};
 use crate::parts::gates::Applicant;
 use crate::parts::jobs::Timer;
-use crate::schema::rows::Row;
 
 /// Maximum number of jobs and servers to copy. Copying blocks the state machine.
 pub const ROWS_MAX: usize = 20_000;
@@ -76,23 +74,6 @@ pub struct Rehearsal<'a> {
     is_uncontended: bool,
     /// A launch used `random`, whose choice depends on the future log index (S18).
     is_random: bool,
-}
-
-/// The rows to copy.
-#[derive(Debug, Default)]
-struct WorkingSet {
-    pools: BTreeSet<ScopeNumber>,
-    /// Pools from which only individual jobs are copied.
-    others: BTreeSet<ScopeNumber>,
-    buckets: BTreeSet<ScopeNumber>,
-    /// Quotas, each with a tenant.
-    tenants: BTreeSet<(Box<str>, Arc<str>)>,
-    servers: BTreeSet<ServerNumber>,
-    jobs: BTreeSet<JobNumber>,
-    specs: BTreeSet<SpecNumber>,
-    events: BTreeSet<Box<str>>,
-    /// The owner of the sender's key.
-    owner: Option<Box<str>>,
 }
 
 impl Pool {
@@ -138,8 +119,14 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> Result<Option<u64>, Refusal> {
         let (scope, stored) = self.definitions.quota_named(&request.quota)?;
-        request.check(&stored.quota).map_err(Refusal::Invalid)?;
-        if self.waiters.waiting_in(scope) == 0 {
+        request
+            .check(
+                &stored.quota,
+                self.definitions
+                    .rates_of(&stored.quota, request.tenant.as_deref()),
+            )
+            .map_err(Refusal::Invalid)?;
+        if self.waiters_view().waiting_under(scope, None) == 0 {
             return Ok(Some(0));
         }
         let mut touched = WorkingSet::default();
@@ -152,13 +139,13 @@ impl Pool {
             return Ok(None);
         };
         pool.advance_copy(at.max(self.now()), calendar);
-        let waiting = pool.waiters.waiting_in(scope);
+        let waiting = pool.waiters_view().waiting_under(scope, None);
         pool.apply_extra(Command::ResetQuota(Box::new(request.clone())));
         // One entry starts only half as many jobs as the copy may hold.
         pool.advance_copy(pool.now(), calendar);
-        Ok(Some(
-            waiting.saturating_sub(pool.waiters.waiting_in(scope)) as u64
-        ))
+        Ok(Some(waiting.saturating_sub(
+            pool.waiters_view().waiting_under(scope, None),
+        )))
     }
 
     /// Handles passed deadlines, as a real entry would.
@@ -230,6 +217,13 @@ impl Pool {
 
     /// Adds the jobs of the affected pools, and what all the jobs refer to.
     fn touch_dependencies(&self, touched: &mut WorkingSet) -> Result<(), RehearsalError> {
+        let relatives = Vec::from_iter(
+            touched
+                .pools
+                .iter()
+                .flat_map(|pool| self.definitions.family(*pool)),
+        );
+        touched.pools.extend(relatives);
         self.touch_pools(touched)?;
         for number in touched.jobs.clone() {
             let Some(job) = self.jobs.get(number) else {
@@ -277,8 +271,15 @@ impl Pool {
         touched
             .buckets
             .extend(self.gates().tenant_backoff(job, self.now()));
-        let quota = job.quota.as_ref().map(|stored| stored.quota.name.clone());
-        touched.tenants.extend(quota.zip(job.queue.tenant.clone()));
+        for level in job.levels() {
+            touched.buckets.insert(level.pool);
+            touched.tenants.extend(
+                job.queue
+                    .tenant
+                    .clone()
+                    .map(|tenant| (level.stored.quota.name.clone(), tenant)),
+            );
+        }
     }
 
     fn touch_buckets(&self, interned: &InternedSpec, touched: &mut WorkingSet) {
@@ -334,101 +335,6 @@ impl Pool {
             }
         }
         touched.check_size()
-    }
-
-    fn copy_of(&self, touched: &WorkingSet) -> Result<Pool, RestoreError> {
-        let mut restore = Restore::default();
-        restore.push(Row::Header(Box::new(self.header.clone()), 0))?;
-        let events = touched.events.iter();
-        let events: Vec<_> = events
-            .filter_map(|event| self.definitions.event(event))
-            .collect();
-        for event in &events {
-            restore.push(Row::Event(Cow::Borrowed(event)))?;
-        }
-        let categories = events
-            .iter()
-            .filter_map(|stored| stored.event.category.as_ref());
-        for category in categories.collect::<BTreeSet<_>>() {
-            if let Some(category) = self.definitions.category(category) {
-                restore.push(Row::Category(Cow::Borrowed(category)))?;
-            }
-        }
-        for number in &touched.servers {
-            if let Some(server) = self.fleet.get(*number) {
-                restore.push(Row::Server(*number, Cow::Borrowed(server)))?;
-            }
-        }
-        for number in &touched.specs {
-            if let Some(spec) = self.jobs.spec(*number) {
-                restore.push(Row::Terms(*number, Cow::Borrowed(spec)))?;
-            }
-        }
-        let scopes = [&touched.pools, &touched.others, &touched.buckets];
-        let scopes: BTreeSet<ScopeNumber> = scopes.into_iter().flatten().copied().collect();
-        let mut gates = Vec::new();
-        for number in &scopes {
-            let Some(scope) = self.windows.scope(*number) else {
-                continue;
-            };
-            let head = scope.head.filter(|_| touched.pools.contains(number));
-            gates.extend(head.map(|head| (*number, self.waiters_view().gate_of(head))));
-            // Waiter classes are not copied. The head rejoins one below.
-            let waits = Waits::Alone(Gate::Due);
-            let head = head.map(|head| Head { waits, ..head });
-            let scope = Scope {
-                head,
-                ..scope.clone()
-            };
-            restore.push(Row::Scope(*number, Cow::Owned(scope)))?;
-        }
-        for row in self.dependent_rows(touched, &scopes) {
-            restore.push(row)?;
-        }
-        let mut pool = restore.finish_partial();
-        for event in &touched.events {
-            pool.definitions.store_event_attributes(
-                event,
-                self.definitions.event_attributes(event),
-                self.features(),
-            );
-        }
-        let inheritable = events
-            .iter()
-            .filter_map(|stored| stored.event.params.as_deref());
-        pool.jobs.adopt_sizes(&self.jobs, inheritable);
-        for (scope, gate) in gates {
-            pool.scheduler().set_gate(scope, gate);
-        }
-        Ok(pool)
-    }
-
-    /// The jobs, and the quotas, backoffs and turns that belong to them and to the copied scopes.
-    fn dependent_rows(&self, touched: &WorkingSet, scopes: &BTreeSet<ScopeNumber>) -> Vec<Row<'_>> {
-        let mut rows = self.waiters.rows_of(&touched.pools, &touched.jobs);
-        rows.extend(
-            self.definitions
-                .calendars()
-                .map(Cow::Borrowed)
-                .map(Row::Calendar),
-        );
-        for &scope in scopes {
-            let quota = self.definitions.quota_at(scope);
-            rows.extend(quota.map(|stored| Row::Quota(scope, Cow::Borrowed(&**stored))));
-            rows.extend(self.windows.dependent_rows(scope));
-        }
-        for (quota, tenant) in &touched.tenants {
-            rows.extend(self.windows.rows_of_tenant(quota, tenant));
-        }
-        for &job in &touched.jobs {
-            rows.extend(self.jobs.rows_of(job));
-            // The sender has no owner in the copy, and must join no job of another (S101).
-            if self.jobs.job_owner(job) != touched.owner.as_deref() {
-                let owner = Some("".into());
-                rows.push(Row::JobOrigin(job, JobOrigin { owner, trace: None }));
-            }
-        }
-        rows
     }
 }
 

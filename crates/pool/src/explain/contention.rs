@@ -6,6 +6,10 @@
 //! The checks are conservative. They ignore how much capacity remains, and they assume contention
 //! when a scan of delayed jobs or servers reaches its limit.
 
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::explain::forecast::Forecast;
 use crate::explain::report::SHOWN_MAX;
@@ -15,15 +19,13 @@ use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::job_spec::Bucket;
 use crate::model::limits::Mode;
 use crate::model::queue_order::{job_of, order_of};
+use crate::model::rate::RateOverride;
 use crate::model::scope::Gate;
 use crate::model::server::{Server, is_targeted};
 use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
 use crate::parts::jobs::Timer;
 use crate::parts::waiters::ManagedHead;
-use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 
 /// Bounds each scan for competing jobs.
 const SCANNED_JOBS_MAX: usize = 4 * SHOWN_MAX;
@@ -50,6 +52,44 @@ impl Pool {
         let mut buckets = interned.rules.buckets.iter();
         buckets.any(|bucket| self.bucket_has_contenders(pool, &bucket.name))
             || self.servers_are_contested(pool, interned)
+            || self.relatives_have_waiters(pool)
+    }
+
+    /// Whether jobs of other quotas are queued or delayed for limits that this pool shares.
+    pub(super) fn relatives_have_waiters(&self, pool: ScopeNumber) -> bool {
+        let waits = |other| {
+            other != pool
+                && (self.waiters.waiting_in(other) > 0 || self.jobs.states().delayed_in(other) > 0)
+        };
+        self.definitions.has_relatives(pool) && self.definitions.family(pool).into_iter().any(waits)
+    }
+
+    pub(super) fn is_paced(&self, job: &Applicant, at: Instant) -> bool {
+        job.quota_needs()
+            .any(|need| self.gates().pace_credit(&need, at).is_some())
+    }
+
+    /// Whether a job near the front of a queue is oversized, or may be when an override ends. The queue's order
+    /// then says little about who starts next.
+    pub(super) fn may_pass_over(&self, job: &Applicant) -> bool {
+        let jobs = self
+            .waiters
+            .jobs_in(&job.queue)
+            .filter(|_| job.quota.is_some() && job.features.passes_oversized_jobs());
+        let front = jobs
+            .into_iter()
+            .flat_map(|jobs| jobs.iter().take(SCANNED_JOBS_MAX))
+            .filter(|order| *order != job.order);
+        let may_exceed = |job: &Applicant| {
+            self.gates().is_passed_over(job)
+                || self
+                    .gates()
+                    .needs_of(job)
+                    .any(|need| need.units(RateOverride::default()).is_none())
+        };
+        front
+            .filter_map(|order| self.gates().applicant(job_of(order)))
+            .any(|other| may_exceed(&other) || may_exceed(job))
     }
 
     fn bucket_has_contenders(&self, pool: ScopeNumber, bucket: &str) -> bool {
@@ -86,7 +126,7 @@ impl Pool {
     /// When a holder may give up a gate that is still closed: at its queue timeout (S88), or at any
     /// time if its tenant's other work can close one of that tenant's gates (S84).
     pub(super) fn earliest_release(&self, holder: &Applicant, at: Instant) -> Option<Instant> {
-        let limits = holder.quota.as_ref().map(|it| &it.quota.per_tenant);
+        let limits = holder.own_level().map(|level| level.tenant_limits());
         let is_limited = limits.is_some_and(|it| it.max.is_some() || !it.rates.is_empty());
         let has_other_work = holder.queue.tenant.as_ref().is_some_and(|tenant| {
             self.waiters.waiting_of(holder.pool, tenant) > 1
@@ -116,6 +156,7 @@ impl Pool {
         self.features().schedules_fairly()
             && (!is_first
                 || has_third_pool
+                || self.definitions.has_relatives(holder.job.pool)
                 || self.waiters.keeps_gates(holder.rank.job)
                 || !self.jobs.states().deadlines(Timer::Delay).is_empty())
     }

@@ -3,16 +3,18 @@
 //! What a rate will supply is known, so that estimate needs no history. How long jobs keep their slots
 //! and servers is not, so there the pace of recent starts is extrapolated.
 
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::explain::backlog::SCANNED_MAX;
 use crate::explain::outlook::Drain;
 use crate::explain::supply::{Supply, Unused};
 use crate::explain::workload::{Load, Workload};
+use crate::model::job::ScopeNumber;
 use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant, SECOND_US};
 use crate::parts::gates::Applicant;
-use alloc::vec::Vec;
 
 /// An inflow of this share of the outflow is too close to tell from a backlog that stays.
 const BUSY_MAX: f64 = 0.97;
@@ -61,10 +63,20 @@ impl Pool {
             Some(traffic?.recent_starts_per_s(window_us, at))
         });
         let starts_per_s = started.map(|it| it.min(allowed.unwrap_or(it)));
-        let is_paused = self.gates().slots_in_pool(head, head.priority()) == Some(0);
+        let is_paused = self.paused_pools(head).next().is_some();
         let gate = self.gate_of_head(head);
         let needs_pace = work.loads.is_empty()
-            || (!is_paused && matches!(gate, Gate::Slot | Gate::TenantSlot | Gate::Server));
+            || self.relatives_have_waiters(head.pool)
+            || self.is_paced(head, at)
+            || (!is_paused
+                && matches!(
+                    gate,
+                    Gate::Slot
+                        | Gate::TenantSlot
+                        | Gate::ParentSlot(_)
+                        | Gate::ParentTenantSlot(_)
+                        | Gate::Server
+                ));
         let is_outrun = |pace: f64| work.inflow_per_s >= pace * BUSY_MAX;
         let drain = match (by_rates, pace) {
             _ if work.limits_differ => Drain::Unknown,
@@ -108,11 +120,16 @@ impl Pool {
         }
     }
 
+    fn paused_pools(&self, job: &Applicant) -> impl Iterator<Item = ScopeNumber> {
+        job.pools()
+            .filter(|pool| self.gates().is_stopped(job, job.slot_gate(*pool)))
+    }
+
     /// The part of a pool's running jobs that belongs to the job's tenant.
     fn share_of_slots(&self, job: &Applicant) -> f64 {
         let tenant = job.queue.tenant.as_ref();
         let own = tenant.map_or(0, |tenant| self.jobs.states().slots_of(job.pool, tenant));
-        own.max(1) as f64 / f64::from(self.gates().running_in(job).max(1))
+        own.max(1) as f64 / f64::from(self.gates().running_in(job.pool).max(1))
     }
 
     /// When no rate, backoff or pause blocks a head any more. `None` if waiting does not help.
@@ -121,8 +138,8 @@ impl Pool {
             return None;
         }
         let mut from = at;
-        if self.gates().slots_in_pool(head, head.priority()) == Some(0) {
-            let sizes = self.windows.scope(head.pool)?.sizes.as_ref()?;
+        for pool in self.paused_pools(head) {
+            let sizes = self.windows.scope(pool)?.sizes.as_ref()?;
             from = from.max(sizes.expires_at?);
         }
         for (blocked, opens) in self.forecast(head, 0, at, calendar).gates {

@@ -13,6 +13,7 @@ use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ScopeNumber;
 use crate::model::job_spec::Bucket;
 use crate::model::limits::Mode;
+use crate::model::named_quota::pool_of;
 use crate::model::rate::{RateOverride, saturate};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
@@ -65,9 +66,10 @@ impl Pool {
         let own = Gate::Rate(*pool);
         if quota.is_some_and(|quota| !quota.rates.is_empty()) {
             gates.extend(
-                self.gates()
-                    .needs_of(&subject.job)
-                    .filter(|need| !need.is_tenants)
+                subject
+                    .job
+                    .quota_needs()
+                    .filter(|need| need.pool == *pool)
                     .map(of_quota),
             );
         } else if let Some(settings) = rules.rate.filter(|_| quota.is_none()) {
@@ -84,6 +86,26 @@ impl Pool {
                 ahead: Vec::new(),
             };
             gates.push(over_time(own, rate));
+        }
+        for level in subject.job.levels().skip(1) {
+            let (quota, backoff) = (&level.stored.quota, Gate::Rate(level.pool));
+            gates.push(over_time(
+                Gate::ParentSlot(level.pool),
+                self.slot_of(level.pool, quota.max.map_or(0, saturate)),
+            ));
+            gates.extend(
+                subject
+                    .job
+                    .quota_needs()
+                    .filter(|need| need.pool == level.pool)
+                    .map(of_quota),
+            );
+            if quota.rates.is_empty() && !forecast.opens(backoff).is_open(subject.at) {
+                gates.push(over_time(
+                    backoff,
+                    self.rate_of(&pool_of(&quota.name), None, 0, subject.at),
+                ));
+            }
         }
         for bucket in &rules.buckets {
             // No scope has number 0, so an unused bucket looks open.
@@ -103,11 +125,15 @@ impl Pool {
     fn slot_of(&self, pool: ScopeNumber, own_amount: u32) -> What<'_> {
         let scope = self.windows.scope(pool);
         let own = Some(own_amount).filter(|amount| *amount > 0);
-        let holders = self.jobs.states().running_in(pool).take(SHOWN_MAX);
+        let holders = self
+            .definitions
+            .subtree(pool)
+            .flat_map(|pool| self.jobs.states().running_in(pool))
+            .take(SHOWN_MAX);
         let holders = holders.filter_map(|number| self.jobs.get(number));
         let sizes = scope.and_then(|scope| scope.sizes.as_ref());
         What::Slot {
-            running: scope.map_or(0, |scope| scope.running),
+            running: self.gates().running_in(pool),
             amount: scope.map_or(own, |scope| scope.amount_in_force(own_amount)),
             holders: holders.map(|job| &*job.id).collect(),
             sizes: sizes.filter(|sizes| sizes.amount.is_some()),

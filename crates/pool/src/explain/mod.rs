@@ -9,6 +9,7 @@ mod forecast;
 mod gate_views;
 mod openings;
 pub mod outlook;
+mod partial_copy;
 mod prediction;
 pub mod report;
 mod retry_after;

@@ -40,19 +40,27 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Forecast {
-        let rates = self.gates().shared_rates_of(applicant);
+        // Each pool's slot precedes its rates.
+        let shared = self.gates().shared_rates_of(applicant).flat_map(|scope| {
+            let slot = applicant
+                .pools()
+                .find(|pool| *pool == scope)
+                .map(|pool| applicant.slot_gate(pool));
+            slot.into_iter().chain([Gate::Rate(scope)])
+        });
+
         // The pool's rate stands in for a tenant's that has no scope and is too small.
         let of_tenant = self.gates().tenant_needs_of(applicant).filter_map(|need| {
             let stand_in = need.exceeds_unused_rate().then_some(applicant.pool);
             need.scope.or(stand_in).map(Gate::Rate)
         });
         let server = (applicant.interned.spec.executor == Executor::Server).then_some(Gate::Server);
-        let gates = [Gate::TenantSlot]
-            .into_iter()
+        let gates = applicant
+            .pools()
+            .map(|pool| applicant.tenant_slot_gate(pool))
             .chain(self.gates().tenant_backoff(applicant, at).map(Gate::Rate))
-            .chain(of_tenant)
-            .chain([Gate::Slot]);
-        let gates = gates.chain(rates.map(Gate::Rate)).chain(server);
+            .chain(of_tenant);
+        let gates = gates.chain(shared).chain(server);
         let opens = |job, gate, starts| self.gate_opens(evaluated, job, gate, starts, at, calendar);
         let holder = self.waiters_view().blocking_hold(applicant, at);
         let hold = holder.map(|(holder, held)| {
@@ -127,9 +135,13 @@ impl Pool {
     ) -> OpenIntervals {
         match gate {
             Gate::Due => OpenIntervals::always(Some(at)),
-            Gate::Slot => self.slot_opens(job, starts, at),
+            Gate::Slot => self.slot_opens(job, job.pool, starts, at),
+            Gate::ParentSlot(pool) => self.slot_opens(job, pool, starts, at),
+            Gate::ParentTenantSlot(pool) => {
+                OpenIntervals::always(self.gates().has_tenant_slot(job, pool).then_some(at))
+            }
             Gate::TenantSlot => {
-                OpenIntervals::always(self.gates().has_tenant_slot(job).then_some(at))
+                OpenIntervals::always(self.gates().has_tenant_slot(job, job.pool).then_some(at))
             }
             Gate::Rate(number) if self.gates().is_quota_window(job, number) => {
                 self.quota_rate_opens(job, number, at, calendar)
@@ -255,13 +267,19 @@ impl Pool {
     }
 
     /// When the job's pool has a slot for it.
-    fn slot_opens(&self, job: &Applicant, starts: u32, at: Instant) -> OpenIntervals {
-        let Some(scope) = self.windows.scope(job.pool) else {
+    fn slot_opens(
+        &self,
+        job: &Applicant,
+        pool: ScopeNumber,
+        starts: u32,
+        at: Instant,
+    ) -> OpenIntervals {
+        let Some(scope) = self.windows.scope(pool) else {
             return OpenIntervals::always(Some(at));
         };
-        let running = u64::from(scope.running.saturating_add(starts));
+        let running = u64::from(self.gates().running_in(pool).saturating_add(starts));
         let has_room = |overridden| {
-            job.slots(overridden, job.priority())
+            job.slots(pool, overridden, job.priority())
                 .is_none_or(|slots| running < slots)
         };
         let ends = scope.sizes.as_ref().and_then(|sizes| sizes.expires_at);

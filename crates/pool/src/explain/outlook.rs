@@ -2,6 +2,9 @@
 //!
 //! Unlike a prediction, an estimate may be wrong in either direction, and may differ between nodes.
 
+use alloc::boxed::Box;
+use alloc::string::String;
+
 use crate::collections::ranked::Ranked;
 use crate::engine::Pool;
 use crate::explain::workload::POOLS_MAX;
@@ -13,8 +16,6 @@ use crate::model::queue_order::job_of;
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant};
 use crate::parts::gates::Applicant;
-use alloc::boxed::Box;
-use alloc::string::String;
 
 /// What holds up a pool or bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +56,11 @@ pub enum Stall {
     TooHeavy {
         /// The weight.
         weight: u32,
+    },
+    /// All slots of an ancestor are taken (S131).
+    ParentSlot {
+        /// The ancestor's pool.
+        pool: String,
     },
 }
 
@@ -168,13 +174,14 @@ impl Pool {
 
     /// The head of the queue that empties last if tenants have limits, or else the first head.
     fn slowest_head(&self, pool: ScopeNumber) -> Option<Applicant> {
-        let limits = self
+        let mut limits = self
             .definitions
             .quota_at(pool)
-            .map(|it| &it.quota.per_tenant);
+            .into_iter()
+            .flat_map(|it| it.quota.tenant_limits());
         let is_limited = |it: &TenantLimits| it.max.is_some() || !it.rates.is_empty();
         let largest = self.waiters.largest_backlogs(pool, None).next();
-        let largest = largest.filter(|_| limits.is_some_and(is_limited));
+        let largest = largest.filter(|_| limits.any(|(_, limits)| is_limited(limits)));
         let queues = largest.map(|(tenant, _)| queues_of(pool, Some(tenant)));
         let head = queues
             .iter()
@@ -235,7 +242,7 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> JobOutlook<'_> {
-        let head = self.waiters.first_ahead(job);
+        let head = self.waiters_view().first_ahead(job);
         let head = head.and_then(|order| self.gates().applicant(job_of(order)));
         let head = head.as_ref().unwrap_or(job);
         let shortage = self.server_shortage(job);

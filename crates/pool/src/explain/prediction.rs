@@ -167,6 +167,9 @@ impl Pool {
             !self.waiters.queue_deadlines().is_empty() && in_queue > usize::from(is_queued);
         has_neighbours
             || may_move_up
+            || self.relatives_have_waiters(job.pool)
+            || self.is_paced(job, subject.at)
+            || self.may_pass_over(job)
             || self.waiters_view().blocking_hold(job, subject.at).is_some()
             || self.may_meet_reservation(job)
             || head.is_some_and(|head| head.status == Status::Due)

@@ -88,7 +88,7 @@ impl Pool {
         let Ok(take) = self.applicant_of_use(request) else {
             return false;
         };
-        if self.waiters.first_ahead(&take).is_none()
+        if self.waiters_view().first_ahead(&take).is_none()
             && self.waiters_view().check_gates(&take, 0, at).is_ok()
         {
             return false;

@@ -1,11 +1,13 @@
 //! Names what holds up a pool or bucket (S105).
 
+use super::backlog::SCANNED_MAX;
 use crate::engine::Pool;
 use crate::explain::outlook::Stall;
 use crate::model::command::Executor;
 use crate::model::id::is_bucket_name;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue_order::job_of;
+use crate::model::resource::Resource;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
@@ -23,21 +25,64 @@ impl Pool {
         if let Some(stall) = self.suspension(number, at) {
             return Some(stall);
         }
+        if let Some(stall) = self
+            .definitions
+            .ancestors_of(number)
+            .iter()
+            .find_map(|pool| self.suspension(*pool, at))
+        {
+            return Some(stall);
+        }
+        if let Some(job) = self.first_oversized(number) {
+            return self.rate_stall(&self.gates().applicant(job)?, number, at);
+        }
         let (head, gate) = if is_bucket_name(name) {
             (self.first_waiter_at(number)?, Gate::Rate(number))
         } else {
-            self.waiters_view().first_head(number)?
+            // Only the jobs of a quota's descendants may be waiting for it.
+            let at_slots = || {
+                Some((
+                    self.waiters.managed().holder(&Resource::Slots(number))?.job,
+                    Gate::Slot,
+                ))
+            };
+            self.waiters_view()
+                .first_head(number)
+                .or_else(at_slots)
+                .or_else(|| Some((self.first_waiter_at(number)?, Gate::Rate(number))))?
         };
         let head = self.gates().applicant(head)?;
         match gate {
             Gate::Due => None,
             Gate::Slot => Some(Stall::Slot),
-            Gate::TenantSlot => Some(Stall::TenantSlot),
+            Gate::ParentSlot(pool) => Some(Stall::ParentSlot {
+                pool: self.scope_name(pool)?.into(),
+            }),
+            Gate::TenantSlot | Gate::ParentTenantSlot(_) => Some(Stall::TenantSlot),
             Gate::Server => self.server_shortage(&head).or(Some(Stall::BusyServers)),
             Gate::Rate(scope) => self
                 .suspension(scope, at)
                 .or_else(|| self.rate_stall(&head, scope, at)),
         }
+    }
+
+    /// The id of a job at the front of a queue that exceeds a rate, and which others pass (S138).
+    #[must_use]
+    pub fn oversized_job(&self, pool: &str) -> Option<&str> {
+        Some(
+            &self
+                .jobs
+                .get(self.first_oversized(self.windows.number(pool)?)?)?
+                .id,
+        )
+    }
+
+    fn first_oversized(&self, pool: ScopeNumber) -> Option<JobNumber> {
+        let heads = self.waiters.managed().heads_in(pool).take(SCANNED_MAX);
+        let mut firsts = heads.filter_map(|head| self.waiters.jobs_in(&head.job.queue)?.first());
+        firsts
+            .find(|order| self.waiters_view().is_passed_over(*order))
+            .map(job_of)
     }
 
     pub(super) fn first_waiter_at(&self, scope: ScopeNumber) -> Option<JobNumber> {

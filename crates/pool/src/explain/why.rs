@@ -60,7 +60,10 @@ impl Pool {
     ) {
         let queue = self.waiters.jobs_in(&applicant.queue);
         why.position = waits.then(|| queue.map_or(0, |jobs| jobs.rank(applicant.order) as u64));
-        let first = queue.and_then(|jobs| jobs.first());
+        let first = match applicant.quota {
+            Some(_) => self.waiters_view().first_ahead(applicant),
+            None => queue.and_then(|jobs| jobs.first()),
+        };
         why.behind = first
             .filter(|first| *first < applicant.order)
             .and_then(|first| self.jobs.get(job_of(first)))

@@ -11,18 +11,21 @@ use core::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
     ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, NAMED_QUOTAS, QUOTA_CONTROLS,
-    SEPARATE_SENDERS, SHARED_CLUSTERS, WORKER_CHURN,
+    QUOTA_OPTIONS, SEPARATE_SENDERS, SHARED_CLUSTERS, WORKER_CHURN,
 };
 use crate::model::job::JobNumber;
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
+use crate::model::named_quota::{Quota, QuotaOptions};
 use crate::model::quota::{Cost, Report, Throttle};
 use crate::model::rerun::JobLink;
 use crate::model::restrictions::Restrictions;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
+use crate::model::vendor::VendorReading;
 
 /// An optional field. Stored by position: only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +81,12 @@ pub enum Attribute {
     Dismissed,
     /// When the current period began, for each of a stored quota's periods (S129).
     PeriodStarts(Vec<Instant>),
+    /// The parents, plans and other options of a stored quota.
+    QuotaOptions(Box<QuotaOptions>),
+    /// What the vendor's response to a completed attempt said about its limits (S134).
+    Vendor(Vec<VendorReading>),
+    /// A throttle concerns only the job's tenant (S128).
+    TenantOnly,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -101,13 +110,15 @@ enum Target {
     NewKey,
     Cancel,
     Quota,
+    Assignment,
 }
 
 impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
         use Target::{
-            Backoff, Cancel, Completion, Event, Launch, NewKey, Override, Quota, QuotaUse, Server,
+            Assignment, Backoff, Cancel, Completion, Event, Launch, NewKey, Override, Quota,
+            QuotaUse, Server,
         };
         match self {
             Self::Key(_) => (
@@ -137,7 +148,10 @@ impl Attribute {
             Self::Borrows(_) => ("borrows", BORROWED_SLOTS, &[Launch]),
             Self::Lease(_) => ("lease of a take", ABANDONED_WORK, &[QuotaUse]),
             Self::Dismissed => ("dismissed", QUOTA_CONTROLS, &[]),
-            Self::PeriodStarts(_) => ("period starts", QUOTA_CONTROLS, &[Quota]),
+            Self::PeriodStarts(_) => ("period starts", QUOTA_CONTROLS, &[Quota, Assignment]),
+            Self::QuotaOptions(_) => ("parents, plans or follow_vendor", QUOTA_OPTIONS, &[Quota]),
+            Self::Vendor(_) => ("vendor", QUOTA_OPTIONS, &[Completion]),
+            Self::TenantOnly => ("throttled.tenant", QUOTA_OPTIONS, &[Completion]),
             Self::Force => ("force", ABANDONED_WORK, &[Cancel]),
         }
     }
@@ -199,6 +213,7 @@ pub(crate) fn check_attributes(
         Command::BackOff { .. } => Some(Target::Backoff),
         Command::CreateKey(_) => Some(Target::NewKey),
         Command::PutQuota { .. } => Some(Target::Quota),
+        Command::AssignPlan(_) => Some(Target::Assignment),
         Command::Cancel { .. } => Some(Target::Cancel),
         _ => None,
     };
@@ -214,6 +229,7 @@ pub(crate) fn check_attributes(
             return Err(InvalidField::new("attributes", given, "each at most once"));
         }
         match attribute {
+            Attribute::Vendor(readings) => VendorReading::check_all(readings)?,
             Attribute::QueueTimeout(seconds) => within(name, *seconds, 0, DURATION_S_MAX)?,
             Attribute::Lease(seconds) => within(name, u64::from(*seconds), 1, DURATION_S_MAX)?,
             _ => {}
@@ -234,6 +250,26 @@ impl Command {
             attributes,
         }
     }
+
+    /// Stores a quota with its options. `attributes` are any others.
+    #[must_use]
+    pub fn put_quota(
+        mut quota: Quota,
+        if_revision: Option<u64>,
+        calendars: Vec<ZoneCalendar>,
+        mut attributes: Vec<Attribute>,
+    ) -> Command {
+        let options = core::mem::take(&mut quota.options);
+        if options != QuotaOptions::default() {
+            attributes.push(Attribute::QuotaOptions(Box::new(options)));
+        }
+        Command::PutQuota {
+            quota: Box::new(quota),
+            if_revision,
+            calendars,
+        }
+        .with(attributes)
+    }
 }
 
 impl Report {
@@ -250,6 +286,17 @@ impl Report {
         Report {
             costs: costs.cloned().unwrap_or_default(),
             throttle: find_attribute!(attributes, Throttle).cloned(),
+        }
+    }
+}
+
+impl Quota {
+    /// The whole definition that a command with these attributes stores.
+    pub(crate) fn with_options_of(&self, attributes: &[Attribute]) -> Quota {
+        let options = find_attribute!(attributes, QuotaOptions).map(|options| (**options).clone());
+        Quota {
+            options: options.unwrap_or_default(),
+            ..self.clone()
         }
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::access::Role;
 use crate::model::definitions::{Algo, EventKind, Node, ResolveLimits, StartAction};
 use crate::model::limits::Limit;
-use crate::model::named_quota::QuotaRate;
+use crate::model::named_quota::{Plan, QuotaRate};
 use crate::model::time::Instant;
 
 /// Maximum number of admins' records, and of other keys' records. The oldest are dropped first.
@@ -70,6 +70,7 @@ pub enum Action {
     RetryJobs,
     CancelJobs,
     DismissJobs,
+    AssignPlan,
 }
 
 /// The before and after values of the [`AuditRecord`] with the same number. Since format 2.
@@ -158,6 +159,10 @@ pub enum Field {
     Filter,
     Jobs,
     Discarded,
+    Parents,
+    Plans,
+    FollowVendor,
+    Plan,
 }
 
 /// The value of an audited field. Stored by position: only append variants.
@@ -185,4 +190,5 @@ pub enum Value {
     Rates(Vec<QuotaRate>),
     /// Units by the name of a quota's rate, or else by window ID.
     Amounts(Vec<(Box<str>, u64)>),
+    Plans(Vec<Plan>),
 }

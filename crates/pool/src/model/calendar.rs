@@ -1,12 +1,14 @@
 //! Calendar periods, and the boundaries that the leader supplies for them (S83).
 
-use crate::model::id::check_key;
-use crate::model::limits::InvalidField;
-use crate::model::time::Instant;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::vec::Vec;
+
 use serde::{Deserialize, Serialize};
+
+use crate::model::id::check_key;
+use crate::model::limits::InvalidField;
+use crate::model::time::Instant;
 
 /// Maximum number of boundaries per calendar.
 pub const BOUNDARIES_MAX: usize = 128;
@@ -90,4 +92,22 @@ impl ZoneCalendar {
         let allowed = format!("at most {BOUNDARIES_MAX}, ascending to a time later than {now}");
         Err(InvalidField::new("boundaries", given, allowed))
     }
+}
+
+/// Stands in a `time_zone` field for the zone's months that begin on this day (S133).
+#[must_use]
+pub fn calendar_name(zone: &str, starts_on: u8) -> Box<str> {
+    if starts_on > 1 {
+        format!("{zone}@{starts_on}").into()
+    } else {
+        zone.into()
+    }
+}
+
+/// The reverse of [`calendar_name`]. No zone has an `@` in its name.
+#[must_use]
+pub fn split_calendar_name(name: &str) -> (&str, u8) {
+    name.split_once('@')
+        .and_then(|(zone, day)| Some((zone, day.parse().ok()?)))
+        .unwrap_or((name, 1))
 }

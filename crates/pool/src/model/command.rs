@@ -18,7 +18,7 @@ use crate::model::calendar::ZoneCalendar;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::job::JobNumber;
 use crate::model::limits::Limit;
-use crate::model::named_quota::{Quota, QuotaUse};
+use crate::model::named_quota::{Assignment, Quota, QuotaUse};
 use crate::model::quota::{LaunchOptions, Report, Take};
 use crate::model::quota_controls::{QuotaOverride, QuotaReset};
 use crate::model::rerun::BulkStep;
@@ -349,6 +349,8 @@ pub enum Command {
     ResetQuota(Box<QuotaReset>),
     /// Takes a failed job out of the recent failures (S127). Since format 4.
     Dismiss(JobNumber),
+    /// Gives a tenant a plan, or ends its assignment (S132). Since format 4.
+    AssignPlan(Box<Assignment>),
 }
 
 /// A change of membership or leadership.

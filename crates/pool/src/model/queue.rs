@@ -1,12 +1,14 @@
 //! The stored state of queues whose head is managed, and the rank of heads (S64, S69, S93).
 
-use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, SpecNumber};
-use crate::model::queue_order::{job_of, order, priority_of};
-use crate::model::scope::Gate;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
 use serde::{Deserialize, Serialize};
+
+use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, SpecNumber};
+use crate::model::queue_order::{job_of, order, priority_of};
+use crate::model::scope::Gate;
 
 /// Identifies a queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -66,6 +68,7 @@ pub(crate) enum GateId {
     Slot,
     Server,
     Rate(Box<str>),
+    ParentSlot(ScopeNumber),
 }
 
 /// A reserved server, as it was when it was reserved.

@@ -1,14 +1,16 @@
 //! Requests that override or reset a quota, and name its rates by unit and length (S124, S126).
 
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
 use crate::model::calendar::Period;
 use crate::model::id::{check_key, quoted};
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::time::Instant;
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::vec::Vec;
-use serde::{Deserialize, Serialize};
 
 /// New values for some limits of a quota, or of one of its tenants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +43,8 @@ pub struct QuotaReset {
 }
 
 impl QuotaOverride {
-    pub(crate) fn check(&self, quota: &Quota) -> Result<(), InvalidField> {
+    /// `rates` are those of the tenant, or else the shared ones.
+    pub(crate) fn check(&self, rates: &[QuotaRate]) -> Result<(), InvalidField> {
         let Some(tenant) = &self.tenant else {
             if self.max.is_none() && self.rates.is_empty() {
                 return Err(InvalidField::new(
@@ -50,7 +53,7 @@ impl QuotaOverride {
                     "max, or at least one rate",
                 ));
             }
-            return check_names(&self.rates, quota.rates.iter(), "shared rates");
+            return check_names(&self.rates, rates.iter(), "shared rates");
         };
         if let Some(max) = self.max {
             return Err(InvalidField::new(
@@ -62,7 +65,7 @@ impl QuotaOverride {
         if self.rates.is_empty() {
             return Err(InvalidField::new("rates", "no value", "at least one rate"));
         }
-        check_tenant_rates(quota, tenant, &self.rates)
+        check_tenant_rates(rates, tenant, &self.rates)
     }
 }
 
@@ -76,16 +79,16 @@ impl QuotaReset {
         self.rates.iter().any(|named| named.has_window_of(rate))
     }
 
-    pub(crate) fn check(&self, quota: &Quota) -> Result<(), InvalidField> {
+    pub(crate) fn check(&self, quota: &Quota, rates: &[QuotaRate]) -> Result<(), InvalidField> {
         match &self.tenant {
-            Some(tenant) => check_tenant_rates(quota, tenant, &self.rates),
+            Some(tenant) => check_tenant_rates(rates, tenant, &self.rates),
             None => check_names(&self.rates, quota.all_rates(), "rates"),
         }
     }
 
     /// The selected per-tenant rates, if the reset is for all tenants.
     pub(crate) fn rates_of_all_tenants(&self, quota: &Quota) -> Vec<QuotaRate> {
-        let rates = quota.per_tenant.rates.iter();
+        let rates = quota.distinct_tenant_rates().into_iter();
         rates
             .filter(|rate| self.tenant.is_none() && self.covers(rate))
             .cloned()
@@ -94,19 +97,19 @@ impl QuotaReset {
 }
 
 fn check_tenant_rates(
-    quota: &Quota,
+    rates: &[QuotaRate],
     tenant: &str,
     named: &[QuotaRate],
 ) -> Result<(), InvalidField> {
     check_key("tenant", tenant)?;
-    if quota.per_tenant.rates.is_empty() {
+    if rates.is_empty() {
         return Err(InvalidField::new(
             "tenant",
             format!("{tenant:?}"),
-            "no value, because the quota has no per-tenant rates",
+            "no value, because the tenant has no per-tenant rates",
         ));
     }
-    check_names(named, quota.per_tenant.rates.iter(), "per-tenant rates")
+    check_names(named, rates.iter(), "per-tenant rates")
 }
 
 fn check_names<'a>(

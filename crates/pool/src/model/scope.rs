@@ -3,11 +3,13 @@
 //! Both share one namespace, so windows, resets and overrides work the same way for each. A scope
 //! exists while it has a window, an override, an unfinished job or a quota.
 
+use alloc::boxed::Box;
+
+use serde::{Deserialize, Serialize};
+
 use crate::model::definitions::Override;
 use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
 use crate::model::window::Window;
-use alloc::boxed::Box;
-use serde::{Deserialize, Serialize};
 
 /// A pool or a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,15 +59,32 @@ pub enum Gate {
     Server,
     /// A slot of its tenant in a quota (S84). Since format 3.
     TenantSlot,
+    /// A slot of the ancestor with this pool (S131). Since format 4.
+    ParentSlot(ScopeNumber),
+    /// A slot of its tenant in that ancestor. Since format 4.
+    ParentTenantSlot(ScopeNumber),
 }
 
 impl Gate {
     /// Whether the gate is shared with other pools, as buckets and servers are.
     pub(crate) fn is_shared_by(self, pool: ScopeNumber) -> bool {
         match self {
-            Gate::Due | Gate::Slot | Gate::TenantSlot => false,
+            Gate::Due
+            | Gate::Slot
+            | Gate::TenantSlot
+            | Gate::ParentSlot(_)
+            | Gate::ParentTenantSlot(_) => false,
             Gate::Rate(scope) => scope != pool,
             Gate::Server => true,
+        }
+    }
+
+    /// The pool whose slots this is, for a job of pool `own`.
+    pub(crate) fn slots_of(self, own: ScopeNumber) -> Option<ScopeNumber> {
+        match self {
+            Gate::Slot => Some(own),
+            Gate::ParentSlot(pool) => Some(pool),
+            _ => None,
         }
     }
 }

@@ -1,13 +1,15 @@
 //! The stored windows of a quota's tenants (S120). Since format 4.
 
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
 use crate::model::job::{Attempt, ScopeNumber};
 use crate::model::named_quota::{QuotaRate, TENANT_GATE};
 use crate::model::time::{Instant, Stamp};
 use crate::model::window::packed::PackedWindow;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use serde::{Deserialize, Serialize};
 
 /// All open windows of one tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +54,8 @@ pub(crate) struct TenantEdit {
     pub(crate) first_window: Option<u64>,
     /// The rates whose windows a reset discards. Such an edit changes nothing else.
     pub(crate) discarded: Vec<QuotaRate>,
+    /// The plan whose tenants it concerns, which is empty for those without one. `None` means all.
+    pub(crate) plan: Option<Box<str>>,
 }
 
 impl TenantSet {
@@ -59,6 +63,17 @@ impl TenantSet {
     pub(crate) fn edits_since(&self, version: u64) -> &[TenantEdit] {
         let missed = usize::try_from(self.version.saturating_sub(version)).unwrap_or(usize::MAX);
         &self.edits[self.edits.len().saturating_sub(missed)..]
+    }
+
+    /// Those of them that concern the tenants of a plan.
+    pub(crate) fn edits_of<'a>(
+        &'a self,
+        plan: &str,
+        version: u64,
+    ) -> impl Iterator<Item = &'a TenantEdit> {
+        self.edits_since(version)
+            .iter()
+            .filter(move |edit| edit.plan.as_deref().is_none_or(|edited| edited == plan))
     }
 
     pub(crate) fn rate_of(&self, window: &PackedWindow) -> Option<&QuotaRate> {

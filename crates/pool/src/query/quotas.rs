@@ -8,7 +8,7 @@ use crate::engine::Pool;
 use crate::model::definitions::Override;
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
-use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
 use crate::model::queue::queues_of;
 use crate::model::time::Instant;
 use crate::query::definitions::Stored;
@@ -82,21 +82,22 @@ impl Pool {
     pub fn quota_usage(&self, name: &str, tenant: Option<&str>, at: Instant) -> Option<QuotaUsage> {
         let (pool, stored) = self.definitions.quota_named(name).ok()?;
         let (quota, at) = (&stored.quota, at.max(self.now()));
-        let (running, queued) = match tenant.map(Arc::from) {
-            Some(it) => (
-                self.jobs.states().slots_of(pool, &it),
-                self.waiters.waiting_of(pool, &it),
-            ),
-            None => (
-                self.windows.scope(pool)?.running.into(),
-                self.waiters.waiting_in(pool) as u64,
-            ),
+        let name = tenant.map(Arc::from);
+        let running = match name {
+            Some(_) => self.gates().slots_of(pool, name.as_ref()),
+            None => self.gates().running_in(pool).into(),
         };
+        let queued = self.waiters_view().waiting_under(pool, name.as_ref());
         let usage = |rate| self.rate_usage(pool, rate, quota.window_id(rate, tenant), at);
         Some(QuotaUsage {
             running,
             queued,
-            rates: quota.rates_of(tenant).iter().map(usage).collect(),
+            rates: self
+                .definitions
+                .rates_of(quota, tenant)
+                .iter()
+                .map(usage)
+                .collect(),
         })
     }
 
@@ -127,7 +128,7 @@ impl Pool {
         }
     }
 
-    /// Lists the tenants of a quota that have work or a window after the cursor, in name order.
+    /// Lists the tenants of a quota that have work, a window, a backoff or a plan after the cursor, in name order.
     pub fn quota_tenants<'a>(
         &'a self,
         name: &str,
@@ -142,11 +143,12 @@ impl Pool {
     }
 
     fn next_tenant(&self, pool: ScopeNumber, quota: &Quota, after: &Arc<str>) -> Option<Arc<str>> {
-        let running = self.jobs.states().tenant_after(pool, after);
-        let waiting = queues_of(pool, Some(after))
-            .into_iter()
+        let pools = || self.definitions.subtree(pool);
+        let running = pools().filter_map(|pool| self.jobs.states().tenant_after(pool, after));
+        let waiting = pools()
+            .flat_map(|pool| queues_of(pool, Some(after)))
             .filter_map(|from| self.waiters.queues_after(from).next()?.tenant.clone());
-        let rates = quota.per_tenant.rates.iter();
+        let rates = quota.tenant_rates();
         let charged = rates.filter_map(|rate| {
             self.windows
                 .tenants_with_window(&quota.name, rate, after)
@@ -160,11 +162,17 @@ impl Pool {
         let backing_off = next_scope.and_then(|(id, _)| id.strip_prefix(&prefix));
         waiting
             .chain(running)
+            .chain(
+                self.definitions
+                    .assigned_after(pool, Arc::clone(after))
+                    .next()
+                    .cloned(),
+            )
             .chain(backing_off.map(Arc::from))
             .chain(
                 self.windows
                     .tenant_after(&quota.name, after)
-                    .filter(|_| !quota.per_tenant.rates.is_empty())
+                    .filter(|_| quota.has_tenant_rates())
                     .cloned(),
             )
             .chain(charged.map(|(it, _)| it.into()))
@@ -211,13 +219,50 @@ impl Pool {
     /// A tenant's running jobs and their limit, if the pool's quota sets one (S84).
     #[must_use]
     pub fn tenant_slots(&self, pool: &str, tenant: &str) -> Option<(u64, u64)> {
-        let max = self.definitions.quota_of_pool(pool)?.per_tenant.max?;
+        let max = self
+            .definitions
+            .limits_of(self.definitions.quota_of_pool(pool)?, tenant)
+            .max?;
         Some((
-            self.jobs
-                .states()
-                .slots_of(self.windows.number(pool)?, &tenant.into()),
+            self.gates()
+                .slots_of(self.windows.number(pool)?, Some(&tenant.into())),
             max,
         ))
+    }
+
+    /// The plan to which a tenant is assigned (S132).
+    #[must_use]
+    pub fn tenant_plan(&self, quota: &str, tenant: &str) -> Option<&str> {
+        Some(self.definitions.plan_of(quota, tenant)).filter(|plan| !plan.is_empty())
+    }
+
+    /// The limits of a tenant: its plan's, or else the quota's per-tenant limits.
+    #[must_use]
+    pub fn tenant_limits<'a>(&self, quota: &'a Quota, tenant: &str) -> &'a TenantLimits {
+        self.definitions.limits_of(quota, tenant)
+    }
+
+    /// A quota and then its ancestors, nearest first (S131).
+    pub fn quota_lineage(&self, name: &str) -> impl Iterator<Item = &Quota> + use<'_> {
+        let pools = self
+            .definitions
+            .pool_of_quota(name)
+            .into_iter()
+            .flat_map(|pool| self.definitions.lineage(pool));
+        pools.filter_map(|pool| Some(&self.definitions.quota_at(pool)?.quota))
+    }
+
+    /// The quotas that name this one as a parent.
+    pub fn quota_children<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        let pools = self
+            .definitions
+            .pool_of_quota(name)
+            .into_iter()
+            .flat_map(|pool| self.definitions.subtree(pool));
+        let quotas = pools.filter_map(|pool| Some(&self.definitions.quota_at(pool)?.quota));
+        quotas
+            .filter(move |quota| quota.options.parents.iter().any(|parent| **parent == *name))
+            .map(|quota| &*quota.name)
     }
 
     /// Whether a job stands for a take or charge (S86).

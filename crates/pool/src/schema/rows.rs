@@ -12,13 +12,15 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
-    FORMAT_FIRST, MEMORY_BUDGET, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, SEPARATE_SENDERS,
-    SHARED_CLUSTERS, SHARED_PARAMS, USAGE_HISTORY, WORKER_CHURN,
+    FORMAT_FIRST, MEMORY_BUDGET, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS,
+    SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, Job, JobNumber, Params, PastAttempts, ScopeNumber, ServerNumber, SpecNumber,
 };
 use crate::model::job_spec::JobSpec;
+use crate::model::named_quota::QuotaOptions;
+use crate::model::pace::Pace;
 use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::quota::LaunchOptions;
 use crate::model::receipt::Receipt;
@@ -182,4 +184,14 @@ rows! {
     UsageDay(u64, Cow<'a, UsageDay>) since QUOTA_CONTROLS;
     /// What a tenant used on such a day (S130).
     DailyTotal((u64, Arc<str>), Cow<'a, Counts>) since QUOTA_CONTROLS;
+    /// The parents, plans and other options of a quota (S131, S132).
+    QuotaOptions(ScopeNumber, Cow<'a, QuotaOptions>) since QUOTA_OPTIONS;
+    /// The plan of a tenant in a quota (S132).
+    Assignment((ScopeNumber, Arc<str>), Box<str>) since QUOTA_OPTIONS;
+    /// The plan whose edits a tenant's row follows (S132).
+    RowPlan(u64, Box<str>) since QUOTA_OPTIONS;
+    /// The pace of a quota's rate (S134, S135).
+    Pace(ScopeNumber, Pace) since QUOTA_OPTIONS;
+    /// Until when a quota's rates count as scarcer than its slots (S136).
+    ScarceRates(ScopeNumber, Instant) since QUOTA_OPTIONS;
 }

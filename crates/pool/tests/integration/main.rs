@@ -9,6 +9,7 @@ mod complexity;
 mod estimates;
 mod failed_jobs;
 mod fairness;
+mod families;
 mod leader_terms;
 mod many_tenants;
 mod model;

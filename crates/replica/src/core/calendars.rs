@@ -1,10 +1,11 @@
 //! Computes the period boundaries that the leader puts into the log (S83).
 
-use fermata_calendar::{CalendarError, Zone};
-use fermata_pool::named_quota::{BOUNDARIES_MAX, Period, ZoneCalendar};
-use fermata_pool::time::Instant;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use fermata_calendar::{CalendarError, Zone};
+use fermata_pool::named_quota::{BOUNDARIES_MAX, Period, ZoneCalendar, split_calendar_name};
+use fermata_pool::time::Instant;
 
 /// How far a calendar reaches into the past at most. An idle state can be much older.
 const PAST_US_MAX: i64 = 30 * 86_400 * 1_000_000;
@@ -22,12 +23,13 @@ impl Zones {
         last_stamp: Instant,
         now: Instant,
     ) -> Result<ZoneCalendar, CalendarError> {
-        let zone = self.open(name)?;
+        let (zone, starts_on) = split_calendar_name(name);
+        let zone = self.open(zone)?;
         let next = |at: &Instant| {
             let next = Instant::from_us(match period {
                 Period::Day => zone.boundaries_after(at.us()).day_us,
                 Period::Week => zone.week_after(at.us()),
-                Period::Month => zone.month_after(at.us()),
+                Period::Month => zone.day_of_month_after(at.us(), starts_on),
                 _ => return None,
             });
             // Instants saturate.

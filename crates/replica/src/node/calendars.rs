@@ -3,7 +3,7 @@
 use fermata_calendar::CalendarError;
 use fermata_pool::Pool;
 use fermata_pool::limits::InvalidField;
-use fermata_pool::named_quota::{Period, Quota, ZoneCalendar};
+use fermata_pool::named_quota::{Period, Quota, ZoneCalendar, split_calendar_name};
 use fermata_pool::time::Instant;
 
 use super::replica::Replica;
@@ -18,10 +18,16 @@ impl Replica {
         let core = &self.inner.core;
         let (last_stamp, now) = (core.state.read(|pool| pool.stamp().at), core.now());
         let mut calendars: Vec<ZoneCalendar> = Vec::new();
-        for (field, rates) in [
-            ("rates", &quota.rates),
-            ("per_tenant.rates", &quota.per_tenant.rates),
-        ] {
+        let of_plans = quota
+            .options
+            .plans
+            .iter()
+            .map(|plan| (format!("plans.{}.rates", plan.name), &plan.limits.rates));
+        let own = [
+            ("rates".to_owned(), &quota.rates),
+            ("per_tenant.rates".to_owned(), &quota.per_tenant.rates),
+        ];
+        for (field, rates) in own.into_iter().chain(of_plans) {
             for (position, rate) in rates.iter().enumerate() {
                 let is_new = |period: &_| {
                     let mut known = calendars.iter();
@@ -37,7 +43,7 @@ impl Replica {
                     }
                     InvalidField::new(
                         format!("{field}[{position}].time_zone"),
-                        format_args!("{:?}", period.0),
+                        format_args!("{:?}", split_calendar_name(period.0).0),
                         "an IANA time zone such as Europe/Berlin or UTC",
                     )
                 })?);

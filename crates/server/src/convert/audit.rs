@@ -51,6 +51,7 @@ pub(crate) fn record(
             | Action::PutQuota
             | Action::DeleteQuota
             | Action::RetryJobs
+            | Action::AssignPlan
             | Action::DismissJobs
             | Action::CancelJobs => AuditAction::PutSettings,
             Action::ClearBackoff => AuditAction::DeleteOverride,
@@ -90,6 +91,7 @@ pub(crate) fn operation(action: Action) -> Option<String> {
         Action::ClearBackoff => Some("clear_backoff".to_owned()),
         Action::RetryJobs => Some("retry_jobs".to_owned()),
         Action::DismissJobs => Some("dismiss_jobs".to_owned()),
+        Action::AssignPlan => Some("assign_plan".to_owned()),
         Action::CancelJobs => Some("cancel_jobs".to_owned()),
         Action::PutQuota => Some("put_quota".to_owned()),
         Action::DeleteQuota => Some("delete_quota".to_owned()),
@@ -101,7 +103,11 @@ pub(crate) fn operation(action: Action) -> Option<String> {
 pub(crate) fn subject(pool: &Pool, record: &AuditRecord) -> (Option<String>, Option<String>) {
     match record.action {
         Action::PutQuota | Action::DeleteQuota => (text(&record.target), None),
-        Action::PutOverride | Action::DeleteOverride | Action::Reset | Action::ClearBackoff => {
+        Action::PutOverride
+        | Action::DeleteOverride
+        | Action::Reset
+        | Action::ClearBackoff
+        | Action::AssignPlan => {
             let label = named_quotas::WindowLabel::of(pool, &record.target);
             (label.quota, label.tenant)
         }
@@ -133,6 +139,9 @@ fn summary(action: Action, values: &AuditValues) -> Option<String> {
             format!("{jobs} matching {}", String::from_utf8_lossy(filter))
         }
         (Action::Reset | Action::ResetAll, Some(_)) => reset_summary(values)?,
+        (Action::AssignPlan, Some((old, new))) => {
+            format!("plan from {} to {}", json(old)?, json(new)?)
+        }
         (Action::DeleteQuota, _) => "quota deleted".to_owned(),
         (Action::RevokeKey, _) => "key revoked".to_owned(),
         (Action::ClearBackoff, Some((Value::Instant(until), _))) => {
@@ -257,6 +266,7 @@ fn json(value: &Value) -> Option<Box<RawValue>> {
         Value::Rates(rates) => {
             to_raw_value(&Vec::from_iter(rates.iter().filter_map(named_quotas::rate)))
         }
+        Value::Plans(plans) => to_raw_value(&named_quotas::plans(plans)),
         Value::Amounts(amounts) => to_raw_value(&BTreeMap::from_iter(amounts.iter().cloned())),
         Value::StartAction(action) => {
             let mut action = to_api::start_action(action);
@@ -272,6 +282,10 @@ fn json(value: &Value) -> Option<Box<RawValue>> {
 
 fn name(field: Field) -> &'static str {
     match field {
+        Field::Parents => "parents",
+        Field::Plans => "plans",
+        Field::FollowVendor => "follow_vendor",
+        Field::Plan => "plan",
         Field::Title => "title",
         Field::FailedRetention => "failed_retention_s",
         Field::Filter => "filter",

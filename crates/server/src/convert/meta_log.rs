@@ -1,19 +1,25 @@
 //! Renders the lines of a job's meta log.
 
 use fermata_api::jobs;
+use fermata_pool::Pool;
 use fermata_pool::job::{Difference, Failure, MetaLine, Note, RequeueCause};
 
+use super::names;
 use super::to_api::time;
 
 /// A mismatch warning names the other job only if `is_visible` accepts its id.
-pub(super) fn line(line: &MetaLine, is_visible: impl Fn(&str) -> bool) -> jobs::MetaLine {
+pub(super) fn line(
+    pool: &Pool,
+    line: &MetaLine,
+    is_visible: impl Fn(&str) -> bool,
+) -> jobs::MetaLine {
     jobs::MetaLine {
         at: time(line.at),
-        text: note(&line.note, &is_visible),
+        text: note(pool, &line.note, &is_visible),
     }
 }
 
-fn note(note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
+fn note(pool: &Pool, note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
     match note {
         Note::Delayed => "launched with a delay".to_owned(),
         Note::Queued(why) => format!("queued: {}", why.code()),
@@ -50,7 +56,11 @@ fn note(note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
         Note::Failed(failure) => failed(failure),
         Note::Settled(it) => format!(
             "settled {}: charged {}, used {}",
-            it.window, it.charged, it.actual
+            names::quota_rate(pool, &it.window)
+                .as_deref()
+                .unwrap_or(&it.window),
+            it.charged,
+            it.actual
         ),
         Note::UnknownWindow(window) => {
             format!("warning: the completion names {window}, which this job does not use")

@@ -10,7 +10,9 @@ use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::{InvalidField, Style};
-use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate, QuotaUse, pool_of};
+use fermata_pool::named_quota::{
+    Length, Period, Plan, Quota, QuotaRate, QuotaUse, calendar_name, pool_of, split_calendar_name,
+};
 use fermata_pool::query::{self, Stored};
 use fermata_pool::time::{Calendar, Instant};
 
@@ -40,6 +42,15 @@ pub(crate) fn stored(body: api::Quota, name: &str) -> Result<Quota, ProblemDetai
         quota.per_tenant.queue = limits.queue;
         quota.per_tenant.rates = stored_rates("per_tenant.rates", limits.rates)?;
     }
+    quota.options.parents = body.parents.into_iter().map(Into::into).collect();
+    quota.options.follow_vendor = body.follow_vendor;
+    for (name, given) in body.plans {
+        let mut plan = Plan::default();
+        (plan.limits.max, plan.limits.queue, plan.weight) = (given.max, given.queue, given.weight);
+        plan.limits.rates = stored_rates(&format!("plans.{name}.rates"), given.rates)?;
+        plan.name = name.into();
+        quota.options.plans.push(plan);
+    }
     quota.check().map_err(invalid)?;
     Ok(quota)
 }
@@ -57,6 +68,24 @@ pub(super) fn stored_rates(
 }
 
 fn length(rate: &api::QuotaRate) -> Result<Length, InvalidField> {
+    if let Some(day) = rate
+        .starts_on
+        .filter(|_| rate.period != Some(api::Period::Month))
+    {
+        return Err(InvalidField::new(
+            "starts_on",
+            day,
+            "none unless the period is month",
+        ));
+    }
+    let zone = rate.time_zone.as_deref().unwrap_or(TIME_ZONE_DEFAULT);
+    if split_calendar_name(zone).0 != zone {
+        return Err(InvalidField::new(
+            "time_zone",
+            format!("{zone:?}"),
+            "an IANA time zone",
+        ));
+    }
     let Some(period) = rate.period else {
         if rate.time_zone.is_some() && rate.per_seconds.is_some() {
             return Err(InvalidField::new(
@@ -94,11 +123,7 @@ fn length(rate: &api::QuotaRate) -> Result<Length, InvalidField> {
                 ));
             }
         },
-        time_zone: rate
-            .time_zone
-            .as_deref()
-            .unwrap_or(TIME_ZONE_DEFAULT)
-            .into(),
+        time_zone: calendar_name(zone, rate.starts_on.unwrap_or(1)),
     })
 }
 
@@ -120,6 +145,13 @@ pub(crate) fn view(
         (usage.status, usage.status_detail) = (Some(status), detail);
         usage.flow = status::flow(pool, &id, (at, calendar));
         usage.backoff_until = pool.backoff_until(&id, at).map(time);
+        usage.ancestors = pool
+            .quota_lineage(name)
+            .skip(1)
+            .map(|quota| quota.name.to_string())
+            .collect();
+        usage.children = pool.quota_children(name).map(str::to_owned).collect();
+        usage.oversized_job = pool.oversized_job(&id).map(str::to_owned);
         usage.recent_failures = pool.recent_failures(&id, at);
         usage.tenant_memory = pool
             .tenant_memory(name)
@@ -146,7 +178,25 @@ pub(super) fn definition(quota: &Quota) -> api::Quota {
     shown.rates = quota.rates.iter().filter_map(rate).collect();
     shown.per_tenant = Some(per_tenant);
     shown.reserve_percent = quota.reserve_percent;
+    shown.parents = quota
+        .options
+        .parents
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    shown.plans = plans(&quota.options.plans);
+    shown.follow_vendor = quota.options.follow_vendor;
     shown.normalized()
+}
+
+pub(super) fn plans(stored: &[Plan]) -> BTreeMap<String, api::Plan> {
+    let plans = stored.iter().map(|plan| {
+        let mut shown = api::Plan::default();
+        (shown.max, shown.queue, shown.weight) = (plan.limits.max, plan.limits.queue, plan.weight);
+        shown.rates = plan.limits.rates.iter().filter_map(rate).collect();
+        (plan.name.to_string(), shown)
+    });
+    plans.collect()
 }
 
 pub(super) fn rate(rate: &QuotaRate) -> Option<api::QuotaRate> {
@@ -161,7 +211,11 @@ pub(super) fn rate(rate: &QuotaRate) -> Option<api::QuotaRate> {
             shown
         }
         Length::Period { time_zone, .. } => {
-            api::QuotaRate::per_period(rate.count, period(rate)?).with_time_zone(&**time_zone)
+            let (zone, starts_on) = split_calendar_name(time_zone);
+            let mut shown =
+                api::QuotaRate::per_period(rate.count, period(rate)?).with_time_zone(zone);
+            shown.starts_on = (starts_on > 1).then_some(starts_on);
+            shown
         }
         _ => return None,
     };
@@ -195,10 +249,13 @@ pub(crate) fn usage(pool: &Pool, name: &str, at: Instant) -> Option<QuotaUsage> 
 }
 
 pub(crate) fn tenant(pool: &Pool, name: &str, tenant: &str, at: Instant) -> Option<TenantUsage> {
-    let rates = &pool.quota(name)?.definition.per_tenant.rates;
+    let rates = &pool
+        .tenant_limits(pool.quota(name)?.definition, tenant)
+        .rates;
     let usage = pool.quota_usage(name, Some(tenant), at)?;
     let mut shown = TenantUsage::default();
     shown.tenant = tenant.to_owned();
+    shown.plan = pool.tenant_plan(name, tenant).map(str::to_owned);
     shown.backoff_until = pool
         .backoff_until(&QuotaWindow::whole_tenant(name, tenant), at)
         .map(time);

@@ -105,11 +105,16 @@ pub(crate) fn reset_view(pool: &Pool, request: &QuotaReset, at: Instant) -> Opti
         request.tenant.as_deref(),
     );
     let usage = pool.quota_usage(&quota.name, tenant, at)?;
-    let own = quota
-        .rates_of(tenant)
+    let own = tenant
+        .map_or(&quota.rates, |tenant| {
+            &pool.tenant_limits(quota, tenant).rates
+        })
         .iter()
         .zip(usage.rates.iter().map(|rate| Some(rate.used)));
-    let of_all_tenants = quota.per_tenant.rates.iter().filter(|_| tenant.is_none());
+    let of_all_tenants = quota
+        .distinct_tenant_rates()
+        .into_iter()
+        .filter(|_| tenant.is_none());
     let mut view = QuotaResetView::default();
     view.queued = usage.queued;
     for (rate, used) in own.chain(of_all_tenants.map(|rate| (rate, None))) {

@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 
 use fermata_api::problem::ProblemDetails;
 use fermata_api::quotas::{BackoffView, TakeRequest, TenantView, Throttled};
+use fermata_api::vendor;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::format::Features;
 use fermata_pool::limits::RateLimit;
+use fermata_pool::named_quota::VendorReading;
 use fermata_pool::quota::{Cost, LaunchOptions, Report, Take, Throttle};
 use fermata_pool::scope::Gate;
 use fermata_pool::time::Instant;
@@ -48,6 +51,21 @@ pub(crate) fn report(
     }
 }
 
+pub(crate) fn tenant_only(throttled: Option<&Throttled>) -> Option<Attribute> {
+    throttled?.tenant.then_some(Attribute::TenantOnly)
+}
+
+pub(crate) fn vendor(given: Vec<vendor::VendorReading>) -> Option<Attribute> {
+    let readings = Vec::from_iter(given.into_iter().map(|given| {
+        let mut reading = VendorReading::default();
+        (reading.unit, reading.limit, reading.remaining) =
+            (given.unit.into(), given.limit, given.remaining);
+        (reading.reset_ms, reading.per_seconds) = (given.reset_ms, given.per_seconds);
+        reading
+    }));
+    (!readings.is_empty()).then_some(Attribute::Vendor(readings))
+}
+
 pub(crate) fn take(body: TakeRequest, key: Box<str>) -> Result<Take, ProblemDetails> {
     let take = Take {
         limit: RateLimit {
@@ -75,6 +93,6 @@ pub(crate) fn backoff(pool: &Pool, id: &str, until: Instant, at: Instant) -> Bac
 pub(crate) fn tenant(state: &Pool, pool: &str, view: &query::TenantView<'_>) -> TenantView {
     let (tenant, head) = (view.tenant.to_owned(), view.head.to_owned());
     let mut shown = TenantView::new(tenant, view.waiting, head, gate(state, view.gate, pool));
-    shown.waits_for_tenant_slot = view.gate == Gate::TenantSlot;
+    shown.waits_for_tenant_slot = matches!(view.gate, Gate::TenantSlot | Gate::ParentTenantSlot(_));
     shown
 }

@@ -74,7 +74,10 @@ pub(super) fn gate(state: &Pool, gate: scope::Gate, pool: &str) -> Option<Gate> 
     match gate {
         scope::Gate::Due => None,
         // Released clients cannot parse a new gate.
-        scope::Gate::Slot | scope::Gate::TenantSlot => Some(Gate::Slot),
+        scope::Gate::Slot
+        | scope::Gate::TenantSlot
+        | scope::Gate::ParentSlot(_)
+        | scope::Gate::ParentTenantSlot(_) => Some(Gate::Slot),
         scope::Gate::Server => Some(Gate::Server),
         scope::Gate::Rate(number) => {
             let name = state.scope_name(number)?;

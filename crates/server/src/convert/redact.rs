@@ -28,6 +28,10 @@ impl Visibility {
     pub(crate) fn redact_quota(&self, pool: &Pool, mut view: Quota) -> Quota {
         if let (Some(id), Some(usage)) = (&view.pool, &mut view.usage) {
             self.redact_status(pool, id, &mut usage.status_detail);
+            usage.children.retain(|name| self.sees_quota(pool, name));
+            usage
+                .oversized_job
+                .take_if(|id| !self.sees_job_id(pool, id));
         }
         view
     }

@@ -8,7 +8,7 @@ use fermata_pool::id::{QuotaWindow, ScopeId};
 use fermata_pool::outlook::{self, Stall};
 use fermata_pool::time::{Calendar, Instant};
 
-use super::named_quotas::further_windows;
+use super::named_quotas::{WindowLabel, further_windows};
 use super::names;
 use super::to_api::time;
 
@@ -28,7 +28,7 @@ pub(crate) fn status(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option
 fn tenant_warning(state: &Pool, id: &str) -> Option<String> {
     let quota = state
         .quota_of_pool(id)
-        .filter(|quota| !quota.per_tenant.rates.is_empty())?;
+        .filter(|quota| quota.tenant_rates().next().is_some())?;
     let memory = state.tenant_memory(&quota.name)?;
     if memory.is_full() {
         return Some(
@@ -128,6 +128,10 @@ pub(crate) fn describe(state: &Pool, stall: &Stall) -> (PoolStatus, String) {
             "no server that could run the next job is available".to_owned(),
         ),
         Stall::BusyServers => (PoolStatus::Saturated, "the servers are full".to_owned()),
+        Stall::ParentSlot { pool } => (
+            PoolStatus::Saturated,
+            format!("all slots of {} are taken", names::owner(state, pool)),
+        ),
         Stall::TenantSlot => (
             PoolStatus::Saturated,
             "all slots of the next job's tenant are taken".to_owned(),
@@ -149,9 +153,20 @@ fn is_tenants(window: &str) -> bool {
     QuotaWindow::parse(window).is_some_and(|window| window.tenant.is_some())
 }
 
+fn is_parents(state: &Pool, window: &str) -> bool {
+    WindowLabel::of(state, window)
+        .quota
+        .is_some_and(|quota| state.quota_children(&quota).next().is_some())
+}
+
 fn name(state: &Pool, window: &str) -> String {
     match state.quota_rate_of(window) {
         _ if is_tenants(window) => "its tenant's rate".to_owned(),
+        Some(rate) if is_parents(state, window) => format!(
+            "the rate {} of {}",
+            rate.name(),
+            names::owner(state, window)
+        ),
         Some(rate) => format!("the rate {}", rate.name()),
         None => window.to_owned(),
     }

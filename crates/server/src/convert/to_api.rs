@@ -77,7 +77,9 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
         shown.params = view.params.and_then(params);
         let is_visible = |job: &str| visibility.sees_job_id(pool, job);
         let lines = job.meta.iter();
-        shown.meta = lines.map(|it| meta_log::line(it, is_visible)).collect();
+        shown.meta = lines
+            .map(|it| meta_log::line(pool, it, is_visible))
+            .collect();
         super::rejections::explain_skip(view, &mut shown);
         // Computing a queue position walks a tree, so lists omit it.
         shown.position = pool.position_of(view);

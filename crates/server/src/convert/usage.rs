@@ -8,6 +8,7 @@ use fermata_api::usage::{
     RatePeak, TenantCounts, UsageCounts, UsageFigures, UsageHistory, UsagePoint, UsageQuery,
     UsageStep,
 };
+use fermata_api::vendor::VendorLimit;
 use fermata_pool::Pool;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::query::{self, Figures, Resolution};
@@ -116,10 +117,16 @@ fn peak(sample: &RateSample) -> Option<RatePeak> {
     Some(shown)
 }
 
-/// Adds to the rates of a quota when they run out.
+/// Adds to the rates of a quota when they run out, and what their vendor allows.
 pub(crate) fn add_projections(pool: &Pool, quota: &str, at: Instant, rates: &mut [RateUsage]) {
     let usage = pool.quota_usage(quota, None, at).into_iter();
     for (shown, rate) in rates.iter_mut().zip(usage.flat_map(|it| it.rates)) {
         shown.runs_out_at = pool.runs_out_at(quota, &rate, at).map(time);
+        shown.vendor = pool.vendor_limit(&rate.window, at).map(|vendor| {
+            let mut limit = VendorLimit::default();
+            (limit.limit, limit.count, limit.until) =
+                (vendor.limit, vendor.count, time(vendor.until));
+            limit
+        });
     }
 }

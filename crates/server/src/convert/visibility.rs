@@ -9,8 +9,9 @@ use std::sync::Arc;
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::command::Event;
-use fermata_pool::id::ScopeId;
+use fermata_pool::id::{QuotaWindow, ScopeId};
 use fermata_pool::limits::{Limit, LimitKind};
+use fermata_pool::named_quota::{Quota, pool_of};
 use fermata_pool::query::JobView;
 
 /// The names that a list may show, or `None` for all.
@@ -93,14 +94,17 @@ impl Visibility {
 
     pub(crate) fn sees_quota(&self, pool: &Pool, name: &str) -> bool {
         self.allows(|own| {
-            lists(&own.key.capacity_keys, name) || own.has_event_with(pool, ScopeId::Capacity(name))
+            lists(&own.key.capacity_keys, name)
+                || own.has_event_with(pool, ScopeId::Capacity(name))
+                || own.ancestors(pool).any(|quota| *quota.name == *name)
         })
     }
 
     /// Whether a pool or bucket is visible, with its window, override, backoff and history.
     pub(crate) fn sees_scope(&self, pool: &Pool, id: &str) -> bool {
         self.allows(|own| match ScopeId::parse(id) {
-            Some(scope @ (ScopeId::Capacity(key) | ScopeId::Rate(key))) => {
+            Some(ScopeId::Capacity(key)) => self.sees_quota(pool, key),
+            Some(scope @ ScopeId::Rate(key)) => {
                 lists(&own.key.capacity_keys, key) || own.has_event_with(pool, scope)
             }
             Some(ScopeId::Event(event)) => self.sees_event(pool, event),
@@ -175,11 +179,18 @@ impl Visibility {
         for key in &own.key.capacity_keys {
             ids.extend([ScopeId::Capacity(key).name(), ScopeId::Rate(key).name()]);
         }
+        ids.extend(own.ancestors(pool).map(|quota| pool_of(&quota.name)));
         let quotas = Vec::from_iter(ids.iter().filter_map(|id| pool.quota_of_pool(id)));
         for quota in quotas {
             ids.extend(quota.rates.iter().map(|rate| quota.window_id(rate, None)));
-            for rate in &quota.per_tenant.rates {
-                ids.extend(own.tenants().map(|it| quota.window_id(rate, Some(it))));
+            for tenant in own.tenants() {
+                ids.extend(
+                    pool.tenant_limits(quota, tenant)
+                        .rates
+                        .iter()
+                        .map(|rate| quota.window_id(rate, Some(tenant))),
+                );
+                ids.insert(QuotaWindow::whole_tenant(&quota.name, tenant));
             }
         }
         Some(ids)
@@ -205,6 +216,18 @@ impl Own {
         let events = self.key.events.iter().filter_map(|id| pool.event(id));
         let scopes = events.flat_map(|it| pool.scopes_of_event(it.definition));
         scopes.map(|(id, _)| id)
+    }
+
+    /// The ancestors of its quotas, which limit its work too.
+    fn ancestors<'a>(&'a self, pool: &'a Pool) -> impl Iterator<Item = &'a Quota> {
+        let of_events = self
+            .scopes_of_events(pool)
+            .filter_map(|id| Some(&pool.quota_of_pool(&id)?.name));
+        self.key
+            .capacity_keys
+            .iter()
+            .chain(of_events)
+            .flat_map(|name| pool.quota_lineage(name).skip(1))
     }
 
     fn has_event_with(&self, pool: &Pool, scope: ScopeId<'_>) -> bool {

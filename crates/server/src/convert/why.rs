@@ -4,6 +4,7 @@ use fermata_api::jobs::AbortReason;
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom, Turn};
 use fermata_pool::Pool;
 use fermata_pool::command::Submission;
+use fermata_pool::named_quota::pool_of;
 use fermata_pool::outcome::JobStatus;
 use fermata_pool::outlook::JobOutlook;
 use fermata_pool::query::{JobRate, JobView};
@@ -95,29 +96,34 @@ fn explain(
         .pool
         .as_deref()
         .and_then(|name| pool.quota_of_pool(name));
+    let lineage = || {
+        quota
+            .into_iter()
+            .flat_map(|quota| pool.quota_lineage(&quota.name))
+            .enumerate()
+    };
+    // The quota and each of its ancestors has one slot gate, in this order.
+    let mut owners = lineage();
     let gates = why.gates.iter().map(|view| {
-        let mut shown = gate(pool, why, view, seen);
-        if let (
-            GateDetail::Slot {
-                amount: Some(amount),
-                ..
-            },
-            Some(quota),
-        ) = (&shown.what, quota)
-        {
-            shown.reserve = Some(quota.reserve(*amount, subject.priority)).filter(|it| *it > 0);
-        }
-        add_rate(pool, subject, seen.0, &mut shown);
+let mut shown = gate(pool, why, view, seen);
+if let GateDetail::Slot { amount, .. } = shown.what && let Some((depth, quota)) = owners.next() {
+shown.reserve = amount.map(|amount| quota.reserve(amount, subject.priority)).filter(|it| *it > 0);
+if depth > 0 {
+shown.name = Some(format!("slot of quota \"{}\"", quota.name));
+shown.waited_for = matches!(why.waits_for, Some(Gate::ParentSlot(scope)) if pool.is_gate_of(scope, &pool_of(&quota.name)));
+}}
+add_rate(pool, subject, seen.0, &mut shown);
         shown
     });
     let tenant = subject.options.tenant.as_deref();
-    let tenant_slot = tenant.and_then(|tenant| tenant_slot(pool, why, tenant));
+    let tenant_slots = lineage()
+        .filter_map(|(depth, quota)| tenant_slot(pool, why, (depth, &quota.name), tenant?));
     let is_waiting = matches!(why.standing, JobStatus::Delayed | JobStatus::Queued);
     let mut shown = outcome(subject.id, why);
     shown.tenant = tenant.map(Into::into);
     shown.quota = quota.map(|it| it.name.to_string());
     shown.times_out_at = subject.times_out_at.filter(|_| is_waiting).map(time);
-    shown.gates = tenant_slot.into_iter().chain(gates).collect();
+    shown.gates = tenant_slots.chain(gates).collect();
     if let Some(outlook) = &subject.outlook {
         add_outlook(why, outlook, &mut shown);
     }
@@ -165,9 +171,16 @@ fn add_rate(pool: &Pool, subject: &Subject<'_>, at: Instant, shown: &mut GateSta
 }
 
 /// The first gate of a job whose quota has a per-tenant `max` (S80).
-fn tenant_slot(pool: &Pool, why: &Why<'_>, tenant: &str) -> Option<GateStatus> {
-    let name = why.pool.as_deref().filter(|_| !why.gates.is_empty())?;
-    let (running, max) = pool.tenant_slots(name, tenant)?;
+fn tenant_slot(
+    pool: &Pool,
+    why: &Why<'_>,
+    (depth, quota): (usize, &str),
+    tenant: &str,
+) -> Option<GateStatus> {
+    let id = pool_of(quota);
+    let (running, max) = pool
+        .tenant_slots(&id, tenant)
+        .filter(|_| !why.gates.is_empty())?;
     let mut shown = GateStatus::new(GateDetail::Slot {
         running,
         amount: Some(max),
@@ -176,7 +189,11 @@ fn tenant_slot(pool: &Pool, why: &Why<'_>, tenant: &str) -> Option<GateStatus> {
     });
     shown.tenant = Some(tenant.to_owned());
     shown.open = running < max;
-    shown.waited_for = why.waits_for == Some(Gate::TenantSlot);
+    shown.name = (depth > 0).then(|| format!("slot of tenant \"{tenant}\" of quota \"{quota}\""));
+    shown.waited_for = match why.waits_for {
+        Some(Gate::ParentTenantSlot(scope)) => pool.is_gate_of(scope, &id),
+        gate => depth == 0 && gate == Some(Gate::TenantSlot),
+    };
     Some(shown)
 }
 
@@ -214,7 +231,16 @@ fn is_waited_for(pool: &Pool, waits_for: Option<Gate>, what: &What<'_>) -> bool 
         (Some(Gate::Rate(number)), What::Rate { name, .. }) => pool.is_gate_of(number, name),
         // A job that is due is not blocked by any gate.
         (
-            Some(Gate::Due | Gate::Slot | Gate::TenantSlot | Gate::Server | Gate::Rate(_)) | None,
+            Some(
+                Gate::Due
+                | Gate::Slot
+                | Gate::TenantSlot
+                | Gate::ParentSlot(_)
+                | Gate::ParentTenantSlot(_)
+                | Gate::Server
+                | Gate::Rate(_),
+            )
+            | None,
             _,
         ) => false,
     }

@@ -12,14 +12,13 @@ use fermata_api::jobs::{
 };
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
-use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Executor};
-use fermata_pool::format::QUOTAS;
-use fermata_pool::job;
+use fermata_pool::format::{QUOTA_OPTIONS, QUOTAS};
 use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::query::JobView;
+use fermata_pool::{Pool, job};
 use fermata_replica::Leadership;
 use http::StatusCode;
 use serde::Deserialize;
@@ -150,6 +149,13 @@ impl Runner<'_> {
         app.authorize_attempt(principal, &mut self.confirmation, &job, Some(attempt))
             .await?;
         let description = description("description", body.description)?;
+        let (tenant_only, vendor) = (
+            quotas::tenant_only(body.throttled.as_ref()),
+            quotas::vendor(body.vendor),
+        );
+        if tenant_only.is_some() || vendor.is_some() {
+            self.require_format(QUOTA_OPTIONS).await?;
+        }
         let report = quotas::report(body.cost, body.throttled, app.replica.read(Pool::features));
         if !report.is_empty() {
             report.check().map_err(invalid)?;
@@ -164,8 +170,20 @@ impl Runner<'_> {
             description,
             from: None,
         };
-        let sender = app.reporter_attribute(principal, &report);
-        let command = command.with(report.into_attributes().into_iter().chain(sender).collect());
+        let sender = app.reporter_attribute(principal, &report).or_else(|| {
+            vendor
+                .as_ref()
+                .and_then(|_| app.sender_attribute(principal))
+        });
+        let command = command.with(
+            report
+                .into_attributes()
+                .into_iter()
+                .chain(sender)
+                .chain(tenant_only)
+                .chain(vendor)
+                .collect(),
+        );
         Ok(Step::Propose(command, Pending::End(job, Some(attempt))))
     }
 

@@ -30,7 +30,7 @@ pub(crate) fn cause(
 
 fn tenant_limit(pool: &Pool, name: &str, tenant: &str) -> Option<String> {
     let quota = pool.quota_of_pool(name)?;
-    let (quota, limit) = (&quota.name, quota.per_tenant.queue?);
+    let (quota, limit) = (&quota.name, pool.tenant_limits(quota, tenant).queue?);
     let usage = pool.quota_usage(quota, Some(tenant), pool.stamp().at)?;
     (usage.queued >= limit)
         .then(|| format!("tenant \"{tenant}\" is at per_tenant.queue {limit} of quota \"{quota}\""))

@@ -24,6 +24,7 @@ mod operation;
 mod override_warnings;
 pub(crate) mod ownership;
 pub(crate) mod pagination;
+pub(crate) mod plans;
 pub(crate) mod poll;
 pub(crate) mod pool_list;
 pub(crate) mod pools;

@@ -11,7 +11,7 @@ use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::{NAMED_QUOTAS, QUOTA_CONTROLS};
-use fermata_pool::named_quota::pool_of;
+use fermata_pool::named_quota::{self, pool_of};
 use http::{HeaderMap, StatusCode};
 
 use super::definitions::with_etag;
@@ -38,8 +38,16 @@ pub(crate) async fn put(
     Json(body): Json<Quota>,
 ) -> Result<Response, ApiError> {
     let expected = app.expected(Resource::Quota(&name), &headers, body.revision)?;
-    let quota = Box::new(named_quotas::stored(body, &name)?);
+    let quota = named_quotas::stored(body, &name)?;
     let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
+    let starts = Vec::from_iter(period_starts(&app, &quota));
+    let command = Command::put_quota(quota, expected.revision, calendars, starts);
+    app.edit(actor, deadline, expected, command).await?;
+    quota_response(&app, &Visibility::ALL, &name)
+}
+
+/// Tells `apply` when each current period began, since it knows no time zones (S129).
+pub(super) fn period_starts(app: &AppState, quota: &named_quota::Quota) -> Option<Attribute> {
     let now = app.replica.now();
     let starts = quota.periods().map_while(|period| {
         app.replica
@@ -47,16 +55,8 @@ pub(crate) async fn put(
             .into_iter()
             .rfind(|at| *at <= now)
     });
-    let starts = (app.replica.read(Pool::format) >= QUOTA_CONTROLS)
-        .then(|| Attribute::PeriodStarts(starts.collect()));
-    let command = Command::PutQuota {
-        calendars,
-        quota,
-        if_revision: expected.revision,
-    }
-    .with(Vec::from_iter(starts));
-    app.edit(actor, deadline, expected, command).await?;
-    quota_response(&app, &Visibility::ALL, &name)
+    (app.replica.read(Pool::format) >= QUOTA_CONTROLS)
+        .then(|| Attribute::PeriodStarts(starts.collect()))
 }
 
 pub(crate) async fn get(

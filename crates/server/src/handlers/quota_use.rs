@@ -399,11 +399,11 @@ impl AppState {
         let cause = self.replica.read(|pool| {
             let needs = pool.quota_use_rates(request, at);
             let overridden = || {
-                let sizes = rates::overridden(pool, &name, pool.override_of(&name)?);
-                Some(format!(
-                    "quota \"{}\" is overridden: {sizes}",
-                    request.quota
-                ))
+                pool.quota_lineage(&request.quota).find_map(|quota| {
+                    let id = pool_of(&quota.name);
+                    let sizes = rates::overridden(pool, &id, pool.override_of(&id)?);
+                    Some(format!("quota \"{}\" is overridden: {sizes}", quota.name))
+                })
             };
             rate_headers::blocking(
                 pool,

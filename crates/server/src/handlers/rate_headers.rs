@@ -14,7 +14,7 @@ use fermata_api::named_quotas::Period;
 use fermata_api::routes::encode;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::Style;
-use fermata_pool::named_quota::UNIT_DEFAULT;
+use fermata_pool::named_quota::{UNIT_DEFAULT, pool_of};
 use fermata_pool::query::{JobRate, JobView};
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::{Pool, quota};
@@ -111,6 +111,13 @@ pub(crate) fn blocking(
             format!("{name} is reserved for another job")
         })
     });
+    let slowed = rates.iter().find_map(|rate| {
+        let count = pool.vendor_limit(&rate.window, at)?.count;
+        Some(format!(
+            "{} follows its vendor, and spreads {count} evenly",
+            names::quota_rate(pool, &rate.window)?
+        ))
+    });
     let short = rates.into_iter().filter_map(|rate| {
         let cost = rate.cost;
         let period = rate
@@ -131,14 +138,15 @@ pub(crate) fn blocking(
     };
     let pool_backoff = || {
         backoff(pool_name?).or_else(|| {
-            backoff(&QuotaWindow::whole_tenant(
-                &pool.quota_of_pool(pool_name?)?.name,
-                tenant?,
-            ))
+            let mut lineage = pool.quota_lineage(&pool.quota_of_pool(pool_name?)?.name);
+            lineage.find_map(|quota| {
+                backoff(&pool_of(&quota.name))
+                    .or_else(|| backoff(&QuotaWindow::whole_tenant(&quota.name, tenant?)))
+            })
         })
     };
     let short = short.min_by_key(|(slack, _)| *slack).map(|(_, text)| text);
-    short.or_else(pool_backoff).or(reserved)
+    short.or_else(pool_backoff).or(reserved).or(slowed)
 }
 
 /// The cost and reserve by which a rate is compared. One without a unit compares by its units left.

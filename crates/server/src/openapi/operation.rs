@@ -163,6 +163,11 @@ impl Operation {
             if path.contains("{id}") {
                 parameters.push(path_parameter(&self.path_id));
             }
+            if path.ends_with("{tenant}") {
+                let mut tenant = path_parameter(&(self.path_id.0.clone(), json!("acme")));
+                tenant["name"] = json!("tenant");
+                parameters.push(tenant);
+            }
             let query = self.query.map(|query| query(schemas)).unwrap_or_default();
             let fields = query["properties"].as_object().into_iter().flatten();
             let fields = fields.filter(|(name, _)| method == "GET" || *name != "consistency");

@@ -9,7 +9,7 @@ use fermata_api::decode::{field_error, parse};
 use fermata_api::excerpt::excerpt;
 use fermata_api::headers;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_pool::id::check_backoff_scope;
+use fermata_pool::id::{check_backoff_scope, check_key};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Uri};
@@ -38,6 +38,9 @@ pub(crate) struct BackoffScope(pub(crate) Box<str>);
 /// The key of a bucket or the name of a quota in the path, percent-decoded and checked.
 pub(crate) struct Key(pub(crate) Box<str>);
 
+/// The tenant at the end of the path, percent-decoded and checked.
+pub(crate) struct Tenant(pub(crate) Box<str>);
+
 pub(crate) struct Query<T>(pub(crate) T);
 
 /// A required JSON body.
@@ -62,6 +65,17 @@ impl<S: Send + Sync> FromRequestParts<S> for BackoffScope {
         let segment = segment(parts)?;
         check_backoff_scope(&segment).map_err(from_api::invalid)?;
         Ok(Self(segment.into()))
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Tenant {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let tenant = decode_id(parts.uri.path().rsplit('/').next().unwrap_or_default())
+            .map_err(|problem| problem.with_field("tenant"))?;
+        check_key("tenant", &tenant).map_err(from_api::invalid)?;
+        Ok(Self(tenant.into()))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use fermata_api::flow::TenantsQuery;
 use fermata_api::named_quotas::{
-    Quota, QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery, TenantUsage,
+    PlanAssignment, Quota, QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery, TenantUsage,
 };
 use fermata_api::query::PageQuery;
 use fermata_api::quota_controls::{
@@ -11,10 +11,10 @@ use fermata_api::quota_controls::{
 };
 use fermata_api::quotas::BackoffView;
 use fermata_api::routes;
-use fermata_pool::format::{NAMED_QUOTAS, QUOTA_CONTROLS};
+use fermata_pool::format::{NAMED_QUOTAS, QUOTA_CONTROLS, QUOTA_OPTIONS};
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::{backoffs, named_quotas, quota_controls, quota_use};
+use crate::handlers::{backoffs, named_quotas, plans, quota_controls, quota_use};
 use crate::middleware::auth::policy::Access::{Admin, Submitter, Viewer};
 use crate::openapi::Operation;
 use crate::openapi::schemas::{inline, of, page};
@@ -84,6 +84,7 @@ pub(super) fn routes() -> Vec<Route> {
             ),
     ];
     routes.extend(controls());
+    routes.extend(assignments());
     routes
 }
 
@@ -140,6 +141,23 @@ fn controls() -> Vec<Route> {
                 named(it)
                     .optional_body(&[of::<QuotaResetRequest>], RESET)
                     .ok(&[of::<QuotaResetView>])
+            }),
+    ]
+}
+
+fn assignments() -> [Route; 2] {
+    [
+        put(routes::QUOTA_TENANT, Admin, plans::assign)
+            .needs_format(QUOTA_OPTIONS)
+            .describe("assign_plan", "Assign a tenant to a plan", |it| {
+                named(it)
+                    .body(&[of::<PlanAssignment>], r#"{"plan": "gold"}"#)
+                    .ok(&[of::<TenantUsage>])
+            }),
+        delete(routes::QUOTA_TENANT, Admin, plans::unassign)
+            .needs_format(QUOTA_OPTIONS)
+            .describe("unassign_plan", "End a tenant's assignment", |it| {
+                named(it).no_content()
             }),
     ]
 }

@@ -46,6 +46,8 @@ pub(crate) struct StreamQuery {
     result: Option<JobResult>,
     reason: Option<AbortReason>,
     retried: Option<bool>,
+    dismissed: Option<bool>,
+    error_group: Option<String>,
     since: Option<Timestamp>,
     until: Option<Timestamp>,
     before: Option<String>,
@@ -68,6 +70,7 @@ impl StreamQuery {
         let mut search = JobSearch::default();
         (search.pool, search.event) = (self.pool, self.event);
         (search.server, search.tenant) = (self.server, self.tenant);
+        (search.dismissed, search.error_group) = (self.dismissed, self.error_group);
         (search.state, search.retried) = (self.state, self.retried);
         (search.result, search.reason) = (self.result, self.reason);
         (search.since, search.until) = (self.since, self.until);

@@ -14,15 +14,17 @@ mod tenants;
 pub(crate) use completions::complete;
 pub(crate) use plan::{expected_quotas, is_metered};
 
-use crate::protocol::{Request, Response};
-use crate::users::User;
+use std::time::Duration;
+
 use fermata_pool::format::QUOTAS;
 use fermata_pool::named_quota::Quota;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+
+use crate::protocol::{Request, Response};
+use crate::users::User;
 
 /// Runs all clients of the workload. They share a host, because every host slows the simulation.
 pub(crate) async fn run(user: User, has_reruns: bool) -> turmoil::Result {
@@ -59,7 +61,7 @@ pub(crate) async fn run(user: User, has_reruns: bool) -> turmoil::Result {
 
 /// Stores a named quota, retrying until the outcome is known.
 async fn put(user: &User, quota: Quota) {
-    let request = Request::PutQuota(Box::new(quota));
+    let request = Request::PutQuota(Box::new(quota.clone()), quota.options);
     let mut response = Response::Unknown;
     while response == Response::Unknown {
         response = user.send(request.clone()).await;

@@ -29,6 +29,8 @@ pub struct Definition {
     pub per_tenant: Limits,
     /// The share of the shared limits that work of negative priority must leave.
     pub reserve_percent: u64,
+    /// The limits that replace `per_tenant` for the tenants that have a plan.
+    pub planned: BTreeMap<String, Limits>,
 }
 
 /// Concurrency and rate limits.
@@ -106,6 +108,7 @@ impl Definition {
             shared: Limits::default(),
             per_tenant: Limits::default(),
             reserve_percent: 0,
+            planned: BTreeMap::new(),
         }
     }
 }

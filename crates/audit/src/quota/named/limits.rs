@@ -40,7 +40,16 @@ fn excess_under(
     }
     let tenant = request.tenant.as_ref()?;
     earlier.retain(|(_, it)| it.tenant == request.tenant);
-    let what = excess(&definition.per_tenant, 0, &earlier, grant, request)?;
+    let what = excess(
+        definition
+            .planned
+            .get(tenant)
+            .unwrap_or(&definition.per_tenant),
+        0,
+        &earlier,
+        grant,
+        request,
+    )?;
     Some((
         Invariant::TenantLimit,
         format!("{what} for tenant {tenant}"),

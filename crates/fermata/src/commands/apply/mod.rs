@@ -1,5 +1,6 @@
 //! `fermata apply`: creates and updates quotas, events, categories and settings from files.
 
+mod parents;
 mod plan;
 mod stored;
 mod write;
@@ -11,6 +12,7 @@ use fermata_api::events::StartAction;
 use serde::Serialize;
 
 use self::plan::Change;
+
 pub(super) use self::plan::{Outcome, found};
 pub(super) use self::stored::warn_about;
 pub(super) use self::write::{WRITES_MAX, progress};

@@ -39,8 +39,16 @@ pub(super) async fn plan(
     format: Format,
 ) -> Result<Vec<Change>, CommandError> {
     reject_duplicates(&entries)?;
-    entries.sort_by_cached_key(|entry| stage(&entry.definition));
     let mut stored = Stored::read(client, &entries).await?;
+    for entry in &entries {
+        stored.parents.add(&entry.definition);
+    }
+    entries.sort_by_cached_key(|entry| {
+        (
+            stage(&entry.definition),
+            stored.parents.ancestors(&entry.definition).len(),
+        )
+    });
     stored.warn(&entries, format);
     let (mut categories, mut params_bytes_max) = (stored.categories, stored.params_bytes_max);
     let mut quotas = stored.quotas;
@@ -54,8 +62,9 @@ pub(super) async fn plan(
             Definition::Event(_) | Definition::Memory(_) | Definition::Retention(_) => {}
         }
         let old = stored.replaced.remove(&definition.name());
-        let change =
-            check_counts(&definition, state_format).and_then(|()| compare(old, definition));
+        let change = check_counts(&definition, state_format)
+            .and_then(|()| stored.parents.check(&definition, state_format))
+            .and_then(|()| compare(old, definition));
         let change = change.and_then(|change| match &change.new {
             Definition::Event(event) if change.outcome != Outcome::Unchanged => {
                 check_event(event, &categories, params_bytes_max, state_format)

@@ -6,6 +6,7 @@ use fermata_api::query::PageQuery;
 use fermata_api::settings::MemoryBudget;
 use fermata_client::{Client, ClientError};
 
+use super::parents::Parents;
 use crate::commands::export::{for_each_item, for_each_quota, retention};
 use crate::config::definitions::{Definition, Entry, Keys, Kind, Name};
 use crate::output::logging::warn;
@@ -20,6 +21,7 @@ pub(super) struct Stored {
     pub(super) quotas: BTreeSet<String>,
     pub(super) params_bytes_max: u64,
     keys: Keys,
+    pub(super) parents: Parents,
 }
 
 impl Stored {
@@ -32,6 +34,7 @@ impl Stored {
         };
         let mut add = |definition: Definition| {
             let name = definition.name();
+            stored.parents.add(&definition);
             stored.keys.add_stored(&definition, names.contains(&name));
             match name.kind {
                 Kind::Category => stored.categories.extend(name.id.clone()),

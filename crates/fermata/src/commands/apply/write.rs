@@ -30,6 +30,11 @@ pub(super) fn stage(definition: &Definition) -> (Kind, bool) {
     (definition.name().kind, is_workflow)
 }
 
+/// Such a quota waits for all earlier writes, which include its parents.
+fn has_parents(definition: &Definition) -> bool {
+    matches!(definition, Definition::Quota(quota) if !quota.parents.is_empty())
+}
+
 /// Calls `on_done` for each change that is stored, in order. After a failure it starts no more
 /// writes, but waits for those in flight, so that all of them are reported.
 pub(super) async fn write_all(
@@ -40,7 +45,9 @@ pub(super) async fn write_all(
 ) -> Result<(), CommandError> {
     let has_failed = &Cell::new(false);
     let (mut done, mut errors) = (0, Vec::new());
-    for group in changes.chunk_by(|one, two| stage(&one.new) == stage(&two.new)) {
+    for group in
+        changes.chunk_by(|one, two| stage(&one.new) == stage(&two.new) && !has_parents(&two.new))
+    {
         let mut writes = stream::iter(group)
             .take_while(|_| ready(!has_failed.get()))
             .map(|change| async move {

@@ -170,10 +170,7 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
             if !ahead.is_empty() {
                 details.push_str(&format!("; behind {}", ahead.join(", ")));
             }
-            (
-                gate.name.clone().unwrap_or_else(|| format!("rate {id}")),
-                details,
-            )
+            (format!("rate {id}"), details)
         }
         GateDetail::Server { weight, servers } => {
             let rooms: Vec<_> = servers.iter().map(room).collect();
@@ -189,7 +186,7 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
         _ => ("unknown".to_owned(), String::new()),
     };
     [
-        cell(name),
+        cell(gate.name.clone().unwrap_or(name)),
         gate_status(gate),
         maybe(gate.opens_at),
         cell(details),

@@ -1,5 +1,7 @@
 //! `fermata quota`: manages named quotas, and takes from them (S78-S86).
 
+mod assign;
+mod changes;
 pub(super) mod overrides;
 pub(super) mod reset;
 mod set;
@@ -36,7 +38,7 @@ pub(crate) struct QuotaArgs {
 #[derive(Debug, Subcommand)]
 enum QuotaAction {
     /// Create a quota, or change the given limits of an existing one
-    Set(set::SetArgs),
+    Set(Box<set::SetArgs>),
     /// List quotas with their usage
     List(ListArgs),
     /// Show a quota and its usage by rate and tenant; --limit and --after page the tenants
@@ -48,6 +50,8 @@ enum QuotaAction {
         #[command(flatten)]
         tenants: ListArgs,
     },
+    /// Give tenants a plan, or take it away
+    Assign(assign::AssignArgs),
     /// Discard what a quota's rates have counted, keeping days, weeks and months unless named
     Reset(reset::ResetArgs),
     /// Delete quotas that no event or unfinished job uses
@@ -80,6 +84,7 @@ pub(crate) fn run(args: &QuotaArgs, printer: Printer) -> Result<(), CommandError
                 })
                 .await
             }
+            QuotaAction::Assign(args) => assign::run(&client, args, printer).await,
             QuotaAction::Reset(args) => reset::run(&client, args, printer).await,
             QuotaAction::Take(args) => take::take(&client, args, printer).await,
             QuotaAction::Charge(args) => take::charge(&client, args, printer).await,

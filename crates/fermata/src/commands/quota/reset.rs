@@ -97,7 +97,7 @@ pub(crate) fn all_usage(quota: &Quota) -> String {
         .iter()
         .zip(usage)
         .map(|(rate, usage)| amount(rate, Some(usage.used)));
-    let of_tenants = quota.per_tenant.iter().flat_map(|limits| &limits.rates);
+    let of_tenants = quota.tenant_rates();
     let amounts = Vec::from_iter(shared.chain(of_tenants.map(|rate| amount(rate, None))));
     if amounts.is_empty() {
         "nothing".to_owned()

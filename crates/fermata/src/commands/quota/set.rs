@@ -2,14 +2,15 @@
 
 use fermata_api::bounds::{AMOUNT_MAX, RESERVE_PERCENT_MAX};
 use fermata_api::limits::Style;
-use fermata_api::named_quotas::{Quota, QuotaRate};
+use fermata_api::named_quotas::{PLAN_WEIGHT_MAX, Quota, QuotaRate};
 use fermata_api::problem::ErrorCode;
 use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
+use super::changes::{changes, find};
 use super::warnings;
 use crate::commands::apply::{Outcome, found};
-use crate::config::arguments::{key, number};
+use crate::config::arguments::{id, key, number};
 use crate::config::quota_rate::{
     format_rate, format_rate_name, is_same_rate, quota_rate, rate_name,
 };
@@ -25,7 +26,7 @@ const ATTEMPTS_MAX: u32 = 5;
 #[command(after_help = "\
 RATE is [UNIT=]COUNT/LENGTH[,OPTION=VALUE]... The unit is `requests` by default. The length is one of:
   a duration such as 1m   options: style=sliding (default), fixed or token_bucket; burst=N
-  day, week or month      option: time_zone=NAME (default: UTC)
+  day, week or month      options: time_zone=NAME (default: UTC); starts_on=DAY for a month
 A count may be written as 90000, 90,000, 90k or 1.5M, and a rate as '100 per minute'.
 
 An existing quota keeps whatever the flags do not mention. A rate updates the one with the same unit
@@ -35,6 +36,8 @@ Examples:
   fermata quota set crm --max 5 --tenant-max 2 --rate 100/1m
   fermata quota set openai --rate tokens=90k/1m,burst=20k
   fermata quota set openai --rate tokens=50M/month,time_zone=America/Los_Angeles
+  fermata quota set openai-big --parent openai --rate tokens=90k/1m --follow-vendor
+  fermata quota set openai --plan gold --tenant-max 10 --tenant-rate 600/1m --weight 3
   fermata quota set openai --max none --remove-rate tokens/month")]
 pub(super) struct SetArgs {
     /// Quota name
@@ -67,6 +70,24 @@ pub(super) struct SetArgs {
     /// Like --remove-rate, for each tenant
     #[arg(long, value_name = "[UNIT/]LENGTH", value_parser = rate_name)]
     remove_tenant_rate: Vec<QuotaRate>,
+    /// Make the tenant flags define this plan, which replaces all per-tenant limits; see `quota assign`
+    #[arg(long, value_name = "NAME", value_parser = id, conflicts_with_all = ["max", "queue", "rate", "remove_rate", "replace"])]
+    plan: Option<String>,
+    /// The plan's share of a contended quota, relative to a tenant without a plan
+    #[arg(long, value_name = "NUMBER", requires = "plan", value_parser = number(1..=PLAN_WEIGHT_MAX))]
+    weight: Option<u64>,
+    /// Remove a plan that no tenant has; may be repeated
+    #[arg(long, value_name = "NAME", value_parser = id)]
+    remove_plan: Vec<String>,
+    /// Add a quota that all work of this one must also pass; may be repeated
+    #[arg(long, value_name = "NAME", value_parser = key)]
+    parent: Vec<String>,
+    /// Remove a parent; may be repeated
+    #[arg(long, value_name = "NAME", value_parser = key)]
+    remove_parent: Vec<String>,
+    /// Slow down while the vendor reports a lower limit or keeps refusing calls
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "true|false")]
+    follow_vendor: Option<bool>,
     /// Reset whatever the flags do not mention to its default
     #[arg(long, conflicts_with_all = ["remove_rate", "remove_tenant_rate"])]
     replace: bool,
@@ -112,7 +133,7 @@ pub(super) async fn run(
         }
     };
     let (name, before) = (&args.name, old.clone().unwrap_or_default());
-    let of_tenants = before.per_tenant.unwrap_or_default().rates;
+    let of_tenants = before.limits_of(args.plan.as_deref()).rates;
     for (what, rates, removed) in [
         ("rate", &before.rates, &args.remove_rate),
         ("tenant rate", &of_tenants, &args.remove_tenant_rate),
@@ -178,10 +199,28 @@ fn merge(mut quota: Quota, args: &SetArgs) -> Quota {
     quota.queue = args.queue.unwrap_or(quota.queue);
     quota.reserve_percent = args.reserve_percent.unwrap_or(quota.reserve_percent);
     merge_rates(&mut quota.rates, &args.rate, &args.remove_rate);
-    let each = quota.per_tenant.get_or_insert_default();
-    each.max = or(args.tenant_max, each.max);
-    each.queue = or(args.tenant_queue, each.queue);
-    merge_rates(&mut each.rates, &args.tenant_rate, &args.remove_tenant_rate);
+    quota.follow_vendor = args.follow_vendor.unwrap_or(quota.follow_vendor);
+    quota
+        .parents
+        .retain(|parent| !args.remove_parent.contains(parent));
+    for parent in &args.parent {
+        if !quota.parents.contains(parent) {
+            quota.parents.push(parent.clone());
+        }
+    }
+    quota
+        .plans
+        .retain(|plan, _| !args.remove_plan.contains(plan));
+    let (max, queue, rates) = if let Some(name) = &args.plan {
+        let plan = quota.plans.entry(name.clone()).or_default();
+        plan.weight = args.weight.unwrap_or(plan.weight);
+        (&mut plan.max, &mut plan.queue, &mut plan.rates)
+    } else {
+        let each = quota.per_tenant.get_or_insert_default();
+        (&mut each.max, &mut each.queue, &mut each.rates)
+    };
+    (*max, *queue) = (or(args.tenant_max, *max), or(args.tenant_queue, *queue));
+    merge_rates(rates, &args.tenant_rate, &args.remove_tenant_rate);
     quota.normalized()
 }
 
@@ -193,70 +232,10 @@ fn merge_rates(rates: &mut Vec<QuotaRate>, given: &[QuotaRate], removed: &[Quota
             continue;
         };
         rate.count = new.count;
+        rate.starts_on = new.starts_on.or(rate.starts_on);
         rate.style = new.style.or(rate.style);
         let has_burst = rate.style == Some(Style::TokenBucket);
         rate.burst = new.burst.or(rate.burst).filter(|_| has_burst);
         rate.time_zone = new.time_zone.clone().or(rate.time_zone.take());
     }
-}
-
-fn find<'a>(
-    rates: impl IntoIterator<Item = &'a QuotaRate>,
-    like: &QuotaRate,
-) -> Option<&'a QuotaRate> {
-    rates.into_iter().find(|rate| is_same_rate(rate, like))
-}
-
-/// One line for each difference, or for each limit of a new quota.
-fn changes(old: Option<&Quota>, new: &Quota) -> Vec<String> {
-    let text = |number: Option<u64>| number.map_or_else(|| "none".to_owned(), |it| it.to_string());
-    let mut lines = Vec::new();
-    for (position, (name, after)) in numbers(new).into_iter().enumerate() {
-        match old.map(|old| numbers(old)[position].1) {
-            None => lines.extend(after.map(|after| format!("{name}: {after}"))),
-            Some(before) if before == after => {}
-            Some(before) => lines.push(format!("{name}: {} -> {}", text(before), text(after))),
-        }
-    }
-    for (position, (name, after)) in rate_lists(new).into_iter().enumerate() {
-        let changed = match old.map(|old| rate_lists(old)[position].1) {
-            None => after.iter().map(format_rate).collect(),
-            Some(before) if before == after => Vec::new(),
-            Some(before) => rate_changes(before, after),
-        };
-        lines.extend(changed.iter().map(|line| format!("{name}: {line}")));
-    }
-    lines
-}
-
-/// Lists the kept rates too, for a user who expected a new rate to replace them.
-fn rate_changes(before: &[QuotaRate], after: &[QuotaRate]) -> Vec<String> {
-    let present = after.iter().map(|rate| match find(before, rate) {
-        None => format!("{} (added)", format_rate(rate)),
-        Some(old) if old == rate => format!("{} (kept)", format_rate(rate)),
-        Some(old) => format!("{} -> {}", format_rate(old), format_rate(rate)),
-    });
-    let removed = before.iter().filter(|rate| find(after, rate).is_none());
-    let removed = removed.map(|rate| format!("{} (removed)", format_rate(rate)));
-    present.chain(removed).collect()
-}
-
-fn numbers(quota: &Quota) -> [(&'static str, Option<u64>); 5] {
-    let each = quota.per_tenant.as_ref();
-    let reserve = Some(quota.reserve_percent).filter(|percent| *percent > 0);
-    [
-        ("max", quota.max),
-        ("queue", Some(quota.queue)),
-        ("reserve percent", reserve),
-        ("tenant max", each.and_then(|it| it.max)),
-        ("tenant queue", each.and_then(|it| it.queue)),
-    ]
-}
-
-fn rate_lists(quota: &Quota) -> [(&'static str, &[QuotaRate]); 2] {
-    let of_tenants = quota.per_tenant.as_ref().map(|it| it.rates.as_slice());
-    [
-        ("rate", &quota.rates),
-        ("tenant rate", of_tenants.unwrap_or_default()),
-    ]
 }

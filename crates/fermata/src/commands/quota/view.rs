@@ -2,12 +2,15 @@
 
 use std::cmp::Reverse;
 
-use fermata_api::named_quotas::{Quota, QuotaRate, RateUsage, TenantLimits, TenantUsage};
+use fermata_api::named_quotas::{
+    Quota, QuotaRate, QuotaUsage, RateUsage, TenantLimits, TenantUsage,
+};
 use fermata_api::pools::OverrideView;
 use fermata_api::query::Page;
 use fermata_client::Client;
 use serde::Serialize;
 
+use super::changes::options;
 use super::overrides::Overrides;
 use crate::commands::pagination::{ListArgs, show_next_cursor, show_page};
 use crate::config::quota_rate::format_rate;
@@ -188,7 +191,11 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
     let of_tenants = each.rates.iter();
     let of_tenants = of_tenants.map(|rate| ("tenant rate", Some(cell(format_rate(rate)))));
     let overrides = described.iter().map(|line| ("override", Some(cell(line))));
-    let lines = one.into_iter().chain(of_tenants).chain(overrides);
+    let lines = one
+        .into_iter()
+        .chain(of_tenants)
+        .chain(further_lines(quota, &usage))
+        .chain(overrides);
     let mut parts = vec![fields(printer, lines)];
     if !quota.rates.is_empty() {
         let rows: Vec<_> = quota.rates.iter().zip(&usage.rates).map(rate_row).collect();
@@ -203,11 +210,56 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
         parts.push(table(printer, heading, &rows));
     }
     if !tenants.items.is_empty() {
-        let rows = Vec::from_iter(tenants.items.iter().map(|it| tenant_row(it, &each)));
-        let heading = ["TENANT", "RUNNING", "WAITING", "RATES", "BACKOFF UNTIL"];
+        let rows = Vec::from_iter(
+            tenants
+                .items
+                .iter()
+                .map(|it| tenant_row(it, &quota.limits_of(it.plan.as_deref()))),
+        );
+        let heading = [
+            "TENANT",
+            "RUNNING",
+            "WAITING",
+            "RATES",
+            "PLAN",
+            "BACKOFF UNTIL",
+        ];
         parts.push(table(printer, heading, &rows));
     }
     parts.join("\n")
+}
+
+fn further_lines(
+    quota: &Quota,
+    usage: &QuotaUsage,
+) -> impl Iterator<Item = (&'static str, Option<Cell>)> {
+    let mut lines = options(quota);
+    lines.extend(usage.children.iter().map(|name| ("child", name.clone())));
+    lines.extend(usage.oversized_job.clone().map(|id| ("oversized job", id)));
+    lines.extend(
+        quota
+            .rates
+            .iter()
+            .zip(&usage.rates)
+            .filter_map(|(rate, usage)| {
+                let vendor = usage.vendor.as_ref()?;
+                let says = vendor.limit.map_or("refuses calls".to_owned(), |limit| {
+                    format!("allows {limit}")
+                });
+                Some((
+                    "vendor",
+                    format!(
+                        "{says}; you set {}; paced at {} until {}",
+                        format_rate(rate),
+                        vendor.count,
+                        vendor.until
+                    ),
+                ))
+            }),
+    );
+    lines
+        .into_iter()
+        .map(|(label, text)| (label, Some(cell(text))))
 }
 
 fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 6] {
@@ -221,12 +273,13 @@ fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 6] {
     ]
 }
 
-fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 5] {
+fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 6] {
     [
         cell(&usage.tenant),
         of(usage.running, limits.max),
         of(usage.queued, limits.queue),
         rates_in_use(&limits.rates, &usage.rates),
+        maybe(usage.plan.as_ref()),
         maybe(usage.backoff_until),
     ]
 }

@@ -17,10 +17,18 @@ impl Zones {
             return Ok(());
         };
         let of_tenants = quota.per_tenant.as_ref().map(|it| it.rates.as_slice());
-        for (list, rates) in [
-            ("rates", quota.rates.as_slice()),
-            ("per_tenant.rates", of_tenants.unwrap_or_default()),
-        ] {
+        let of_plans = quota
+            .plans
+            .iter()
+            .map(|(name, plan)| (format!("plans.{name}.rates"), plan.rates.as_slice()));
+        let own = [
+            ("rates".to_owned(), quota.rates.as_slice()),
+            (
+                "per_tenant.rates".to_owned(),
+                of_tenants.unwrap_or_default(),
+            ),
+        ];
+        for (list, rates) in own.into_iter().chain(of_plans) {
             for (position, rate) in rates.iter().enumerate() {
                 let Some(name) = rate.time_zone.as_ref().filter(|it| !self.0.contains(*it)) else {
                     continue;

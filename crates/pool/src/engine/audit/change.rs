@@ -1,5 +1,6 @@
 //! What an administrative command is about to change.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 use crate::engine::audit::discards::Discards;
@@ -23,7 +24,8 @@ pub(super) type EventVersion<'a> = (&'a Event, &'a [Attribute]);
 pub(super) enum Change<'a> {
     Event(Option<EventVersion<'a>>, Option<EventVersion<'a>>),
     Category(Option<&'a Category>, Option<&'a Category>),
-    Quota(Option<&'a Quota>, Option<&'a Quota>),
+    Quota(Option<&'a Quota>, Option<Box<Quota>>),
+    Plan(&'a str, &'a str),
     Server(Option<&'a ServerDefinition>, Option<&'a ServerDefinition>),
     Settings(&'a Settings, &'a Settings),
     Setting(Field, u64, u64),

@@ -11,7 +11,7 @@ use crate::model::audit::{AuditValues, Field, FieldChange, VALUES_BYTES_MAX, Val
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Node, ServerDefinition, Settings};
 use crate::model::limits::{Limit, LimitKind};
-use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::named_quota::{Quota, QuotaOptions, QuotaRate};
 
 /// Nominal size of a limit or workflow node without its strings. `size_of` would differ between
 /// platforms, and replicas must omit the same fields.
@@ -64,7 +64,8 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
     match *change {
         Change::Event(old, new) => (old.map(event), new.map(event)),
         Change::Category(old, new) => (old.map(category), new.map(category)),
-        Change::Quota(old, new) => (old.map(quota), new.map(quota)),
+        Change::Quota(old, ref new) => (old.map(quota), new.as_deref().map(quota)),
+        Change::Plan(old, new) => (one(Field::Plan, text(old)), one(Field::Plan, text(new))),
         Change::Server(old, new) => (old.map(server), new.map(server)),
         Change::Settings(old, new) => (Some(settings(old)), Some(settings(new))),
         Change::Override(old, new, defined) => [old, new]
@@ -131,6 +132,11 @@ fn quota(quota: &Quota) -> Fields {
         [] => Value::Unset,
         rates => Value::Rates(rates.into()),
     };
+    let QuotaOptions {
+        parents,
+        plans,
+        follow_vendor,
+    } = quota.options.clone();
     let reserve_percent = Some(quota.reserve_percent).filter(|it| *it > 0);
     vec![
         (Field::Max, optional(quota.max, number)),
@@ -140,6 +146,18 @@ fn quota(quota: &Quota) -> Fields {
         (Field::TenantQueue, optional(quota.per_tenant.queue, number)),
         (Field::TenantRates, rates(&quota.per_tenant.rates)),
         (Field::ReservePercent, optional(reserve_percent, number)),
+        (
+            Field::Parents,
+            optional((!parents.is_empty()).then_some(parents), Value::Texts),
+        ),
+        (
+            Field::Plans,
+            optional((!plans.is_empty()).then_some(plans), Value::Plans),
+        ),
+        (
+            Field::FollowVendor,
+            optional(follow_vendor.then_some(true), Value::Bool),
+        ),
     ]
 }
 
@@ -256,6 +274,10 @@ fn size(value: &Value) -> usize {
         Value::Limits(limits) => limits.iter().map(limit_size).sum(),
         Value::Amounts(amounts) => amounts.len() * ITEM_BYTES,
         Value::Rates(rates) => rates.len() * ITEM_BYTES,
+        Value::Plans(plans) => plans
+            .iter()
+            .map(|plan| (1 + plan.limits.rates.len()) * ITEM_BYTES)
+            .sum(),
         Value::Nodes(nodes) => nodes.iter().map(node_size).sum(),
         Value::StartAction(action) => {
             let names = action.headers.iter().map(|header| header.name.len());

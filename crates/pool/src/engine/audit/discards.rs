@@ -1,12 +1,13 @@
 //! What a reset is about to discard (S126).
 
+use alloc::boxed::Box;
+use alloc::vec;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::audit::{Field, Value};
 use crate::model::named_quota::QuotaRate;
 use crate::model::quota_controls::QuotaReset;
-use alloc::boxed::Box;
-use alloc::vec;
-use alloc::vec::Vec;
 
 /// How many windows the record of a cluster-wide reset lists, from the largest down.
 const LISTED_MAX: usize = 64;
@@ -39,8 +40,9 @@ impl Pool {
     pub(super) fn discards_of_quota(&self, request: &QuotaReset) -> Option<Discards> {
         let quota = &self.definitions.quota_named(&request.quota).ok()?.1.quota;
         let tenant = request.tenant.as_deref();
-        let rates = quota
-            .rates_of(tenant)
+        let rates = self
+            .definitions
+            .rates_of(quota, tenant)
             .iter()
             .filter(|rate| request.covers(rate));
         let amounts = rates.map(|rate| {

@@ -18,8 +18,9 @@ use crate::engine::audit::change::{Change, CountedOverride, EventVersion};
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::audit::{Action, Field};
 use crate::model::command::{Command, MemberChange};
+use crate::model::id::QuotaWindow;
 use crate::model::legacy::commands::legacy_command;
-use crate::model::named_quota::{Quota, pool_of};
+use crate::model::named_quota::{Assignment, Quota, pool_of};
 use crate::parts::access::AuditDraft;
 
 /// The action, target and change of an audited command.
@@ -72,14 +73,35 @@ impl Pool {
         )
     }
 
-    fn quota_change<'a>(&'a self, name: &str, new: Option<&'a Quota>) -> Audited<'a> {
+    fn quota_change(&self, name: &str, new: Option<Quota>) -> Audited<'_> {
         let old = self
             .definitions
             .quota_named(name)
             .ok()
             .map(|(_, stored)| &stored.quota);
-        let action = new.map_or(Action::DeleteQuota, |_| Action::PutQuota);
-        (action, name.into(), Change::Quota(old, new))
+        let action = new
+            .as_ref()
+            .map_or(Action::DeleteQuota, |_| Action::PutQuota);
+        (action, name.into(), Change::Quota(old, new.map(Box::new)))
+    }
+
+    fn plan_change<'a>(
+        &'a self,
+        Assignment {
+            quota,
+            tenant,
+            plan,
+        }: &'a Assignment,
+    ) -> Audited<'a> {
+        let change = Change::Plan(
+            self.definitions.plan_of(quota, tenant),
+            plan.as_deref().unwrap_or_default(),
+        );
+        (
+            Action::AssignPlan,
+            QuotaWindow::whole_tenant(quota, tenant).into(),
+            change,
+        )
     }
 
     fn reset_change(&self, command: &Command) -> Option<Audited<'_>> {
@@ -127,7 +149,10 @@ impl Pool {
                 let change = Change::Category(category_of(category), None);
                 (Action::DeleteCategory, category.clone(), change)
             }
-            Command::PutQuota { quota, .. } => self.quota_change(&quota.name, Some(quota)),
+            Command::PutQuota { quota, .. } => {
+                self.quota_change(&quota.name, Some(quota.with_options_of(attributes)))
+            }
+            Command::AssignPlan(assignment) => self.plan_change(assignment),
             Command::DeleteQuota { quota, .. } => self.quota_change(quota, None),
             Command::PutSettings { settings, .. } => {
                 let change = Change::Settings(&self.header.settings, settings);

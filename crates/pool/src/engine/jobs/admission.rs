@@ -55,7 +55,7 @@ impl Pool {
 
     /// Records the rate that aborted a job: its own, or else the one blocking the head (S16).
     fn record_skipped(&self, applicant: &Applicant, context: &mut ApplyContext) {
-        let head = self.waiters.first_ahead(applicant);
+        let head = self.waiters_view().first_ahead(applicant);
         let head = head.and_then(|head| self.gates().applicant(job_of(head)));
         for job in core::iter::once(applicant).chain(&head) {
             if let Err(blocked) = self

@@ -192,11 +192,10 @@ impl Pool {
     ) -> Result<PendingOutcome, Refusal> {
         let report = Report::from_attributes(attributes);
         let is_interrupted = attributes.contains(&Attribute::Interrupted);
-        if !report.is_empty() || is_interrupted {
+        if !report.is_empty() || is_interrupted || find_attribute!(attributes, Vendor).is_some() {
             report.check().map_err(Refusal::Invalid)?;
             let number = self.attempt_of(job, attempt, from)?;
-            let key = find_attribute!(attributes, Key);
-            if self.apply_report(number, &report, key, &mut code, context)
+            if self.apply_report(number, &report, attributes, &mut code, context)
                 || (is_interrupted && self.requeue_interrupted(number, context))
             {
                 return Ok(PendingOutcome::first(number));

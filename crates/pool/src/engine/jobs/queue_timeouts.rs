@@ -1,5 +1,7 @@
 //! Aborts jobs that have waited too long (S88).
 
+use alloc::vec::Vec;
+
 use crate::collections::violations::Required;
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
@@ -8,7 +10,6 @@ use crate::model::job::Note;
 use crate::model::outcome::Reason;
 use crate::model::queue_order::job_of;
 use crate::parts::gates::Applicant;
-use alloc::vec::Vec;
 
 impl Pool {
     /// The attributes of a job with this queue timeout that is due after `delay_s`.
@@ -41,7 +42,7 @@ impl Pool {
                 blocker(
                     &self
                         .gates()
-                        .applicant(job_of(self.waiters.first_ahead(&job)?))?,
+                        .applicant(job_of(self.waiters_view().first_ahead(&job)?))?,
                 )
             };
             let reason = blocker(&job).or_else(head).map(|blocked| blocked.reason());

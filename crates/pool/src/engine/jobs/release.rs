@@ -24,7 +24,7 @@ impl Pool {
             self.windows.count_running(pool, -1);
         }
         let tenant = self.jobs.slot_tenant(number);
-        self.scheduler().offer_slot(pool, tenant);
+        self.scheduler().offer_slot(pool, tenant.as_ref());
         if let Some(server) = attempt.server {
             let weight = attempt.weight;
             self.change_server(server, ServerChange::AttemptEnded { weight });

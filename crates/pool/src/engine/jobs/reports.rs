@@ -1,17 +1,18 @@
 //! Applies what a completion reports: actual costs, and a *throttle* by the vendor (S65, S67).
 
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
-use crate::model::attribute::find_attribute;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::id::QuotaWindow;
 use crate::model::interned_spec::pool_name_of;
 use crate::model::job::{JobNumber, Note, RequeueCause, State};
 use crate::model::limits::InvalidField;
 use crate::model::quota::{CODE_THROTTLED, Cost, Report, Settlement, Throttle};
 use crate::model::window::meter::Charge;
 use crate::parts::gates::{Applicant, JobWindow, check_names, unknown_window};
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// The pool and windows of a job.
 struct JobWindows {
@@ -23,7 +24,10 @@ struct JobWindows {
 impl JobWindows {
     /// A pool can back off without having a rate (S66).
     fn can_back_off(&self, window: &str) -> bool {
-        *self.pool == *window || self.rates.iter().any(|it| it.name == window)
+        // A key for one child must not be able to stop its siblings.
+        let mut needs = self.job.tenant_costs().chain(self.job.quota_needs());
+        let is_ancestors = needs.any(|need| need.pool != self.job.pool && need.window() == window);
+        *self.pool == *window || (!is_ancestors && self.rates.iter().any(|it| it.name == window))
     }
 }
 
@@ -58,7 +62,8 @@ impl Pool {
         check_names(&windows.job, (&windows.pool, &windows.rates), costs)?;
         match report.throttle.as_ref().and_then(|it| it.window.as_deref()) {
             Some(window) if !windows.can_back_off(window) => {
-                let buckets = names().filter(|name| **name != *windows.pool);
+                let buckets =
+                    names().filter(|name| **name != *windows.pool && windows.can_back_off(name));
                 let allowed = core::iter::once(&*windows.pool).chain(buckets);
                 Err(unknown_window("throttled.window", window, allowed))
             }
@@ -71,7 +76,7 @@ impl Pool {
         &mut self,
         number: JobNumber,
         report: &Report,
-        key: Option<&Arc<str>>,
+        attributes: &[Attribute],
         code: &mut i32,
         context: &mut ApplyContext,
     ) -> bool {
@@ -79,6 +84,7 @@ impl Pool {
             && let Some(windows) = self.reportable_windows(number)
         {
             let is_stopping = active.stop.is_some();
+            let key = find_attribute!(attributes, Key);
             let costs = &*self.confine_report(&windows.job, &report.costs, key);
             for cost in costs {
                 self.settle(number, &windows, cost, costs);
@@ -86,8 +92,9 @@ impl Pool {
             self.waiters
                 .account_for_settlement(&windows.job, &report.costs);
             self.record_report(&windows.job, report);
+            self.follow_vendor(&windows.job, attributes);
             if let Some(throttle) = &report.throttle {
-                let backs_off = self.back_off_throttled(number, &windows, throttle, key);
+                let backs_off = self.back_off_throttled(number, &windows, throttle, attributes);
                 if backs_off && !is_stopping && self.jobs.count_throttle(number) {
                     self.requeue(number, RequeueCause::Throttled, context);
                     return true;
@@ -134,9 +141,11 @@ impl Pool {
     fn charge_overrun(&mut self, job: &Applicant, window: &JobWindow, cost: u64) {
         self.claim_take_windows(job);
         let of_tenant = job.tenant_costs().find(|need| need.window() == window.name);
-        if let Some((need, tenant)) = of_tenant.zip(job.queue.tenant.as_ref()) {
-            self.charge_tenant(job, core::iter::once((need.rate, cost)));
-            return self.waiters.recheck_tenant(job.pool, tenant);
+        if let Some((need, tenant)) = of_tenant.zip(job.queue.tenant.as_ref())
+            && let Some(level) = job.level(need.pool)
+        {
+            self.charge_tenant(job, level, core::iter::once((need.rate, cost)));
+            return self.scheduler().recheck_tenant(need.pool, tenant);
         }
         let scope = self.windows.ensure_scope(&window.name, &mut self.header);
         self.charge(
@@ -156,9 +165,21 @@ impl Pool {
         number: JobNumber,
         windows: &JobWindows,
         throttle: &Throttle,
-        key: Option<&Arc<str>>,
+        attributes: &[Attribute],
     ) -> bool {
+        let (key, job) = (find_attribute!(attributes, Key), &windows.job);
+        let tenant = job
+            .queue
+            .tenant
+            .as_ref()
+            .filter(|_| attributes.contains(&Attribute::TenantOnly));
+        let tenant = job
+            .quota
+            .as_ref()
+            .zip(tenant)
+            .map(|(stored, tenant)| QuotaWindow::whole_tenant(&stored.quota.name, tenant));
         let names: Vec<&str> = match throttle.window.as_deref() {
+            _ if tenant.is_some() => Vec::from_iter(tenant.as_deref()),
             Some(named) if windows.can_back_off(named) => Vec::from([named]),
             unknown => {
                 if let Some(unknown) = unknown {

@@ -1,5 +1,7 @@
 //! Starts a job by acquiring its slot, rates and server atomically (S12, S13).
 
+use alloc::sync::Arc;
+
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
@@ -8,7 +10,6 @@ use crate::model::outcome::RateOutcome;
 use crate::model::window::meter::Charge;
 use crate::parts::fleet::ServerChange;
 use crate::parts::gates::Applicant;
-use alloc::sync::Arc;
 
 impl Pool {
     /// Charges the job's costs to its quota's rates or its pool's window, and then its buckets.
@@ -20,15 +21,32 @@ impl Pool {
         };
         let mut taken = Tickets::default();
         if job.quota.is_some() {
-            taken = self.charge_tenant(job, job.tenant_costs().map(|need| (need.rate, need.cost)));
+            for level in job.levels() {
+                let tickets = self.charge_tenant(
+                    job,
+                    level,
+                    job.tenant_costs_in(level)
+                        .map(|need| (need.rate, need.cost)),
+                );
+                if level.pool == job.pool {
+                    taken = tickets;
+                } else {
+                    tickets
+                        .as_slice()
+                        .iter()
+                        .for_each(|ticket| taken.push(*ticket));
+                }
+            }
             for need in job.quota_needs().filter(|need| need.cost > 0) {
                 if let Some(scope) = need.scope {
                     taken.push(self.charge(scope, &charge(need.rate.settings(), need.cost)));
                 }
             }
             if let Some(tenant) = &job.queue.tenant {
-                self.waiters.recheck_tenant(job.pool, tenant);
+                job.pools()
+                    .for_each(|pool| self.scheduler().recheck_tenant(pool, tenant));
             }
+            self.scheduler().pace_backlogs(job);
         } else if let Some((rate, cost)) = job
             .interned
             .pool_rate

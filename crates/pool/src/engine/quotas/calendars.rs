@@ -9,7 +9,7 @@ use crate::engine::Pool;
 use crate::model::calendar::{Period, ZoneCalendar};
 use crate::model::job::ScopeNumber;
 use crate::model::limits::InvalidField;
-use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
 use crate::model::outcome::{Outcome, Refusal};
 
 impl Pool {
@@ -67,26 +67,30 @@ impl Pool {
         let has_period = |rate: &QuotaRate| rate.period() == Some(period);
         let mut scopes: Vec<ScopeNumber> = Vec::new();
         for (_, stored) in self.definitions.quotas_by_pool() {
-            let of_tenants = &stored.quota.per_tenant.rates;
-            if of_tenants.iter().any(has_period) {
-                self.windows.edit_tenants(
-                    &stored.quota.name,
-                    (of_tenants, of_tenants),
-                    &mut self.header,
-                    &self.definitions,
-                );
-            }
+            let name = &*stored.quota.name;
             let rates = stored.quota.rates.iter().zip(&stored.windows);
             scopes.extend(
                 rates
                     .filter(|(rate, _)| has_period(rate))
                     .map(|(_, it)| it.0),
             );
-            for rate in of_tenants.iter().filter(|rate| has_period(rate)) {
-                let tenants = self
-                    .windows
-                    .tenants_with_window(&stored.quota.name, rate, "");
-                scopes.extend(tenants.map(|(_, scope)| scope));
+            for (plan, TenantLimits { rates, .. }) in stored.quota.tenant_limits() {
+                if rates.iter().any(has_period) {
+                    self.windows.edit_tenants(
+                        (name, plan),
+                        (rates, rates),
+                        &mut self.header,
+                        &self.definitions,
+                    );
+                }
+                for rate in rates.iter().filter(|rate| has_period(rate)) {
+                    let tenants = self.windows.tenants_with_window(name, rate, "");
+                    scopes.extend(
+                        tenants
+                            .filter(|(tenant, _)| self.definitions.plan_of(name, tenant) == plan)
+                            .map(|(_, scope)| scope),
+                    );
+                }
             }
         }
         for number in scopes {

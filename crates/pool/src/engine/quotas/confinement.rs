@@ -4,16 +4,17 @@
 //! Takes and permits wait for the tenant's rates. Charges and overruns wait for nothing, so they
 //! count in full against the tenant, and against the shared rates only as far as the tenant has room.
 
+use alloc::borrow::Cow;
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::access::ApiKey;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::quota::{Cost, LaunchOptions};
 use crate::parts::gates::{Applicant, Need};
-use alloc::borrow::Cow;
-use alloc::format;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// A shared rate of a day or more is a budget: using it up blocks the other tenants for hours.
 const BUDGET_S_MIN: u32 = 86_400;
@@ -25,7 +26,7 @@ impl Pool {
             && restrictions.is_some_and(|it| it.tenants.is_some() || it.groups.is_some())
     }
 
-    fn is_confined_id(&self, key: Option<&Arc<str>>) -> bool {
+    pub(super) fn is_confined_id(&self, key: Option<&Arc<str>>) -> bool {
         let stored = key.and_then(|id| self.access.key(id));
         stored.is_some_and(|stored| self.is_confined(&stored.key))
     }
@@ -56,7 +57,14 @@ impl Pool {
     fn required_unit(&self, cost: &Cost) -> Option<&str> {
         let (quota, rate, is_tenants) = self.definitions.quota_window(&cost.window)?;
         let is_budget = rate.settings().window_s >= BUDGET_S_MIN;
-        ((is_tenants || is_budget) && limits_tenants(quota, rate)).then_some(&rate.unit)
+        let family = self
+            .definitions
+            .family(self.definitions.pool_of_quota(&quota.name)?);
+        let mut family = family
+            .into_iter()
+            .filter_map(|pool| self.definitions.quota_at(pool));
+        ((is_tenants || is_budget) && family.any(|stored| limits_tenants(&stored.quota, rate)))
+            .then_some(&rate.unit)
     }
 
     /// Lowers what a confined key's charge adds to the shared rates.
@@ -127,7 +135,7 @@ impl Pool {
 }
 
 fn limits_tenants(quota: &Quota, rate: &QuotaRate) -> bool {
-    let mut rates = quota.per_tenant.rates.iter();
+    let mut rates = quota.tenant_rates();
     rates.any(|other| other.unit == rate.unit)
 }
 

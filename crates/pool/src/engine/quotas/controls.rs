@@ -20,7 +20,9 @@ impl Pool {
     /// The overrides of single windows that the request amounts to.
     pub(crate) fn override_steps(&self, request: &QuotaOverride) -> Result<Vec<Command>, Refusal> {
         let quota = &self.definitions.quota_named(&request.quota)?.1.quota;
-        request.check(quota).map_err(Refusal::Invalid)?;
+        request
+            .check(self.definitions.rates_of(quota, request.tenant.as_deref()))
+            .map_err(Refusal::Invalid)?;
         let pool = pool_of(&quota.name);
         self.check_shared_expiry(quota, request)?;
         let mut counts = BTreeMap::new();
@@ -90,7 +92,8 @@ impl Pool {
     pub(crate) fn reset_quota(&mut self, request: &QuotaReset) -> Result<Outcome, Refusal> {
         let stored = Arc::clone(self.definitions.quota_named(&request.quota)?.1);
         let (quota, tenant) = (&stored.quota, request.tenant.as_deref());
-        request.check(quota).map_err(Refusal::Invalid)?;
+        let rates = self.definitions.rates_of(quota, tenant);
+        request.check(quota, rates).map_err(Refusal::Invalid)?;
         let of_all_tenants = request.rates_of_all_tenants(quota);
         if !of_all_tenants.is_empty() && !self.windows.can_edit_tenants(&quota.name) {
             let allowed =
@@ -104,10 +107,7 @@ impl Pool {
         if let Some(tenant) = tenant {
             self.windows.expand(&quota.name, tenant, &mut self.header);
         }
-        let rates = quota
-            .rates_of(tenant)
-            .iter()
-            .filter(|rate| request.covers(rate));
+        let rates = rates.iter().filter(|rate| request.covers(rate));
         let mut scopes = Vec::from_iter(
             rates.filter_map(|rate| self.windows.number(&quota.window_id(rate, tenant))),
         );
@@ -116,7 +116,7 @@ impl Pool {
             scopes.extend(expanded.map(|(_, scope)| scope));
         }
         self.windows
-            .reset_tenant_rates(&quota.name, of_all_tenants, self.header.stamp);
+            .reset_tenant_rates((&quota.name, None), of_all_tenants, self.header.stamp);
         for scope in scopes {
             self.reset_scope(scope);
         }

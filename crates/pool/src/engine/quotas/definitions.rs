@@ -1,5 +1,6 @@
 //! Stores and deletes quotas (S78, S82).
 
+use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -21,6 +22,7 @@ impl Pool {
         calendars: &[ZoneCalendar],
         attributes: &[Attribute],
     ) -> Result<Outcome, Refusal> {
+        let quota = &quota.with_options_of(attributes);
         quota.check().map_err(Refusal::Invalid)?;
         self.check_calendars(quota, calendars)
             .map_err(Refusal::Invalid)?;
@@ -33,22 +35,11 @@ impl Pool {
             .header
             .next_revision(old.as_ref().map(|it| it.revision), if_revision)?;
         check_count(old.is_some(), self.definitions.quota_count(), QUOTAS_MAX)?;
-        if let Some(old) = &old {
-            self.check_overrides_stay(&old.quota, quota)?;
-        }
-        let edits_tenants = old
-            .as_ref()
-            .is_none_or(|old| old.quota.per_tenant.rates != quota.per_tenant.rates);
-        if edits_tenants && !self.windows.can_edit_tenants(&quota.name) {
-            let allowed =
-                "no change until the earlier ones have reached every tenant; try again in a minute";
-            return Err(Refusal::Invalid(InvalidField::new(
-                "per_tenant.rates",
-                "another change",
-                allowed,
-            )));
-        }
-
+        self.check_edit(old.as_deref(), quota)?;
+        let mut affected = self
+            .definitions
+            .check_parents(quota)
+            .map_err(Refusal::Invalid)?;
         let pool = self
             .windows
             .ensure_scope(&pool_of(&quota.name), &mut self.header);
@@ -66,10 +57,19 @@ impl Pool {
             windows,
         });
         self.definitions.pin_scopes(pool, &stored);
-        if old.is_none() {
-            self.expand_waiting_tenants(pool, &quota.name);
+        affected.insert(pool);
+        let suspended = self.scheduler().suspend_heads(affected, None);
+        if let Some(old) = old.as_ref().filter(|old| {
+            (&old.quota.rates, old.quota.options.follow_vendor)
+                != (&quota.rates, quota.options.follow_vendor)
+        }) {
+            old.scopes(pool)
+                .for_each(|scope| self.windows.remove_pace(scope));
         }
-        let suspended = self.scheduler().suspend_heads(pool);
+        if old.is_some() {
+            self.touch_ancestors(pool);
+        }
+
         // Calendars retime the windows of the old rates, so they precede the new row.
         for calendar in calendars {
             if quota
@@ -80,6 +80,14 @@ impl Pool {
             }
         }
         self.definitions.store_quota(pool, stored);
+        if old
+            .as_ref()
+            .is_none_or(|old| old.quota.options.parents != quota.options.parents)
+        {
+            for member in Vec::from_iter(self.definitions.subtree(pool)) {
+                self.expand_waiting_tenants(member);
+            }
+        }
         self.touch_quota(pool);
         self.move_windows(old.as_ref().map(|it| &it.quota), quota);
         if let Some((old, starts)) = old.as_ref().zip(find_attribute!(attributes, PeriodStarts)) {
@@ -91,6 +99,30 @@ impl Pool {
             self.drop_old_quota(pool, &old);
         }
         Ok(Outcome::Stored { revision })
+    }
+
+    fn check_edit(&self, old: Option<&StoredQuota>, quota: &Quota) -> Result<(), Refusal> {
+        if let Some(old) = &old {
+            self.check_overrides_stay(&old.quota, quota)?;
+        }
+        let edits_tenants = old.as_ref().is_none_or(|old| {
+            quota
+                .tenant_limits()
+                .any(|(plan, limits)| old.quota.rates_of_plan(plan) != limits.rates)
+        });
+        if edits_tenants && !self.windows.can_edit_tenants(&quota.name) {
+            let allowed =
+                "no change until the earlier ones have reached every tenant; try again in a minute";
+            return Err(Refusal::Invalid(InvalidField::new(
+                "per_tenant.rates",
+                "another change",
+                allowed,
+            )));
+        }
+
+        self.definitions
+            .check_plans_stay(quota)
+            .map_err(Refusal::Invalid)
     }
 
     pub(crate) fn delete_quota(
@@ -105,8 +137,39 @@ impl Pool {
         if let Some(by) = self.definitions.events_naming(name).next().or_else(job) {
             return Err(Refusal::InUse { by: by.into() });
         }
+        if let Some(child) = self
+            .definitions
+            .subtree(pool)
+            .nth(1)
+            .and_then(|child| self.definitions.quota_at(child))
+        {
+            return Err(Refusal::InUse {
+                by: format!("quota {:?}, which is under it", child.quota.name).into(),
+            });
+        }
+        // Rows follow the edits of their plan, which a new quota of this name would not make.
+        if self
+            .definitions
+            .assigned_after(pool, Arc::default())
+            .next()
+            .is_some()
+        {
+            self.windows.reset_tenants(name);
+        }
+        old.scopes(pool)
+            .for_each(|scope| self.windows.remove_pace(scope));
+        self.waiters.forget_quota(pool);
         self.touch_quota(pool);
+        // A parent may lose its last relative, which changes what its heads hold.
+        let ancestors = self
+            .definitions
+            .ancestors_of(pool)
+            .iter()
+            .copied()
+            .collect();
+        let suspended = self.scheduler().suspend_heads(ancestors, None);
         self.definitions.remove_quota(pool, &mut self.header);
+        self.scheduler().resume_heads(suspended);
         self.move_windows(Some(&old.quota), &Quota::new(name));
         self.drop_old_quota(pool, &old);
         Ok(Outcome::Done)

@@ -9,6 +9,8 @@ mod confinement;
 mod controls;
 mod definitions;
 mod overrides;
+mod paces;
+mod plans;
 mod receipts;
 mod recount;
 mod tenants;

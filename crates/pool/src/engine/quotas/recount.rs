@@ -1,6 +1,5 @@
 //! Starts a changed period with what was used in it, which only the usage history knows (S129).
 
-use crate::model::window::meter::Charge;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,6 +12,7 @@ use crate::model::limits::Style;
 use crate::model::named_quota::{Quota, QuotaRate, pool_of};
 use crate::model::series::Step;
 use crate::model::time::Instant;
+use crate::model::window::meter::Charge;
 use crate::parts::usage::TENANTS_PER_DAY_MAX;
 
 /// The new rates that replace one of their unit, where either is a calendar period.
@@ -20,7 +20,11 @@ fn changed<'a>(
     before: &'a [QuotaRate],
     after: &'a [QuotaRate],
 ) -> impl Iterator<Item = &'a QuotaRate> {
-    let is_in = |rates: &[QuotaRate], rate| rates.iter().any(|other| other.has_window_of(rate));
+    let is_in = |rates: &[QuotaRate], rate: &QuotaRate| {
+        rates
+            .iter()
+            .any(|other| other.has_window_of(rate) && other.starts_on() == rate.starts_on())
+    };
     after.iter().filter(move |new| {
         let replaces = |old| {
             !is_in(after, old) && old.unit == new.unit && old.period().or(new.period()).is_some()
@@ -44,12 +48,25 @@ impl Pool {
                 self.recount_shared(pool, new, rate, since);
             }
         }
-        for rate in changed(&old.per_tenant.rates, &new.per_tenant.rates) {
+        for (plan, _) in new.tenant_limits() {
+            self.recount_plan((pool, new), old.rates_of_plan(plan), (plan, None), starts);
+        }
+    }
+
+    /// Recounts the tenants of a plan, or only one of them, whose rates were `before`.
+    pub(super) fn recount_plan(
+        &mut self,
+        (pool, quota): (ScopeNumber, &Quota),
+        before: &[QuotaRate],
+        (plan, only): (&str, Option<&Arc<str>>),
+        starts: &[Instant],
+    ) {
+        for rate in changed(before, quota.rates_of_plan(plan)) {
             // Only totals by day cover every tenant.
             if rate.settings().window_s >= Period::Day.nominal_s()
-                && let Some(since) = self.start_of_window(new, rate, starts)
+                && let Some(since) = self.start_of_window(quota, rate, starts)
             {
-                self.recount_tenants(pool, new, rate, since);
+                self.recount_tenants((pool, quota), (plan, only), rate, since);
             }
         }
     }
@@ -89,7 +106,10 @@ impl Pool {
         pool: ScopeNumber,
         unit: &str,
     ) -> impl Iterator<Item = (Option<Arc<str>>, u64)> {
-        let running = self.jobs.states().running_in(pool);
+        let running = self
+            .definitions
+            .subtree(pool)
+            .flat_map(|pool| self.jobs.states().running_in(pool));
         let starting = running.filter(|number| {
             self.jobs
                 .get(*number)
@@ -126,8 +146,8 @@ impl Pool {
 
     fn recount_tenants(
         &mut self,
-        pool: ScopeNumber,
-        quota: &Quota,
+        (pool, quota): (ScopeNumber, &Quota),
+        (plan, only): (&str, Option<&Arc<str>>),
         rate: &QuotaRate,
         since: Instant,
     ) -> Option<()> {
@@ -135,7 +155,7 @@ impl Pool {
         let recorded = self
             .usage
             .reader(&pool_of(&quota.name), Step::Hour)?
-            .tenants(&range, None);
+            .tenants(&range, only);
         let mut used = BTreeMap::from_iter(
             recorded
                 .into_iter()
@@ -146,13 +166,26 @@ impl Pool {
                 *sum = sum.saturating_add(cost);
             }
         }
-        let mut used = Vec::from_iter(used);
+        let is_meant = |tenant: &str| {
+            only.is_none_or(|only| **only == *tenant)
+                && self.definitions.plan_of(&quota.name, tenant) == plan
+        };
+        let mut used = Vec::from_iter(used.into_iter().filter(|(tenant, _)| is_meant(tenant)));
         used.sort_by_key(|(_, units)| Reverse(*units));
 
-        self.windows
-            .reset_tenant_rates(&quota.name, Vec::from([rate.clone()]), self.header.stamp);
+        if only.is_none() {
+            self.windows.reset_tenant_rates(
+                (&quota.name, Some(plan)),
+                Vec::from([rate.clone()]),
+                self.header.stamp,
+            );
+        }
         let expanded = self.windows.tenants_with_window(&quota.name, rate, "");
-        for scope in Vec::from_iter(expanded.map(|(_, scope)| scope)) {
+        for scope in Vec::from_iter(
+            expanded
+                .filter(|(tenant, _)| is_meant(tenant))
+                .map(|(_, scope)| scope),
+        ) {
             self.reset_scope(scope);
         }
         for (tenant, units) in used.iter().take(TENANTS_PER_DAY_MAX as usize) {

@@ -1,5 +1,8 @@
 //! Charges tenants, bounds their memory, and expands them while they wait (S120, S121).
 
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::job::{JobNumber, ScopeNumber, Ticket, Tickets};
 use crate::model::limits::Style;
@@ -7,10 +10,7 @@ use crate::model::memory::TenantMemory;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::outcome::Refusal;
 use crate::model::window::meter::Charge;
-use crate::parts::gates::Applicant;
-use crate::schema::header::StoredQuota;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
+use crate::parts::gates::{Applicant, Level};
 
 impl Pool {
     /// What the tenants of a quota take of the memory budget. `None` before format 4 (S121).
@@ -28,7 +28,7 @@ impl Pool {
         let quotas = self.windows.quotas_with_tenants().filter(|quota| {
             self.definitions
                 .quota_named(quota)
-                .is_ok_and(|(_, stored)| !stored.quota.per_tenant.rates.is_empty())
+                .is_ok_and(|(_, stored)| stored.quota.has_tenant_rates())
         });
         quotas
             .filter_map(|quota| self.tenant_memory(quota))
@@ -41,10 +41,21 @@ impl Pool {
         quota: &Quota,
         tenant: Option<&str>,
     ) -> Result<(), Refusal> {
-        let (name, rates) = (&quota.name, &quota.per_tenant.rates);
-        let Some(tenant) = tenant.filter(|_| !rates.is_empty()) else {
+        let Some(tenant) = tenant else {
             return Ok(());
         };
+        self.check_room_in(quota, tenant)?;
+        let mut parents = quota.options.parents.iter();
+        parents.try_for_each(|name| {
+            self.check_tenant_room(&self.definitions.quota_named(name)?.1.quota, Some(tenant))
+        })
+    }
+
+    fn check_room_in(&self, quota: &Quota, tenant: &str) -> Result<(), Refusal> {
+        let (name, rates) = (&quota.name, self.definitions.rates_of(quota, Some(tenant)));
+        if rates.is_empty() {
+            return Ok(());
+        }
         let Some(memory) = self.tenant_memory(name).filter(TenantMemory::is_full) else {
             return Ok(());
         };
@@ -65,22 +76,19 @@ impl Pool {
         })
     }
 
-    /// Charges per-tenant rates of the job's quota, in the tenant's row or its scopes.
+    /// Charges per-tenant rates of one of the job's quotas, in the tenant's row or its scopes.
     pub(crate) fn charge_tenant<'a>(
         &mut self,
         job: &Applicant,
+        Level { pool, stored, .. }: Level<'_>,
         costs: impl Iterator<Item = (&'a QuotaRate, u64)>,
     ) -> Tickets {
         let mut costs = costs.filter(|(_, cost)| *cost > 0).peekable();
-        let (Some(stored), Some(tenant), Some(_)) = (&job.quota, &job.queue.tenant, costs.peek())
-        else {
+        let (Some(tenant), Some(_)) = (&job.queue.tenant, costs.peek()) else {
             return Tickets::None;
         };
         let (quota, compacts) = (&*stored.quota.name, self.features().compacts_tenants());
-        if compacts
-            && !self.windows.is_expanded(quota, tenant)
-            && !self.is_waiting(job.pool, tenant)
-        {
+        if compacts && !self.windows.is_expanded(quota, tenant) && !self.is_waiting(pool, tenant) {
             let tickets = self.windows.charge_tenant(
                 (quota, tenant),
                 costs,
@@ -110,46 +118,51 @@ impl Pool {
     }
 
     fn is_waiting(&self, pool: ScopeNumber, tenant: &Arc<str>) -> bool {
-        self.waiters.waiting_in(pool) > 0 && self.waiters.waiting_of(pool, tenant) > 0
-    }
-
-    fn quota_and_tenant(
-        &self,
-        job: JobNumber,
-        pool: ScopeNumber,
-    ) -> Option<(Arc<StoredQuota>, Arc<str>)> {
-        Some((
-            Arc::clone(self.definitions.quota_at(pool)?),
-            self.jobs.options(job)?.tenant.clone()?,
-        ))
+        self.waiters_view().waiting_under(pool, Some(tenant)) > 0
     }
 
     /// Must precede a job's entry into a queue, because heads wait at scopes.
     pub(crate) fn expand_tenant_of(&mut self, job: JobNumber, pool: ScopeNumber) {
         if self.windows.has_tenant_rows()
-            && let Some((stored, tenant)) = self.quota_and_tenant(job, pool)
+            && let Some(tenant) = self.jobs.launch_options(job).tenant.clone()
+        {
+            self.expand_tenant(pool, &tenant);
+        }
+    }
+
+    fn expand_tenant(&mut self, pool: ScopeNumber, tenant: &str) {
+        for stored in self
+            .definitions
+            .lineage(pool)
+            .filter_map(|pool| self.definitions.quota_at(pool))
         {
             self.windows
-                .expand(&stored.quota.name, &tenant, &mut self.header);
+                .expand(&stored.quota.name, tenant, &mut self.header);
         }
     }
 
     pub(crate) fn release_tenant_of(&mut self, job: JobNumber, pool: ScopeNumber) {
         if self.windows.has_tenant_scopes()
-            && let Some((stored, tenant)) = self.quota_and_tenant(job, pool)
+            && let Some(tenant) = &self.jobs.launch_options(job).tenant
         {
-            self.windows.mark_for_packing(&stored.quota.name, &tenant);
+            for stored in self
+                .definitions
+                .lineage(pool)
+                .filter_map(|pool| self.definitions.quota_at(pool))
+            {
+                self.windows.mark_for_packing(&stored.quota.name, tenant);
+            }
         }
     }
 
-    /// A new quota may find both queued jobs and the rows that a deleted one left.
-    pub(super) fn expand_waiting_tenants(&mut self, pool: ScopeNumber, quota: &str) {
+    /// A new quota may find both queued jobs and the rows that a deleted one left. So may a new parent.
+    pub(super) fn expand_waiting_tenants(&mut self, pool: ScopeNumber) {
         let waiting = self
             .waiters
             .largest_backlogs(pool, None)
             .map(|(tenant, _)| Arc::clone(tenant));
         for tenant in Vec::from_iter(waiting) {
-            self.windows.expand(quota, &tenant, &mut self.header);
+            self.expand_tenant(pool, &tenant);
         }
     }
 
@@ -163,7 +176,7 @@ impl Pool {
             }
             for scope in self
                 .windows
-                .pack(&quota, &tenant, self.header.now())
+                .pack(&quota, &tenant, self.header.now(), &self.definitions)
                 .unwrap_or_default()
             {
                 self.scheduler().drop_unused_scope(scope);

@@ -1,14 +1,15 @@
 //! Carries what a quota's windows have counted over an edit, and lists them for a reset (S78, S82).
 
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::{Length, Quota, QuotaRate, UNIT_DEFAULT, pool_of};
 use crate::model::window::carry_over::{Detached, Inheritance, added, carry_over};
 use crate::model::window::meter::Charge;
-use alloc::collections::BTreeSet;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 impl Pool {
     /// Gives the windows of a quota's old rates to its new ones. The new row must be stored.
@@ -24,12 +25,18 @@ impl Pool {
         if has_changed {
             self.move_windows_of((&old, &old.rates), (new, &new.rates), None);
         }
-        let (before, after) = (&old.per_tenant.rates, &new.per_tenant.rates);
+        for (plan, _) in new.tenant_limits() {
+            self.move_windows_of_plan((&old, new), plan);
+        }
+    }
+
+    fn move_windows_of_plan(&mut self, (old, new): (&Quota, &Quota), plan: &str) {
+        let (before, after) = (old.rates_of_plan(plan), new.rates_of_plan(plan));
         if before == after {
             return;
         }
         self.windows.edit_tenants(
-            &new.name,
+            (&new.name, plan),
             (before, after),
             &mut self.header,
             &self.definitions,
@@ -37,9 +44,11 @@ impl Pool {
         // Only expanded tenants have scopes.
         let rates = before.iter().chain(after);
         let tenants = rates.flat_map(|rate| self.windows.tenants_with_window(&new.name, rate, ""));
+        let tenants =
+            tenants.filter(|(tenant, _)| self.definitions.plan_of(&new.name, tenant) == plan);
         let tenants: BTreeSet<String> = tenants.map(|(tenant, _)| tenant.into()).collect();
         for tenant in &tenants {
-            self.move_windows_of((&old, before), (new, after), Some(tenant));
+            self.move_windows_of((old, before), (new, after), Some(tenant));
         }
     }
 
@@ -87,7 +96,7 @@ impl Pool {
         }
     }
 
-    fn move_windows_of(
+    pub(super) fn move_windows_of(
         &mut self,
         (old, before): (&Quota, &[QuotaRate]),
         (new, after): (&Quota, &[QuotaRate]),

@@ -1,6 +1,7 @@
 //! Turns starts, reports, failures and throttles into the activity of a series (S102).
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::model::format::Features;
@@ -12,8 +13,7 @@ use crate::model::retention::JobResult;
 use crate::model::scope::Gate;
 use crate::model::series::{Activity, UNIT_UNNAMED};
 use crate::model::time::Instant;
-use crate::parts::gates::Applicant;
-use crate::schema::header::StoredQuota;
+use crate::parts::gates::{Applicant, Level};
 
 /// The rates of a quota and of its tenants, and the default unit.
 const UNITS_MAX: usize = 2 * RATES_MAX + 1;
@@ -96,7 +96,7 @@ impl Pool {
                 ..Activity::default()
             };
             let when = (self.now(), applicant.queue.tenant.as_ref());
-            self.record(applicant.pool, when, &activity);
+            self.record_with_ancestors(applicant.pool, when, &activity);
             for (name, _) in applicant.interned.buckets() {
                 if throttle.window.as_deref().is_none_or(|named| named == name) {
                     self.record_in_bucket(name, when, &activity);
@@ -114,7 +114,7 @@ impl Pool {
                 ..Activity::default()
             };
             let tenant = self.jobs.launch_options(number).tenant.clone();
-            self.record(pool, (self.now(), tenant.as_ref()), &activity);
+            self.record_with_ancestors(pool, (self.now(), tenant.as_ref()), &activity);
         }
     }
 
@@ -125,7 +125,7 @@ impl Pool {
             ..Activity::default()
         };
         let when = (self.now(), job.queue.tenant.as_ref());
-        self.record(job.pool, when, &activity);
+        self.record_with_ancestors(job.pool, when, &activity);
         if self.records_history()
             && !job.interned.rules.buckets.is_empty()
             && let Err(blocked) = self.waiters_view().check_gates(job, 0, self.now())
@@ -152,11 +152,18 @@ impl Pool {
                 amount(job.cost_of(name), actual.map(|it| it.amount)),
             )]
         };
-        if let Some(stored) = &job.quota {
-            let (units, count) = quota_units(job, stored, self.features(), actual, amount);
-            let units = &units[..count];
-            self.record(job.pool, when, &Activity { units, ..activity });
-        } else {
+        for level in job.levels() {
+            let (units, count) = quota_units(job, level, self.features(), actual, amount);
+            self.record(
+                level.pool,
+                when,
+                &Activity {
+                    units: &units[..count],
+                    ..activity
+                },
+            );
+        }
+        if job.quota.is_none() {
             // A cost can name the pool only if the pool has a rate. Otherwise a start counts 1 (S62).
             let name = job
                 .interned
@@ -192,6 +199,18 @@ impl Pool {
         }
     }
 
+    fn record_with_ancestors(
+        &mut self,
+        pool: ScopeNumber,
+        when: (Instant, Option<&Arc<str>>),
+        activity: &Activity<'_>,
+    ) {
+        self.record(pool, when, activity);
+        for ancestor in Vec::from(self.definitions.ancestors_of(pool)) {
+            self.record(ancestor, when, activity);
+        }
+    }
+
     fn record_in_bucket(
         &mut self,
         name: &str,
@@ -220,8 +239,8 @@ impl Pool {
 /// A cost by window ID can be a reservation that mirrors a vendor's limiter, so it counts only if the
 /// unit itself has no cost, and only for the unit's first rate. Format 3 prefers it.
 fn quota_units<'a>(
-    job: &Applicant,
-    stored: &'a StoredQuota,
+    job: &'a Applicant,
+    level: Level<'a>,
     features: Features,
     actual: &[Cost],
     amount: Amount<'_>,
@@ -240,17 +259,26 @@ fn quota_units<'a>(
             count += 1;
         }
     };
-    let quota = &stored.quota;
+    let (stored, quota) = (level.stored, &level.stored.quota);
     for (rate, (_, window)) in quota.rates.iter().zip(&stored.windows) {
         add(&rate.unit, window);
     }
     let mut costs = job.options().costs.iter().chain(actual);
     let names_window = costs.any(|cost| cost.window.contains(':'));
     let tenant = job.queue.tenant.as_deref().filter(|_| names_window);
-    for rate in &quota.per_tenant.rates {
+    for rate in &level.tenant_limits().rates {
         let window = tenant.map(|tenant| rate.bucket_id(&quota.name, Some(tenant)));
         add(&rate.unit, window.as_deref().unwrap_or_default());
     }
     add(UNIT_DEFAULT, "");
+    // A unit that only an ancestor or another plan limits is still used here.
+    if !job.ancestors.is_empty() || !quota.options.plans.is_empty() {
+        let levels = job
+            .levels()
+            .filter(|other| level.pool == job.pool || other.pool == level.pool);
+        levels
+            .flat_map(|level| level.stored.quota.all_rates())
+            .for_each(|rate| add(&rate.unit, ""));
+    }
     (units, count)
 }

@@ -1,5 +1,7 @@
 //! Tells the usage history which scopes an entry has changed, and their levels at its end.
 
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
@@ -11,7 +13,6 @@ use crate::model::series::{
 use crate::model::time::Instant;
 use crate::model::window::meter::Meter;
 use crate::parts::usage::Sample;
-use alloc::vec::Vec;
 
 impl Pool {
     /// Stops recording, so that a benchmark can measure its cost. A replica would diverge.
@@ -37,7 +38,16 @@ impl Pool {
             return None;
         }
         let is_quota = self.definitions.quota_at(scope).is_some();
-        self.usage.touch(scope, name, is_quota, self.header.now())
+        let series = self.usage.touch(scope, name, is_quota, self.header.now());
+        self.touch_ancestors(scope);
+        series
+    }
+
+    /// An ancestor's jobs and rates change with those of its descendants.
+    pub(crate) fn touch_ancestors(&mut self, pool: ScopeNumber) {
+        for ancestor in Vec::from(self.definitions.ancestors_of(pool)) {
+            self.touch_rates(ancestor);
+        }
     }
 
     /// Notes a change to the usage or limit of a pool's or bucket's rates.
@@ -81,11 +91,8 @@ impl Pool {
         }
         while let Some((scope, touch)) = self.usage.pop_touched() {
             let sample = Sample {
-                running: self
-                    .windows
-                    .scope(scope)
-                    .map_or(0, |row| row.running.into()),
-                queued: self.waiters.waiting_in(scope) as u64,
+                running: self.gates().running_in(scope).into(),
+                queued: self.waiters_view().waiting_under(scope, None),
                 is_quota: self.definitions.quota_at(scope).is_some(),
                 rates: touch.has_new_rates.then(|| self.rate_levels(scope)),
             };

@@ -9,6 +9,7 @@ use crate::model::window::meter::{Charge, Meter};
 
 impl Pool {
     pub(crate) fn charge(&mut self, scope: ScopeNumber, charge: &Charge) -> Ticket {
+        self.spend_pace(scope, charge);
         let ticket = self
             .windows
             .charge(scope, charge, &mut self.header, &self.definitions);
@@ -21,6 +22,7 @@ impl Pool {
             self.windows
                 .refund(name, attempt, units, &self.header, &self.definitions)
         {
+            self.refund_pace(scope, name, units);
             self.window_changed(scope);
         }
     }

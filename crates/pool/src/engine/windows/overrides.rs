@@ -102,6 +102,7 @@ impl Pool {
         let (now, row) = (self.now(), self.windows.scope(scope));
         let was_open = row.is_some_and(|row| self.windows.live_window(scope, row, now).is_some());
         self.windows.close_window(scope);
+        self.windows.remove_pace(scope);
         self.touch_window(scope);
         self.scheduler().refresh_rate(scope);
         if was_open {
@@ -120,11 +121,26 @@ impl Pool {
 
     /// Sets or removes an override, and wakes everything that waits in the scope (S33).
     fn change_override(&mut self, scope: ScopeNumber, new: Option<NewOverride>) {
+        let (count_before, window) = (
+            self.windows.override_count_at(scope),
+            self.gates().quota_of_window(scope),
+        );
         self.windows
             .set_override(scope, new, &self.header, &self.definitions);
+        let resized = window.filter(|_| {
+            self.windows
+                .override_count_at(scope)
+                .or(count_before)
+                .is_some()
+        });
         self.touch_window(scope);
         self.scheduler().refresh_rate(scope);
         self.scheduler().recheck_own_gates(scope);
         self.scheduler().wake_all_waiters(scope);
+        if let Some((quota, tenant)) = resized {
+            for pool in Vec::from_iter(self.definitions.subtree(quota)) {
+                self.scheduler().refit_queues(pool, tenant.as_ref());
+            }
+        }
     }
 }

@@ -7,6 +7,7 @@ use super::{
     STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES, USAGE_BY_UNIT, USAGE_HISTORY,
     WORKER_CHURN,
 };
+use crate::model::format::QUOTA_OPTIONS;
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
 /// The rules of one format.
@@ -234,5 +235,26 @@ impl Features {
     /// The usage history has each tenant's totals by day (S130).
     pub(crate) fn keeps_daily_totals(self) -> bool {
         self.format >= QUOTA_CONTROLS
+    }
+
+    /// A backlog takes neither a whole window nor all slots from other tenants (S135, S136).
+    pub(crate) fn shares_evenly(self) -> bool {
+        self.format >= QUOTA_OPTIONS
+    }
+
+    /// Work of negative priority leaves the reserve of the queue unused (S137).
+    pub(crate) fn reserves_queue(self) -> bool {
+        self.format >= QUOTA_OPTIONS
+    }
+
+    /// Jobs pass those ahead of them that exceed a rate of their quota (S138).
+    pub(crate) fn passes_oversized_jobs(self) -> bool {
+        self.format >= QUOTA_OPTIONS
+    }
+
+    /// A throttle can concern one tenant (S128).
+    #[must_use]
+    pub fn backs_off_tenants(self) -> bool {
+        self.format >= QUOTA_OPTIONS
     }
 }

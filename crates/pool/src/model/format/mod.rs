@@ -105,6 +105,10 @@ pub(crate) const COMPACT_TENANTS: u32 = 4;
 /// From this format on, a quota is overridden and reset by its name and the names of its rates (S124–S126).
 pub const QUOTA_CONTROLS: u32 = 4;
 
+/// From this format on, quotas have parents, plans and billing days, follow their vendor, and share rates,
+/// slots and queues more evenly (S131–S138).
+pub const QUOTA_OPTIONS: u32 = 4;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -126,6 +130,11 @@ impl Command {
                 if is_whole_tenant(scope) =>
             {
                 QUOTA_CONTROLS
+            }
+            Command::PutQuota { quota, .. }
+                if quota.all_rates().any(|rate| rate.starts_on() > 1) =>
+            {
+                QUOTA_OPTIONS
             }
             _ if self.has_named_quota_values() => NAMED_QUOTAS,
             _ if self.large_count().is_some() => QUOTAS,
@@ -165,6 +174,7 @@ impl Command {
             Command::Dismiss(_) | Command::OverrideQuota(_) | Command::ResetQuota(_) => {
                 QUOTA_CONTROLS
             }
+            Command::AssignPlan(_) => QUOTA_OPTIONS,
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
             Command::EndSession { .. } => SEPARATE_SENDERS,
             Command::LaunchWith { .. }

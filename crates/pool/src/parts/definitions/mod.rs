@@ -6,24 +6,30 @@
 
 mod calendars;
 mod events;
+mod parents;
+mod plans;
 mod precedence;
 mod quotas;
 mod tables;
 #[cfg(test)]
 mod tests;
 
-use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{ScopeNumber, SpecNumber};
-use crate::parts::definitions::tables::DefinitionsTables;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use once_cell::race::OnceBox;
+
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::interned_spec::InternedSpec;
+use crate::model::job::{ScopeNumber, SpecNumber};
+use crate::parts::definitions::tables::DefinitionsTables;
 
 /// Invariants:
 /// - An event's category exists, and so does every quota that it names.
+/// - Parents and assigned plans exist, and no quota is its own ancestor.
 /// - A calendar is stored exactly while a quota has a rate with its period.
 /// - A definition that is deleted and created again has a higher revision than before.
 #[derive(Debug, Default)]
@@ -37,6 +43,11 @@ pub(crate) struct Definitions {
     take_specs: SortedMap<ScopeNumber, OnceBox<Arc<InternedSpec>>>,
     /// By event, the spec of a launch that inherits everything. An edit that could change one clears it.
     inherited_specs: SortedMap<Box<str>, SpecNumber>,
+    /// The ancestors of each quota that has any, nearest first, and the reverse.
+    ancestors: SortedMap<ScopeNumber, Vec<ScopeNumber>>,
+    descendants: SortedMap<ScopeNumber, BTreeSet<ScopeNumber>>,
+    /// The number of tenants of each plan that has any.
+    plan_sizes: SortedMap<(ScopeNumber, Box<str>), usize>,
 }
 
 impl Definitions {
@@ -45,6 +56,18 @@ impl Definitions {
             self.quota_names.insert(stored.quota.name.clone(), *pool);
             self.quota_scopes.extend(stored.scopes(*pool));
             self.take_specs.insert(*pool, OnceBox::new());
+        }
+        for (pool, options) in self.tables.quota_options.iter() {
+            self.tables.quotas.change(pool, |stored| {
+                Arc::make_mut(stored).quota.options = options.clone();
+            });
+        }
+        self.tables.quotas.seal();
+        for pool in Vec::from_iter(self.tables.quota_options.iter().map(|(pool, _)| *pool)) {
+            self.index_ancestors(pool);
+        }
+        for ((pool, _), plan) in self.tables.assignments.iter() {
+            *self.plan_sizes.entry((*pool, plan.clone())).or_default() += 1;
         }
     }
 

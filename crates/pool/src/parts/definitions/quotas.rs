@@ -6,6 +6,7 @@
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::ops::Bound;
 
 use crate::collections::violations::Required;
@@ -15,7 +16,7 @@ use crate::model::id::{QuotaWindow, ScopeId};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::{InvalidField, Limit, Style};
-use crate::model::named_quota::{Quota, QuotaRate, pool_of};
+use crate::model::named_quota::{Quota, QuotaOptions, QuotaRate, pool_of};
 use crate::model::outcome::Refusal;
 use crate::parts::definitions::Definitions;
 use crate::schema::header::{Header, StoredQuota};
@@ -91,7 +92,7 @@ impl Definitions {
             ..
         } = id.quota_window()?;
         let quota = &self.quota_named(&name).ok()?.1.quota;
-        let mut rates = quota.rates_of(tenant).iter();
+        let mut rates = self.rates_of(quota, tenant).iter();
         let rate = rates.find(|rate| quota.window_id(rate, tenant) == window)?;
         Some((quota, rate, tenant.is_some()))
     }
@@ -153,7 +154,16 @@ impl Definitions {
 
     pub(crate) fn store_quota(&mut self, pool: ScopeNumber, stored: Arc<StoredQuota>) {
         self.quota_names.insert(stored.quota.name.clone(), pool);
+        self.tables.quota_options.remove(&pool);
+        if stored.quota.options != QuotaOptions::default() {
+            self.tables
+                .quota_options
+                .insert(pool, stored.quota.options.clone());
+        }
         self.tables.quotas.insert(pool, stored);
+        for member in Vec::from_iter(self.subtree(pool)) {
+            self.index_ancestors(member);
+        }
         self.take_specs.entry(pool).or_default();
     }
 
@@ -161,6 +171,11 @@ impl Definitions {
         if let Some(old) = self.tables.quotas.remove(&pool).required() {
             self.quota_names.remove(&old.quota.name);
             self.take_specs.remove(&pool);
+            self.tables.quota_options.remove(&pool);
+            self.index_ancestors(pool);
+            for tenant in Vec::from_iter(self.assigned_after(pool, Arc::default()).cloned()) {
+                self.assign(pool, tenant, None);
+            }
             header.retire_revision(old.revision);
         }
     }

@@ -1,15 +1,17 @@
 //! The stored rows of this part, which `schema/rows.rs` describes. Everything else is derived from them.
 
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
 use crate::collections::table::Table;
 use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::calendar::{Period, ZoneCalendar};
 use crate::model::job::ScopeNumber;
+use crate::model::named_quota::QuotaOptions;
 use crate::parts::definitions::Definitions;
 use crate::schema::header::{StoredCategory, StoredEvent, StoredQuota};
 use crate::schema::tables::tables;
-use alloc::borrow::Cow;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 
 tables! {
     struct DefinitionsTables of Definitions {}
@@ -37,4 +39,10 @@ tables! {
     calendars: Table<(Box<str>, Period), ZoneCalendar> as Calendar(calendar),
         write |_, row| (Cow::Borrowed(row)),
         read (calendar.key(), calendar.into_owned());
+    quota_options: Table<ScopeNumber, QuotaOptions> as QuotaOptions(pool, options),
+        write |pool, row| (*pool, Cow::Borrowed(row)),
+        read (pool, options.into_owned());
+    assignments: Table<(ScopeNumber, Arc<str>), Box<str>> as Assignment(key, plan),
+        write |key, plan| (key.clone(), plan.clone()),
+        read (key, plan);
 }

@@ -1,15 +1,17 @@
 //! Everything that gates need to know about one job, and the queue that it belongs to.
 
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Job, JobNumber, ScopeNumber, SpecNumber};
 use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::queue_order::{job_of, order_of, priority_of};
 use crate::model::quota::LaunchOptions;
-use crate::model::resource::Resource;
 use crate::parts::gates::Gates;
 use crate::schema::header::StoredQuota;
-use alloc::sync::Arc;
 
 /// A real or hypothetical job whose limits are resolved.
 #[derive(Clone, Debug)]
@@ -29,6 +31,18 @@ pub(crate) struct Applicant {
     pub(crate) may_wait: bool,
     /// How many identical takes it stands for, which multiplies its costs (S114).
     pub(crate) count: u32,
+    /// The position of its tenant's plan in the quota.
+    pub(crate) plan: Option<usize>,
+    /// The quota's ancestors, nearest first.
+    pub(crate) ancestors: Vec<Ancestor>,
+    pub(crate) features: Features,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Ancestor {
+    pub(crate) pool: ScopeNumber,
+    pub(super) stored: Arc<StoredQuota>,
+    pub(super) plan: Option<usize>,
 }
 
 impl Applicant {
@@ -68,15 +82,6 @@ impl Applicant {
         priority_of(self.order)
     }
 
-    /// The resource behind its slot gate.
-    pub(crate) fn slot_resource(&self) -> Resource {
-        if self.needs_slot() {
-            Resource::Slots(self.pool)
-        } else {
-            Resource::Takes(self.pool)
-        }
-    }
-
     /// The units that a start takes from a rate of its quota (S81).
     pub(crate) fn cost_of_rate(&self, window: &str, unit: &str) -> u64 {
         self.options().cost_of_rate(window, unit) * u64::from(self.count)
@@ -104,14 +109,34 @@ impl Gates<'_> {
             None if interned.is_take => QueueOwner::Takes(pool),
             None => QueueOwner::Pool(pool),
         };
+        let quota = self.definitions.quota_at(pool);
+        let plan = |pool, stored: &StoredQuota| {
+            self.definitions
+                .plan_position(pool, &stored.quota, tenant.as_ref())
+        };
+        let ancestors = self
+            .definitions
+            .ancestors_of(pool)
+            .iter()
+            .filter_map(|&pool| {
+                let stored = Arc::clone(self.definitions.quota_at(pool)?);
+                Some(Ancestor {
+                    pool,
+                    plan: plan(pool, &stored),
+                    stored,
+                })
+            });
         Applicant {
+            plan: quota.and_then(|stored| plan(pool, stored)),
+            ancestors: ancestors.collect(),
+            features: self.header.features(),
             pool,
             interned,
             options,
             queue: QueueKey { owner, tenant },
             order,
             is_requeued: false,
-            quota: self.definitions.quota_at(pool).cloned(),
+            quota: quota.cloned(),
             may_wait: true,
             count: 1,
         }

@@ -25,41 +25,33 @@ impl Blocked {
     /// The abort reason for this gate (S16).
     pub(crate) fn reason(self) -> Reason {
         match self.gate {
-            Gate::Due | Gate::Slot | Gate::TenantSlot => Reason::ConcurrencyLimited,
+            Gate::Due
+            | Gate::Slot
+            | Gate::TenantSlot
+            | Gate::ParentSlot(_)
+            | Gate::ParentTenantSlot(_) => Reason::ConcurrencyLimited,
             Gate::Rate(_) => Reason::RateLimited,
             Gate::Server => Reason::NoServer,
         }
     }
 }
 
-impl Applicant {
-    /// At this priority, the job may start while fewer jobs than this run in its pool, given the amount
-    /// of the pool's override. `None` means unlimited.
-    pub(crate) fn slots(&self, overridden: Option<u32>, priority: i8) -> Option<u64> {
-        let overridden = overridden.map(u64::from);
-        match &self.quota {
-            None => overridden.or(Some(self.interned.rules.amount.into()).filter(|it| *it > 0)),
-            // An override of 0 pauses the quota, which stops even work that needs no slot (S86).
-            Some(_) if !self.needs_slot() => overridden.filter(|amount| *amount == 0),
-            Some(stored) => {
-                let max = overridden.or(stored.quota.max)?;
-                Some(max - stored.quota.reserve(max, priority))
-            }
-        }
-    }
-}
-
 impl<'a> Gates<'a> {
-    /// Checks the pool's slot and window, and the other gates of its quota (S80).
+    /// Checks the pool's slot and window, and the other gates of its quota and ancestors (S80, S131).
     pub(crate) fn check_own_gates(self, job: &Applicant, at: Instant) -> Result<(), Blocked> {
         self.check_tenant_gates(job, at)?;
-        if !self.has_slot(job) {
-            return Err(self.blocked_at(job, Gate::Slot));
+        for pool in job.pools() {
+            if !self.has_slot(job, pool) {
+                return Err(self.blocked_at(job, job.slot_gate(pool)));
+            }
+            if let Some(closed) = job
+                .rates_in(pool)
+                .find(|scope| !self.is_open_for(job, *scope, at))
+            {
+                return Err(self.blocked_at(job, Gate::Rate(closed)));
+            }
         }
-        if !self.is_open_for(job, job.pool, at) {
-            return Err(self.blocked_at(job, Gate::Rate(job.pool)));
-        }
-        self.check_quota_buckets(job, at)
+        Ok(())
     }
 
     /// Checks the buckets, then picks a server unless the caller executes the job.
@@ -96,8 +88,11 @@ impl<'a> Gates<'a> {
     /// Checks the per-tenant slots and rates of the job's quota. They come first, so that a tenant at
     /// its own limit holds no shared gate (S84).
     fn check_tenant_gates(self, job: &Applicant, at: Instant) -> Result<(), Blocked> {
-        if !self.has_tenant_slot(job) {
-            return Err(self.blocked_at(job, Gate::TenantSlot));
+        if job.queue.tenant.is_none() {
+            return Ok(());
+        }
+        if let Some(pool) = job.pools().find(|pool| !self.has_tenant_slot(job, *pool)) {
+            return Err(self.blocked_at(job, job.tenant_slot_gate(pool)));
         }
         if let Some(scope) = self.tenant_backoff(job, at) {
             return Err(self.blocked_at(job, Gate::Rate(scope)));
@@ -110,10 +105,11 @@ impl<'a> Gates<'a> {
 
     /// The scope at which the job's tenant backs off, if it does (S128).
     pub(crate) fn tenant_backoff(self, job: &Applicant, at: Instant) -> Option<ScopeNumber> {
-        let scope = self
-            .windows
-            .whole_tenant(&job.quota.as_ref()?.quota.name, job.queue.tenant.as_ref()?)?;
-        self.windows.backoff_of(scope, at).map(|_| scope)
+        let tenant = job.queue.tenant.as_ref()?;
+        let mut scopes = job
+            .levels()
+            .filter_map(|level| self.windows.whole_tenant(&level.stored.quota.name, tenant));
+        scopes.find(|scope| self.windows.backoff_of(*scope, at).is_some())
     }
 
     pub(crate) fn closed_tenant_rates(
@@ -131,7 +127,9 @@ impl<'a> Gates<'a> {
             return false;
         };
         match need.scope.filter(|_| need.row.is_none()) {
-            Some(scope) => self.windows.is_rate_open(scope, units, at),
+            Some(scope) => {
+                self.windows.is_rate_open(scope, units, at) && self.paced_until(need, at).is_none()
+            }
             None => self.read(need, at).is_none_or(|window| {
                 window
                     .meter
@@ -140,46 +138,38 @@ impl<'a> Gates<'a> {
         }
     }
 
-    /// Checks the rates of a job's quota after the first, which is its pool's window.
-    fn check_quota_buckets(self, job: &Applicant, at: Instant) -> Result<(), Blocked> {
-        let stored = job.quota.iter();
-        let mut scopes = stored.flat_map(|stored| stored.scopes(job.pool).skip(1));
-        let closed = scopes.find(|scope| !self.is_open_for(job, *scope, at));
-        closed.map_or(Ok(()), |scope| Err(self.blocked_at(job, Gate::Rate(scope))))
+    /// When the pace of a rate has earned the need's cost, if that is after `at`.
+    pub(crate) fn paced_until(self, need: &Need<'_>, at: Instant) -> Option<Instant> {
+        let pace = self.windows.pace(need.scope?, at)?;
+        Some(pace.opens_at(
+            &need.rate.settings().under(self.override_of(need)),
+            need.cost,
+        ))
+        .filter(|opens_at| *opens_at > at)
+    }
+
+    /// What the job needs from a rate that has a pace.
+    pub(crate) fn paced_need(
+        self,
+        job: &'a Applicant,
+        scope: ScopeNumber,
+        at: Instant,
+    ) -> Option<Need<'a>> {
+        self.windows
+            .pace(scope, at)
+            .and_then(|_| self.need_at(job, scope))
+    }
+
+    /// The largest cost that the pace of a rate allows. `None` means any.
+    pub(crate) fn pace_credit(self, need: &Need<'_>, at: Instant) -> Option<u64> {
+        self.windows
+            .pace(need.scope?, at)?
+            .credit(&need.rate.settings().under(self.override_of(need)), at)
     }
 
     pub(crate) fn blocked_at(self, job: &Applicant, gate: Gate) -> Blocked {
         let mode = self.mode_at(job, gate);
         Blocked { gate, mode }
-    }
-
-    /// Whether the job's pool has a slot for it.
-    pub(crate) fn has_slot(self, job: &Applicant) -> bool {
-        let slots = self.slots_in_pool(job, job.priority());
-        slots.is_none_or(|slots| u64::from(self.running_in(job)) < slots)
-    }
-
-    pub(crate) fn has_tenant_slot(self, job: &Applicant) -> bool {
-        let max = job
-            .quota
-            .as_ref()
-            .and_then(|stored| stored.quota.per_tenant.max);
-        let limited = max
-            .zip(job.queue.tenant.as_ref())
-            .filter(|_| job.needs_slot());
-        limited.is_none_or(|(max, tenant)| self.jobs.states().slots_of(job.pool, tenant) < max)
-    }
-
-    /// The concurrency limit in effect for the job, if it had this priority.
-    pub(crate) fn slots_in_pool(self, job: &Applicant, priority: i8) -> Option<u64> {
-        let sizes = self.windows.scope(job.pool)?.sizes.as_ref();
-        job.slots(sizes.and_then(|sizes| sizes.amount), priority)
-    }
-
-    pub(crate) fn running_in(self, job: &Applicant) -> u32 {
-        self.windows
-            .scope(job.pool)
-            .map_or(0, |scope| scope.running)
     }
 
     /// When the job's pool or one of its buckets next allows it to start.
@@ -192,7 +182,10 @@ impl<'a> Gates<'a> {
                     .and_then(|need| self.read(&need, at));
                 window.map_or(Opening::Open, |window| window.opening(cost, at))
             }
-            Some(cost) => self.windows.rate_opening(scope, cost, at),
+            Some(cost) => self.windows.rate_opening(scope, cost, at).not_before(
+                self.paced_need(job, scope, at)
+                    .and_then(|need| self.paced_until(&need, at)),
+            ),
             None => Opening::Open.not_before(self.windows.backoff_of(scope, at)),
         }
     }
@@ -211,7 +204,11 @@ impl<'a> Gates<'a> {
     /// Whether a shared gate admits the job now.
     pub(crate) fn is_open_to(self, gate: Gate, interned: &InternedSpec) -> bool {
         match gate {
-            Gate::Due | Gate::Slot | Gate::TenantSlot => true,
+            Gate::Due
+            | Gate::Slot
+            | Gate::TenantSlot
+            | Gate::ParentSlot(_)
+            | Gate::ParentTenantSlot(_) => true,
             Gate::Rate(scope) => self.windows.is_rate_open(scope, 1, self.header.now()),
             Gate::Server => self.fleet.server_for(interned).is_some(),
         }
@@ -227,7 +224,13 @@ impl<'a> Gates<'a> {
             Gate::Rate(scope) => {
                 self.backs_off(gate) || self.windows.override_count_at(scope) == Some(0)
             }
-            _ => self.slots_in_pool(job, job.priority()) == Some(0),
+            _ => {
+                self.slots_in(
+                    job,
+                    gate.slots_of(job.pool).unwrap_or(job.pool),
+                    job.priority(),
+                ) == Some(0)
+            }
         }
     }
 

@@ -22,8 +22,9 @@ impl Gates<'_> {
     /// Rejects a cost of the job for a window or unit that it does not use (S62, S81).
     pub(crate) fn check_cost_names(self, job: &Applicant, pool: &str) -> Result<(), InvalidField> {
         let is_counted = |cost: &Cost| {
-            job.quota.as_ref().is_some_and(|stored| {
-                stored
+            job.levels().any(|level| {
+                level
+                    .stored
                     .quota
                     .all_rates()
                     .any(|rate| rate.unit == cost.window)
@@ -86,8 +87,13 @@ impl Gates<'_> {
         } else {
             "the"
         };
+        let ancestor = job
+            .level(need.pool)
+            .filter(|_| need.pool != job.pool)
+            .map(|level| format!(" of quota {:?}", level.stored.quota.name))
+            .unwrap_or_default();
         let allowed = format!(
-            "at most {most}, the capacity of {whose} rate {}{less}",
+            "at most {most}, the capacity of {whose} rate {}{ancestor}{less}",
             need.rate.name()
         );
         let is_by_id = job.options().costs.iter().any(|it| *it.window == *window);
@@ -117,7 +123,10 @@ pub(crate) fn check_names<'a>(
     (pool, windows): (&str, &[JobWindow]),
     mut costs: impl Iterator<Item = &'a Cost>,
 ) -> Result<(), InvalidField> {
-    let units = job.quota.as_ref().map(|stored| stored.quota.units());
+    let units = job
+        .quota
+        .as_ref()
+        .map(|_| BTreeSet::from_iter(job.levels().flat_map(|level| level.stored.quota.units())));
     let names = || windows.iter().map(|window| &*window.name);
     let is_known = |name: &str| {
         names().any(|window| window == name)

@@ -2,13 +2,16 @@
 //!
 //! A *gate* is a condition for starting. A job's *own* gates are its tenant's slot and rates, its pool's
 //! slot, and the rates of its pool or quota. Its *shared* gates are its buckets and then a server. They
-//! are checked in that order.
+//! are checked in that order. A quota's ancestors add their tenant's gates to the tenant's, and the rest
+//! after the quota's own.
 
 mod applicant;
 mod checks;
 mod costs;
+mod levels;
 mod needs;
 mod servers;
+mod slots;
 
 use crate::parts::definitions::Definitions;
 use crate::parts::fleet::Fleet;
@@ -19,6 +22,7 @@ use crate::schema::header::Header;
 pub(crate) use applicant::Applicant;
 pub(crate) use checks::Blocked;
 pub(crate) use costs::{check_names, unknown_window};
+pub(crate) use levels::Level;
 pub(crate) use needs::{JobWindow, Need};
 
 /// A read-only view of the parts that decide a gate. It has no state of its own.

@@ -1,5 +1,12 @@
 //! The windows that a job draws on, and how much it needs from each.
 
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::levels::Level;
 use crate::model::id::{QuotaWindow, is_quota_bucket};
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::limits::Mode;
@@ -11,11 +18,6 @@ use crate::parts::gates::Gates;
 use crate::parts::gates::applicant::Applicant;
 use crate::parts::windows::{OpenWindow, Tenant};
 use crate::schema::header::StoredQuota;
-use alloc::borrow::Cow;
-use alloc::boxed::Box;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// What a job or take needs from one rate of its quota.
 #[derive(Clone, Debug)]
@@ -30,6 +32,8 @@ pub(crate) struct Need<'a> {
     pub(crate) is_tenants: bool,
     quota: &'a Quota,
     priority: i8,
+    /// The pool of the quota that has the rate.
+    pub(crate) pool: ScopeNumber,
 }
 
 impl<'a> Need<'a> {
@@ -81,10 +85,15 @@ pub(crate) struct JobWindow {
 impl Applicant {
     /// What the job needs from its tenant's rates, without looking up their windows.
     pub(crate) fn tenant_costs(&self) -> impl Iterator<Item = Need<'_>> {
-        let limited = self.quota.as_deref().zip(self.queue.tenant.as_deref());
-        let rates = limited.map_or(&[][..], |(stored, _)| &stored.quota.per_tenant.rates);
-        rates.iter().filter_map(move |rate| {
-            let (StoredQuota { quota, .. }, name) = limited?;
+        self.levels().flat_map(|level| self.tenant_costs_in(level))
+    }
+
+    pub(crate) fn tenant_costs_in<'a>(
+        &'a self,
+        level: Level<'a>,
+    ) -> impl Iterator<Item = Need<'a>> {
+        level.tenant_limits().rates.iter().map_while(move |rate| {
+            let (quota, name) = (&level.stored.quota, self.queue.tenant.as_deref()?);
             // Composing the ID is slow, and few costs name one.
             let may_name_it = self
                 .options()
@@ -99,16 +108,17 @@ impl Applicant {
                 rate,
                 cost: self.cost_of_rate(window.as_deref().unwrap_or(&rate.unit), &rate.unit),
                 is_tenants: true,
+                pool: level.pool,
                 quota,
                 priority: self.priority(),
             })
         })
     }
 
-    /// What the job needs from the rates that all tenants of its quota share.
+    /// What the job needs from the rates that all tenants of its quota, or of an ancestor, share.
     pub(crate) fn quota_needs(&self) -> impl Iterator<Item = Need<'_>> {
-        let stored = self.quota.as_deref().into_iter();
-        stored.flat_map(move |StoredQuota { quota, windows, .. }| {
+        self.levels().flat_map(move |level| {
+            let StoredQuota { quota, windows, .. } = level.stored;
             quota
                 .rates
                 .iter()
@@ -120,6 +130,7 @@ impl Applicant {
                     rate,
                     cost: self.cost_of_rate(window, &rate.unit),
                     is_tenants: false,
+                    pool: level.pool,
                     quota,
                     priority: self.priority(),
                 })
@@ -134,11 +145,17 @@ impl<'a> Gates<'a> {
     }
 
     pub(crate) fn tenant_needs_of(self, job: &'a Applicant) -> impl Iterator<Item = Need<'a>> {
-        let mut found = None;
+        let mut found: Option<(ScopeNumber, _)> = None;
         job.tenant_costs().map(move |need| {
-            let row =
-                *found.get_or_insert_with(|| self.windows.tenant(&need.quota.name, need.name));
+            found.take_if(|(pool, _)| *pool != need.pool);
+            let (_, row) = *found.get_or_insert_with(|| {
+                (need.pool, self.windows.tenant(&need.quota.name, need.name))
+            });
             let scope = match row {
+                // An ancestor may have a rate of the same unit and length.
+                Some(_) if need.pool != job.pool => {
+                    Some(ScopeNumber(need.rate.tenant_gate().0 ^ need.pool.0))
+                }
                 Some(_) => Some(need.rate.tenant_gate()),
                 None if self.windows.has_tenant_scopes() => self.windows.number(&need.window()),
                 None => None,
@@ -164,13 +181,11 @@ impl<'a> Gates<'a> {
     /// The scopes of a job's pool, its quota's other rates and its buckets, in gate order. An unused
     /// bucket has none.
     pub(crate) fn shared_rates_of(self, job: &Applicant) -> impl Iterator<Item = ScopeNumber> {
-        let of_quota = job
-            .quota
-            .iter()
-            .flat_map(|stored| stored.scopes(job.pool).skip(1));
         let buckets = job.interned.rules.buckets.iter();
         let buckets = buckets.filter_map(move |bucket| self.windows.number(&bucket.name));
-        core::iter::once(job.pool).chain(of_quota).chain(buckets)
+        job.pools()
+            .flat_map(|pool| job.rates_in(pool))
+            .chain(buckets)
     }
 
     /// What a job needs from one window, if that is a rate of its quota.
@@ -190,17 +205,25 @@ impl<'a> Gates<'a> {
                 .scope(scope)
                 .is_some_and(|it| is_quota_bucket(&it.name))
         };
-        job.quota.is_some() && (scope == job.pool || scope.is_tenant_gate() || is_bucket())
+        job.quota.is_some()
+            && (job.pools().any(|pool| pool == scope) || scope.is_tenant_gate() || is_bucket())
     }
 
     /// Whether the job's cost and reserve exceed the whole capacity of this rate of its quota (S81).
     pub(super) fn exceeds_quota_at(self, job: &Applicant, scope: ScopeNumber) -> bool {
         let need = job.quota.as_ref().and_then(|_| self.need_at(job, scope));
-        need.is_some_and(|need| {
-            let sizes = self.override_of(&need);
-            // A count of 0 blocks every job, so the first one may as well hold the gate.
-            need.units(sizes).is_none() && sizes.count != Some(0)
-        })
+        need.is_some_and(|need| self.exceeds(&need))
+    }
+
+    /// Whether that is so at any rate, so that later jobs of its queue pass it (S138).
+    pub(crate) fn is_passed_over(self, job: &Applicant) -> bool {
+        job.features.passes_oversized_jobs() && self.needs_of(job).any(|need| self.exceeds(&need))
+    }
+
+    fn exceeds(self, need: &Need<'_>) -> bool {
+        let sizes = self.override_of(need);
+        // A count of 0 blocks every job, so the first one may as well hold the gate.
+        need.units(sizes).is_none() && sizes.count != Some(0)
     }
 
     /// All windows of a job whose pool has this name, in gate order (S12, S80).
@@ -275,14 +298,32 @@ impl<'a> Gates<'a> {
                 let bucket = rules.buckets.iter().find(|bucket| bucket.name == *name);
                 bucket.map(|bucket| bucket.mode)
             }
-            Gate::Due | Gate::Slot | Gate::TenantSlot | Gate::Server => None,
+            Gate::Due
+            | Gate::Slot
+            | Gate::TenantSlot
+            | Gate::ParentSlot(_)
+            | Gate::ParentTenantSlot(_)
+            | Gate::Server => None,
         }
     }
 
     /// The pool and tenant of a per-tenant window.
     pub(crate) fn tenant_at(self, scope: ScopeNumber) -> Option<(ScopeNumber, Arc<str>)> {
-        let QuotaWindow { quota, tenant, .. } =
-            QuotaWindow::parse(&self.windows.scope(scope)?.name)?;
-        Some((self.definitions.quota_named(&quota).ok()?.0, tenant?.into()))
+        self.quota_of_window(scope)
+            .and_then(|(pool, tenant)| Some((pool, tenant?)))
+    }
+
+    /// The pool of the quota that has this window, and the tenant if it is a tenant's.
+    pub(crate) fn quota_of_window(
+        self,
+        scope: ScopeNumber,
+    ) -> Option<(ScopeNumber, Option<Arc<str>>)> {
+        match QuotaWindow::parse(&self.windows.scope(scope)?.name) {
+            Some(window) => Some((
+                self.definitions.pool_of_quota(&window.quota)?,
+                window.tenant.map(Arc::from),
+            )),
+            None => self.definitions.quota_at(scope).map(|_| (scope, None)),
+        }
     }
 }

@@ -38,7 +38,7 @@ impl WaitersView<'_> {
         found: Result<Option<ServerNumber>, Blocked>,
         mut head_blocker: impl FnMut(&Applicant) -> Option<Blocked>,
     ) -> Decision {
-        let ahead = self.waiters.first_ahead(job);
+        let ahead = self.first_ahead(job);
         let blocked = match found {
             Ok(server) if ahead.is_none() => return Decision::Start(server),
             found if job.is_requeued => return Decision::Queue(found.err()),
@@ -107,9 +107,15 @@ impl WaitersView<'_> {
 
     /// Whether the queue of a job's quota, or its tenant's share of it, is full (S80, S84).
     pub(crate) fn is_quota_queue_full(self, job: &Applicant) -> bool {
-        job.quota.as_ref().is_some_and(|stored| {
-            let limited = stored.quota.per_tenant.queue.zip(job.queue.tenant.as_ref());
-            self.waiters.waiting_in(job.pool) as u64 >= stored.quota.queue
+        job.own_level().is_some_and(|level| {
+            let quota = &level.stored.quota;
+            let reserve = if job.features.reserves_queue() {
+                quota.reserve(quota.queue, job.priority())
+            } else {
+                0
+            };
+            let limited = level.tenant_limits().queue.zip(job.queue.tenant.as_ref());
+            self.waiters.waiting_in(job.pool) as u64 >= quota.queue - reserve
                 || limited
                     .is_some_and(|(max, tenant)| self.waiters.waiting_of(job.pool, tenant) >= max)
         })

@@ -1,5 +1,6 @@
 //! Moves heads of both kinds after a slot is freed, a limit is changed or a gate closes.
 
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -13,16 +14,23 @@ use crate::parts::waiters::Scheduler;
 /// The queues of a quota whose heads are out of the index during an edit.
 #[must_use]
 pub(crate) struct Suspended {
-    pool: ScopeNumber,
+    pools: BTreeSet<ScopeNumber>,
+    tenant: Option<Arc<str>>,
     queues: Vec<QueueKey>,
 }
 
 impl Scheduler<'_> {
     /// Wakes the heads that wait for a freed slot of the pool, or of this tenant in it.
-    pub(crate) fn offer_slot(&mut self, pool: ScopeNumber, tenant: Option<Arc<str>>) {
+    pub(crate) fn offer_slot(&mut self, pool: ScopeNumber, tenant: Option<&Arc<str>>) {
         let managed = &mut self.waiters.managed;
-        let of_tenant = tenant.map(|tenant| Resource::TenantSlots(pool, tenant));
-        for slots in of_tenant.into_iter().chain([Resource::Slots(pool)]) {
+        let slots_of = |pool| {
+            tenant
+                .cloned()
+                .map(|tenant| Resource::TenantSlots(pool, tenant))
+                .into_iter()
+                .chain([Resource::Slots(pool)])
+        };
+        for slots in self.definitions.lineage(pool).flat_map(slots_of) {
             let holder = managed.lines.holder(&slots);
             managed.to_recheck.extend(holder.map(|head| head.job));
         }
@@ -89,28 +97,76 @@ impl Scheduler<'_> {
     /// pool or tenant of a head that waits elsewhere.
     pub(crate) fn recheck_own_gates(&mut self, scope: ScopeNumber) {
         match self.gates().tenant_at(scope) {
-            Some((pool, tenant)) => self.waiters.recheck_tenant(pool, &tenant),
+            Some((pool, tenant)) => self.recheck_tenant(pool, &tenant),
             None => self.recheck_plain_head(scope),
+        }
+        let definitions = self.definitions;
+        let ancestors = definitions
+            .subtree(scope)
+            .flat_map(|pool| definitions.ancestors_of(pool));
+        for rate in ancestors
+            .filter_map(|pool| Some(definitions.quota_at(*pool)?.scopes(*pool)))
+            .flatten()
+        {
+            self.refresh_rate(rate);
         }
     }
 
-    /// Ends the holds of a pool's managed heads before its quota changes, since they refer to its rates.
-    pub(crate) fn suspend_heads(&mut self, pool: ScopeNumber) -> Suspended {
-        let mut queues = Vec::new();
-        for without_tenant in queues_of(pool, None) {
-            queues.push(without_tenant.clone());
-            queues.extend(self.waiters.queues_after(without_tenant).cloned());
+    /// Rechecks a tenant's heads, which must give up shared gates if it is now at its limit (S84).
+    pub(crate) fn recheck_tenant(&mut self, pool: ScopeNumber, tenant: &Arc<str>) {
+        if !self.waiters.has_managed_heads() {
+            return;
         }
+        for key in self
+            .definitions
+            .subtree(pool)
+            .flat_map(|pool| queues_of(pool, Some(tenant)))
+        {
+            let waiting = self
+                .waiters
+                .tables
+                .queues
+                .get(&key)
+                .filter(|queue| queue.gate != Gate::Due);
+            self.waiters
+                .managed
+                .to_recheck
+                .extend(waiting.map(|queue| queue.head));
+        }
+    }
+
+    /// Ends the holds of managed heads before a quota or a tenant's plan changes, since they refer to its rates.
+    pub(crate) fn suspend_heads(
+        &mut self,
+        pools: BTreeSet<ScopeNumber>,
+        tenant: Option<Arc<str>>,
+    ) -> Suspended {
+        let queues = Vec::from_iter(
+            pools
+                .iter()
+                .flat_map(|pool| self.waiters.queues_in(*pool, tenant.as_ref())),
+        );
         for key in &queues {
             if let Some(head) = self.waiters.tables.queues.get(key).map(|queue| queue.head) {
                 self.unindex_head(head);
             }
         }
-        Suspended { pool, queues }
+        Suspended {
+            pools,
+            tenant,
+            queues,
+        }
     }
 
     /// Makes the heads due under the new quota. They keep their ranks.
-    pub(crate) fn resume_heads(&mut self, Suspended { pool, queues }: Suspended) {
+    pub(crate) fn resume_heads(
+        &mut self,
+        Suspended {
+            pools,
+            tenant,
+            queues,
+        }: Suspended,
+    ) {
         for key in &queues {
             self.waiters
                 .tables
@@ -123,6 +179,12 @@ impl Scheduler<'_> {
                 self.index_head(&queue);
             }
         }
-        self.refresh_head(pool);
+        for pool in pools {
+            if tenant.is_none() {
+                self.waiters.passed.remove(&QueueKey::without_tenant(pool));
+            }
+            self.refresh_head(pool);
+            self.refit_queues(pool, tenant.as_ref());
+        }
     }
 }

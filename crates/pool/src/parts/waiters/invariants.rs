@@ -1,5 +1,10 @@
 //! Checks the queues and heads against the jobs and gates, by scanning all of them.
 
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+
+use super::managed::oversized::Passed;
 use crate::collections::sorted::SortedSet;
 use crate::model::job::{ClassNumber, ScopeNumber, State};
 use crate::model::queue::QueueKey;
@@ -9,9 +14,6 @@ use crate::parts::gates::Applicant;
 use crate::parts::waiters::WaitersView;
 use crate::parts::waiters::statistics::demand::DemandIndex;
 use crate::parts::waiters::statistics::queue_ages::QueueAges;
-use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
 
 impl WaitersView<'_> {
     pub(crate) fn check_invariants(self) -> Result<(), String> {
@@ -75,7 +77,11 @@ impl WaitersView<'_> {
             .get(&QueueKey::without_tenant(pool));
         let heads = (scope.head.map(|it| it.job), managed.map(|it| it.head));
         let expected = match self.first_without_tenant(pool) {
-            Some((first, true)) => (None, Some(job_of(first))),
+            Some((_, true)) => (
+                None,
+                self.find_head(&QueueKey::without_tenant(pool), &mut Passed::new())
+                    .map(job_of),
+            ),
             first => (first.map(|(first, _)| job_of(first)), None),
         };
         if heads != expected {
@@ -134,7 +140,7 @@ impl WaitersView<'_> {
             return Err("the managed heads do not match their queues".into());
         }
         for (key, queue) in self.waiters.tables.queues.iter() {
-            let first = self.waiters.jobs_in(key).and_then(|jobs| jobs.first());
+            let first = self.find_head(key, &mut Passed::new());
             let head = managed.get(queue.head).filter(|head| {
                 (&head.job.queue, Some(head.job.order)) == (key, first)
                     && head.rank == self.waiters.rank_of(&head.job)

@@ -1,5 +1,9 @@
 //! Reads queues and their heads.
 
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;
@@ -8,11 +12,8 @@ use crate::model::queue::{QueueKey, QueueOwner, queues_of};
 use crate::model::queue_order::{job_of, order, order_of, priority_of};
 use crate::model::scope::{Gate, Head, Waits};
 use crate::model::time::Instant;
-use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::index::{ManagedHead, ManagedHeads};
 use crate::parts::waiters::{Waiters, WaitersView};
-use alloc::sync::Arc;
-use core::ops::Bound;
 
 impl Waiters {
     pub(crate) fn queued_total(&self) -> u64 {
@@ -63,14 +64,16 @@ impl Waiters {
         })
     }
 
-    /// The order of the head that a job may not overtake (S17). Jobs with their own pools share a
-    /// queue only to take turns.
-    pub(crate) fn first_ahead(&self, job: &Applicant) -> Option<u64> {
-        let queue = self.jobs_in(&job.queue)?;
-        let is_one_pool = !matches!(job.queue.owner, QueueOwner::Spec(_));
-        queue
-            .first()
-            .filter(|first| is_one_pool && *first < job.order)
+    /// The queues of a tenant in a pool, or else all of the pool's.
+    pub(super) fn queues_in(&self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> Vec<QueueKey> {
+        let mut queues = Vec::new();
+        for key in queues_of(pool, tenant) {
+            queues.push(key.clone());
+            if tenant.is_none() {
+                queues.extend(self.queues_after(key).cloned());
+            }
+        }
+        queues
     }
 
     /// The orders of a pool's queued jobs, as up to two disjoint sets.
@@ -156,6 +159,15 @@ impl Waiters {
 }
 
 impl WaitersView<'_> {
+    /// The jobs and takes that wait in a quota or its descendants: those of a tenant, or else all.
+    pub(crate) fn waiting_under(self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> u64 {
+        let waiting = |pool| match (self.waiters.waiting_in(pool), tenant) {
+            (1.., Some(tenant)) => self.waiters.waiting_of(pool, tenant),
+            (all, _) => all as u64,
+        };
+        self.gates.definitions.subtree(pool).map(waiting).sum()
+    }
+
     /// The head of a queue, and the gate that last blocked it.
     pub(crate) fn head_of(self, queue: &QueueKey) -> Option<(JobNumber, Gate)> {
         if let Some(managed) = self.waiters.tables.queues.get(queue) {

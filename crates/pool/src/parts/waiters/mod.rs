@@ -28,11 +28,11 @@
 //! |---|---|
 //! | An entry begins | `begin_entry`, and `advance_time` once windows have expired |
 //! | A job arrives | `decide_now`. If it queues, `enqueue`, and for a new head `block_arrival` |
-//! | A job starts | `account_for_start` and `dequeue` before, `recheck_tenant` and `recheck_plain_head` after |
+//! | A job starts | `account_for_start` and `dequeue` before, `recheck_tenant`, `pace_backlogs` and `recheck_plain_head` after |
 //! | A slot is freed | `offer_slot` |
 //! | A server changes | `server_changed`, and `offer_server` if it may have more room |
 //! | A rate changes | `refresh_rate`, and `recheck_own_gates` if something other than a start may have closed it |
-//! | An admin resets or overrides | Also `wake_rate_waiters` or `wake_all_waiters` |
+//! | An admin resets or overrides | Also `wake_rate_waiters` or `wake_all_waiters` and `refit_queues` |
 //! | A quota is edited | `suspend_heads` before, `resume_heads` after |
 //! | An event is deleted | `detach_event_heads` |
 //! | A command ends | A pass |
@@ -55,6 +55,9 @@ mod tables;
 mod tests;
 mod wakeups;
 
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{JobNumber, ScopeNumber};
@@ -75,8 +78,6 @@ use crate::parts::waiters::statistics::traffic::TrafficRecord;
 use crate::parts::waiters::tables::WaitersTables;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 
 pub(crate) use admission::Decision;
 pub(crate) use managed::holds::last_to_open;
@@ -118,6 +119,7 @@ pub(crate) struct Waiters {
     costs: QueuedCosts,
     /// The number of heads evaluated and segments moved.
     visited: u64,
+    passed: SortedMap<QueueKey, managed::oversized::Passed>,
 }
 
 /// What is known of one pool or bucket. It is created on first use and removed with the scope.

@@ -10,11 +10,16 @@ use crate::parts::gates::Applicant;
 use crate::parts::waiters::{Scheduler, Waiters};
 
 impl Scheduler<'_> {
-    /// Returns whether the job became the first of its queue. It is then due.
+    /// Returns whether the job became the head of its queue. It is then due.
     pub(crate) fn enqueue(&mut self, number: JobNumber, pool: ScopeNumber) -> bool {
         let Some((queue, first)) = self.index_queued(number, pool, true).required() else {
             return false;
         };
+        if self.definitions.quota_at(pool).is_some() {
+            // It may pass oversized jobs, or be one.
+            self.refresh_heads(pool, queue.as_ref(), first);
+            return self.waiters.managed.get(number).is_some();
+        }
         let is_first = first.map(job_of) == Some(number);
         // Most jobs queue behind another, which changes no head.
         if is_first || queue.is_some() {
@@ -90,6 +95,14 @@ impl Scheduler<'_> {
             Some(queue) => waiters.index_tenant_job(queue, order, waits),
             None => orders.first(),
         };
+        if waits && !waiters.passed.is_empty() {
+            waiters.forget_passed_from(
+                tenant_queue
+                    .as_ref()
+                    .unwrap_or(&QueueKey::without_tenant(pool)),
+                order,
+            );
+        }
         waiters
             .demand
             .update(waits, &self.jobs.interned(job), (order, pool));
@@ -121,7 +134,8 @@ impl Scheduler<'_> {
             other => (None, other.map(|(first, _)| first)),
         };
         if managed.is_some() || self.waiters.tables.queues.len() > 0 {
-            let has_turns = self.waiters.has_tenant_jobs(pool);
+            let has_turns =
+                self.waiters.has_tenant_jobs(pool) || self.definitions.has_relatives(pool);
             self.refresh_managed(&QueueKey::without_tenant(pool), managed, has_turns);
         }
         let head = self.windows.scope(pool).and_then(|scope| scope.head);

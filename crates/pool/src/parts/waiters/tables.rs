@@ -1,14 +1,16 @@
 //! The stored rows of this part. Its indexes also derive from the rows of jobs and scopes.
 
+use alloc::borrow::Cow;
+use alloc::sync::Arc;
+
 use crate::collections::table::Table;
 use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
 use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::scope::Gate;
 use crate::model::share::ShareClock;
+use crate::model::time::Instant;
 use crate::parts::waiters::Waiters;
 use crate::schema::tables::tables;
-use alloc::borrow::Cow;
-use alloc::sync::Arc;
 
 tables! {
     struct WaitersTables of Waiters {}
@@ -40,4 +42,7 @@ tables! {
     share_accounts: Table<(ScopeNumber, i8, Option<Arc<str>>), u64> as ShareAccount(key, balance),
         write |key, balance| (key.clone(), *balance),
         read (key, balance);
+    scarce_rates: Table<ScopeNumber, Instant> as ScarceRates(pool, until),
+        write |pool, until| (*pool, *until),
+        read (pool, until);
 }

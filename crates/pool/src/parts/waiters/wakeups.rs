@@ -2,10 +2,7 @@
 //!
 //! Nothing here moves a head. A plain head becomes a *candidate*, and a holder is marked for a *recheck*.
 
-use alloc::sync::Arc;
-
 use crate::model::job::{ScopeNumber, ServerNumber};
-use crate::model::queue::queues_of;
 use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::window::Opening;
@@ -136,20 +133,6 @@ impl Waiters {
         self.managed
             .to_recheck
             .extend(reserver.map(|head| head.job));
-    }
-
-    /// Rechecks a tenant's heads, which must give up shared gates if it is now at its limit (S84).
-    pub(crate) fn recheck_tenant(&mut self, pool: ScopeNumber, tenant: &Arc<str>) {
-        for key in queues_of(pool, Some(tenant)) {
-            let waiting = self
-                .tables
-                .queues
-                .get(&key)
-                .filter(|queue| queue.gate != Gate::Due);
-            self.managed
-                .to_recheck
-                .extend(waiting.map(|queue| queue.head));
-        }
     }
 }
 

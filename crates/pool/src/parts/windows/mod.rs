@@ -37,6 +37,7 @@ mod backoffs;
 mod charges;
 mod openings;
 mod overrides;
+mod paces;
 mod scopes;
 mod tables;
 mod tenants;
@@ -47,18 +48,19 @@ pub(crate) use openings::OpenWindow;
 pub(crate) use overrides::NewOverride;
 pub(crate) use tenants::Tenant;
 
-use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::job::ScopeNumber;
-use crate::model::time::Instant;
-use crate::model::window::packed::PackedWindow;
-use crate::parts::windows::tables::WindowsTables;
-use crate::schema::rows::Row;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::job::ScopeNumber;
+use crate::model::time::Instant;
+use crate::model::window::packed::PackedWindow;
+use crate::parts::windows::tables::WindowsTables;
+use crate::schema::rows::Row;
 
 /// Invariants:
 /// - Scope and window numbers are never reused, so a refund cannot reach a later window.
@@ -129,6 +131,12 @@ impl Windows {
         if let Some(window) = self.scope(number).and_then(|scope| scope.window.as_ref()) {
             rows.extend(self.history_rows(window.number));
         }
+        rows.extend(
+            self.tables
+                .paces
+                .get(&number)
+                .map(|pace| Row::Pace(number, *pace)),
+        );
         rows.extend(
             large_overrides
                 .get(&number)

@@ -1,16 +1,18 @@
 //! The stored rows of this part, which `schema/rows.rs` describes. Everything else is derived from them.
 
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
 use crate::collections::table::{PagedTable, Table};
 use crate::model::job::ScopeNumber;
+use crate::model::pace::Pace;
 use crate::model::scope::Scope;
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::model::window::history::History;
 use crate::parts::windows::Windows;
 use crate::schema::tables::tables;
-use alloc::borrow::Cow;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 
 tables! {
     struct WindowsTables of Windows { history: History }
@@ -54,4 +56,10 @@ tables! {
     quota_overrides: Table<ScopeNumber, Arc<str>> as QuotaOverride(scope, author),
         write |scope, author| (*scope, Arc::clone(author)),
         read (scope, author);
+    row_plans: Table<u64, Box<str>> as RowPlan(row, plan),
+        write |row, plan| (*row, plan.clone()),
+        read (row, plan);
+    paces: Table<ScopeNumber, Pace> as Pace(scope, pace),
+        write |scope, pace| (*scope, *pace),
+        read (scope, pace);
 }

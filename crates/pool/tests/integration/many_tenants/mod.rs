@@ -2,13 +2,14 @@
 
 mod bounds;
 mod receipts;
-mod rows;
+pub(crate) mod rows;
 
-use crate::quotas::harness::{Cluster, costs, job};
 use fermata_pool::command::{Command, Settings};
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{Length, Quota, QuotaRate, QuotaUse};
 use fermata_pool::outcome::Outcome;
+
+use crate::quotas::harness::{Cluster, costs, job};
 
 pub(crate) fn tokens(count: u64, per_seconds: u64, style: Style) -> QuotaRate {
     QuotaRate::new(

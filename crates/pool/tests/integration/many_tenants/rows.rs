@@ -1,20 +1,21 @@
 //! Tenant rows count exactly as the scopes of format 3 do, which every edit changes at once (S120).
 
-use super::{permit, put, request, take, tokens};
-use crate::quotas::harness::{Cluster, Formats, LATEST, costs};
 use fermata_pool::command::{Command, Override};
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::{Length, Period, QuotaRate, QuotaReset, ZoneCalendar};
 use fermata_pool::quota::Report;
 use fermata_pool::time::Instant;
 
+use super::{permit, put, request, take, tokens};
+use crate::quotas::harness::{Cluster, Formats, LATEST, costs};
+
 /// Many more than one entry brings up to date.
 const TENANTS: u64 = 150;
 
-struct Random(u64);
+pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.0 = self
             .0
             .wrapping_mul(6_364_136_223_846_793_005)

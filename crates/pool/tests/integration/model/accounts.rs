@@ -1,15 +1,18 @@
 //! The model's turns by cost: shares, clocks, accounts, tags and places (S95).
 
-use super::coverage::Case;
-use super::history::{Fact, Job, Model, Number, Scope};
-use super::job_spec;
-use super::named_quotas::{rates_of, settings_of};
-use super::turns::{Place, Queue, queue_of};
-use fermata_pool::named_quota::QuotaRate;
-use fermata_pool::quota::Cost;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use fermata_pool::command::Command;
+use fermata_pool::named_quota::QuotaRate;
+use fermata_pool::quota::Cost;
+
+use super::coverage::Case;
+use super::history::{Fact, Gate, Job, Model, Number, Scope};
+use super::job_spec;
+use super::named_quotas::{rates_of, settings_of};
+use super::turns::{Head, Place, Queue, queue_of};
 
 const AHEAD_US_MAX: i64 = 32 * 86_400 * 1_000_000;
 const DEBTS_MAX: usize = 16;
@@ -25,6 +28,8 @@ pub(crate) enum Booking {
     ClockStopped,
     Opened(Tenant),
     Closed(Tenant),
+    /// The account is at most this (S136).
+    Lowered(Tenant, i64),
     /// Only a start has a tag.
     Added {
         tenant: Tenant,
@@ -76,6 +81,7 @@ impl Balances {
         match booking {
             Booking::ClockStarted | Booking::ClockStopped => {}
             Booking::Opened(tenant) => self.set(tenant, self.of(tenant), true),
+            Booking::Lowered(tenant, most) => self.set(tenant, self.of(tenant).min(*most), true),
             Booking::Closed(tenant) => self.set(tenant, self.of(tenant), false),
             Booking::Added {
                 tenant,
@@ -88,7 +94,16 @@ impl Balances {
                 let balance = balance
                     .max(0)
                     .clamp(self.clock - period_us, self.clock + AHEAD_US_MAX);
-                self.set(tenant, balance, self.accounts.contains_key(tenant));
+                let is_open = self.accounts.contains_key(tenant);
+                self.set(
+                    tenant,
+                    if is_open {
+                        balance
+                    } else {
+                        tag.unwrap_or(balance)
+                    },
+                    is_open,
+                );
             }
         }
     }
@@ -175,7 +190,9 @@ impl Model {
             Some(own) => own.tag,
             None => {
                 let balances = self.ledgers().remove(&ledger).unwrap_or_default();
-                balances.of(&job.plan.options.tenant) + share_us(job, &[])
+                let tenant = &job.plan.options.tenant;
+                let is_new = self.has_format(4) && !balances.accounts.contains_key(tenant);
+                balances.of(tenant) + (share_us(job, &[]) - i64::from(is_new)).max(1)
             }
         };
         others.retain(|it| it.ledger == ledger);
@@ -192,6 +209,59 @@ impl Model {
         let is_charge = job.plan.take.as_ref().is_some_and(|it| it.is_charge);
         let tag = (!is_charge).then(|| self.rank(job).2);
         Some(added(job, tag, share_us(job, &[])))
+    }
+
+    /// Notes a scarce rate, or gives a free slot to the tenant that holds the fewest (S136).
+    pub(crate) fn sharing(&self, holder: Head, gate: &Gate) -> Option<Vec<Fact>> {
+        let jobs = self.jobs();
+        let (job, pool) = (&jobs[holder.job], job_spec::pool_of(&jobs[holder.job]));
+        let quota = job.quota.filter(|_| self.has_format(4))?;
+        if let Gate::Rate(scope) = gate {
+            let (_, rate) = rates_of(quota, None)
+                .into_iter()
+                .find(|(id, _)| id == scope)?;
+            return Some(vec![Fact::ScarceRates(
+                pool,
+                self.now()
+                    .plus_s(settings_of(rate).window_s.min(3_600).into()),
+            )]);
+        }
+        let is_deletion = |fact: &Fact| matches!(fact, Fact::Configured(Command::DeleteQuota { quota: name, .. }) if *name == quota.name);
+        let mut facts = self
+            .facts
+            .iter()
+            .rev()
+            .take_while(|fact| !is_deletion(fact));
+        if *gate != Gate::Slot || facts.any(|fact| matches!(fact, Fact::ScarceRates(of, until) if *of == pool && self.now() <= *until)) { return None; }
+        let held = |job: &&Job<'_>| self.of_tenant(job, |other| other.is_running());
+        let later = self
+            .heads()
+            .into_iter()
+            .filter(|head| head.rank > holder.rank)
+            .map(|head| &jobs[head.job]);
+        let rivals = later.filter(|other| {
+            ledger_of(other) == ledger_of(job)
+                && !other.is_take()
+                && self.waits_for(other.number).is_none()
+        });
+        let lightest = rivals
+            .min_by_key(held)
+            .filter(|other| held(other) < held(&job))?;
+        let (place, tag) = (holder.rank.1, (holder.rank.2 - 1).max(0));
+        let lowered = Booking::Lowered(
+            lightest.plan.options.tenant.clone(),
+            (tag - share_us(lightest, &[])).max(0),
+        );
+        Some(vec![
+            Fact::Placed(Placement {
+                job: lightest.number,
+                ledger: ledger_of(job),
+                tag,
+                turn: self.turn(lightest),
+                place,
+            }),
+            Fact::Booked(ledger_of(job), lowered),
+        ])
     }
 
     /// Books the difference between the actual and the charged share.

@@ -1,17 +1,18 @@
 //! Compares the pool with the model.
 
-use super::commands::Response;
-use super::history::{Fact, Gate, Job, Lease, Model, Scope};
-use super::job_spec;
-use super::named_quotas::{rates_of, settings_of, tenant_of};
-use fermata_pool::Pool;
+use std::fmt::Debug;
+
 use fermata_pool::command::{Claim, Command, Executor};
 use fermata_pool::job::Note;
 use fermata_pool::outcome::{Move, NotLeader, Outcome, Reason};
 use fermata_pool::query::{JobResult, JobSelector};
-use fermata_pool::scope as pool_scope;
 use fermata_pool::time::Instant;
-use std::fmt::Debug;
+use fermata_pool::{Pool, scope as pool_scope};
+
+use super::commands::Response;
+use super::history::{Fact, Gate, Job, Lease, Model, Scope};
+use super::job_spec;
+use super::named_quotas::{rates_of, settings_of, tenant_of};
 
 /// Describes the first difference.
 pub(crate) type Check = Result<(), String>;
@@ -222,6 +223,10 @@ fn queues(model: &Model, pool: &Pool) -> Check {
         let gate = first.map(|first| (jobs[first].id(), model.waits_for(first)));
         let found = view.as_ref().and_then(|view| view.head).map(|(id, gate)| {
             let gate = match gate {
+                fermata_pool::scope::Gate::ParentSlot(_)
+                | fermata_pool::scope::Gate::ParentTenantSlot(_) => {
+                    unreachable!("these scenarios have no parents")
+                }
                 pool_scope::Gate::Due => None,
                 pool_scope::Gate::TenantSlot => Some(Gate::TenantSlot),
                 pool_scope::Gate::Slot => Some(Gate::Slot),

@@ -1,5 +1,10 @@
 //! The model's admission and scheduling (S12, S16–S21, S80).
 
+use fermata_pool::command::{Algo, Command, Executor};
+use fermata_pool::limits::Mode;
+use fermata_pool::outcome::Reason;
+use fermata_pool::time::Instant;
+
 use super::coverage::Case;
 use super::history::{
     Fact, Gate, Job, Model, Number, Phase, Plan, Scope, Start, Wait, override_change,
@@ -9,10 +14,6 @@ use super::job_spec;
 use super::named_quotas::{is_tenant_window, reserve};
 use super::turns::{Head, queue_of};
 use super::windows::Opening;
-use fermata_pool::command::{Algo, Command, Executor};
-use fermata_pool::limits::Mode;
-use fermata_pool::outcome::Reason;
-use fermata_pool::time::Instant;
 
 /// A blocking gate and its mode.
 pub(crate) struct Blocked {
@@ -113,7 +114,7 @@ impl Model {
     }
 
     /// How many jobs and takes of this job's tenant in its pool match.
-    fn of_tenant(&self, job: &Job<'_>, matches: impl Fn(&Job<'_>) -> bool) -> u64 {
+    pub(crate) fn of_tenant(&self, job: &Job<'_>, matches: impl Fn(&Job<'_>) -> bool) -> u64 {
         let (jobs, pool) = (self.jobs(), job_spec::pool_of(job));
         let own = members(&jobs, &pool).filter(|other| other.tenant() == job.tenant());
         own.filter(|other| matches(other)).count() as u64
@@ -223,9 +224,12 @@ impl Model {
         let pool = job_spec::pool_of(job);
         let ends_wait = |fact: &Fact| match fact {
             Fact::Started(start) => start.job == number,
+            Fact::Deposed(head) => *head == number && job.quota.is_some() && self.has_format(4),
             Fact::Due(due) => *due == number,
             Fact::Queued(other) | Fact::Requeued { job: other, .. } => {
-                jobs[*other].order() < job.order() && queue_of(&jobs[*other]) == queue_of(job)
+                !(job.quota.is_some() && self.has_format(4))
+                    && jobs[*other].order() < job.order()
+                    && queue_of(&jobs[*other]) == queue_of(job)
             }
             _ => {
                 wakes(fact, &wait.gate, &pool) || wait.kept.iter().any(|it| wakes(fact, it, &pool))
@@ -342,7 +346,9 @@ impl Model {
         let mut ahead = self.queue(&job_spec::pool_of(job));
         ahead.retain(|other| {
             let other = &jobs[*other];
-            other.order() < job.order() && queue_of(other) == queue_of(job)
+            other.order() < job.order()
+                && queue_of(other) == queue_of(job)
+                && !self.is_passed_over(other)
         });
         ahead
     }
@@ -371,8 +377,10 @@ impl Model {
             .tenant()
             .and(job.quota)
             .and_then(|it| it.per_tenant.queue);
-        let is_full = max.is_some_and(|max| waiting as u64 >= max)
-            || tenant_max.is_some_and(|max| self.of_tenant(job, |it| it.in_queue) >= max);
+        let is_full = max.is_some_and(|max| {
+            waiting as u64 + u64::from(self.has_format(4)) * reserve(job, max) >= max
+        }) || tenant_max
+            .is_some_and(|max| self.of_tenant(job, |it| it.in_queue) >= max);
         is_full.then_some(Reason::QueueFull)
     }
 

@@ -1,11 +1,8 @@
 //! The model's only state: a list of facts. Every query scans it from the start.
 
-use super::accounts::{Booking, Ledger, Placement};
-use super::coverage::Case;
-use super::job_spec;
-use super::reservations::Reservation;
-use super::turns::Queue;
-use super::windows::Window;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{
     Algo, Category, Claim, Command, Event, Executor, Launch, Node, Override, ServerDefinition,
@@ -16,8 +13,13 @@ use fermata_pool::named_quota::{Quota, QuotaUse, ZoneCalendar};
 use fermata_pool::outcome::Reason;
 use fermata_pool::quota::{LaunchOptions, Rate};
 use fermata_pool::time::{Boundaries, Instant};
-use std::collections::BTreeMap;
-use std::rc::Rc;
+
+use super::accounts::{Booking, Ledger, Placement};
+use super::coverage::Case;
+use super::job_spec;
+use super::reservations::Reservation;
+use super::turns::Queue;
+use super::windows::Window;
 
 /// A job's place in launch order.
 pub(crate) type Number = usize;
@@ -131,6 +133,8 @@ pub(crate) enum Fact {
     Placed(Placement),
     /// A clock or an account changed (S95).
     Booked(Ledger, Booking),
+    /// Until this time, a pool's rates count as scarcer than its slots (S136).
+    ScarceRates(Scope, Instant),
     /// A case that the scenarios must cover occurred.
     Reached(Case),
     /// A head is due for evaluation again (S64).

@@ -1,5 +1,8 @@
 //! The model's holds: awaited gates, backfilling and kept gates (S64, S84, S91–S93).
 
+use fermata_pool::limits::Mode;
+use fermata_pool::time::{Boundaries, Instant};
+
 use super::coverage::Case;
 use super::gates::{blocked_at, gates_of, wakes};
 use super::history::{Fact, Gate, Job, Model, Number, Wait, override_change};
@@ -7,8 +10,6 @@ use super::job_spec;
 use super::named_quotas::{is_tenant_window, reserve};
 use super::turns::{Head, queue_of};
 use super::windows::Opening;
-use fermata_pool::limits::Mode;
-use fermata_pool::time::{Boundaries, Instant};
 
 /// A head and a gate that it waits for or keeps.
 pub(crate) type Hold = (Head, Gate);
@@ -58,6 +59,18 @@ impl Model {
         matches!(demand, Some((needed, Some(capacity))) if (1..needed).contains(&capacity))
     }
 
+    /// Whether later jobs of its queue pass the job (S138).
+    pub(crate) fn is_passed_over(&self, job: &Job<'_>) -> bool {
+        let is_quotas =
+            |gate: &Gate| matches!(gate, Gate::Rate(scope) if !scope.starts_with("rate:"));
+        job.quota.is_some()
+            && !job.plan.options.costs.is_empty()
+            && self.has_format(4)
+            && gates_of(job)
+                .iter()
+                .any(|gate| is_quotas(gate) && self.is_oversized(job, gate))
+    }
+
     /// The managed heads that wait for a gate, by rank.
     pub(crate) fn waits(&self) -> Vec<(Head, &Wait)> {
         if !self.has_options() {
@@ -90,7 +103,10 @@ impl Model {
         let (jobs, rank) = (self.jobs(), self.rank(job));
         let is_ahead = |(head, gate): &&Hold| {
             let holder = &jobs[head.job];
-            let displaces = || job.order() < holder.order() && queue_of(job) == queue_of(holder);
+            let displaces = || {
+                queue_of(job) == queue_of(holder)
+                    && (job.order() < holder.order() || self.is_passed_over(holder))
+            };
             head.rank < rank && self.shares(holder, gate, job) && !displaces()
         };
         holds.iter().filter(is_ahead).collect()
@@ -307,6 +323,8 @@ impl Model {
                     Gate::Server => has_opened || self.reservation_is_stale(&job, wait),
                     Gate::Slot | Gate::Rate(_) => has_opened,
                 };
+            let shared = has_opened.then(|| self.sharing(head, &gate)).flatten();
+            self.facts.extend(shared.into_iter().flatten());
             self.facts.push(Fact::Due(head.job));
             self.facts
                 .extend(has_opened.then(|| Fact::Contended(gate.clone())));

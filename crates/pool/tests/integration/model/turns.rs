@@ -1,9 +1,11 @@
 //! The model's tenant queues, turns and ranks (S64, S69, S70).
 
-use super::history::{Fact, Gate, Job, Model, Number, Scope};
-use super::job_spec;
-use fermata_pool::command::{Command, Executor};
 use std::sync::Arc;
+
+use fermata_pool::command::{Command, Executor};
+
+use super::history::{Fact, Gate, Job, Model, Number, Scope, override_change};
+use super::job_spec;
 
 /// A pool or a snapshot, a tenant, and whether the queue is that of takes (S86).
 pub(crate) type Queue = (Scope, Option<Arc<str>>, bool);
@@ -89,7 +91,7 @@ impl Model {
                 | Fact::Ended { .. }
                 | Fact::Turn(..)
         );
-        if !moves_jobs {
+        if !moves_jobs && override_change(&fact).is_none() {
             return self.push_waking(fact);
         }
         let turned = match &fact {
@@ -97,7 +99,7 @@ impl Model {
             _ => Vec::new(),
         };
         let before = self.heads();
-        self.facts.push(fact);
+        self.push_waking(fact);
         let jobs = self.jobs();
         let mut lost = self.turns();
         lost.retain(|(queue, priority, ..)| !takes_turns(&jobs, queue, *priority));
@@ -155,7 +157,7 @@ impl Model {
     pub(crate) fn heads(&self) -> Vec<Head> {
         let jobs = self.jobs();
         let mut waiting: Vec<&Job<'_>> = jobs.iter().filter(|job| job.in_queue).collect();
-        waiting.sort_by_key(|job| job.order());
+        waiting.sort_by_cached_key(|job| (self.is_passed_over(job), job.order()));
         let (turns, mut queues, mut heads) = (self.turns(), Vec::new(), Vec::new());
         for job in waiting {
             let queue = queue_of(job);

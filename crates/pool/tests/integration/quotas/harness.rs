@@ -61,6 +61,8 @@ pub(crate) struct Cluster {
     pub(crate) log: Option<Vec<Entry>>,
     index: u64,
     formats: Formats,
+    /// The same for the jobs and takes that completed.
+    pub(crate) completions: Vec<String>,
 }
 
 impl Cluster {
@@ -77,6 +79,7 @@ impl Cluster {
             pool: Pool::new(),
             now: BEGIN,
             starts: Vec::new(),
+            completions: Vec::new(),
             log,
             index: 0,
             formats,
@@ -116,6 +119,12 @@ impl Cluster {
             .iter()
             .filter(|it| matches!(it.standing, JobStatus::Starting { .. }));
         self.starts.extend(starts.map(|it| it.job.to_string()));
+        let completions = applied
+            .moves
+            .iter()
+            .filter(|moved| matches!(moved.standing, JobStatus::Complete { .. }));
+        self.completions
+            .extend(completions.map(|moved| moved.job.to_string()));
         applied.outcomes.expect("the current leader")
     }
 

@@ -187,6 +187,7 @@ fn ordinal(command: &Command) -> usize {
         Command::OverrideQuota(_) => 51,
         Command::ResetQuota(_) => 52,
         Command::Dismiss(_) => 53,
+        Command::AssignPlan(_) => 54,
     }
 }
 

@@ -1,13 +1,17 @@
-//! Pins the attributes and rows of format 4 (S115–S126).
+//! Pins the attributes and rows of format 4 (S115–S138).
 
-use super::encoding::{fixture_of, restored_fixture};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry};
-use fermata_pool::limits::Style;
-use fermata_pool::named_quota::{Length, Quota, QuotaOverride, QuotaRate, QuotaReset, QuotaUse};
+use fermata_pool::command::{Claim, Command, Entry, Executor, Launch};
+use fermata_pool::job::JobNumber;
+use fermata_pool::limits::{Limit, Style};
+use fermata_pool::named_quota::{
+    Assignment, Length, Plan, Quota, QuotaOverride, QuotaRate, QuotaReset, QuotaUse, VendorReading,
+};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::format::{decode_entry, encode_entry};
+
+use super::encoding::{fixture_of, restored_fixture};
 
 #[test]
 fn entry_with_the_new_attributes() {
@@ -117,4 +121,77 @@ fn entry_and_snapshot_with_an_override_and_a_reset() {
     pool.apply(1, &decode_entry(&bytes).unwrap());
     let pool = restored_fixture(4, "snapshot-controls", pool);
     assert_eq!(pool.override_author("quota:q/requests/10s/a"), Some("ops"));
+}
+
+#[test]
+fn entry_and_snapshot_with_a_parent_a_plan_and_a_pace() {
+    let (mut child, mut plan, mut reading) = (
+        Quota::new("child"),
+        Plan::default(),
+        VendorReading::default(),
+    );
+    child.rates.push(QuotaRate::new(
+        "requests",
+        9,
+        Length::Seconds {
+            per_seconds: 10,
+            style: Style::Sliding,
+            burst: None,
+        },
+    ));
+    (plan.name, plan.weight, plan.limits.rates) = ("gold".into(), 3, child.rates.clone());
+    (
+        child.options.parents,
+        child.options.plans,
+        child.options.follow_vendor,
+    ) = (vec!["q".into()], vec![plan], true);
+    (reading.unit, reading.limit) = ("requests".into(), 4);
+    let mut assignment = Box::<Assignment>::default();
+    (assignment.quota, assignment.tenant, assignment.plan) =
+        ("child".into(), "a".into(), Some("gold".into()));
+    let launch = Launch {
+        id: "j".into(),
+        limits: vec![Limit::quota("child")],
+        executor: Some(Executor::Caller),
+        ..Launch::default()
+    };
+    let completion = Command::Completed {
+        job: "j".into(),
+        attempt: 1,
+        code: 1,
+        description: "".into(),
+        from: None,
+    };
+    let at = Instant::from_ms(1_780_000_000_123);
+    let commands = vec![
+        Command::Takeover,
+        Command::RaiseFormat { to: 4 },
+        put_quota(5),
+        Command::put_quota(
+            child.clone(),
+            None,
+            Vec::new(),
+            vec![Attribute::PeriodStarts(vec![at])],
+        ),
+        Command::AssignPlan(assignment),
+        Command::Launch(Box::new(launch))
+            .with(vec![Attribute::Confirm, Attribute::Tenant("a".into())]),
+        completion
+            .clone()
+            .with(vec![Attribute::Vendor(vec![reading])]),
+        completion.with(vec![Attribute::TenantOnly]),
+        Command::Dismiss(JobNumber(1)),
+    ];
+    let entry = Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(at),
+        commands,
+    };
+    let bytes = fixture_of(4, "entry-options", &encode_entry(&entry).unwrap());
+    let mut pool = Pool::new();
+    pool.apply(1, &decode_entry(&bytes).unwrap());
+    let pool = restored_fixture(4, "snapshot-options", pool);
+    assert_eq!(pool.quota("child").unwrap().definition, &child);
+    assert_eq!(pool.tenant_plan("child", "a"), Some("gold"));
+    assert_eq!(pool.vendor_limit("cap:child", at).unwrap().count, 4);
 }

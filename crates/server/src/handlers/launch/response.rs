@@ -258,10 +258,13 @@ impl AppState {
                 return Some(self.replica.read(cause));
             }
             AbortReason::ConcurrencyLimited => self.blocking_tenant_max(job).unwrap_or_else(|| {
-                format!(
-                    "{} has no free slot",
-                    self.replica.read(|pool| names::owner(pool, name))
-                )
+                self.replica.read(|pool| {
+                    let has_parents = pool
+                        .quota_of_pool(name)
+                        .is_some_and(|quota| !quota.options.parents.is_empty());
+                    let parents = if has_parents { " or a parent" } else { "" };
+                    format!("{}{parents} has no free slot", names::owner(pool, name))
+                })
             }),
             AbortReason::NoServer => self.replica.read(|pool| {
                 let targets = pool.job(&job.id)?.terms.targets.join(", ");

@@ -82,11 +82,14 @@ impl Reports {
             let field = format!("completed[{position}]");
             let attempt = attempt_of(&ended);
             reports.bytes += ended.description.as_ref().map_or(0, String::len);
+            let tenant_only = quotas::tenant_only(ended.throttled.as_ref())
+                .filter(|_| features.backs_off_tenants());
             let report = quotas::report(ended.cost, ended.throttled, features);
             let (report, mut code) = storable(report, ended.code, features);
             let key = sender(&report);
             let mut attributes = report.into_attributes();
             attributes.extend(key);
+            attributes.extend(tenant_only);
             if ended.requeue && features.requeues_interrupted_jobs() {
                 attributes.push(Attribute::Interrupted);
             } else if ended.requeue && code == 0 {

@@ -58,12 +58,13 @@ impl Access {
 #[derive(Clone, Copy)]
 pub(crate) struct Rule {
     pub(crate) method: &'static str,
-    /// A template with at most one `{id}`.
+    /// A template with at most one `{id}`, which may end in `/{tenant}`.
     pub(crate) path: &'static str,
     pub(crate) access: Access,
     /// Whether clients repeat the request even when idle.
     pub(crate) is_background: bool,
     around_id: Option<(&'static str, &'static str)>,
+    has_tenant: bool,
 }
 
 impl Rule {
@@ -73,14 +74,23 @@ impl Rule {
             path,
             access,
             is_background: false,
-            around_id: path.split_once("{id}"),
+            around_id: path.trim_end_matches("/{tenant}").split_once("{id}"),
+            has_tenant: path.ends_with("/{tenant}"),
         }
     }
 
     /// The position of `{id}` in a path that matches.
     pub(crate) fn id_range(&self, path: &str) -> Option<Range<usize>> {
         let (prefix, suffix) = self.around_id?;
-        Some(prefix.len()..path.len() - suffix.len())
+        Some(prefix.len()..self.before_tenant(path)?.len() - suffix.len())
+    }
+
+    fn before_tenant<'a>(&self, path: &'a str) -> Option<&'a str> {
+        if self.has_tenant {
+            Some(path.rsplit_once('/')?.0)
+        } else {
+            Some(path)
+        }
     }
 
     /// Compares undecoded segments, and allows an empty id except at the end.
@@ -88,8 +98,9 @@ impl Rule {
         let Some((prefix, suffix)) = self.around_id else {
             return self.path == path;
         };
-        let id = path
-            .strip_prefix(prefix)
+        let id = self
+            .before_tenant(path)
+            .and_then(|path| path.strip_prefix(prefix))
             .and_then(|it| it.strip_suffix(suffix));
         id.is_some_and(|id| !id.contains('/')) && !path.ends_with('/')
     }

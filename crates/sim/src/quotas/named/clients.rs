@@ -1,8 +1,7 @@
 //! Clients that ask a quota for permits and takes, and repeat some of their requests.
 
-use super::plan::{DAILY, EDITED, TOKENS};
-use crate::protocol::{Request, Response};
-use crate::users::User;
+use std::time::Duration;
+
 use fermata_audit::quota::{Span, named};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor, Launch};
@@ -12,8 +11,11 @@ use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::quota::Cost;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use std::time::Duration;
 use tokio::time::sleep;
+
+use super::plan::{DAILY, TOKENS, parent_of};
+use crate::protocol::{Request, Response};
+use crate::users::User;
 
 const QUEUE_TIMEOUT_S: u64 = 2;
 /// Longer than a run, so that a permit needs no heartbeats.
@@ -24,14 +26,14 @@ const REPEAT_SHARE: f64 = 0.2;
 const REPEAT_AGE_US_MAX: i64 = 600_000_000;
 
 /// Acquires, holds and releases confirmed permits, one at a time.
-pub(super) async fn hold_permits(user: User, name: &str, tenant: &str) {
+pub(super) async fn hold_permits(user: User, quota: &str, name: &str, tenant: &str) {
     let mut random = StdRng::seed_from_u64(user.seed);
     for number in (1..).take_while(|_: &u32| !user.faults_have_ended()) {
-        let id = format!("{EDITED}-{name}-{number}");
+        let id = format!("{quota}-{name}-{number}");
         let record = draw(&mut random, Some(tenant), 2);
         let launch = Launch {
             id: id.as_str().into(),
-            limits: vec![Limit::quota(EDITED)],
+            limits: vec![Limit::quota(quota)],
             executor: Some(Executor::Caller),
             lease_s: Some(LEASE_S),
             priority: Some(record.priority),
@@ -43,7 +45,7 @@ pub(super) async fn hold_permits(user: User, name: &str, tenant: &str) {
             Attribute::Confirm,
             Attribute::QueueTimeout(QUEUE_TIMEOUT_S),
         ]);
-        let standing = acquire(&user, EDITED, &id, record, &command).await;
+        let standing = acquire(&user, quota, &id, record, &command).await;
         sleep(Duration::from_millis(random.random_range(100..500))).await;
         if let Some(JobStatus::Active { attempt, .. }) = standing {
             if random.random_bool(REPEAT_SHARE) {
@@ -61,7 +63,7 @@ pub(super) async fn hold_permits(user: User, name: &str, tenant: &str) {
     }
 }
 
-/// Takes from a quota. Only takes from the edited one have a cost and wait.
+/// Takes from a quota. Takes from the daily one have no cost and do not wait.
 pub(super) async fn take(user: User, quota: &str, name: &str, tenant: Option<&str>) {
     let mut granted = Vec::new();
     let mut random = StdRng::seed_from_u64(user.seed);
@@ -160,7 +162,9 @@ async fn acquire(
         }
         _ => {}
     }
-    user.observer
-        .named_quota(quota, |it| it.requests.insert(id.to_owned(), record));
+    for name in [quota].into_iter().chain(parent_of(quota)) {
+        user.observer
+            .named_quota(name, |it| it.requests.insert(id.to_owned(), record.clone()));
+    }
     standing
 }

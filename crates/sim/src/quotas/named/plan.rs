@@ -1,16 +1,21 @@
-//! The two quotas, as the cluster stores them and as the checker expects them.
+//! The quotas, as the cluster stores them and as the checker expects them.
+
+use fermata_audit::quota::Span;
+use fermata_audit::quota::named::{Definition, Limits, Rate, Window};
+use fermata_pool::limits::Style;
+use fermata_pool::named_quota::{Length, Period, Plan, Quota, QuotaRate};
 
 use crate::clock::EPOCH_US;
-use fermata_audit::quota::Span;
-use fermata_audit::quota::named::{Definition, Rate, Window};
-use fermata_pool::limits::Style;
-use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate};
 
 /// Serves permits and waiting takes, and is edited all the time.
 pub(super) const EDITED: &str = "named-edited";
 /// Serves takes that do not wait, and runs out on both sides of a midnight.
 pub(super) const DAILY: &str = "named-daily";
 
+/// Like the edited one, with a plan, and used only through its children.
+pub(super) const PARENT: &str = "named-parent";
+pub(super) const CHILDREN: [&str; 2] = ["named-left", "named-right"];
+pub(super) const PLAN: &str = "gold";
 pub(super) const TOKENS: &str = "tokens";
 const REQUESTS: &str = "requests";
 const WINDOW_S: u32 = 2;
@@ -29,6 +34,16 @@ fn sizes(edit: u64) -> (u64, u64) {
     } else {
         (1, 6)
     }
+}
+
+pub(super) fn parent_of(name: &str) -> Option<&str> {
+    CHILDREN.contains(&name).then_some(PARENT)
+}
+
+pub(super) fn expected_plan() -> Limits {
+    let mut limits = Limits::default();
+    limits.rates = vec![Rate::new(REQUESTS, 1, Window::Sliding(WINDOW_S))];
+    limits
 }
 
 /// The quota after `edit` edits. Its `queue` rises with each, which identifies a repeated request.
@@ -58,6 +73,16 @@ pub(super) fn stored(name: &str, edit: u64) -> Quota {
         length(Style::Sliding),
     )];
     quota.reserve_percent = RESERVE_PERCENT;
+    quota
+        .options
+        .parents
+        .extend(parent_of(name).map(Into::into));
+    if name == PARENT {
+        let mut plan = Plan::default();
+        (plan.name, plan.weight) = (PLAN.into(), 3);
+        plan.limits.rates = vec![QuotaRate::new(REQUESTS, 1, length(Style::Sliding))];
+        quota.options.plans.push(plan);
+    }
     quota
 }
 

@@ -1,13 +1,14 @@
 //! Unfinished jobs by state, deadline, server and tenant.
 
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
 use crate::model::job::{Job, JobNumber, ScopeNumber, ServerNumber, State};
 use crate::model::time::Instant;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-use core::ops::Bound;
 
 /// What a job's deadline is for. Its state decides which one it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +62,8 @@ pub(crate) struct StateIndex {
     on_servers: SortedSet<(ServerNumber, JobNumber)>,
     tenant_slots: SortedMap<(ScopeNumber, Arc<str>), u64>,
     leased: SortedSet<JobNumber>,
+    /// The sum of `tenant_slots` for each pool.
+    slots_of_tenants: SortedMap<ScopeNumber, u64>,
 }
 
 impl StateIndex {
@@ -117,6 +120,10 @@ impl StateIndex {
             .unwrap_or(0)
     }
 
+    pub(crate) fn slots_of_tenants(&self, pool: ScopeNumber) -> u64 {
+        self.slots_of_tenants.get(&pool).copied().unwrap_or(0)
+    }
+
     /// The next tenant by name that uses a slot of the pool.
     pub(crate) fn tenant_after(&self, pool: ScopeNumber, tenant: &Arc<str>) -> Option<Arc<str>> {
         let later = (
@@ -165,6 +172,7 @@ impl StateIndex {
                 self.running.entry(pool).or_default().insert(job.0);
                 self.on_servers.extend(server.map(|server| (server, job)));
                 if let Some(tenant) = tenant {
+                    *self.slots_of_tenants.entry(pool).or_default() += 1;
                     *self.tenant_slots.entry((pool, tenant)).or_default() += 1;
                 }
             }
@@ -179,6 +187,7 @@ impl StateIndex {
                     self.on_servers.remove(&(server, job));
                 }
                 if let Some(tenant) = tenant {
+                    decrement(&mut self.slots_of_tenants, &pool);
                     decrement(&mut self.tenant_slots, &(pool, tenant));
                 }
             }
@@ -202,6 +211,7 @@ impl StateIndex {
             && self.delayed == other.delayed
             && self.on_servers == other.on_servers
             && self.tenant_slots == other.tenant_slots
+            && self.slots_of_tenants == other.slots_of_tenants
             && self.leased == other.leased
     }
 }

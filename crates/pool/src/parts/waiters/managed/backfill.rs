@@ -33,12 +33,13 @@ impl<'a> WaitersView<'a> {
             let hold = managed.lines.hold(&resource)?;
             let holder = managed.get(hold.holder.job)?;
             // A job that goes to the front of its queue ends the holds of that queue's head.
-            let is_displaced = holder.job.queue == job.queue && job.order < holder.job.order;
+            let is_displaced = holder.job.queue == job.queue
+                && (job.order < holder.job.order || self.gates.is_passed_over(&holder.job));
             let blocks = hold.gate != Gate::Server
                 && !is_displaced
                 && holder.rank < *rank.get_or_insert_with(|| self.waiters.rank_of(job))
                 && !self.passes_hold(hold, size, at);
-            blocks.then_some((holder, hold.gate))
+            blocks.then_some((holder, job.gate_for(hold.gate, &resource)))
         });
         blocking.min_by_key(|(holder, _)| holder.rank)
     }
@@ -68,13 +69,22 @@ impl<'a> WaitersView<'a> {
         match (gate, holder.status.gate()) {
             (Gate::Rate(scope), Gate::Rate(awaited)) => {
                 let starts_at = self.gates.opening_for(job, awaited, at).time(at);
-                let units = starts_at.map_or(Some(0), |to| self.rate_slack(job, scope, at, to));
+                let units = starts_at.map_or(Some(0), |to| {
+                    let paced = self.gates.paced_need(job, scope, at).and_then(|need| {
+                        Some(self.gates.pace_credit(&need, to)?.saturating_sub(need.cost))
+                    });
+                    self.rate_slack(job, scope, at, to)
+                        .into_iter()
+                        .chain(paced)
+                        .min()
+                });
                 Some(units.map_or(Size::ANY, Size::Units))
             }
-            (Gate::Slot, _) => {
+            (Gate::Slot | Gate::ParentSlot(_), _) => {
+                let pool = gate.slots_of(job.pool)?;
                 let (slots, running) = (
-                    self.gates.slots_in_pool(job, job.priority()),
-                    self.gates.running_in(job),
+                    self.gates.slots_in(job, pool, job.priority()),
+                    self.gates.running_in(pool),
                 );
                 let has_two = slots.is_none_or(|slots| u64::from(running) + 1 < slots);
                 has_two.then_some(Size::ANY)
@@ -125,13 +135,14 @@ impl<'a> WaitersView<'a> {
     pub(super) fn room(self, job: &Applicant, gate: Gate, priority: i8) -> Option<Size> {
         let now = self.gates.header.now();
         let Gate::Rate(number) = gate else {
-            let running = self.gates.running_in(job);
-            let scope = self.gates.windows.scope(job.pool)?;
+            let pool = gate.slots_of(job.pool)?;
+            let running = self.gates.running_in(pool);
+            let scope = self.gates.windows.scope(pool)?;
             // Without a quota or an override, each job has a limit of its own.
             if job.quota.is_none() && scope.amount_in_force(0).is_none() {
                 return Some(Size::of_amount(running + 1));
             }
-            let slots = self.gates.slots_in_pool(job, priority);
+            let slots = self.gates.slots_in(job, pool, priority);
             return slots
                 .is_none_or(|it| u64::from(running) < it)
                 .then_some(Size::ANY);
@@ -154,7 +165,13 @@ impl<'a> WaitersView<'a> {
             (None, _) => sizes.count.unwrap_or(u64::MAX),
         };
         let left = capacity.checked_sub(used + self.gates.reserve_at(job, number, priority));
-        Some(left.map_or(Size::Nothing, Size::Units))
+        let credit = self
+            .gates
+            .paced_need(job, number, now)
+            .and_then(|need| self.gates.pace_credit(&need, now));
+        Some(left.map_or(Size::Nothing, |left| {
+            Size::Units(credit.unwrap_or(left).min(left))
+        }))
     }
 
     /// When one of the job's windows opens for another head of this size and priority.
@@ -171,11 +188,17 @@ impl<'a> WaitersView<'a> {
                 .windows
                 .backoff_of(scope, self.gates.header.now());
         };
-        match self.gates.windows.rate_opening(
+        let now = self.gates.header.now();
+        let paced = self.gates.paced_need(job, scope, now).and_then(|mut need| {
+            need.cost = cost;
+            self.gates.paced_until(&need, now)
+        });
+        let opening = self.gates.windows.rate_opening(
             scope,
             cost + self.gates.reserve_at(job, scope, priority),
-            self.gates.header.now(),
-        ) {
+            now,
+        );
+        match opening.not_before(paced) {
             Opening::At(at) => Some(at),
             Opening::Open | Opening::Never => None,
         }

@@ -3,6 +3,8 @@
 //! A queue's row has its head, that head's gate and its turns. The head may also have rows for its
 //! fair-queueing tag (S95) and for the gates that it has waited out (S93). The rest is an index.
 
+use alloc::vec::Vec;
+
 use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
 use crate::model::queue::{ManagedQueue, QueueKey, Rank};
@@ -10,7 +12,6 @@ use crate::model::queue_order::{job_of, priority_of};
 use crate::model::scope::Gate;
 use crate::parts::waiters::Scheduler;
 use crate::parts::waiters::managed::index::ManagedHead;
-use alloc::vec::Vec;
 
 impl Scheduler<'_> {
     /// Updates a queue's row after its jobs changed. `first` is `None` unless it has a managed head.
@@ -20,7 +21,7 @@ impl Scheduler<'_> {
         first: Option<u64>,
         has_turns: bool,
     ) {
-        let Some(first) = first else {
+        let Some(first) = self.pass_oversized(key, first) else {
             if let Some(queue) = self.waiters.tables.queues.remove(key) {
                 self.remove_head(queue.head);
             }

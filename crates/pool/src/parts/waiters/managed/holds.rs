@@ -55,7 +55,7 @@ impl Scheduler<'_> {
                 self.take_over_hold(&resource);
             }
             match &resource {
-                Resource::Slots(_) => kept.push((Gate::Slot, resource)),
+                Resource::Slots(pool) => kept.push((applicant.slot_gate(*pool), resource)),
                 Resource::Window(scope) => kept.push((Gate::Rate(*scope), resource)),
                 Resource::Bucket(name) => kept.push((
                     Gate::Rate(self.windows.ensure_scope(name, self.header)),
@@ -103,19 +103,25 @@ impl Scheduler<'_> {
         if let Some(window) = last_to_open(of_tenant).map(|it| it.into_owned()) {
             return Gate::Rate(self.windows.ensure_scope(&window, self.header));
         }
-        let others = self.gates().shared_rates_of(job).map(|scope| {
-            let gate = Gate::Rate(scope);
-            (
-                self.gates().opening_for(job, scope, now),
-                is_skipped(gate),
-                gate,
-            )
-        });
+        // A child that its own rate blocks must not hold its parent's.
+        let of_level = |scope: &_| job.depth_of(Gate::Rate(*scope)) == job.depth_of(first);
+        let others = self
+            .gates()
+            .shared_rates_of(job)
+            .filter(of_level)
+            .map(|scope| {
+                let gate = Gate::Rate(scope);
+                (
+                    self.gates().opening_for(job, scope, now),
+                    is_skipped(gate),
+                    gate,
+                )
+            });
         last_to_open(others).unwrap_or(first)
     }
 
     /// The cleared gates that a head keeps if it is sent back to `gate`: all others while it waits
-    /// for a rate, and only a server while it waits for a slot (S93).
+    /// for a rate, and only a server or other slots while it waits for a slot (S93).
     fn resources_to_keep(&self, job: &Applicant, rank: Rank, gate: Gate) -> Vec<Resource> {
         let Some((HeadGates { cleared, .. }, awaited)) = self
             .waiters
@@ -131,9 +137,12 @@ impl Scheduler<'_> {
             return Vec::new();
         }
         let may_keep = |id: GateId| {
-            let is_in_order = match gate {
-                Gate::Rate(_) => id != awaited,
-                _ => gate == Gate::Slot && id == GateId::Server,
+            let is_in_order = match (gate.slots_of(job.pool), &id) {
+                (None, _) => matches!(gate, Gate::Rate(_)) && id != awaited,
+                // All heads acquire the slots of several quotas in the same order.
+                (Some(pool), GateId::Slot) => job.pool < pool,
+                (Some(pool), GateId::ParentSlot(kept)) => *kept < pool,
+                (Some(_), _) => id == GateId::Server,
             };
             is_in_order && cleared.contains(&id)
         };
@@ -142,7 +151,8 @@ impl Scheduler<'_> {
             matches!(resource, Resource::Servers(..)) || holder.is_none_or(|it| it > rank)
         };
         let resources = self.view().resources_of(job).into_iter().map(|(it, _)| it);
-        let resources = resources.filter(|it| self.view().resource_id(it).is_some_and(may_keep));
+        let resources =
+            resources.filter(|it| self.view().resource_id(job, it).is_some_and(may_keep));
         resources.filter(is_free).collect()
     }
 
@@ -233,6 +243,7 @@ impl Scheduler<'_> {
             if self.view().has_opened_for(head) {
                 self.clear_gate(job, gate);
                 self.wake_managed(job, gate);
+                self.share_opened_gate(job, gate);
             } else if self.view().must_release(head) {
                 // Otherwise a closed rate would end each reservation before the server has drained.
                 if gate == Gate::Server && self.view().must_reserve_again(head) {
@@ -266,8 +277,14 @@ impl WaitersView<'_> {
     /// Whether the head waits for a gate that is open for it.
     pub(in crate::parts::waiters) fn has_opened_for(self, head: &ManagedHead) -> bool {
         match head.status {
-            Status::Holds(Gate::Slot, _) => self.gates.has_slot(&head.job),
-            Status::Holds(Gate::TenantSlot, _) => self.gates.has_tenant_slot(&head.job),
+            Status::Holds(Gate::Slot, _) => self.gates.has_slot(&head.job, head.job.pool),
+            Status::Holds(Gate::ParentSlot(pool), _) => self.gates.has_slot(&head.job, pool),
+            Status::Holds(Gate::TenantSlot, _) => {
+                self.gates.has_tenant_slot(&head.job, head.job.pool)
+            }
+            Status::Holds(Gate::ParentTenantSlot(pool), _) => {
+                self.gates.has_tenant_slot(&head.job, pool)
+            }
             Status::Holds(Gate::Rate(scope), _) => {
                 self.gates
                     .is_open_for(&head.job, scope, self.gates.header.now())
@@ -285,12 +302,31 @@ impl WaitersView<'_> {
         };
         self.waiters.keeps_gates(head.rank.job) && self.gates.backs_off(gate)
             || self.is_at_own_limit(head)
+            || self.is_stopped_below(&head.job, gate)
             || self.must_reserve_again(head)
+    }
+
+    /// Whether a job waits for an ancestor's rate while a nearer quota is paused.
+    fn is_stopped_below(self, job: &Applicant, awaited: Gate) -> bool {
+        let is_ancestors = job
+            .levels()
+            .skip(1)
+            .any(|level| level.scopes().any(|scope| awaited == Gate::Rate(scope)));
+        let is_stopped = |pool| {
+            job.rates_in(pool)
+                .map(Gate::Rate)
+                .any(|gate| self.gates.backs_off(gate))
+                || self.gates.is_stopped(job, job.slot_gate(pool))
+        };
+        is_ancestors && job.pools().take(job.depth_of(awaited)).any(is_stopped)
     }
 
     /// Whether a head waits for a gate of all tenants while one of its tenant's is closed (S84).
     fn is_at_own_limit(self, ManagedHead { job, status, .. }: &ManagedHead) -> bool {
-        if job.quota.is_none() || job.queue.tenant.is_none() || status.gate() == Gate::TenantSlot {
+        if job.quota.is_none()
+            || job.queue.tenant.is_none()
+            || matches!(status.gate(), Gate::TenantSlot | Gate::ParentTenantSlot(_))
+        {
             return false;
         }
         if matches!(status.gate(), Gate::Rate(scope) if self.gates.tenant_at(scope).is_some()) {
@@ -302,7 +338,8 @@ impl WaitersView<'_> {
             stored.is_some_and(|it| it.cleared.contains(&GateId::Rate(window.into())))
         };
         let mut closed = self.gates.closed_tenant_rates(job, self.gates.header.now());
-        !self.gates.has_tenant_slot(job)
+        job.pools()
+            .any(|pool| !self.gates.has_tenant_slot(job, pool))
             || self
                 .gates
                 .tenant_backoff(job, self.gates.header.now())

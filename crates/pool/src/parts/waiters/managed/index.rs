@@ -78,23 +78,24 @@ pub(crate) struct ManagedHeads {
     pub(in crate::parts::waiters) contended: Contended,
 }
 
-/// The buckets and server gate that woke their holder during the current entry. A start through one
-/// of them also uses the turn of the tenant's other queues that compete for it (S70).
+/// The rates and server gate that woke their holder during the current entry. A start through such a
+/// bucket or server gate also uses the turn of the tenant's other queues that compete for it (S70).
 #[derive(Debug, Default)]
 pub(crate) struct Contended {
     buckets: SortedSet<Arc<str>>,
     servers: bool,
+    windows: SortedSet<ScopeNumber>,
 }
 
 impl Contended {
     pub(crate) fn insert(&mut self, resource: Resource) {
         match resource {
-            Resource::Slots(_)
-            | Resource::Window(_)
-            | Resource::Takes(_)
-            | Resource::TenantSlots(..) => {}
+            Resource::Slots(_) | Resource::Takes(_) | Resource::TenantSlots(..) => {}
             Resource::Bucket(name) => {
                 self.buckets.insert(name);
+            }
+            Resource::Window(scope) => {
+                self.windows.insert(scope);
             }
             Resource::Servers(..) => self.servers = true,
         }
@@ -102,11 +103,9 @@ impl Contended {
 
     pub(crate) fn contains(&self, resource: &Resource) -> bool {
         match resource {
-            Resource::Slots(_)
-            | Resource::Window(_)
-            | Resource::Takes(_)
-            | Resource::TenantSlots(..) => false,
+            Resource::Slots(_) | Resource::Takes(_) | Resource::TenantSlots(..) => false,
             Resource::Bucket(name) => self.buckets.contains(name),
+            Resource::Window(scope) => self.windows.contains(scope),
             Resource::Servers(..) => self.servers,
         }
     }
@@ -324,8 +323,20 @@ impl ManagedHeads {
 
     /// The first-ranked head of a pool.
     pub(crate) fn first_in(&self, pool: ScopeNumber) -> Option<&ManagedHead> {
-        let first = self.by_pool.range((pool, Rank::default())..).next();
-        self.get(first.filter(|(of, _)| *of == pool)?.1.job)
+        self.heads_in(pool).next()
+    }
+
+    /// The heads of a pool, by rank.
+    pub(crate) fn heads_in(&self, pool: ScopeNumber) -> impl Iterator<Item = &ManagedHead> {
+        self.by_pool
+            .range((pool, Rank::default())..)
+            .take_while(move |(of, _)| *of == pool)
+            .filter_map(|(_, rank)| self.get(rank.job))
+    }
+
+    /// Whether a head waits for a quota's shared rate, or did until this entry.
+    pub(crate) fn is_awaited(&self, scope: ScopeNumber) -> bool {
+        self.rate_holders.get(&scope).is_some() || self.contended.contains(&Resource::Window(scope))
     }
 
     /// Up to `heads_max` heads of a tenant at one priority, by rank.
@@ -346,7 +357,9 @@ impl ManagedHeads {
         match head.status {
             Status::Due => {
                 let hold = self.lines.held_back_by(head.rank);
-                hold.map_or(Gate::Due, |(_, hold)| hold.gate)
+                hold.map_or(Gate::Due, |(resource, hold)| {
+                    head.job.gate_for(hold.gate, resource)
+                })
             }
             _ => head.status.gate(),
         }

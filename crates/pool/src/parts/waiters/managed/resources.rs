@@ -3,6 +3,7 @@
 //! A `Gate` is relative to a job, as in "its slot". A `Resource` is the same for all jobs, so holds are
 //! indexed by it. A `GateId` stays valid while a bucket has no scope, so a head remembers gates by it.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::model::queue::GateId;
@@ -25,20 +26,34 @@ impl WaitersView<'_> {
             )
         }));
         let amount = job.quota.as_ref().map_or(job.interned.rules.amount, |_| 0);
-        needs.push((job.slot_resource(), Size::of_amount(amount)));
-        if self.gates.header.features().schedules_fairly() {
-            let without_rates = needs.len();
-            needs.extend(
-                job.quota_needs().filter_map(|need| {
-                    Some((Resource::Window(need.scope?), Size::Units(need.cost)))
-                }),
-            );
-            if needs.len() == without_rates {
-                let size = self
-                    .gates
-                    .cost_at(job, job.pool)
-                    .map_or(Size::Nothing, Size::Units);
-                needs.push((Resource::Window(job.pool), size));
+        for pool in job.pools() {
+            // Without relatives, only one queue needs a tenant's slots.
+            if let Some((tenant, _)) = job.tenant_slots(pool)
+                && self.gates.definitions.has_relatives(pool)
+            {
+                needs.push((
+                    Resource::TenantSlots(pool, Arc::clone(tenant)),
+                    Size::Nothing,
+                ));
+            }
+            needs.push((job.slot_resource(pool), Size::of_amount(amount)));
+            if self.gates.header.features().schedules_fairly() {
+                let without_rates = needs.len();
+                needs.extend(
+                    job.quota_needs()
+                        .filter(|need| need.pool == pool)
+                        .filter_map(|need| {
+                            Some((Resource::Window(need.scope?), Size::Units(need.cost)))
+                        }),
+                );
+                if needs.len() == without_rates {
+                    needs.push((
+                        Resource::Window(pool),
+                        self.gates
+                            .cost_at(job, pool)
+                            .map_or(Size::Nothing, Size::Units),
+                    ));
+                }
             }
         }
         needs.extend(job.interned.shared.iter().map(|resource| match resource {
@@ -55,14 +70,21 @@ impl WaitersView<'_> {
             Gate::TenantSlot => {
                 return Some(Resource::TenantSlots(job.pool, job.queue.tenant.clone()?));
             }
-            Gate::Slot => return Some(job.slot_resource()),
+            Gate::ParentTenantSlot(pool) => {
+                return Some(Resource::TenantSlots(pool, job.queue.tenant.clone()?));
+            }
+            Gate::Slot => return Some(job.slot_resource(job.pool)),
+            Gate::ParentSlot(pool) => return Some(job.slot_resource(pool)),
             Gate::Server => return job.interned.shared.last().cloned(),
             Gate::Rate(scope) => scope,
         };
         if scope == job.pool && !self.gates.header.features().schedules_fairly() {
             return Some(Resource::Slots(scope));
         }
-        if scope == job.pool || job.quota_needs().any(|need| need.scope == Some(scope)) {
+        if job
+            .pools()
+            .any(|pool| job.rates_in(pool).any(|shared| shared == scope))
+        {
             return Some(Resource::Window(scope));
         }
         Some(Resource::Bucket(
@@ -86,13 +108,14 @@ impl WaitersView<'_> {
             Gate::Slot => Some(GateId::Slot),
             Gate::Server => Some(GateId::Server),
             Gate::Rate(scope) => Some(GateId::Rate(self.gates.windows.scope(scope)?.name.clone())),
-            Gate::Due | Gate::TenantSlot => None,
+            Gate::ParentSlot(pool) => Some(GateId::ParentSlot(pool)),
+            Gate::Due | Gate::TenantSlot | Gate::ParentTenantSlot(_) => None,
         }
     }
 
-    pub(super) fn resource_id(self, resource: &Resource) -> Option<GateId> {
+    pub(super) fn resource_id(self, job: &Applicant, resource: &Resource) -> Option<GateId> {
         match resource {
-            Resource::Slots(_) => Some(GateId::Slot),
+            Resource::Slots(pool) => self.gate_id(job.slot_gate(*pool)),
             Resource::Servers(..) => Some(GateId::Server),
             Resource::Window(scope) => self.gate_id(Gate::Rate(*scope)),
             Resource::Bucket(name) => Some(GateId::Rate((**name).into())),

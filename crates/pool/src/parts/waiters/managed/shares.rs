@@ -6,6 +6,8 @@
 //! pays before it starts, so a tenant that sends one request at a time gets as much as one with a
 //! backlog, and needs no row in between.
 
+use alloc::sync::Arc;
+
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::QuotaRate;
 use crate::model::queue::{ManagedQueue, Rank, Tagged, Turn, queues_of};
@@ -13,7 +15,9 @@ use crate::model::quota::{Cost, LaunchOptions};
 use crate::model::share::{SHARE_US_MAX, ShareClock, Tenant};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::Waiters;
-use alloc::sync::Arc;
+
+/// Large enough for any weight to divide.
+const SHARE_WITHOUT_RATES_US: u64 = 1_000_000;
 
 /// A quota's pool and a priority.
 type ClockKey = (ScopeNumber, i8);
@@ -23,22 +27,33 @@ impl Applicant {
         (self.pool, self.priority())
     }
 
-    fn account_key(&self) -> (ScopeNumber, i8, Tenant) {
+    pub(super) fn account_key(&self) -> (ScopeNumber, i8, Tenant) {
         (self.pool, self.priority(), self.queue.tenant.clone())
     }
 
     /// The time that the quota needs to supply the job's costs, or those of `actual` where it has any.
-    fn share_us(&self, actual: &[Cost]) -> u64 {
+    pub(super) fn share_us(&self, actual: &[Cost]) -> u64 {
         let shares = self.quota_needs().map(|need| {
             let cost = LaunchOptions::named_cost(actual, &need.window(), &need.rate.unit);
             supply_us(need.rate, cost.unwrap_or(need.cost))
         });
-        shares.max().unwrap_or(0).clamp(1, SHARE_US_MAX)
+        let has_weights = || {
+            self.levels()
+                .any(|level| !level.stored.quota.options.plans.is_empty())
+        };
+        let share_us = shares.max().unwrap_or_else(|| {
+            if has_weights() {
+                SHARE_WITHOUT_RATES_US
+            } else {
+                0
+            }
+        });
+        share_us.div_ceil(self.weight()).clamp(1, SHARE_US_MAX)
     }
 
     /// How far an account may fall behind the clock: the share of one full window.
     fn credit_us_max(&self) -> u64 {
-        let rates = || self.quota.iter().flat_map(|it| &it.quota.rates);
+        let rates = || self.levels().flat_map(|level| &level.stored.quota.rates);
         let credits = rates().filter_map(|rate| {
             let same_unit = rates().filter(|other| other.unit == rate.unit);
             Some(supply_us(rate, same_unit.map(|it| it.count).min()?))
@@ -88,7 +103,13 @@ impl Waiters {
     fn tag_of(&self, job: &Applicant) -> u64 {
         match self.tables.head_tags.get(&job.number()) {
             Some(tagged) => tagged.tag,
-            None => self.balance_of(job).saturating_add(job.share_us(&[])),
+            None => {
+                // A tenant that had nothing waiting wins a tie with a backlog, which halves its wait.
+                let is_new = job.features.shares_evenly()
+                    && self.tables.share_accounts.get(&job.account_key()).is_none();
+                self.balance_of(job)
+                    .saturating_add((job.share_us(&[]) - u64::from(is_new)).max(1))
+            }
         }
     }
 

@@ -1,5 +1,7 @@
 //! Sends a tenant behind the others after one of its jobs starts (S69, S70).
 
+use alloc::vec::Vec;
+
 use crate::model::job::JobNumber;
 use crate::model::queue::{QueueKey, Rank, Turn};
 use crate::model::queue_order::priority_of;
@@ -7,7 +9,6 @@ use crate::model::resource::Resource;
 use crate::model::server::{Server, is_targeted};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::Scheduler;
-use alloc::vec::Vec;
 
 /// Maximum number of a tenant's heads that one start examines (S70). Part of the format.
 const HEADS_PER_TURN_MAX: usize = 256;
@@ -17,8 +18,9 @@ impl Scheduler<'_> {
     pub(in crate::parts::waiters) fn take_turn(&mut self, started: &Applicant, rank: Rank) {
         let priority = priority_of(started.order);
         let mut queues = self.queues_sharing_turn(started, rank).unwrap_or_default();
-        let has_turns =
-            started.queue.tenant.is_some() || self.waiters.has_tenant_jobs(started.pool);
+        let has_turns = started.queue.tenant.is_some()
+            || self.waiters.has_tenant_jobs(started.pool)
+            || self.definitions.has_relatives(started.pool);
         if has_turns && self.waiters.has_priority(&started.queue, priority) {
             queues.push(started.queue.clone());
         }

@@ -17,6 +17,8 @@
 //! one bucket plus servers there are only two gates, so moves merge segments. Deleting an event
 //! visits each of its heads in a class once.
 
+use alloc::sync::Arc;
+
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;
@@ -27,7 +29,6 @@ use crate::model::scope::{Gate, Head};
 use crate::parts::waiters::Scheduler;
 use crate::parts::waiters::plain::WakeSource;
 use crate::parts::waiters::plain::class_index::{ClassKey, WaiterClass};
-use alloc::sync::Arc;
 
 impl Scheduler<'_> {
     /// Adds a head to its class, at the shared gate that just blocked it.
@@ -138,7 +139,7 @@ impl Scheduler<'_> {
         interned: &InternedSpec,
     ) {
         match gate {
-            Gate::Slot | Gate::TenantSlot => {}
+            Gate::Slot | Gate::TenantSlot | Gate::ParentSlot(_) | Gate::ParentTenantSlot(_) => {}
             Gate::Due if waits => {
                 self.waiters
                     .candidates

@@ -10,6 +10,7 @@ use crate::model::id::{QuotaWindow, is_whole_tenant};
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::QuotaRate;
 use crate::model::time::Instant;
+use crate::parts::definitions::Definitions;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
 
@@ -134,6 +135,7 @@ impl Windows {
         quota: &str,
         name: &str,
         now: Instant,
+        definitions: &Definitions,
     ) -> Option<Vec<ScopeNumber>> {
         let mut scopes = Vec::new();
         for (number, id) in self.scopes_of_tenant(quota, name) {
@@ -147,7 +149,7 @@ impl Windows {
                 window.map(|meter| (QuotaRate::of_window(&id, meter.settings), meter)),
             ));
         }
-        let number = self.ensure_row(quota, name);
+        let number = self.ensure_row(quota, name, definitions);
         let set = self.set_of(number)?;
         let mut row = self.open_row(number, &set, now)?;
         for (scope, window) in &scopes {

@@ -28,6 +28,7 @@ pub(crate) struct Tenant<'a> {
     set: &'a TenantSet,
     row: &'a TenantRow,
     history: &'a History,
+    plan: &'a str,
 }
 
 impl<'a> Tenant<'a> {
@@ -44,9 +45,9 @@ impl<'a> Tenant<'a> {
         let Self {
             set, row, history, ..
         } = self;
-        let edits = set.edits_since(row.version);
+        let edits = || set.edits_of(self.plan, row.version);
         let mut copy = None;
-        let meter = if edits.is_empty() {
+        let meter = if edits().next().is_none() {
             row.windows.iter().find_map(|window| {
                 Some(
                     window.meter(
@@ -58,13 +59,13 @@ impl<'a> Tenant<'a> {
             })?
         } else {
             // Opening a sliding window writes history, which a read must not store.
-            if edits.iter().any(|edit| edit.first_window.is_some()) {
+            if edits().any(|edit| edit.first_window.is_some()) {
                 copy = Some(Box::new(
                     history.copy_of(row.windows.iter().filter_map(PackedWindow::history_key)),
                 ));
             }
             let mut meters = Meters::unpack(set, row);
-            for edit in edits {
+            for edit in edits() {
                 match &mut copy {
                     Some(copy) => meters.replay(edit, self.number, copy),
                     None => meters.adjust(edit, history),
@@ -107,6 +108,7 @@ impl Windows {
                     .filter(|row| row.set == set && *row.name == *name)?;
                 Some(Tenant {
                     number,
+                    plan: self.tables.row_plans.get(&number).map_or("", |plan| plan),
                     set: self.tables.tenant_sets.get(&set)?,
                     row,
                     history: self.history(),
@@ -219,6 +221,12 @@ impl Windows {
             Row::TenantSet(row.set, Cow::Borrowed(set)),
             Row::Tenant(number, Cow::Borrowed(row)),
         ]);
+        rows.extend(
+            self.tables
+                .row_plans
+                .get(&number)
+                .map(|plan| Row::RowPlan(number, plan.clone())),
+        );
         let windows = row.windows.iter().filter_map(PackedWindow::history_key);
         rows.extend(windows.flat_map(|window| self.history_rows(window)));
         rows

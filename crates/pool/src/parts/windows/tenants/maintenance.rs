@@ -2,6 +2,9 @@
 //!
 //! No count depends on this work. It frees memory, and lets a set forget the edits that every row has seen.
 
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::collections::name_arena::NameArena;
 use crate::collections::violations::Required;
 use crate::model::named_quota::{QuotaRate, RATES_MAX};
@@ -10,8 +13,6 @@ use crate::model::time::{Instant, Stamp};
 use crate::parts::definitions::Definitions;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// An edit of the per-tenant rates is rejected while the quota's rows may have missed this many.
 const EDITS_MAX: usize = 256;
@@ -39,10 +40,10 @@ impl Windows {
         set.is_none_or(|set| set.edits.len() < EDITS_MAX)
     }
 
-    /// Gives all rows of a quota other rates, or the same ones with other period ends.
+    /// Gives all rows of a plan other rates, or the same ones with other period ends.
     pub(crate) fn edit_tenants(
         &mut self,
-        quota: &str,
+        (quota, plan): (&str, &str),
         (before, after): (&[QuotaRate], &[QuotaRate]),
         header: &mut Header,
         definitions: &Definitions,
@@ -75,6 +76,7 @@ impl Windows {
             period_ends: after.iter().map(period_end).collect(),
             first_window,
             discarded: Vec::new(),
+            plan: Some(plan.into()),
         };
         self.record_edit(set, edit);
     }
@@ -82,7 +84,7 @@ impl Windows {
     /// Forgets what the rows of a quota have used of these rates.
     pub(crate) fn reset_tenant_rates(
         &mut self,
-        quota: &str,
+        (quota, plan): (&str, Option<&str>),
         discarded: Vec<QuotaRate>,
         stamp: Stamp,
     ) {
@@ -94,6 +96,7 @@ impl Windows {
                 TenantEdit {
                     stamp,
                     discarded,
+                    plan: plan.map(Into::into),
                     ..TenantEdit::default()
                 },
             );

@@ -1,5 +1,9 @@
 //! Charges, refunds, stores and removes tenant rows.
 
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use super::meters::Meters;
 use super::row_hash;
 use crate::collections::violations::Required;
@@ -13,9 +17,6 @@ use crate::model::window::packed::PackedWindow;
 use crate::parts::definitions::Definitions;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// A row between `open_row` and `store_row`.
 pub(super) struct OpenRow<'a> {
@@ -34,7 +35,7 @@ impl Windows {
         header: &mut Header,
         definitions: &Definitions,
     ) -> Option<Tickets> {
-        let (stamp, number) = (header.stamp, self.ensure_row(quota, name));
+        let (stamp, number) = (header.stamp, self.ensure_row(quota, name, definitions));
         let set = self.set_of(number)?;
         let mut row = self.open_row(number, &set, stamp.at)?;
         let mut tickets = Tickets::default();
@@ -95,7 +96,7 @@ impl Windows {
     }
 
     /// A new row is empty, and must be opened and stored next.
-    pub(super) fn ensure_row(&mut self, quota: &str, name: &str) -> u64 {
+    pub(super) fn ensure_row(&mut self, quota: &str, name: &str, definitions: &Definitions) -> u64 {
         if let Some(tenant) = self.tenant(quota, name) {
             return tenant.number;
         }
@@ -124,6 +125,11 @@ impl Windows {
         };
         let number = self.tables.tenants.next_key();
         self.tenants.add_row(number, &row);
+        // A change of plan expands the tenant, so a row's plan never changes.
+        let plan = definitions.plan_of(quota, name);
+        if !plan.is_empty() {
+            self.tables.row_plans.insert(number, plan.into());
+        }
         self.tables.tenants.insert(number, row);
         number
     }
@@ -163,7 +169,8 @@ impl Windows {
                 .extend(row.windows.iter().filter_map(PackedWindow::history_key));
         } else {
             meters = Meters::unpack(set, row);
-            for edit in set.edits_since(row.version) {
+            let plan = self.tables.row_plans.get(&number).map_or("", |plan| plan);
+            for edit in set.edits_of(plan, row.version) {
                 meters.replay(edit, number, history);
             }
             meters.close_expired(now, history);
@@ -248,6 +255,7 @@ impl Windows {
 
     fn remove_row(&mut self, number: u64) -> Option<()> {
         let TenantRow { set, name, .. } = self.tables.tenants.remove(&number)?;
+        self.tables.row_plans.remove(&number);
         self.tenants.rows.remove(row_hash(set, &name), number);
         let names = &mut self.tenants.sets.get_mut(&set)?.names;
         names.remove(&name);

@@ -3,6 +3,8 @@
 //! As with events, a `PUT` and its response use the same type, and `revision` works like
 //! `If-Match`. A quota that does not exist is `unknown_pool`.
 
+mod usage;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -13,14 +15,16 @@ use crate::bounds::{
     WINDOW_S_MAX,
 };
 use crate::costs::costs;
-use crate::flow::{Flow, PoolStatus};
 use crate::limits::Style;
 use crate::priority::Priority;
-use crate::time::Timestamp;
 use crate::{integer, object};
+
+pub use usage::{QuotaUsage, RateUsage, TenantMemory, TenantUsage};
 
 /// The queue length of a quota that sets none.
 pub const QUEUE_DEFAULT: u64 = 10_000;
+/// The largest weight of a plan.
+pub const PLAN_WEIGHT_MAX: u64 = 1_000;
 /// The unit of a rate that names none.
 pub const UNIT_DEFAULT: &str = "requests";
 /// The time zone of a period that names none.
@@ -63,6 +67,15 @@ pub struct Quota {
         deserialize_with = "integer::number::<_, _, 0, RESERVE_PERCENT_MAX>"
     )]
     pub reserve_percent: u64,
+    /// The quotas that its jobs and takes must also pass. It may have 4 ancestors (S131).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parents: Vec<String>,
+    /// Up to 16 named replacements for `per_tenant` (S132).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub plans: BTreeMap<String, Plan>,
+    /// Whether reports of the vendor's limits may slow its rates for a while (S134).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follow_vendor: bool,
     /// The current revision. In a `PUT`, the expected revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
@@ -83,6 +96,9 @@ impl Default for Quota {
             rates: Vec::new(),
             per_tenant: None,
             reserve_percent: 0,
+            parents: Vec::new(),
+            plans: BTreeMap::new(),
+            follow_vendor: false,
             revision: None,
             pool: None,
             usage: None,
@@ -106,7 +122,9 @@ impl Quota {
     pub fn normalized(mut self) -> Self {
         self.per_tenant.take_if(|it| *it == TenantLimits::default());
         let of_tenants = self.per_tenant.iter_mut().flat_map(|it| &mut it.rates);
-        for rate in self.rates.iter_mut().chain(of_tenants) {
+        let of_plans = self.plans.values_mut().flat_map(|plan| &mut plan.rates);
+        for rate in self.rates.iter_mut().chain(of_tenants).chain(of_plans) {
+            rate.starts_on.take_if(|day| *day == 1);
             if rate.period.is_some() {
                 rate.time_zone
                     .get_or_insert_with(|| TIME_ZONE_DEFAULT.to_owned());
@@ -119,6 +137,28 @@ impl Quota {
             pool: None,
             usage: None,
             ..self
+        }
+    }
+
+    /// The rates of `per_tenant`, and then those of each plan.
+    pub fn tenant_rates(&self) -> impl Iterator<Item = &QuotaRate> {
+        let of_plans = self.plans.values().flat_map(|plan| &plan.rates);
+        self.per_tenant
+            .iter()
+            .flat_map(|limits| &limits.rates)
+            .chain(of_plans)
+    }
+
+    /// The limits of a tenant with this plan, or without one.
+    #[must_use]
+    pub fn limits_of(&self, plan: Option<&str>) -> TenantLimits {
+        match plan.and_then(|plan| self.plans.get(plan)) {
+            Some(plan) => TenantLimits {
+                max: plan.max,
+                queue: plan.queue,
+                rates: plan.rates.clone(),
+            },
+            None => self.per_tenant.clone().unwrap_or_default(),
         }
     }
 }
@@ -145,6 +185,56 @@ pub struct TenantLimits {
     /// The rates, at most [`QUOTA_RATES_MAX`].
     #[serde(default, deserialize_with = "bounds::list::<_, _, QUOTA_RATES_MAX>")]
     pub rates: Vec<QuotaRate>,
+}
+
+/// The limits of each tenant that is assigned to it (S132).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+#[serde(deny_unknown_fields, expecting = "a plan: an object")]
+pub struct Plan {
+    /// Maximum jobs running at once; absent if unlimited.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 1, AMOUNT_MAX>"
+    )]
+    pub max: Option<u64>,
+    /// Maximum waiting jobs and takes; absent if only the quota limits them.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 0, AMOUNT_MAX>"
+    )]
+    pub queue: Option<u64>,
+    /// The rates, at most [`QUOTA_RATES_MAX`].
+    #[serde(default, deserialize_with = "bounds::list::<_, _, QUOTA_RATES_MAX>")]
+    pub rates: Vec<QuotaRate>,
+    /// Scales each tenant's share of a contended quota; 1 by default.
+    #[serde(
+        default = "weight_default",
+        deserialize_with = "integer::number::<_, _, 1, PLAN_WEIGHT_MAX>"
+    )]
+    pub weight: u64,
+}
+
+impl Default for Plan {
+    fn default() -> Self {
+        Self {
+            max: None,
+            queue: None,
+            rates: Vec::new(),
+            weight: weight_default(),
+        }
+    }
+}
+
+/// The body of `PUT /v1/quotas/{id}/tenants/{tenant}`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+#[serde(deny_unknown_fields, expecting = "an object with `plan`")]
+pub struct PlanAssignment {
+    /// One of the quota's plans.
+    pub plan: String,
 }
 
 /// One rate of a quota. It has either `per_seconds` or `period`.
@@ -181,6 +271,13 @@ pub struct QuotaRate {
     /// An IANA time zone; `UTC` by default. For `period` only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<String>,
+    /// The day on which a month begins, or the last day of a shorter one; 1 by default.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 1, 31>"
+    )]
+    pub starts_on: Option<u8>,
 }
 
 impl QuotaRate {
@@ -195,6 +292,7 @@ impl QuotaRate {
             burst: None,
             period: None,
             time_zone: None,
+            starts_on: None,
         }
     }
 
@@ -246,91 +344,6 @@ impl Period {
             Self::Month => "month",
         }
     }
-}
-
-/// The current usage of a quota.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
-pub struct QuotaUsage {
-    /// Jobs in `starting` and `active`.
-    pub running: u64,
-    /// Waiting jobs and takes.
-    pub queued: u64,
-    /// One entry per rate, in the order of the definition.
-    pub rates: Vec<RateUsage>,
-    /// The status of its pool (S105). This and the following fields are absent from a receipt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub status: Option<PoolStatus>,
-    /// The reason for a status other than `ok`, for humans.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub status_detail: Option<String>,
-    /// The arrivals, starts and time to drain of its pool. Absent while that is quiet.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub flow: Option<Flow>,
-    /// Its jobs and permits that failed in the last 24 hours, and were neither rerun nor dismissed.
-    #[serde(default, skip_serializing_if = "integer::is_zero")]
-    pub recent_failures: u64,
-    /// The memory of its tenants. Absent while they use none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tenant_memory: Option<TenantMemory>,
-    /// When its own backoff ends.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backoff_until: Option<Timestamp>,
-}
-
-/// What the tenants of a quota take of the memory budget (S121).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
-pub struct TenantMemory {
-    /// The tenants with usage that still counts, except those that wait or have an override or backoff.
-    pub tenants: u64,
-    /// Their size.
-    pub used_bytes: u64,
-    /// The size from which new tenants get `too_many`.
-    pub limit_bytes: u64,
-}
-
-/// The current usage of one rate.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
-pub struct RateUsage {
-    /// The window's id, which overrides, backoffs, resets and costs accept.
-    pub window: String,
-    /// What the rate counts.
-    pub unit: String,
-    /// The units in use. Charges and overruns can take this beyond `limit`.
-    pub used: u64,
-    /// The capacity in effect, including an override; the burst for a token bucket.
-    pub limit: u64,
-    /// The units that are left.
-    pub remaining: u64,
-    /// When a fixed window or period ends, a sliding window empties or a token bucket is full. Null
-    /// if there is no such time.
-    pub resets_at: Option<Timestamp>,
-    /// When a calendar rate is used up at its current pace, if that is before it resets (S103).
-    /// Absent for tenants and in receipts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub runs_out_at: Option<Timestamp>,
-    /// When the window's backoff ends (S66).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backoff_until: Option<Timestamp>,
-}
-
-/// A tenant with unfinished work or an open window: an item of `GET /v1/quotas/{id}/tenants`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
-pub struct TenantUsage {
-    /// The tenant.
-    pub tenant: String,
-    /// Its jobs in `starting` and `active`.
-    pub running: u64,
-    /// Its waiting jobs and takes.
-    pub queued: u64,
-    /// One entry per rate of `per_tenant`, in the order of the definition.
-    pub rates: Vec<RateUsage>,
-    /// When its own backoff ends.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backoff_until: Option<Timestamp>,
 }
 
 /// The body of `POST /v1/quotas/{id}/take`, which charges all rates or none (S86).
@@ -414,4 +427,8 @@ fn queue_default() -> u64 {
 
 pub(crate) fn unit_default() -> String {
     UNIT_DEFAULT.to_owned()
+}
+
+fn weight_default() -> u64 {
+    1
 }

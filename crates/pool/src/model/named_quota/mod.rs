@@ -2,7 +2,9 @@
 //!
 //! These types are stored since format 3.
 
-use alloc::borrow::Cow;
+mod options;
+mod rate;
+
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -11,17 +13,14 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::collections::digest::hash_of;
-use crate::model::calendar::Period;
+use crate::model::calendar::{Period, split_calendar_name};
 use crate::model::format::Features;
-use crate::model::id::{QuotaWindow, ScopeId, check_id, check_key, check_unit};
-use crate::model::job::ScopeNumber;
-use crate::model::limits::{
-    AMOUNT_MAX, Align, DURATION_S_MAX, InvalidField, Style, validate_size, within,
-};
+use crate::model::id::{ScopeId, check_id, check_key};
+use crate::model::limits::{AMOUNT_MAX, DURATION_S_MAX, InvalidField, Style, within};
 use crate::model::quota::{Cost, LaunchOptions, check_tenant_and_costs};
-use crate::model::rate::{Rate, saturate};
 use crate::model::validation::check_priority;
+
+pub use options::{ANCESTORS_MAX, Assignment, DESCENDANTS_MAX, PLANS_MAX, Plan, QuotaOptions};
 
 /// Maximum number of quotas.
 pub const QUOTAS_MAX: usize = 100_000;
@@ -56,6 +55,9 @@ pub struct Quota {
     pub per_tenant: TenantLimits,
     /// The share of `max` and of each rate that negative priorities leave unused (S85).
     pub reserve_percent: u64,
+    /// Encoded apart, because this struct is frozen. [`Command::put_quota`](crate::command::Command::put_quota) sends them.
+    #[serde(skip)]
+    pub options: QuotaOptions,
 }
 
 /// The limits of each tenant of a quota (S84).
@@ -99,7 +101,8 @@ pub enum Length {
     Period {
         /// The period.
         period: Period,
-        /// An IANA zone. Only the leader can tell whether it exists.
+        /// An IANA zone, or another [calendar name](crate::named_quota::calendar_name). Only the leader can
+        /// tell whether the zone exists.
         time_zone: Box<str>,
     },
 }
@@ -135,18 +138,13 @@ impl Quota {
             rates: Vec::new(),
             per_tenant: TenantLimits::default(),
             reserve_percent: 0,
+            options: QuotaOptions::default(),
         }
     }
 
     /// The quota's rates, then those of its tenants.
     pub fn all_rates(&self) -> impl Iterator<Item = &QuotaRate> {
-        self.rates.iter().chain(&self.per_tenant.rates)
-    }
-
-    /// The rates that each tenant has, or without a tenant the shared ones.
-    #[must_use]
-    pub fn rates_of(&self, tenant: Option<&str>) -> &[QuotaRate] {
-        tenant.map_or(&self.rates, |_| &self.per_tenant.rates)
+        self.rates.iter().chain(self.tenant_rates())
     }
 
     /// The zone and period of each rate that has them.
@@ -157,7 +155,9 @@ impl Quota {
     /// The zone of its first period, which its days of usage follow.
     #[must_use]
     pub fn time_zone(&self) -> Option<&str> {
-        self.periods().next().map(|(zone, _)| zone)
+        self.periods()
+            .next()
+            .map(|(calendar, _)| split_calendar_name(calendar).0)
     }
 
     /// Its periods, and from format 4 the days of its usage (S130).
@@ -196,6 +196,7 @@ impl Quota {
         check_limits(self.max, Some(self.queue), &self.rates)?;
         let TenantLimits { max, queue, rates } = &self.per_tenant;
         check_limits(*max, *queue, rates).map_err(|error| error.under("per_tenant"))?;
+        self.options.check()?;
         within("reserve_percent", self.reserve_percent, 0, 99)
     }
 }
@@ -230,136 +231,6 @@ fn check_limits(
         }
     }
     Ok(())
-}
-
-impl QuotaRate {
-    /// Creates a rate.
-    #[must_use]
-    pub fn new(unit: &str, count: u64, length: Length) -> QuotaRate {
-        let unit = unit.into();
-        QuotaRate {
-            unit,
-            count,
-            length,
-        }
-    }
-
-    /// The zone and period, if the rate has them.
-    #[must_use]
-    pub fn period(&self) -> Option<(&str, Period)> {
-        match &self.length {
-            Length::Seconds { .. } => None,
-            Length::Period { period, time_zone } => Some((time_zone, *period)),
-        }
-    }
-
-    /// The settings of its window. A period is a local window of its nominal length.
-    #[must_use]
-    pub fn settings(&self) -> Rate {
-        let (window_s, style, align, burst) = match self.length {
-            Length::Seconds {
-                per_seconds,
-                style,
-                burst,
-            } => (saturate(per_seconds), style, Align::Utc, burst),
-            Length::Period { period, .. } => (period.nominal_s(), Style::Fixed, Align::Local, None),
-        };
-        Rate {
-            count: self.count,
-            window_s,
-            style,
-            align,
-            burst: burst.unwrap_or(self.count),
-        }
-    }
-
-    /// Whether the rates have the same unit and length.
-    pub(crate) fn has_window_of(&self, other: &QuotaRate) -> bool {
-        let length = |rate: &QuotaRate| (rate.period().is_some(), rate.settings().window_s);
-        self.unit == other.unit && length(self) == length(other)
-    }
-
-    /// Its unit and length, as people type them, such as `tokens/1m` or `tokens/month`.
-    #[must_use]
-    pub fn name(&self) -> String {
-        let Length::Seconds { per_seconds, .. } = self.length else {
-            return format!("{}/{}", self.unit, self.length_text());
-        };
-        let mut units = [("d", 86_400), ("h", 3_600), ("m", 60)].into_iter();
-        let (suffix, unit_s) = units
-            .find(|(_, unit_s)| per_seconds.is_multiple_of(*unit_s))
-            .unwrap_or(("s", 1));
-        format!("{}/{}{suffix}", self.unit, per_seconds / unit_s)
-    }
-
-    fn length_text(&self) -> Cow<'static, str> {
-        match &self.length {
-            Length::Seconds { per_seconds, .. } => format!("{per_seconds}s").into(),
-            Length::Period { period, .. } => period.word().into(),
-        }
-    }
-
-    /// Whether the ID has this rate's unit and length.
-    pub(crate) fn is_named_by(&self, id: &QuotaWindow<'_>) -> bool {
-        *self.unit == *id.unit && self.length_text() == id.length
-    }
-
-    /// The rate of an open window, which may have left the quota. The window knows its end, and so needs
-    /// no time zone.
-    pub(crate) fn of_window(id: &QuotaWindow<'_>, settings: Rate) -> QuotaRate {
-        let mut periods = [Period::Day, Period::Week, Period::Month].into_iter();
-        let length = match periods.find(|period| period.word() == id.length) {
-            Some(period) => Length::Period {
-                period,
-                time_zone: "".into(),
-            },
-            None => Length::Seconds {
-                per_seconds: settings.window_s.into(),
-                style: settings.style,
-                burst: Some(settings.burst),
-            },
-        };
-        QuotaRate::new(id.unit, settings.count, length)
-    }
-
-    /// Stands for this per-tenant rate in a job's gates and tickets, since a tenant's row has no scopes.
-    pub(crate) fn tenant_gate(&self) -> ScopeNumber {
-        ScopeNumber(
-            TENANT_GATE
-                | hash_of(&(
-                    &self.unit,
-                    self.period().is_some(),
-                    self.settings().window_s,
-                )),
-        )
-    }
-
-    /// The ID of the rate's window, unless that is the pool's.
-    pub(crate) fn bucket_id(&self, quota: &str, tenant: Option<&str>) -> String {
-        let window = QuotaWindow {
-            quota: quota.into(),
-            unit: &self.unit,
-            length: &self.length_text(),
-            tenant,
-        };
-        window.name()
-    }
-
-    fn check(&self) -> Result<(), InvalidField> {
-        check_unit("unit", &self.unit)?;
-        let (seconds, style, burst) = match &self.length {
-            Length::Seconds {
-                per_seconds,
-                style,
-                burst,
-            } => (Some(*per_seconds), *style, *burst),
-            Length::Period { time_zone, .. } => {
-                check_key("time_zone", time_zone)?;
-                (None, Style::Fixed, None)
-            }
-        };
-        validate_size("count", self.count, 1, "per_seconds", seconds, style, burst)
-    }
 }
 
 /// The name of a quota's pool.

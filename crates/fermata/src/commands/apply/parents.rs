@@ -1,0 +1,81 @@
+//! Checks the parents of quotas before the first write, and puts each parent before its children.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+
+use crate::config::definitions::Definition;
+
+const ANCESTORS_MAX: usize = 4;
+const FORMAT: u32 = 4;
+
+/// The parents of every quota, once the files are applied.
+#[derive(Default)]
+pub(super) struct Parents(BTreeMap<String, Vec<String>>);
+
+impl Parents {
+    pub(super) fn add(&mut self, definition: &Definition) {
+        if let Definition::Quota(quota) = definition {
+            self.0
+                .extend(quota.name.clone().map(|name| (name, quota.parents.clone())));
+        }
+    }
+
+    /// A quota has more of them than any of its parents has.
+    pub(super) fn ancestors<'a>(&'a self, definition: &'a Definition) -> BTreeSet<&'a String> {
+        let Definition::Quota(quota) = definition else {
+            return BTreeSet::new();
+        };
+        let (mut found, mut unread) = (BTreeSet::new(), Vec::from_iter(&quota.parents));
+        while let Some(name) = unread.pop() {
+            if found.insert(name) {
+                unread.extend(self.0.get(name).into_iter().flatten());
+            }
+        }
+        found
+    }
+
+    pub(super) fn check(&self, definition: &Definition, format: u32) -> Result<(), ProblemDetails> {
+        let Definition::Quota(quota) = definition else {
+            return Ok(());
+        };
+        let has_billing_day = quota
+            .rates
+            .iter()
+            .chain(quota.tenant_rates())
+            .any(|rate| rate.starts_on.is_some());
+        let ancestors = self.ancestors(definition);
+        if format < FORMAT
+            && (has_billing_day
+                || quota.follow_vendor
+                || !quota.plans.is_empty()
+                || !ancestors.is_empty())
+        {
+            return Err(ProblemDetails::new(
+                ErrorCode::InvalidRequest,
+                "parents, plans, starts_on and follow_vendor need format 4; see `fermata cluster status`",
+            ));
+        }
+        let detail = if let Some(name) = quota
+            .parents
+            .iter()
+            .find(|name| !self.0.contains_key(*name))
+        {
+            format!("quota {name:?} is neither in the files nor in the cluster")
+        } else if quota
+            .name
+            .as_ref()
+            .is_some_and(|name| ancestors.contains(name))
+        {
+            "the quota would be its own ancestor".to_owned()
+        } else if ancestors.len() > ANCESTORS_MAX {
+            format!(
+                "got {} ancestors, expected at most {ANCESTORS_MAX}",
+                ancestors.len()
+            )
+        } else {
+            return Ok(());
+        };
+        Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("parents"))
+    }
+}

@@ -1,0 +1,99 @@
+//! Parents, plans and billing days, from the command line.
+
+use crate::harness::Cluster;
+use crate::quota_controls::ok;
+
+fn cluster() -> Cluster {
+    let cluster = Cluster::start();
+    ok(
+        &cluster,
+        "quota set org --max 1 --rate microusd=500/month,starts_on=15",
+        "starts_on=15",
+    );
+    ok(
+        &cluster,
+        "quota set big --parent org --tenant-rate 1/1h --follow-vendor",
+        "parent: org (added)",
+    );
+    ok(
+        &cluster,
+        "quota set big --plan gold --tenant-rate 3/1h --weight 3",
+        "gold: weight 3; 3/1h",
+    );
+    cluster
+}
+
+#[test]
+fn parent_limits_and_explains_the_work_of_its_child() {
+    let cluster = cluster();
+    ok(&cluster, "quota take big --cost microusd=400", "");
+    cluster
+        .run_line("quota take big --cost microusd=400")
+        .assert_exit(4, "quota \"org\" has 100 left");
+    ok(&cluster, "quota show org", "-15T00:00:00.000Z");
+    assert_eq!(
+        cluster.json(&["usage", "org", "--since", "month"])["total"]["units"]["microusd"],
+        400
+    );
+    ok(
+        &cluster,
+        "job submit --quota big --executor caller --count 2 --dry-run",
+        "queued",
+    );
+    ok(
+        &cluster,
+        "job submit --quota org --executor caller",
+        "starting",
+    );
+    ok(
+        &cluster,
+        "job submit --quota big --executor caller --id j",
+        "queued",
+    );
+    ok(&cluster, "job why j", "slot of quota \"org\"");
+    ok(
+        &cluster,
+        "quota show big",
+        "all slots of quota \"org\" are taken",
+    );
+}
+
+#[test]
+fn assignment_applies_at_once_and_is_audited() {
+    let cluster = cluster();
+    let take = || cluster.run_line("quota take big --tenant a/b");
+    take().assert_exit(0, "");
+    take().assert_exit(4, "used all 1");
+    ok(
+        &cluster,
+        "quota assign big a/b --plan gold",
+        "has plan gold",
+    );
+    take().assert_exit(0, "");
+    ok(&cluster, "quota show big", "3/1h (2 used)  gold");
+    ok(&cluster, "audit", "plan from null to \"gold\"");
+    cluster
+        .run_line("quota set big --remove-plan gold")
+        .assert_exit(4, "unassign");
+    ok(&cluster, "quota assign big a/b --no-plan", "has no plan");
+    take().assert_exit(4, "used all 1");
+}
+
+#[test]
+fn export_applies_to_an_empty_cluster_with_parents_first() {
+    let (exported, empty) = (
+        cluster().run_line("export").assert_exit(0, "").stdout,
+        Cluster::start(),
+    );
+    let cycle = empty.file("cycle.json", r#"{"quotas": [{"name": "x"}, {"name": "a", "parents": ["b"]}, {"name": "b", "parents": ["a"]}]}"#);
+    assert!(
+        empty
+            .run(&["apply", "-f", &cycle])
+            .stderr
+            .contains("its own ancestor")
+    );
+    empty
+        .run(&["apply", "-f", &empty.file("all.yaml", &exported)])
+        .assert_exit(0, "");
+    assert_eq!(empty.run_line("export").stdout, exported);
+}

@@ -1,0 +1,141 @@
+//! Copies the rows that a dry run needs into a second pool.
+
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::engine::Pool;
+use crate::engine::restore::{Restore, RestoreError};
+use crate::model::access::JobOrigin;
+use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, SpecNumber};
+use crate::model::named_quota::QuotaOptions;
+use crate::model::scope::{Gate, Head, Scope, Waits};
+use crate::schema::rows::Row;
+
+/// The rows to copy.
+#[derive(Debug, Default)]
+pub(super) struct WorkingSet {
+    pub(super) pools: BTreeSet<ScopeNumber>,
+    /// Pools from which only individual jobs are copied.
+    pub(super) others: BTreeSet<ScopeNumber>,
+    pub(super) buckets: BTreeSet<ScopeNumber>,
+    /// Quotas, each with a tenant.
+    pub(super) tenants: BTreeSet<(Box<str>, Arc<str>)>,
+    pub(super) servers: BTreeSet<ServerNumber>,
+    pub(super) jobs: BTreeSet<JobNumber>,
+    pub(super) specs: BTreeSet<SpecNumber>,
+    pub(super) events: BTreeSet<Box<str>>,
+    /// The owner of the sender's key.
+    pub(super) owner: Option<Box<str>>,
+}
+
+impl Pool {
+    pub(super) fn copy_of(&self, touched: &WorkingSet) -> Result<Pool, RestoreError> {
+        let mut restore = Restore::default();
+        restore.push(Row::Header(Box::new(self.header.clone()), 0))?;
+        let events = touched.events.iter();
+        let events: Vec<_> = events
+            .filter_map(|event| self.definitions.event(event))
+            .collect();
+        for event in &events {
+            restore.push(Row::Event(Cow::Borrowed(event)))?;
+        }
+        let categories = events
+            .iter()
+            .filter_map(|stored| stored.event.category.as_ref());
+        for category in categories.collect::<BTreeSet<_>>() {
+            if let Some(category) = self.definitions.category(category) {
+                restore.push(Row::Category(Cow::Borrowed(category)))?;
+            }
+        }
+        for number in &touched.servers {
+            if let Some(server) = self.fleet.get(*number) {
+                restore.push(Row::Server(*number, Cow::Borrowed(server)))?;
+            }
+        }
+        for number in &touched.specs {
+            if let Some(spec) = self.jobs.spec(*number) {
+                restore.push(Row::Terms(*number, Cow::Borrowed(spec)))?;
+            }
+        }
+        let scopes = [&touched.pools, &touched.others, &touched.buckets];
+        let scopes: BTreeSet<ScopeNumber> = scopes.into_iter().flatten().copied().collect();
+        let mut gates = Vec::new();
+        for number in &scopes {
+            let Some(scope) = self.windows.scope(*number) else {
+                continue;
+            };
+            let head = scope.head.filter(|_| touched.pools.contains(number));
+            gates.extend(head.map(|head| (*number, self.waiters_view().gate_of(head))));
+            // Waiter classes are not copied. The head rejoins one below.
+            let waits = Waits::Alone(Gate::Due);
+            let head = head.map(|head| Head { waits, ..head });
+            let scope = Scope {
+                head,
+                ..scope.clone()
+            };
+            restore.push(Row::Scope(*number, Cow::Owned(scope)))?;
+        }
+        for row in self.dependent_rows(touched, &scopes) {
+            restore.push(row)?;
+        }
+        let mut pool = restore.finish_partial();
+        for event in &touched.events {
+            pool.definitions.store_event_attributes(
+                event,
+                self.definitions.event_attributes(event),
+                self.features(),
+            );
+        }
+        let inheritable = events
+            .iter()
+            .filter_map(|stored| stored.event.params.as_deref());
+        pool.jobs.adopt_sizes(&self.jobs, inheritable);
+        for (scope, gate) in gates {
+            pool.scheduler().set_gate(scope, gate);
+        }
+        Ok(pool)
+    }
+
+    /// The jobs, and the quotas, backoffs and turns that belong to them and to the copied scopes.
+    fn dependent_rows(&self, touched: &WorkingSet, scopes: &BTreeSet<ScopeNumber>) -> Vec<Row<'_>> {
+        let mut rows = self.waiters.rows_of(&touched.pools, &touched.jobs);
+        rows.extend(
+            self.definitions
+                .calendars()
+                .map(Cow::Borrowed)
+                .map(Row::Calendar),
+        );
+        for &scope in scopes {
+            let quota = self.definitions.quota_at(scope);
+            rows.extend(quota.map(|stored| Row::Quota(scope, Cow::Borrowed(&**stored))));
+            let options = quota
+                .map(|stored| &stored.quota.options)
+                .filter(|options| **options != QuotaOptions::default());
+            rows.extend(options.map(|options| Row::QuotaOptions(scope, Cow::Borrowed(options))));
+            rows.extend(self.windows.dependent_rows(scope));
+        }
+        for (quota, tenant) in &touched.tenants {
+            rows.extend(self.windows.rows_of_tenant(quota, tenant));
+            let assigned = self
+                .definitions
+                .pool_of_quota(quota)
+                .zip(self.tenant_plan(quota, tenant));
+            rows.extend(
+                assigned
+                    .map(|(pool, plan)| Row::Assignment((pool, Arc::clone(tenant)), plan.into())),
+            );
+        }
+        for &job in &touched.jobs {
+            rows.extend(self.jobs.rows_of(job));
+            // The sender has no owner in the copy, and must join no job of another (S101).
+            if self.jobs.job_owner(job) != touched.owner.as_deref() {
+                let owner = Some("".into());
+                rows.push(Row::JobOrigin(job, JobOrigin { owner, trace: None }));
+            }
+        }
+        rows
+    }
+}

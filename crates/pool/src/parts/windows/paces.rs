@@ -1,0 +1,40 @@
+//! Stores the paces of quotas' shared rates (S134, S135). A row lasts until its rate is edited or reset.
+
+use super::Windows;
+use crate::model::job::ScopeNumber;
+use crate::model::pace::Pace;
+use crate::model::rate::Rate;
+use crate::model::time::Instant;
+
+impl Windows {
+    /// The pace of a rate, while it has an effect.
+    pub(crate) fn pace(&self, scope: ScopeNumber, at: Instant) -> Option<&Pace> {
+        self.tables
+            .paces
+            .get(&scope)
+            .filter(|pace| at < pace.until())
+    }
+
+    /// `change` also gets the rate under its override.
+    pub(crate) fn change_pace(
+        &mut self,
+        scope: ScopeNumber,
+        declared: Rate,
+        now: Instant,
+        change: impl FnOnce(&mut Pace, &Rate),
+    ) {
+        let rate = declared.under(self.rate_override_at(scope));
+        let mut pace = self.tables.paces.get(&scope).copied().unwrap_or_default();
+        pace.vendor.advance(&declared, now);
+        if pace.until() <= now {
+            pace.spent_until = Instant::EPOCH;
+            pace.restart(&rate, now);
+        }
+        change(&mut pace, &rate);
+        self.tables.paces.insert(scope, pace);
+    }
+
+    pub(crate) fn remove_pace(&mut self, scope: ScopeNumber) {
+        self.tables.paces.remove(&scope);
+    }
+}

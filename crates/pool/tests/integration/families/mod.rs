@@ -1,0 +1,19 @@
+//! Parents, plans, even sharing and following the vendor (S131–S138).
+
+mod callers;
+mod examples;
+mod ledger;
+mod targets;
+
+use crate::quotas::harness;
+
+#[test]
+fn sharing_and_vendor_targets_are_met() {
+    let missed = Vec::from_iter(
+        targets::measure(12)
+            .into_iter()
+            .filter(|figure| !figure.is_met())
+            .map(|figure| figure.to_string()),
+    );
+    assert!(missed.is_empty(), "{missed:?}");
+}
