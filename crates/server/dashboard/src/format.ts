@@ -1,5 +1,5 @@
-import type { Limit, Override, Period, QuotaRate } from "./api/types";
-import { isBucket, parseQuotaBucket, quotaPool } from "./ids";
+import type { Limit, Override, Period, Plan, QuotaRate } from "./api/types";
+import { isBucket, parseQuotaBucket, quotaOfPool } from "./ids";
 
 const numbers = new Intl.NumberFormat("en");
 
@@ -92,12 +92,12 @@ export function nameRateKey(key: string) {
   )}`;
 }
 
-/** A quota's pool or window in words. Only `quota` tells its pool from a capacity key. */
+/** A quota's pool or window in words. */
 export function nameWindow(id: string, quota?: string | null) {
   const bucket = parseQuotaBucket(id);
   if (bucket)
     return `${bucket.quota} (${list(nameRateKey(bucket.rate), bucket.tenant && `tenant ${bucket.tenant}`)})`;
-  return quota && id === quotaPool(quota) ? quota : id;
+  return quotaOfPool(id, quota) ?? id;
 }
 
 /** `1,200 tokens`. Only a quota's rates have a unit. */
@@ -120,8 +120,24 @@ export function describeOverride({ amount, count, window_s }: Override, unit?: s
 export const describeRate = (rate: QuotaRate) =>
   `${quantity(rate.count, rate.unit)} ${ratePer(rate)}`;
 
-export const describeRateOptions = ({ style, burst, time_zone }: QuotaRate) =>
-  list(style?.replace("_", " "), burst && `burst ${number(burst)}`, time_zone);
+export const describeRateOptions = ({ style, burst, time_zone, starts_on }: QuotaRate) =>
+  list(
+    style?.replace("_", " "),
+    burst && `burst ${number(burst)}`,
+    time_zone,
+    starts_on && `from day ${starts_on}`,
+  );
+
+export const describeRateFully = (rate: QuotaRate) =>
+  `${describeRate(rate)} (${describeRateOptions(rate)})`;
+
+export const describePlan = ({ max, queue, rates = [], weight }: Plan, describe = describeRate) =>
+  list(
+    max != null && `${number(max)} at once`,
+    queue != null && `queue of ${number(queue)}`,
+    ...rates.map(describe),
+    `weight ${number(weight ?? 1)}`,
+  );
 
 export const describeQueueTimeout = (seconds: number) =>
   seconds ? duration(seconds) : "Now or never";

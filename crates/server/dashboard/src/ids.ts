@@ -1,6 +1,9 @@
 // The IDs of pools and windows (S9, S78).
 import type { QuotaRate } from "./api/types";
 
+/** What the server sends in place of a name that the key may not see. */
+export const REDACTED = "<redacted>";
+
 /** A bucket has a window, but no jobs of its own. */
 export const isBucket = (id: string) => id.startsWith("rate:") || id.startsWith("quota:");
 
@@ -20,6 +23,10 @@ export const rateKey = ({ unit, per_seconds, period }: QuotaRate) =>
   `${unit}/${period ?? `${per_seconds}s`}`;
 
 export const quotaPool = (name: string) => `cap:${name}`;
+
+/** In work of `quota`, a `cap:` ID is that quota or an ancestor, and never a capacity key. */
+export const quotaOfPool = (id: string, quota?: string | null) =>
+  quota && id.startsWith("cap:") ? id.slice("cap:".length) : undefined;
 
 /** Pages filter jobs by a quota's name, and the API by its pool. */
 export const byPool = ({ quota, ...filter }: Record<string, string | undefined>) =>

@@ -1,6 +1,6 @@
 // What the pages derive from a quota's rates.
 import type { Pool } from "./api/stream-types";
-import type { QuotaRate, RateUsage, StoredQuota, UsageCounts } from "./api/types";
+import type { Plan, QuotaRate, RateUsage, StoredQuota, UsageCounts } from "./api/types";
 
 export interface MeteredRate {
   rate: QuotaRate;
@@ -14,11 +14,28 @@ export const rateName = ({ unit, per_seconds, period }: QuotaRate) =>
 export const meteredRates = ({ rates, usage }: StoredQuota): MeteredRate[] =>
   rates.map((rate, index) => ({ rate, usage: usage.rates[index]! }));
 
-/** The rates that each tenant has, or without a tenant the shared ones. */
-export const ratesOf = (quota: StoredQuota, tenant?: string) =>
-  tenant ? (quota.per_tenant?.rates ?? []) : quota.rates;
+export const planNames = (quota: StoredQuota) => Object.keys(quota.plans ?? {});
 
-const fullness = ({ used, limit }: RateUsage) => (limit ? used / limit : Number.MAX_VALUE);
+/** A plan replaces `per_tenant` as a whole. */
+export const tenantLimits = (quota: StoredQuota, plan?: string | null): Plan =>
+  (plan ? quota.plans?.[plan] : quota.per_tenant) ?? {};
+
+export const tenantRates = (quota: StoredQuota, plan?: string | null) =>
+  tenantLimits(quota, plan).rates ?? [];
+
+/** The shared rates, then those of each tenant, then those of the plans. */
+export const allRates = (quota: StoredQuota) => [
+  ...quota.rates,
+  ...[undefined, ...planNames(quota)].flatMap((plan) => tenantRates(quota, plan)),
+];
+
+export const monthStartsOn = (quota?: StoredQuota) =>
+  quota && allRates(quota).find(({ period }) => period === "month")?.starts_on;
+
+function fullness({ used, limit, vendor }: RateUsage) {
+  const allowed = Math.min(limit, vendor?.count ?? limit);
+  return allowed ? used / allowed : Number.MAX_VALUE;
+}
 
 /** The rate that the next job waits for, or else the fullest. */
 export function scarcestRate(quota: StoredQuota, row?: Pool | null) {

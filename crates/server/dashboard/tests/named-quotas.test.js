@@ -170,13 +170,14 @@ pageTest("a job explains its tenant's slots, reserve and timeout", {}, async (pa
   await link(card(page, "Queue"), "second").click();
   const why = card(page, "Why it waits");
   await see(why, "Concurrency of tenant acme: 1 running, 1 allowed");
-  await see(why, "Rate of tenant acme: 1 of 900 tokens used");
+  const rate = 'tokens/1h of tenant "acme" of quota "crm"';
+  await see(why, `${rate}: 1 of 900 tokens used`);
   await see(why, "This job costs 30 tokens");
   await see(why, "a reserve of 200 tokens");
   await see(why, /queue timeout ends in (29|30)m/);
   await see(card(page, "Launch"), /^Queue timeout\s*30m$/);
   await see(card(page, "Launch"), /^Cost\s*30 tokens$/);
-  await link(why, "crm (tokens per hour, tenant acme)").click();
+  await link(why, rate).click();
   await see(row(page, "acme"), "1 / 900 tokens");
 });
 
@@ -251,7 +252,7 @@ pageTest(
     await gone(link(page, "New quota"));
     await visit(page, "jobs/marked");
     await check(card(page, "Why it waits"), name);
-    await page.getByRole("link", { name: `per hour, tenant ${name}` }).click();
+    await page.getByRole("link", { name: `/1h of tenant "${name}"` }).click();
     await check(card(page, "Tenants"), name);
     await link(page, "Limits").click();
     await check(page, "Limits of each tenant");

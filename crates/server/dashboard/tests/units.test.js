@@ -54,6 +54,18 @@ test("counts agree with the rates that the clients parse", () => {
   );
 });
 
+test("a month begins on its day, or on the last day of a shorter month", () => {
+  for (const [day, now, start] of [
+    [15, "2026-01-15", "2026-01-15"],
+    [15, "2026-01-14", "2025-12-15"],
+    [31, "2026-02-27", "2026-01-31"],
+    [31, "2026-02-28", "2026-02-28"],
+    [31, "2028-03-30", "2028-02-29"],
+  ]) {
+    assert.deepEqual(periodStart("month", Date.parse(now), "UTC", day), new Date(start), now);
+  }
+});
+
 test("periods begin at midnight in their time zone", () => {
   for (const [period, zone, now, start] of [
     ["month", "Pacific/Auckland", "2026-01-31T12:00Z", "2026-01-31T11:00Z"],

@@ -1016,6 +1016,30 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/quotas/{id}/tenants/{tenant}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Assign a tenant to a plan
+         * @description Role: admin.
+         */
+        put: operations["assign_plan"];
+        post?: never;
+        /**
+         * End a tenant's assignment
+         * @description Role: admin.
+         */
+        delete: operations["unassign_plan"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/rates/{id}/take": {
         parameters: {
             query?: never;
@@ -1525,7 +1549,7 @@ export interface components {
             omitted?: string[];
             /**
              * @description The precise action if `AuditAction` has no value for it: `create_key`, `revoke_key`,
-             *     `clear_backoff`, `put_quota`, `delete_quota`, `retry_jobs`, `dismiss_jobs` or `cancel_jobs`.
+             *     `clear_backoff`, `put_quota`, `delete_quota`, `assign_plan`, `retry_jobs`, `dismiss_jobs` or `cancel_jobs`.
              */
             operation?: string | null;
             /** @description The quota that it concerns. */
@@ -1754,6 +1778,8 @@ export interface components {
             /** @description A description of the result, at most `bounds::DESCRIPTION_BYTES_MAX` bytes. */
             description?: string | null;
             throttled?: components["schemas"]["Throttled"] | null;
+            /** @description Up to 8 limits from the vendor's response (S134). */
+            vendor?: components["schemas"]["VendorReading"][];
         };
         /** @description The result of an attempt. */
         Completion: {
@@ -3022,6 +3048,31 @@ export interface components {
          * @enum {string}
          */
         Period: "day" | "week" | "month";
+        /** @description The limits of each tenant that is assigned to it (S132). */
+        Plan: {
+            /**
+             * Format: int64
+             * @description Maximum jobs running at once; absent if unlimited.
+             */
+            max?: number | null;
+            /**
+             * Format: int64
+             * @description Maximum waiting jobs and takes; absent if only the quota limits them.
+             */
+            queue?: number | null;
+            /** @description The rates, at most `QUOTA_RATES_MAX`. */
+            rates?: components["schemas"]["QuotaRate"][];
+            /**
+             * Format: int64
+             * @description Scales each tenant's share of a contended quota; 1 by default.
+             */
+            weight?: number;
+        };
+        /** @description The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. */
+        PlanAssignment: {
+            /** @description One of the quota's plans. */
+            plan: string;
+        };
         /** @description The response to a poll. It renews the lease, counted from when the poll was sent (S41). */
         PollAnswer: {
             /** @description A result for each completion, in the order of the request. */
@@ -3218,6 +3269,8 @@ export interface components {
         };
         /** @description A named set of limits. A `PUT` replaces all of it; absent fields take their defaults. */
         Quota: {
+            /** @description Whether reports of the vendor's limits may slow its rates for a while (S134). */
+            follow_vendor?: boolean;
             /**
              * Format: int64
              * @description Maximum jobs running at once; absent if unlimited.
@@ -3225,7 +3278,13 @@ export interface components {
             max?: number | null;
             /** @description The name, which is also its capacity key. Optional in a `PUT`, where it must match the path. */
             name?: string | null;
+            /** @description The quotas that its jobs and takes must also pass. It may have 4 ancestors (S131). */
+            parents?: string[];
             per_tenant?: components["schemas"]["TenantLimits"] | null;
+            /** @description Up to 16 named replacements for `per_tenant` (S132). */
+            plans?: {
+                [key: string]: components["schemas"]["Plan"];
+            };
             /** @description The id of its pool, `cap:NAME`. Ignored in a `PUT`. */
             pool?: string | null;
             /**
@@ -3309,6 +3368,11 @@ export interface components {
              */
             per_seconds?: number | null;
             period?: components["schemas"]["Period"] | null;
+            /**
+             * Format: int32
+             * @description The day on which a month begins, or the last day of a shorter one; 1 by default.
+             */
+            starts_on?: number | null;
             style?: components["schemas"]["Style"] | null;
             /** @description An IANA time zone; `UTC` by default. For `period` only. */
             time_zone?: string | null;
@@ -3368,8 +3432,14 @@ export interface components {
         };
         /** @description The current usage of a quota. */
         QuotaUsage: {
+            /** @description Its parents, their parents and so on, nearest first. */
+            ancestors?: string[];
             backoff_until?: components["schemas"]["Timestamp"] | null;
+            /** @description The quotas that name it as a parent. Its usage includes theirs. */
+            children?: string[];
             flow?: components["schemas"]["Flow"] | null;
+            /** @description A queued job that exceeds one of the rates, and which others pass (S138). */
+            oversized_job?: string | null;
             /**
              * Format: int64
              * @description Waiting jobs and takes.
@@ -3540,6 +3610,7 @@ export interface components {
              * @description The units in use. Charges and overruns can take this beyond `limit`.
              */
             used: number;
+            vendor?: components["schemas"]["VendorLimit"] | null;
             /** @description The window's id, which overrides, backoffs, resets and costs accept. */
             window: string;
         };
@@ -4099,12 +4170,14 @@ export interface components {
         /** @description A tenant with unfinished work or an open window: an item of `GET /v1/quotas/{id}/tenants`. */
         TenantUsage: {
             backoff_until?: components["schemas"]["Timestamp"] | null;
+            /** @description Its plan. */
+            plan?: string | null;
             /**
              * Format: int64
              * @description Its waiting jobs and takes.
              */
             queued: number;
-            /** @description One entry per rate of `per_tenant`, in the order of the definition. */
+            /** @description One entry per rate of its plan or of `per_tenant`, in the order of the definition. */
             rates: components["schemas"]["RateUsage"][];
             /**
              * Format: int64
@@ -4147,6 +4220,8 @@ export interface components {
              *     to between 1 second and the longest backoff of the cluster's format.
              */
             retry_after_s: number;
+            /** @description Backs off only the job's tenant in its quota, if it has both. This replaces `window`. */
+            tenant?: boolean;
             /** @description The window that backs off. Defaults to all of the job's windows, or else its pool. */
             window?: string | null;
         };
@@ -4324,6 +4399,46 @@ export interface components {
          * @enum {string}
          */
         UsageStep: "minute" | "hour" | "day";
+        /** @description How far reports have slowed a rate. */
+        VendorLimit: {
+            /**
+             * Format: int64
+             * @description The units per window at which work starts.
+             */
+            count: number;
+            /**
+             * Format: int64
+             * @description The vendor's limit for the rate's length. Absent if it is inferred from refusals.
+             */
+            limit?: number | null;
+            /** @description When this ends without further reports. */
+            until: components["schemas"]["Timestamp"];
+        };
+        /** @description One limit from the headers of a vendor's response. */
+        VendorReading: {
+            /**
+             * Format: int64
+             * @description The units per window.
+             */
+            limit: number;
+            /**
+             * Format: int64
+             * @description The vendor's window. By default that of the unit's longest rate of at most a minute.
+             */
+            per_seconds?: number | null;
+            /**
+             * Format: int64
+             * @description The units that were left.
+             */
+            remaining?: number | null;
+            /**
+             * Format: int64
+             * @description The time until more are available.
+             */
+            reset_ms?: number | null;
+            /** @description What the limit counts; `requests` by default. */
+            unit?: string;
+        };
         /**
          * @description The point that a long poll waits for. A final state ends every wait.
          * @enum {string}
@@ -7375,6 +7490,91 @@ export interface operations {
             404: components["responses"]["Status404"];
             409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    assign_plan: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+                /** @example acme */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "plan": "gold"
+                 *     }
+                 */
+                "application/json": components["schemas"]["PlanAssignment"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TenantUsage"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    unassign_plan: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+                /** @example acme */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
             503: components["responses"]["Status503"];

@@ -24,6 +24,7 @@ export type Memory = Schemas["MemoryView"];
 export type Override = Schemas["Override"];
 export type Page<T> = Omit<Schemas["JobViewPage"], "items"> & { items: T[] };
 export type Period = Schemas["Period"];
+export type Plan = NonNullable<Quota["plans"]>[string];
 export type PoolStatus = Schemas["PoolStatus"];
 export type Problem = Schemas["Problem"];
 export type Quota = Schemas["Quota"];

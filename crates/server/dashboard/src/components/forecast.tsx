@@ -1,8 +1,14 @@
 import type { Forecast, Gate } from "../api/types";
-import { describeOverride, number, plural, quantity, words } from "../format";
-import { Badge, Countdown, Link, REDACTED, WindowLink } from "./values";
+import { describeOverride, number, plural, quantity, sentence, words } from "../format";
+import { REDACTED } from "../ids";
+import { Badge, Countdown, Link, WindowLink } from "./values";
 
 const serverName = (id: string) => (id === REDACTED ? "a hidden server" : id);
+
+function gateTitle({ name, tenant }: Gate, kind: string) {
+  if (name) return sentence(name);
+  return tenant ? `${kind} of tenant ${tenant}` : kind;
+}
 
 function Jobs({ label, ids }: { label: string; ids?: string[] }) {
   return ids?.length ? (
@@ -24,18 +30,22 @@ function RateUsage({
   quota?: string | null;
 }) {
   const { id, max, window, cost, backoff_until, reserved_by, ahead, override } = gate;
-  const { tenant, unit, period } = gate;
+  const { name, unit, period } = gate;
   const left = unit ? "left" : "tokens left";
   // A backoff gives a rate gate to a job that has no rate.
   const hasRate = max > 0 || window || override?.count === 0;
   return (
     <>
-      <b>{tenant ? `Rate of tenant ${tenant}` : "Rate"}</b>:{" "}
+      <b>{name ? <WindowLink id={id} quota={quota} name={name} /> : gateTitle(gate, "Rate")}</b>:{" "}
       {hasRate
         ? `${number(window?.count ?? 0)} of ${quantity(max, unit)} ${window?.style === "token_bucket" ? left : "used"}`
         : "no limit"}{" "}
       {period && (period === "day" ? "today " : `this ${period} `)}
-      in <WindowLink id={id} quota={quota} />
+      {!name && (
+        <>
+          in <WindowLink id={id} quota={quota} />
+        </>
+      )}
       {cost != null && <small>This job costs {quantity(cost, unit)}</small>}
       {gate.oversized && <small>The cost does not fit until the limit is raised</small>}
       {backoff_until && (
@@ -54,8 +64,7 @@ function GateUsage({ gate, quota }: { gate: Gate; quota?: string | null }) {
     case "slot":
       return (
         <>
-          <b>{gate.tenant ? `Concurrency of tenant ${gate.tenant}` : "Concurrency"}</b>:{" "}
-          {number(gate.running)} running,{" "}
+          <b>{gateTitle(gate, "Concurrency")}</b>: {number(gate.running)} running,{" "}
           {gate.amount == null ? "no limit" : `${number(gate.amount)} allowed`}
           {!gate.open && <Jobs label="Held by" ids={gate.holders} />}
         </>

@@ -16,6 +16,8 @@ const LOCAL_DAYS = { step: "day", local_days: "true" };
 interface Subject {
   id: string;
   isQuota?: boolean;
+  /** The day on which its months begin. */
+  startsOn?: number | null;
 }
 
 interface Range {
@@ -29,12 +31,12 @@ const usage = (id: string, query: Query) =>
   get<UsageHistory>(withQuery(resource("usage", id), query));
 
 /** Tells when periods begin: with the server's days for a quota, and else in the browser's zone. */
-async function calendar({ id, isQuota }: Subject) {
+async function calendar({ id, isQuota, startsOn }: Subject) {
   const days = isQuota
     ? await usage(id, { ...LOCAL_DAYS, since: inSeconds(-32 * 86400) })
     : undefined;
   return (period: Period, ms: number) => {
-    const midnight = periodStart(period, ms, days && (days.time_zone ?? "UTC"));
+    const midnight = periodStart(period, ms, days && (days.time_zone ?? "UTC"), startsOn);
     // The server's days are whole hours of UTC.
     const day = days?.points.find(
       ({ at }) => Math.abs(Date.parse(at) - midnight.getTime()) < HOUR_MS,
@@ -67,9 +69,11 @@ const RANGES: Range[] = [
   { id: "30d", title: "30 days", query: last30Days, intervalMs: 60_000 },
 ];
 
-function Recorded({ id, isQuota, range }: Subject & { range: Range }) {
-  const load = async () => usage(id, { ...(await range.query?.({ id, isQuota })), by: "tenant" });
-  const state = usePoll(`${id} ${range.id} ${isQuota} ${clockSteps.use()}`, load, range.intervalMs);
+function Recorded({ id, isQuota, startsOn, range }: Subject & { range: Range }) {
+  const load = async () =>
+    usage(id, { ...(await range.query?.({ id, isQuota, startsOn })), by: "tenant" });
+  const key = `${id} ${range.id} ${isQuota} ${startsOn} ${clockSteps.use()}`;
+  const state = usePoll(key, load, range.intervalMs);
   if (state.error?.status === 404 || state.data?.points.length === 0) {
     return (
       <div class="card">
@@ -83,6 +87,7 @@ function Recorded({ id, isQuota, range }: Subject & { range: Range }) {
       {isQuota && state.data?.time_zone && state.data.step !== "minute" && (
         <small>Days and months begin in {state.data.time_zone}</small>
       )}
+      {startsOn && range.id === "month" && <small>Months begin on day {startsOn}</small>}
       {state.data && <UsageReport history={state.data} />}
     </>
   );

@@ -1,10 +1,20 @@
-import type { Quota, QuotaRate } from "../api/types";
+import type { ComponentChildren } from "preact";
+import type { Plan, Quota, QuotaRate } from "../api/types";
+import { NewPlanDialog } from "../dialogs/new-plan";
 import { duration, PERIODS } from "../format";
 import { useIsAdmin } from "../state/session";
-import { count, Fields, integer, type Specs } from "./form";
+import { DialogButton } from "./dialog";
+import { count, Field, Fields, integer, type Specs } from "./form";
 import { Card } from "./layout";
 
 const RATES_MAX = 8;
+const PARENTS_MAX = 4;
+const PLANS_MAX = 16;
+
+const TENANT_SPECS: Specs = {
+  max: count("Max jobs", "Unlimited", "At once"),
+  queue: count("Max queued jobs", "Unlimited"),
+};
 
 export const NEW_RATE: QuotaRate = { count: 100, per_seconds: 60 };
 
@@ -26,6 +36,8 @@ function rateSpecs({ period, per_seconds, style }: QuotaRate, path: string): Spe
       placeholder: "UTC",
       hint: "An IANA name, such as America/Los_Angeles",
     },
+    starts_on:
+      period === "month" && integer("Starts on day", "1", "In a shorter month, its last day"),
     per_seconds: !period && { ...integer("Seconds", undefined, length), required: true },
     style: !period && {
       label: "Style",
@@ -40,9 +52,10 @@ function rateSpecs({ period, per_seconds, style }: QuotaRate, path: string): Spe
 }
 
 /** Removes the options that the server rejects for the rate's window and style. */
-function fitWindow({ unit, count, period, time_zone, per_seconds, style, burst }: QuotaRate) {
+function fitWindow(rate: QuotaRate) {
+  const { unit, count, period, time_zone, starts_on, per_seconds, style, burst } = rate;
   return period
-    ? { unit, count, period, time_zone }
+    ? { unit, count, period, time_zone, starts_on: period === "month" ? starts_on : undefined }
     : { unit, count, per_seconds, style, burst: style === "token_bucket" ? burst : undefined };
 }
 
@@ -52,12 +65,14 @@ function LimitsCard<T extends Limits>({
   title,
   prefix = "",
   specs,
+  buttons,
   value,
   onChange,
 }: {
   title: string;
   prefix?: string;
   specs: Specs;
+  buttons?: ComponentChildren;
   value: T;
   onChange: (value: T) => void;
 }) {
@@ -75,7 +90,17 @@ function LimitsCard<T extends Limits>({
     </button>
   );
   return (
-    <Card title={title} aside={admin && add}>
+    <Card
+      title={title}
+      aside={
+        admin && (
+          <>
+            {buttons}
+            {add}
+          </>
+        )
+      }
+    >
       <div class="body">
         <Fields prefix={prefix} specs={specs} value={value} onChange={onChange} />
       </div>
@@ -106,14 +131,97 @@ function LimitsCard<T extends Limits>({
   );
 }
 
-/** The fields of a quota other than its name. */
-export function QuotaEditor({
-  quota,
-  onChange,
-}: {
+interface EditorProps {
   quota: Quota;
   onChange: (quota: Quota) => void;
-}) {
+}
+
+function ParentsEditor({ quota, onChange }: EditorProps) {
+  const admin = useIsAdmin();
+  const { parents = [] } = quota;
+  const setParents = (parents: string[]) => onChange({ ...quota, parents });
+  const add = (
+    <button
+      type="button"
+      class="small"
+      disabled={parents.length >= PARENTS_MAX}
+      onClick={() => setParents([...parents, ""])}
+    >
+      Add parent
+    </button>
+  );
+  return (
+    <Card title="Parents" aside={admin && add}>
+      <p class="body muted">Every job and take must also pass the limits of each parent.</p>
+      {parents.map((parent, index) => (
+        <div key={index} class="limit" role="group" aria-label={`Parent ${index + 1}`}>
+          <h3>Parent {index + 1}</h3>
+          <div class="fields">
+            <Field
+              name={`parents[${index}]`}
+              label="Quota"
+              required
+              value={parent}
+              onChange={(name) => setParents(parents.with(index, String(name ?? "")))}
+            />
+          </div>
+          {admin && (
+            <button
+              type="button"
+              class="small"
+              onClick={() => setParents(parents.toSpliced(index, 1))}
+            >
+              Remove
+            </button>
+          )}
+        </div>
+      ))}
+    </Card>
+  );
+}
+
+function PlansEditor({ quota, onChange }: EditorProps) {
+  const admin = useIsAdmin();
+  const plans = Object.entries(quota.plans ?? {});
+  const setPlans = (plans: [string, Plan][]) =>
+    onChange({ ...quota, plans: Object.fromEntries(plans) });
+  return (
+    <>
+      {plans.map(([name, plan], index) => (
+        <LimitsCard
+          key={name}
+          title={`Plan ${name}`}
+          prefix={`plans.${name}.`}
+          value={plan}
+          onChange={(next) => setPlans(plans.with(index, [name, next]))}
+          specs={{
+            ...TENANT_SPECS,
+            weight: integer("Weight", "1", "Scales a tenant's share; 1 to 1000"),
+          }}
+          buttons={
+            <button type="button" class="small" onClick={() => setPlans(plans.toSpliced(index, 1))}>
+              Remove plan
+            </button>
+          }
+        />
+      ))}
+      {admin && plans.length < PLANS_MAX && (
+        <div class="actions">
+          <DialogButton label="Add plan">
+            <NewPlanDialog
+              taken={plans.map(([name]) => name)}
+              onAdd={(name) => setPlans([...plans, [name, { ...quota.per_tenant }]])}
+            />
+          </DialogButton>
+          <small>A plan gives other limits to the tenants that you assign to it.</small>
+        </div>
+      )}
+    </>
+  );
+}
+
+/** The fields of a quota other than its name. */
+export function QuotaEditor({ quota, onChange }: EditorProps) {
   return (
     <>
       <LimitsCard
@@ -124,6 +232,11 @@ export function QuotaEditor({
           max: count("Max jobs", "Unlimited", "At once"),
           queue: count("Max queued jobs", "10000", "With 0, nothing waits"),
           reserve_percent: integer("Reserve (%)", "0", "Left unused by work of negative priority"),
+          follow_vendor: {
+            label: "Follow the vendor",
+            kind: "checkbox",
+            hint: "Its headers and refusals may lower the rates for a while",
+          },
         }}
       />
       <LimitsCard
@@ -131,11 +244,10 @@ export function QuotaEditor({
         prefix="per_tenant."
         value={quota.per_tenant ?? {}}
         onChange={(per_tenant) => onChange({ ...quota, per_tenant })}
-        specs={{
-          max: count("Max jobs", "Unlimited", "At once"),
-          queue: count("Max queued jobs", "Unlimited"),
-        }}
+        specs={TENANT_SPECS}
       />
+      <PlansEditor quota={quota} onChange={onChange} />
+      <ParentsEditor quota={quota} onChange={onChange} />
     </>
   );
 }

@@ -1,5 +1,13 @@
-import type { StoredQuota } from "../api/types";
-import { describeRate, describeRateOptions, list, nameRate, ratePer, words } from "../format";
+import type { QuotaRate, StoredQuota } from "../api/types";
+import {
+  describeRate,
+  describeRateOptions,
+  list,
+  nameRate,
+  number,
+  ratePer,
+  words,
+} from "../format";
 import { rateKey } from "../ids";
 import { type MeteredRate, meteredRates } from "../rates";
 import type { RecentUsage } from "../state/quota";
@@ -8,23 +16,49 @@ import { Card, LoadState } from "./layout";
 import { peakSeries, useTimes } from "./usage-series";
 import { Badge, Bar, Countdown, Ratio, RunsOut } from "./values";
 
+function VendorLimit({ rate, usage: { vendor } }: MeteredRate) {
+  if (!vendor || vendor.count >= rate.count) return null;
+  const { limit, count, until } = vendor;
+  const yours = `you set ${number(rate.count)}`;
+  const slowed = `Slowed to ${number(count)}`;
+  let text;
+  if (limit == null) text = `${slowed} after refusals by the vendor; ${yours}.`;
+  else if (limit >= rate.count) text = `${slowed} because the vendor has little left; ${yours}.`;
+  else text = `The vendor allows ${number(limit)}; ${yours}.${count < limit ? ` ${slowed}.` : ""}`;
+  return (
+    <small class="warn toned">
+      {text}{" "}
+      <span class="muted">
+        Expires in <Countdown at={until} />.
+      </span>
+    </small>
+  );
+}
+
 /** A token bucket's meter shows its burst, which is not an amount per window. */
+export const meterSpan = (rate: QuotaRate) =>
+  rate.burst != null && rate.burst !== rate.count ? "in a burst" : ratePer(rate);
+
 export function RateMeter({ rate, usage }: MeteredRate) {
-  const isBurst = rate.burst != null && rate.burst !== rate.count;
   return (
     <div class="usage">
       <Ratio value={usage.used} max={usage.limit} unit={usage.unit} />{" "}
-      <span class="muted">{isBurst ? "in a burst" : ratePer(rate)}</span>
+      <span class="muted">{meterSpan(rate)}</span>
       <Bar label={nameRate(rate)} value={usage.used} max={usage.limit} />
       <RunsOut {...usage} />
+      <VendorLimit rate={rate} usage={usage} />
     </div>
   );
 }
 
 export function Rates({ quota, scarcest }: { quota: StoredQuota; scarcest?: MeteredRate }) {
-  const { rates, reserve_percent } = quota;
+  const { rates, reserve_percent, follow_vendor } = quota;
+  const options = list(
+    follow_vendor && "Follows the vendor",
+    reserve_percent && `${reserve_percent}% reserve`,
+  );
   return (
-    <Card title="Rates" aside={reserve_percent ? `${reserve_percent}% reserve` : undefined}>
+    <Card title="Rates" aside={options}>
       <div class="body rates">
         {meteredRates(quota).map(({ rate, usage }) => (
           <div key={usage.window} title={list(describeRate(rate), describeRateOptions(rate))}>

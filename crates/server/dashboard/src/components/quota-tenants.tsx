@@ -1,9 +1,10 @@
 import { withQuery } from "../api/http";
 import type { LimitOverride, QuotaRate, StoredQuota } from "../api/types";
+import { AssignPlanDialog } from "../dialogs/assign-plan";
 import { CancelJobsDialog } from "../dialogs/bulk";
 import { nameRate, words } from "../format";
 import { rateKey } from "../ids";
-import { amountOf } from "../rates";
+import { amountOf, planNames, tenantLimits, tenantRates } from "../rates";
 import type { RecentUsage } from "../state/quota";
 import { route, setQuery } from "../state/route";
 import { useCanBackOff, useIsAdmin } from "../state/session";
@@ -40,12 +41,16 @@ function shareColumn({ rate, span, history }: RecentUsage): Column<TenantRow> {
   };
 }
 
-function rateColumn(rate: QuotaRate, index: number): Column<TenantRow> {
-  const title = words(nameRate(rate));
+function rateColumn(quota: StoredQuota, column: QuotaRate): Column<TenantRow> {
+  const title = words(nameRate(column));
   return {
     title,
     kind: "wide",
     cell({ live, overrides }) {
+      const rates = tenantRates(quota, live?.plan);
+      const index = rates.findIndex((rate) => rateKey(rate) === rateKey(column));
+      const rate = rates[index];
+      if (!rate) return <span class="muted">No limit</span>;
       const usage = live?.rates[index];
       const override = overrides.find((it) => it.rate && rateKey(it.rate) === rateKey(rate));
       const limit = usage?.limit ?? override?.value ?? rate.burst ?? rate.count;
@@ -63,10 +68,20 @@ function rateColumn(rate: QuotaRate, index: number): Column<TenantRow> {
   };
 }
 
-function useColumns({ quota, recent }: Props): (Column<TenantRow> | false)[] {
+/** One column per unit and length that a listed tenant has. */
+function rateColumns(quota: StoredQuota, rows: TenantRow[]) {
+  const plans = [undefined, ...planNames(quota)].filter((plan) =>
+    rows.some(({ live }) => live?.plan === plan),
+  );
+  const rates = plans.flatMap((plan) => tenantRates(quota, plan));
+  const distinct = new Map(rates.map((rate) => [rateKey(rate), rate]));
+  return [...distinct.values()].map((rate) => rateColumn(quota, rate));
+}
+
+function useColumns({ quota, recent }: Props, rows: TenantRow[]): (Column<TenantRow> | false)[] {
   const admin = useIsAdmin();
   const canPause = useCanBackOff(quota.pool);
-  const { max, queue, rates = [] } = quota.per_tenant ?? {};
+  const hasPlans = planNames(quota).length > 0;
   return [
     {
       title: "Tenant",
@@ -85,17 +100,22 @@ function useColumns({ quota, recent }: Props): (Column<TenantRow> | false)[] {
         </>
       ),
     },
+    hasPlans && { title: "Plan", cell: ({ live }) => live?.plan ?? "–" },
     recent ? shareColumn(recent) : false,
-    ...rates.map(rateColumn),
+    ...rateColumns(quota, rows),
     {
       title: "Running",
       kind: "numeric",
-      cell: ({ live }) => <Ratio value={live?.running ?? 0} max={max} />,
+      cell: ({ live }) => (
+        <Ratio value={live?.running ?? 0} max={tenantLimits(quota, live?.plan).max} />
+      ),
     },
     {
       title: "Queued",
       kind: "numeric",
-      cell: ({ live }) => <Ratio value={live?.queued ?? 0} max={queue} />,
+      cell: ({ live }) => (
+        <Ratio value={live?.queued ?? 0} max={tenantLimits(quota, live?.plan).queue} />
+      ),
     },
     canPause && {
       title: "Actions",
@@ -107,9 +127,15 @@ function useColumns({ quota, recent }: Props): (Column<TenantRow> | false)[] {
               <CancelJobsDialog filter={{ quota: quota.name, tenant: row.tenant }} />
             </DialogButton>
           )}
+          {admin && hasPlans && (
+            <DialogButton label="Plan">
+              <AssignPlanDialog quota={quota} tenant={row.tenant} plan={row.live?.plan} />
+            </DialogButton>
+          )}
           <QuotaControls
             quota={quota}
             tenant={row.tenant}
+            plan={row.live?.plan}
             paused={Boolean(row.live?.backoff_until)}
           />
         </>
@@ -129,7 +155,7 @@ export function QuotaTenants(props: Props) {
     overrides,
     recent,
   );
-  const columns = useColumns(props);
+  const columns = useColumns(props, rows);
   const empty = selection.prefix
     ? "No active tenant matches."
     : "No recent job or take has named a tenant.";
@@ -149,9 +175,12 @@ export function QuotaTenants(props: Props) {
         previous={page ? () => setQuery({ page: page - 1 }) : undefined}
         next={page + 1 < pages ? () => setQuery({ page: page + 1 }) : undefined}
       />
-      {admin && rows.length > 0 && !quota.per_tenant?.rates?.length && (
+      {admin && rows.length > 0 && !rateColumns(quota, rows).length && (
         <footer>
-          <small>To override or reset one tenant, add a rate for each tenant under Limits.</small>
+          <small>
+            To override or reset one tenant, add a rate for each tenant
+            {quota.plans && " or to its plan"} under Limits.
+          </small>
         </footer>
       )}
     </Card>

@@ -1,7 +1,7 @@
 import type { ComponentChildren } from "preact";
 import type { Cost, Job, RateUsage } from "../api/types";
 import { abbreviate, duration, isLarge, nameWindow, number, percent, words } from "../format";
-import { parseQuotaBucket, quotaPool } from "../ids";
+import { parseQuotaBucket, quotaOfPool, REDACTED } from "../ids";
 import { useNow } from "../state/clock";
 import { href } from "../state/route";
 
@@ -31,9 +31,6 @@ export function JobState({ job }: { job: Pick<Job, "state" | "code" | "reason" |
   return <Badge tone={waits ? "warn" : "info"}>{words(job.state)}</Badge>;
 }
 
-/** What the server sends in place of a name that the key may not see. */
-export const REDACTED = "<redacted>";
-
 export function Link({ to, id }: { to: string; id?: string | null }) {
   if (id === REDACTED) return <i class="muted">hidden</i>;
   return id ? (
@@ -46,12 +43,20 @@ export function Link({ to, id }: { to: string; id?: string | null }) {
 }
 
 /** Links to the page of a pool or window, or to that of its quota. */
-export function WindowLink({ id, quota }: { id?: string | null; quota?: string | null }) {
-  const owner = quota && id === quotaPool(quota) ? quota : parseQuotaBucket(id ?? "")?.quota;
+export function WindowLink({
+  id,
+  quota,
+  name,
+}: {
+  id?: string | null;
+  quota?: string | null;
+  name?: string;
+}) {
+  const owner = id && (quotaOfPool(id, quota) ?? parseQuotaBucket(id)?.quota);
   if (!id || !owner) return <Link to="pools" id={id} />;
   return (
     <a class="id" href={href("quotas", owner)}>
-      {nameWindow(id, quota)}
+      {name ?? nameWindow(id, quota)}
     </a>
   );
 }

@@ -6,10 +6,11 @@ import { count, EXPIRIES, Field, Fields } from "../components/form";
 import { OverrideText } from "../components/limit-override";
 import { describeScope, nameRate, number, words } from "../format";
 import { rateKey } from "../ids";
-import { rateName, ratesOf } from "../rates";
+import { rateName, tenantRates } from "../rates";
 import { inSeconds } from "../state/clock";
 import { usePoll } from "../state/poll";
 import { overridesPath, useOverrides } from "../state/quota";
+import { loadPlan } from "../state/tenants";
 import { IfUpgraded, isUpgraded, NEEDS_UPGRADE } from "./upgrade";
 
 interface Scope {
@@ -41,12 +42,13 @@ function OverrideForm(props: {
   title: string;
   quota: StoredQuota;
   tenant?: string;
+  plan?: string | null;
   current: LimitOverride[];
 }) {
-  const { title, quota, tenant, current } = props;
+  const { title, quota, tenant, plan, current } = props;
   const [values, setValues] = useState<Record<string, Scalar>>({});
   const [options, setOptions] = useState<{ expires_at?: number; note?: string }>({});
-  const rates = ratesOf(quota, tenant);
+  const rates = tenant ? tenantRates(quota, plan) : quota.rates;
   const isEdited = (rate?: QuotaRate) => values[limitKey(rate)] != null;
   const overrideOf = (rate?: QuotaRate) =>
     current.find((it) => limitKey(it.rate) === limitKey(rate));
@@ -122,11 +124,22 @@ function OverrideForm(props: {
 function OverrideLoader({ title, name, tenant }: Scope & { title: string }) {
   const quota = usePoll<StoredQuota>(resource("quotas", name));
   const overrides = useOverrides(name);
-  if (!quota.data || !overrides.data) {
-    return <LoadingDialog title={title} error={quota.error ?? overrides.error} />;
+  const mayHavePlan = quota.data?.plans ? tenant : undefined;
+  const plan = usePoll(mayHavePlan, (tenant) => loadPlan(name, tenant));
+  const awaitsPlan = mayHavePlan && plan.data === undefined;
+  if (!quota.data || !overrides.data || awaitsPlan) {
+    return <LoadingDialog title={title} error={quota.error ?? overrides.error ?? plan.error} />;
   }
   const current = overrides.data.items.filter((it) => (it.tenant ?? undefined) === tenant);
-  return <OverrideForm title={title} quota={quota.data} tenant={tenant} current={current} />;
+  return (
+    <OverrideForm
+      title={title}
+      quota={quota.data}
+      tenant={tenant}
+      plan={plan.data}
+      current={current}
+    />
+  );
 }
 
 export function QuotaOverrideDialog(scope: Scope) {

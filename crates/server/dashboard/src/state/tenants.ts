@@ -13,7 +13,7 @@ export interface TenantRow {
   tenant: string;
   /** Its recent use of the scarcest rate. Absent if the history does not list it. */
   amount?: number;
-  /** Absent while it has no unfinished work, open window or pause. */
+  /** Absent while it has no unfinished work, open window, pause or plan. */
   live?: TenantUsage;
   overrides: LimitOverride[];
 }
@@ -32,6 +32,10 @@ async function lookUp(quota: string, tenants: string[]) {
   const pages = tenants.map((tenant) => list(quota, { limit: 1, after: cursorBefore(tenant) }));
   return (await Promise.all(pages)).flatMap((page) => page.items);
 }
+
+/** The plan of a tenant, or null. The list has every tenant with a plan, even an idle one. */
+export const loadPlan = async (quota: string, tenant: string) =>
+  (await lookUp(quota, [tenant])).find((usage) => usage.tenant === tenant)?.plan ?? null;
 
 function rank(active: TenantUsage[], overrides: LimitOverride[], recent?: RecentUsage) {
   const rows = new Map<string, TenantRow>();

@@ -1,8 +1,8 @@
-import type { AuditEntry, Cluster, QuotaRate } from "../api/types";
+import type { AuditEntry, Cluster, Plan, QuotaRate } from "../api/types";
 import { Card, Empty, LoadState } from "../components/layout";
 import { type Column, PagedTable } from "../components/table";
 import { Badge, Link, Time } from "../components/values";
-import { describeRate, describeRateOptions, list, nameWindow, number, words } from "../format";
+import { describePlan, describeRateFully, list, nameWindow, number, words } from "../format";
 import { usePoll } from "../state/poll";
 
 function action({ operation, action }: AuditEntry) {
@@ -21,12 +21,18 @@ function target({ operation, target, quota, tenant }: AuditEntry) {
   );
 }
 
-function quotaValue(value: unknown) {
-  if (!Array.isArray(value)) return typeof value === "number" ? number(value) : "none";
-  const rates = (value as QuotaRate[]).map(
-    (it) => `${describeRate(it)} (${describeRateOptions(it)})`,
-  );
-  return rates.join(" · ") || "none";
+function quotaValue(field: string, value: unknown) {
+  if (field === "follow_vendor") return value ? "yes" : "no";
+  if (typeof value === "number") return number(value);
+  if (!value) return "none";
+  if (typeof value === "string") return value;
+  if (field === "parents") return (value as string[]).join(", ");
+  const parts = Array.isArray(value)
+    ? (value as QuotaRate[]).map(describeRateFully)
+    : Object.entries(value as Record<string, Plan>).map(
+        ([name, plan]) => `${name}: ${describePlan(plan, describeRateFully)}`,
+      );
+  return parts.join(" · ") || "none";
 }
 
 /** Puts the JSON filter of a bulk action into words. It does not tell a quota from a capacity key. */
@@ -46,13 +52,14 @@ function describeBulk(change: string) {
 
 function change({ operation, change, before, after }: AuditEntry) {
   const sides = [before, after].filter((side) => side != null);
-  const fields = operation?.endsWith("_quota") ? Object.keys({ ...before, ...after }) : [];
+  const hasValues = operation?.endsWith("_quota") || operation === "assign_plan";
+  const fields = hasValues ? Object.keys({ ...before, ...after }) : [];
   return (
     <>
       {operation?.endsWith("_jobs") && change ? describeBulk(change) : (change ?? "–")}
       {fields.map((field) => (
         <small key={field}>
-          {field}: {sides.map((side) => quotaValue(side[field])).join(" → ")}
+          {field}: {sides.map((side) => quotaValue(field, side[field])).join(" → ")}
         </small>
       ))}
     </>

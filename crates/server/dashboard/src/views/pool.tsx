@@ -14,7 +14,9 @@ import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
 import { nameWindow, noRate, number, per, words } from "../format";
 import { isBucket, parseQuotaBucket } from "../ids";
+import { monthStartsOn } from "../rates";
 import { useImpact } from "../state/impact";
+import { useQuotas } from "../state/quota";
 import { href, scopeOf } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useBlocker, useStream } from "../state/stream";
@@ -151,6 +153,7 @@ export function PoolView({ id }: { id: string }) {
   const blocker = useBlocker(pool?.row);
   const impact = useImpact(id, pool?.row?.override);
   const quota = pool?.row?.quota ?? impact?.quota ?? parseQuotaBucket(id)?.quota;
+  const [definition] = useQuotas(pool?.row?.quota ? [pool.row.quota] : []).values();
   return (
     <>
       <PageHeader title={nameWindow(id, quota)} parent="pools">
@@ -183,7 +186,14 @@ export function PoolView({ id }: { id: string }) {
         <>
           <Overview id={id} pool={pool} blocker={blocker?.row} impact={impact} />
           <TenantQueues {...pool} />
-          <History id={id} live={pool} blocker={blocker} initial="live" isQuota={Boolean(quota)} />
+          <History
+            id={id}
+            live={pool}
+            blocker={blocker}
+            initial="live"
+            isQuota={Boolean(quota)}
+            startsOn={monthStartsOn(definition)}
+          />
           {isBucket(id) ? (
             <Card title="Waiting pools">
               <Table

@@ -10,14 +10,16 @@ import { Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { OverrideText } from "../components/limit-override";
 import { QuotaControls } from "../components/quota-controls";
 import { QuotaEditor } from "../components/quota-editor";
+import { Family } from "../components/quota-family";
+import { Plans } from "../components/quota-plans";
 import { Rates, RecentChart } from "../components/quota-rates";
 import { QuotaStatus } from "../components/quota-status";
 import { QuotaTenants } from "../components/quota-tenants";
-import { Ratio } from "../components/values";
+import { Link, Ratio } from "../components/values";
 import { ClearOverrides } from "../dialogs/quota-override";
 import { paces, words } from "../format";
 import { quotaPool } from "../ids";
-import { pausedUntil, scarcestRate } from "../rates";
+import { allRates, monthStartsOn, pausedUntil, scarcestRate } from "../rates";
 import { inSeconds } from "../state/clock";
 import { usePoll } from "../state/poll";
 import { useOverrides, useRecentUsage } from "../state/quota";
@@ -31,7 +33,8 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
   const overrides = useOverrides(name).data?.items ?? [];
   const own = overrides.filter(({ tenant }) => !tenant);
   const scarcest = scarcestRate(quota, live?.row);
-  const rankBy = scarcest?.rate ?? quota.per_tenant?.rates?.[0];
+  const rankBy = scarcest?.rate ?? allRates(quota)[0];
+  const startsOn = monthStartsOn(quota);
   const recent = useRecentUsage(pool, rankBy);
   const bucket = useBucket(route.use().query.range === "live" ? scarcest?.usage.window : undefined);
   const [arrivals, starts] = paces(usage.flow?.arrivals_per_s ?? 0, usage.flow?.starts_per_s ?? 0);
@@ -48,6 +51,12 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
           </div>
           {admin && <ClearOverrides name={name} />}
         </section>
+      )}
+      {usage.oversized_job && (
+        <p class="notice warn">
+          Job <Link to="jobs" id={usage.oversized_job} /> costs more than a rate allows, so other
+          jobs pass it. Raise the rate or cancel the job.
+        </p>
       )}
       <div class="tiles compact">
         <Tile
@@ -68,6 +77,7 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
           <RecentChart {...recent} />
         </div>
       )}
+      <Family quota={quota} />
       <QuotaTenants quota={quota} overrides={overrides} recent={recent.data} />
       {Boolean(usage.recent_failures) && (
         <FailureGroups
@@ -75,7 +85,8 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
           link={{ quota: name, since: "24h" }}
         />
       )}
-      <History id={pool} live={live} blocker={bucket} initial="24h" isQuota />
+      {quota.plans && <Plans quota={quota} />}
+      <History id={pool} live={live} blocker={bucket} initial="24h" isQuota startsOn={startsOn} />
     </>
   );
 }

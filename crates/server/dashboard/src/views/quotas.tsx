@@ -4,12 +4,14 @@ import type { StoredQuota } from "../api/types";
 import { Filter } from "../components/filter";
 import { Empty, LoadState, PageHeader } from "../components/layout";
 import { FailuresLink, FailuresNotice, isTrouble } from "../components/pool-status";
+import { ParentRate, QuotaLinks } from "../components/quota-family";
 import { RateMeter } from "../components/quota-rates";
 import { QuotaStatus } from "../components/quota-status";
 import { Sparkline } from "../components/sparkline";
 import { type Column, Pager, Table, usePages } from "../components/table";
 import { Countdown, Link, Ratio } from "../components/values";
 import { type MeteredRate, scarcestRate } from "../rates";
+import { useQuotas } from "../state/quota";
 import { route } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useStream } from "../state/stream";
@@ -17,21 +19,41 @@ import { NewQuota } from "./new-quota";
 
 const POOLS_MAX = 200;
 const NAMED_MAX = 10;
+const CHILDREN_MAX = 3;
 
 interface Row {
   quota: StoredQuota;
   pool?: Pool;
   overridden?: boolean;
   scarcest?: MeteredRate;
+  byName: Map<string, StoredQuota>;
 }
 
 const COLUMNS: Column<Row>[] = [
-  { title: "Quota", cell: ({ quota }) => <Link to="quotas" id={quota.name} /> },
+  {
+    title: "Quota",
+    cell: ({ quota }) => (
+      <>
+        <Link to="quotas" id={quota.name} />
+        {quota.usage.children && (
+          <small>
+            Parent of <QuotaLinks names={quota.usage.children} max={CHILDREN_MAX} />
+          </small>
+        )}
+      </>
+    ),
+  },
   {
     title: "Scarcest rate",
     kind: "wide",
-    cell: ({ scarcest }) =>
-      scarcest ? <RateMeter {...scarcest} /> : <span class="muted">No shared rate</span>,
+    cell: ({ quota, scarcest, byName }) => (
+      <>
+        {scarcest ? <RateMeter {...scarcest} /> : <span class="muted">No shared rate</span>}
+        {quota.parents?.map((name, index) => (
+          <ParentRate key={index} name={name} parent={byName.get(name)} />
+        ))}
+      </>
+    ),
   },
   {
     title: "Last hour",
@@ -112,6 +134,8 @@ function NoQuotas() {
 function QuotaTable({ prefix, pools }: { prefix: string; pools?: Topics["pools"] }) {
   const { page, pager } = usePages<StoredQuota>("quotas", {}, cursorBefore(prefix));
   const quotas = page.data?.items.filter(({ name }) => name.startsWith(prefix)) ?? [];
+  const parents = quotas.flatMap((quota) => quota.parents ?? []);
+  const byName = useQuotas(parents, page.data?.items);
   const trouble = (quota: StoredQuota) => Number(isTrouble(quota.usage.status ?? "ok"));
   const rows = quotas
     .toSorted((a, b) => trouble(b) - trouble(a))
@@ -119,7 +143,7 @@ function QuotaTable({ prefix, pools }: { prefix: string; pools?: Topics["pools"]
       const pool = pools?.rows.find(({ id }) => id === quota.pool);
       // The usage does not reveal an override that leaves a token bucket's burst as it is.
       const overridden = pools?.rows.some((row) => row.quota === quota.name && row.override);
-      return { quota, pool, overridden, scarcest: scarcestRate(quota, pool) };
+      return { quota, pool, overridden, byName, scarcest: scarcestRate(quota, pool) };
     });
   const empty =
     prefix || pager.previous ? (

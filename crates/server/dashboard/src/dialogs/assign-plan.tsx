@@ -1,0 +1,56 @@
+import { useState } from "preact/hooks";
+import { ApiError, request, resource } from "../api/http";
+import type { StoredQuota } from "../api/types";
+import { FormDialog } from "../components/dialog";
+import { Fields, type Options } from "../components/form";
+import { describePlan, describeScope, sentence } from "../format";
+import { planNames, tenantLimits } from "../rates";
+
+/** Assigns or unassigns a tenant, and asks for its name if there is none. */
+export function AssignPlanDialog({
+  quota,
+  ...initial
+}: {
+  quota: StoredQuota;
+  tenant?: string;
+  plan?: string | null;
+}) {
+  const [draft, setDraft] = useState(initial);
+  const { tenant = "", plan } = draft;
+  async function save() {
+    // Browsers resolve these as path segments, even when escaped.
+    if (tenant === "." || tenant === "..")
+      throw new ApiError("A browser cannot send this name in a URL.", 0, "tenant");
+    const path = `${resource("quotas", quota.name)}/${resource("tenants", tenant)}`;
+    await (plan ? request("PUT", path, { plan }) : request("DELETE", path));
+  }
+  const plans: Options = planNames(quota).map((name) => [name, name]);
+  return (
+    <FormDialog
+      title={
+        initial.tenant
+          ? `Plan of ${describeScope(quota.name, tenant)}`
+          : `Assign a tenant of ${quota.name}`
+      }
+      submit={plan ? "Assign" : "Unassign"}
+      done={plan ? `Assigned ${tenant} to ${plan}` : `Unassigned ${tenant}`}
+      onSubmit={save}
+    >
+      <p class="muted">
+        The change applies at once, also to queued jobs. What was used stays used.
+      </p>
+      <Fields
+        value={draft}
+        onChange={setDraft}
+        specs={{
+          tenant: !initial.tenant && { label: "Tenant", required: true },
+          plan: {
+            label: "Plan",
+            options: [[undefined, "No plan"], ...plans],
+            hint: sentence(describePlan(tenantLimits(quota, plan))),
+          },
+        }}
+      />
+    </FormDialog>
+  );
+}
