@@ -38,6 +38,15 @@ def test_refusal(case, monkeypatch):
     assert getattr(presets, case["preset"]).refusal(response) == case["refusal"]
 
 
+@cases("readings")
+def test_readings(case, node, quota, monkeypatch):
+    monkeypatch.setattr(time, "time", lambda: CASES["now"])
+    node.definition = {"follow_vendor": True}
+    vendor = httpx2.MockTransport(lambda _: httpx2.Response(200, headers=case["headers"]))
+    quota.http_client(case["preset"], inner=vendor).get("http://vendor.invalid")
+    assert node.bodies("completed")[0].get("vendor") == case["vendor"]
+
+
 @cases("usage")
 @pytest.mark.parametrize("chunk_size", [1, 7, 10**6])
 def test_usage(case, chunk_size):

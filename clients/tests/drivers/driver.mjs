@@ -50,6 +50,14 @@ const operations = {
   async define({ quota, max, queue, rate }) {
     await fermata.defineQuota(quota, { max, queue, rate });
   },
+  declare({ quota, rate, parents, plans, follow_vendor }) {
+    fermata.quota(quota, { rate, parents, plans, followVendor: follow_vendor });
+  },
+  assign({ quota: name, tenant, plan }) {
+    const quota = fermata.quota(name);
+    return plan ? quota.assignPlan(tenant, plan) : quota.unassignPlan(tenant);
+  },
+  backoff: ({ quota, seconds, tenant }) => fermata.quota(quota).backoff(ms(seconds), { tenant }),
   permit: (command) =>
     fermata.quota(command.quota).run(async (permit) => {
       reply(permitReply(permit));
@@ -128,13 +136,15 @@ const operations = {
   },
 };
 
-async function sdkClient({ sdk, base_url, api_key, quota, tenant, timeout_s }) {
+async function sdkClient(call) {
+  const { sdk, base_url, api_key, quota, tenant, timeout_s, price, tenant_accounts } = call;
+  const options = { tenant, timeoutMs: ms(timeout_s) };
+  if (price) options.prices = { "*": { input: price } };
+  if (tenant_accounts) options.tenantAccounts = true;
   const { default: Sdk } = await import(sdk === "openai" ? "openai" : "@anthropic-ai/sdk");
-  const key = JSON.stringify([sdk, base_url, api_key, quota, tenant, timeout_s]);
+  const key = JSON.stringify([sdk, base_url, api_key, quota, options]);
   if (!sdkClients.has(key)) {
-    const limit = quota
-      ? { fetch: fermata.quota(quota).fetch(sdk, { tenant, timeoutMs: ms(timeout_s) }) }
-      : { maxRetries: 0 };
+    const limit = quota ? { fetch: fermata.quota(quota).fetch(sdk, options) } : { maxRetries: 0 };
     sdkClients.set(key, new Sdk({ baseURL: base_url, apiKey: api_key, ...limit }));
   }
   return sdkClients.get(key);

@@ -160,6 +160,16 @@ class Driver:
     async def define(self, quota, **definition):
         await result(self.fermata.define_quota(quota, **definition))
 
+    async def declare(self, quota, **definition):
+        self.fermata.quota(quota, **definition)
+
+    async def assign(self, quota, tenant, plan=None):
+        quota = self.fermata.quota(quota)
+        await result(quota.assign_plan(tenant, plan) if plan else quota.unassign_plan(tenant))
+
+    async def backoff(self, quota, seconds, tenant=None):
+        await result(self.fermata.quota(quota).backoff(seconds, tenant=tenant))
+
     async def permit(self, quota, **arguments):
         async def work(permit):
             self.permits.append(permit)
@@ -287,11 +297,13 @@ class Driver:
     async def retry_job(self, id):
         return describe_job(await result((await result(self.fermata.job(id))).retry()))
 
-    def create_sdk(self, sdk, base_url, api_key, quota, **arguments):
+    def create_sdk(self, sdk, base_url, api_key, quota, price=None, **arguments):
         name = "Async" * IS_ASYNC + {"openai": "OpenAI", "anthropic": "Anthropic"}[sdk]
         kind = getattr(importlib.import_module(sdk), name)
         if quota is None:
             return kind(base_url=base_url, api_key=api_key, max_retries=0)
+        if price:
+            arguments["prices"] = {"*": {"input": price}}
         http_client = self.fermata.quota(quota).http_client(sdk, **options(arguments))
         return kind(base_url=base_url, api_key=api_key, http_client=http_client)
 

@@ -33,10 +33,11 @@ class Call:
 
 @dataclass
 class Account:
-    """Allows `running_max` calls at once, and `tokens_max` tokens in any `window_s`."""
+    """Allows `running_max` calls at once, and `tokens_max` and `requests_max` in any `window_s`."""
 
     running_max: float = math.inf
     tokens_max: float = math.inf
+    requests_max: int | None = None
     window_s: float = 60
     key: str = field(default_factory=lambda: f"sk-test-{secrets.token_hex(8)}")
     calls: list[Call] = field(default_factory=list)
@@ -53,9 +54,27 @@ class Account:
         served = (call for call in self.calls if not call.refused_by)
         return sum(call.tokens for call in served if start <= call.at < end)
 
+    def requests_left(self, now: float, limit: int) -> tuple[int, float]:
+        """The requests that fit now, and the seconds until the whole limit does."""
+        start = now - self.window_s
+        served = [call.at for call in self.calls if call.at >= start and not call.refused_by]
+        return max(0, limit - len(served)), max(served, default=start) - start
+
+    def limit_headers(self, now: float) -> dict[str, str]:
+        if not self.requests_max:
+            return {}
+        remaining, reset_s = self.requests_left(now, self.requests_max)
+        return {
+            "x-ratelimit-limit-requests": str(self.requests_max),
+            "x-ratelimit-remaining-requests": str(remaining),
+            "x-ratelimit-reset-requests": f"{reset_s:.3f}s",
+        }
+
     def refusal(self, now: float, tokens: int) -> tuple[str, int] | None:
         if self.refusals:
             return self.refusals.pop(0)
+        if self.requests_max and self.requests_left(now, self.requests_max)[0] == 0:
+            return "requests", 1
         if self.tokens_between(now - self.window_s, math.inf) + tokens > self.tokens_max:
             return "tokens", 1
         return ("concurrency", 1) if self.running >= self.running_max else None
@@ -95,11 +114,12 @@ class Vendor:
             refusal = account.refusal(now, tokens)
             account.calls.append(Call(now, str(headers), prompt, tokens, refusal and refusal[0]))
             account.running += not refusal
+            limits = account.limit_headers(now)
         if refusal:
             delay = {"retry-after": str(refusal[1])}
-            return exchange.respond(429, error("rate_limit_error", refusal[0]), delay)
+            return exchange.respond(429, error("rate_limit_error", refusal[0]), delay | limits)
         try:
-            last = start_response(exchange, request, is_openai)
+            last = start_response(exchange, request, is_openai, limits)
             time.sleep(LATENCY_S)
             account.may_finish.wait()
         finally:
@@ -109,7 +129,9 @@ class Vendor:
         exchange.wfile.write(chunk(last) + chunk(""))
 
 
-def start_response(exchange: Exchange, request: Any, is_openai: bool) -> str:
+def start_response(
+    exchange: Exchange, request: Any, is_openai: bool, limits: dict[str, str]
+) -> str:
     """Sends the headers and all of the body but its last part, which it returns."""
     if request.get("stream"):
         parts = openai_stream(request) if is_openai else anthropic_stream()
@@ -117,7 +139,7 @@ def start_response(exchange: Exchange, request: Any, is_openai: bool) -> str:
         body = json.dumps(OPENAI_COMPLETION if is_openai else ANTHROPIC_MESSAGE)
         parts = [body[:20], body[20:]]
     content_type = "text/event-stream" if request.get("stream") else "application/json"
-    exchange.start(200, {"content-type": content_type, "transfer-encoding": "chunked"})
+    exchange.start(200, {"content-type": content_type, "transfer-encoding": "chunked", **limits})
     for part in parts[:-1]:
         exchange.wfile.write(chunk(part))
     return parts[-1]

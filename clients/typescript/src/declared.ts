@@ -9,6 +9,10 @@ interface Limits {
   reserve_percent?: number;
   rates?: Record<string, unknown>[];
   per_tenant?: Limits;
+  parents?: string[];
+  plans?: Record<string, Limits>;
+  weight?: number;
+  follow_vendor?: boolean;
 }
 
 /** @internal */
@@ -43,7 +47,13 @@ export class Declared {
     });
   }
 
-  async #create(quota: string, limits: Limits): Promise<void> {
+  async #create(quota: string, limits: Limits, visited = new Set<string>()): Promise<void> {
+    visited.add(quota);
+    // A declared parent may never be used directly.
+    for (const name of limits.parents ?? []) {
+      const parent = this.#definitions.get(name);
+      if (parent && !visited.has(name)) await this.#create(name, parent, visited);
+    }
     // Revision 0 only matches a quota that does not exist.
     const body = JSON.stringify({ ...limits, revision: 0 });
     await this.request({ method: "PUT", path: quotaPath(quota), body }).catch((error) => {
@@ -76,7 +86,8 @@ function differences(declared: Limits, stored: Limits): string[] {
   const fields: string[] = (["max", ...given] as const).filter(
     (name) => (declared[name] ?? null) !== (stored[name] ?? null),
   );
-  const [rates, storedRates] = [declared.rates ?? [], stored.rates ?? []];
+  const rates = declared.rates ?? [];
+  const storedRates: typeof rates = (stored.rates ?? []).map((rate) => ({ starts_on: 1, ...rate }));
   // The cluster adds defaults to each rate.
   const isStored = (rate: object) =>
     storedRates.some((other) =>
@@ -87,5 +98,21 @@ function differences(declared: Limits, stored: Limits): string[] {
   if (hasTenants && differences(declared.per_tenant ?? {}, stored.per_tenant ?? {}).length > 0) {
     fields.push("perTenant");
   }
+  if (declared.follow_vendor && !stored.follow_vendor) fields.push("followVendor");
+  if (declared.parents && !areSameNames(declared.parents, stored.parents ?? []))
+    fields.push("parents");
+  if (declared.plans && !areSamePlans(declared.plans, stored.plans ?? {})) fields.push("plans");
   return fields;
+}
+
+const areSameNames = (declared: string[], stored: string[]) =>
+  declared.length === stored.length && declared.every((name) => stored.includes(name));
+
+function areSamePlans(declared: Record<string, Limits>, stored: Record<string, Limits>): boolean {
+  const isSame = (plan: Limits, other: Limits) =>
+    (plan.weight ?? 1) === (other.weight ?? 1) && differences(plan, other).length === 0;
+  return (
+    areSameNames(Object.keys(declared), Object.keys(stored)) &&
+    Object.entries(declared).every(([name, plan]) => isSame(plan, stored[name]!))
+  );
 }

@@ -1,6 +1,6 @@
 // Converts a quota's definition to the HTTP API's form. The cluster validates the numbers.
 import { shown } from "./errors";
-import { checkNames } from "./options";
+import { checkBoolean, checkNames } from "./options";
 import { parseSeconds } from "./time";
 
 export interface QuotaLimits {
@@ -12,33 +12,90 @@ export interface QuotaLimits {
   rate?: string | readonly string[];
 }
 
+export interface QuotaPlan extends QuotaLimits {
+  /** Scales a tenant's share of a contended quota. Default: 1. */
+  weight?: number;
+}
+
 export interface QuotaDefinition extends QuotaLimits {
   /** The limits of each tenant, inside the quota's own. */
   perTenant?: QuotaLimits;
   /** The share of each limit that work of negative priority leaves unused. */
   reservePercent?: number;
+  /** The names of quotas that all work of this one must also pass. */
+  parents?: string | readonly string[];
+  /** Named replacements for `perTenant`. */
+  plans?: Readonly<Record<string, QuotaPlan>>;
+  /** Whether reports of the vendor's limits may lower the rates for a while. */
+  followVendor?: boolean;
 }
 
 const LIMITS = ["max", "queue", "rate"];
 /** The other fields of the HTTP API's quota, which are passed on. */
-const API_FIELDS = ["rates", "per_tenant", "reserve_percent", "revision", "name", "pool", "usage"];
+const API_FIELDS = [
+  "rates",
+  "per_tenant",
+  "reserve_percent",
+  "follow_vendor",
+  "revision",
+  "name",
+  "pool",
+  "usage",
+];
 
 const COUNT = /[1-9]\d{0,2}(?:[,_]\d{3})+|\d+(?:(?:\.\d+)?[kKmMBG])?/.source;
-const OPTION = `style=[\\w-]+|burst=(?:${COUNT})|time_zone=[^,]+`;
+const OPTION = `style=[\\w-]+|burst=(?:${COUNT})|time_zone=[^,]+|starts_on=\\d+`;
 const RATE = new RegExp(`^(?:(\\w+)=)?(${COUNT})(?:/| per )(\\w+)((?:,(?:${OPTION}))*)$`);
 const ZEROS: Record<string, number> = { k: 3, K: 3, M: 6, B: 9, G: 9 };
 
 /** @internal */
 export function encodeDefinition(definition: QuotaDefinition) {
   // No default, because an empty definition would remove the limits of an existing quota.
-  const { perTenant, reservePercent, ...limits } = checkObject("definition", definition);
-  checkNames(definition, [...LIMITS, "perTenant", "reservePercent"], API_FIELDS);
+  const { perTenant, reservePercent, parents, plans, followVendor, ...limits } = checkObject(
+    "definition",
+    definition,
+  );
+  checkNames(
+    definition,
+    [...LIMITS, "perTenant", "reservePercent", "parents", "plans", "followVendor"],
+    API_FIELDS,
+  );
   if (perTenant) checkNames(checkObject("perTenant", perTenant), LIMITS, ["rates"], "perTenant.");
   return {
     per_tenant: perTenant && encodeLimits(perTenant, "perTenant."),
     reserve_percent: reservePercent,
+    // Older nodes reject these fields, so they are sent only when used.
+    parents: encodeParents(parents),
+    plans: encodePlans(plans),
+    follow_vendor: checkBoolean("followVendor", followVendor) || undefined,
     ...encodeLimits(limits),
   };
+}
+
+function encodeParents(parents: QuotaDefinition["parents"]) {
+  const names = [parents ?? []].flat();
+  if (names.some((name) => typeof name !== "string")) {
+    throw new TypeError(`invalid parents: got ${shown(parents)}, expected names of quotas`);
+  }
+  return names.length > 0 ? names : undefined;
+}
+
+function encodePlans(plans: QuotaDefinition["plans"]) {
+  if (plans == null) return undefined;
+  if (typeof plans !== "object" || Symbol.iterator in plans) {
+    throw new TypeError("invalid plans: expected limits by name, such as { gold: { max: 10 } }");
+  }
+  const entries = Object.entries(plans).map(([name, plan]) => {
+    const field = `plans.${name}`;
+    checkNames(checkObject(field, plan), [...LIMITS, "weight"], ["rates"], `${field}.`);
+    if (!Number.isInteger(plan.weight ?? 1)) {
+      throw new TypeError(
+        `invalid ${field}.weight: got ${shown(plan.weight)}, expected an integer`,
+      );
+    }
+    return [name, encodeLimits(plan, `${field}.`)] as const;
+  });
+  return entries.length > 0 ? Object.fromEntries(entries) : undefined;
 }
 
 function checkObject<T>(name: string, value: T): T {
@@ -60,7 +117,7 @@ function parseRate(text: string) {
   const invalid = () =>
     new RangeError(
       `invalid rate ${JSON.stringify(text)}: expected [UNIT=]COUNT/LENGTH, such as 500/1m or ` +
-        "tokens=50M/month, and optionally ,style= ,burst= or ,time_zone=",
+        "tokens=50M/month, and optionally ,style= ,burst= ,time_zone= or ,starts_on=",
     );
   const [, unit, count, length, rest = ""] = RATE.exec(text) ?? [];
   if (!length) throw invalid();
@@ -69,6 +126,12 @@ function parseRate(text: string) {
   if (!period && !seconds) throw invalid();
   const option = (name: string) => new RegExp(`,${name}=((?:[^,]|,[0-9])+)`).exec(rest)?.[1];
   const burst = option("burst");
+  const startsOn = option("starts_on");
+  if (startsOn && (period !== "month" || Number(startsOn) < 1 || Number(startsOn) > 31)) {
+    throw new RangeError(
+      `invalid rate "${text}": starts_on requires a monthly rate and a day from 1 to 31`,
+    );
+  }
   return {
     unit,
     count: parseCount(count!),
@@ -77,6 +140,7 @@ function parseRate(text: string) {
     style: option("style")?.replace("-", "_") ?? (burst && "token_bucket"),
     burst: burst && parseCount(burst),
     time_zone: option("time_zone"),
+    starts_on: startsOn && Number(startsOn),
   };
 }
 

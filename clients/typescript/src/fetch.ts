@@ -1,4 +1,5 @@
-// A `fetch` that holds a permit for each request. Only the cost and the outcome reach the cluster.
+// A `fetch` that holds a permit for each request. Only the cost, the outcome and the vendor's
+// limits reach the cluster.
 import { setTimeout as sleep } from "node:timers/promises";
 import { follow } from "./abort";
 import { abortable, isJson, isStream, messageObserver, ResponseBody } from "./body";
@@ -7,6 +8,7 @@ import { parseJson, pick } from "./json";
 import type { Limiter } from "./limiter";
 import type { VendorRequest } from "./messages";
 import { type Meter, refund } from "./meters";
+import { checkBoolean } from "./options";
 import type { Permit } from "./permit";
 import type { Price } from "./prices";
 import type { PresetCost, Cost } from "./protocol";
@@ -28,6 +30,8 @@ export interface FetchOptions {
   maxRetries?: number;
   /** Aborts a response body that is still open this long after its headers. Default: 10 minutes. */
   maxHoldMs?: number;
+  /** Each tenant has its own vendor account: a refusal pauses only it, and no limits are reported. */
+  tenantAccounts?: boolean;
   /** Sends the requests. Default: the global `fetch`. */
   fetch?: typeof fetch;
 }
@@ -49,6 +53,7 @@ const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|E(HOST|NET)UNREACH|UND_ERR_CO
 export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: Acquire) {
   const { maxRetries = 3, maxHoldMs = 600_000, fetch: send = globalThis.fetch } = options;
   const { timeoutMs = 600_000 } = options;
+  const tenantOnly = checkBoolean("tenantAccounts", options.tenantAccounts);
   if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
   checkMs("maxHoldMs", maxHoldMs, 1);
   if (!Number.isInteger(maxRetries) || maxRetries < 0 || maxRetries > RETRIES_MAX) {
@@ -77,12 +82,13 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         const response = await send(input, { ...sent, signal: hold.signal });
         hold.limit(maxHoldMs);
         const { status, headers } = response;
+        if (!tenantOnly) permit.reportLimits(headers);
         const body = new ResponseBody(response);
         const json = () => body.json();
         const refusal = await limiter.preset.refusal?.({ status, headers, url: request.url, json });
         if (status >= 500 || refusal === "permanent") permit.noteFailedStatus(status);
         if (refusal === undefined || refusal === null) {
-          hold.settleAtEnd(meter, response);
+          hold.settleAtEnd(meter, response, tenantOnly);
           const observe = meter.read && messageObserver(headers, meter.read);
           return await relay(response, body.stream(observe, hold.end), hold);
         }
@@ -90,7 +96,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
           refusal === "permanent" ? refund(meter, true) : meter.result(429, false, true),
         );
         const backsOff = refusal !== "permanent" && !limiter.isOverload(status);
-        if (backsOff) permit.throttled(refusal);
+        if (backsOff) permit.throttled(refusal, { tenantOnly });
         const isInTime = refusal !== "permanent" && now() + refusal < deadline;
         // Without the cluster there is no backoff to wait for.
         if (!isInTime || retries === 0 || !permit.fencingToken) {
@@ -140,10 +146,10 @@ class Hold {
     return this.#controller.signal;
   }
 
-  settleAtEnd(meter: Meter, { status, headers }: Response): void {
+  settleAtEnd(meter: Meter, { status, headers }: Response, tenantOnly?: boolean): void {
     this.#settle = (isComplete) => {
       this.#permit.settleActual(meter.result(status, isStream(headers), isComplete));
-      if (meter.refusalMs !== undefined) this.#permit.throttled(meter.refusalMs);
+      if (meter.refusalMs !== undefined) this.#permit.throttled(meter.refusalMs, { tenantOnly });
     };
     this.#permit.beforeExit = () => this.#settle?.(false);
   }

@@ -2,7 +2,7 @@
 export { Fermata } from "./client";
 export type { FermataOptions } from "./config";
 export type { Context } from "./context";
-export type { QuotaDefinition, QuotaLimits } from "./definition";
+export type { QuotaDefinition, QuotaLimits, QuotaPlan } from "./definition";
 export { ApiError, FermataError, LeaseLost, QueueFull, QuotaTimeout, Unavailable } from "./errors";
 export type { FetchOptions } from "./fetch";
 export type { Job, SubmitOptions } from "./job";

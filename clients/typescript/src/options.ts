@@ -52,7 +52,11 @@ export function checkOptions(
   if (typeof (options.priority ?? 0) !== "number") {
     throw new TypeError(`invalid priority: got ${shown(options.priority)}, expected an integer`);
   }
-  if (typeof (options.borrow ?? true) !== "boolean") {
-    throw new TypeError(`invalid borrow: got ${shown(options.borrow)}, expected true or false`);
-  }
+  checkBoolean("borrow", options.borrow);
+}
+
+/** @internal */
+export function checkBoolean(name: string, value: boolean | undefined): boolean | undefined {
+  if (typeof (value ?? false) === "boolean") return value;
+  throw new TypeError(`invalid ${name}: got ${shown(value)}, expected true or false`);
 }

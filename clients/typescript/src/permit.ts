@@ -4,7 +4,7 @@ import { Borrower, Lender } from "./borrowing";
 import { checkCost } from "./cost";
 import { FermataError, LeaseLost, messageOf, shown } from "./errors";
 import { describe } from "./failure";
-import { checkNoOptions } from "./options";
+import { checkBoolean, checkNames, checkNoOptions } from "./options";
 import type {
   PresetCost,
   Cost,
@@ -14,6 +14,7 @@ import type {
   Report,
   SharedTime,
 } from "./protocol";
+import { readLimits, type ResponseHeaders } from "./readings";
 import type { Session } from "./session";
 import { holders, nextId } from "./thread";
 import { now } from "./time";
@@ -120,14 +121,26 @@ export class Permit {
     this.#report.actualCost = actualCost;
   }
 
-  /** Reports the vendor's refusal. The release then pauses the quota for all its users. */
-  throttled(retryAfterMs: number): void {
+  /** Reports the vendor's refusal. The release then pauses the quota, or only this tenant. */
+  throttled(retryAfterMs: number, options: { tenantOnly?: boolean } = {}): void {
+    checkNames(options, ["tenantOnly"]);
     this.#checkHeld();
     if (!Number.isFinite(retryAfterMs)) {
       throw new RangeError(`invalid retryAfterMs: got ${shown(retryAfterMs)}, expected a number`);
     }
+    this.#report.tenantOnly = checkBoolean("tenantOnly", options.tenantOnly);
     // A delay that was computed from a reset time can be negative.
     this.#report.throttledMs = Math.max(0, retryAfterMs);
+  }
+
+  /** Records a response's rate limit headers. The release reports them if the quota follows them. */
+  reportLimits(headers: ResponseHeaders): void {
+    this.#checkHeld();
+    if (typeof headers !== "object" || headers === null || headers instanceof Response) {
+      throw new TypeError("invalid headers: expected a response's headers");
+    }
+    const readings = readLimits(headers);
+    if (readings.length > 0) this.#report.readings = readings;
   }
 
   /** Frees the slot. It never rejects, and further calls do nothing. */
@@ -214,8 +227,7 @@ export class Permit {
   #detach(): Report {
     holders.take(this.#origin.lease);
     this.#unfollow?.();
-    const { outcome, failure, cost, actualCost, throttledMs } = this.#report;
-    return { outcome, failure, cost, actualCost, throttledMs };
+    return { ...this.#report };
   }
 
   #checkLease(): void {

@@ -68,7 +68,7 @@ export interface Connection {
 
 /** A request that is safe to repeat. */
 export interface ApiRequest {
-  method: "GET" | "POST" | "PUT";
+  method: "GET" | "POST" | "PUT" | "DELETE";
   path: string;
   /** JSON text. */
   body?: string;
@@ -106,6 +106,15 @@ export type Grant = [
   warnings?: string[],
 ];
 
+/** A limit that a vendor's headers state, in the HTTP API's form. */
+export interface Reading {
+  unit: string;
+  limit: number;
+  remaining?: number;
+  reset_ms?: number;
+  per_seconds?: number;
+}
+
 /** How the work under a permit ended. */
 export interface Report {
   outcome: "succeeded" | "failed" | "unused";
@@ -115,6 +124,9 @@ export interface Report {
   /** A preset's actual cost, which replaces `cost`. */
   actualCost?: PresetCost;
   throttledMs?: number;
+  readings?: Reading[];
+  /** Whether the vendor's refusal and limits concern only the permit's tenant. */
+  tenantOnly?: boolean;
 }
 
 /** The arguments and the result of each operation. `lease` is the application's ID for a permit. */

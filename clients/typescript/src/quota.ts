@@ -2,10 +2,11 @@ import { inContext } from "./context";
 import { checkCost } from "./cost";
 import { type FetchOptions, limitedFetch } from "./fetch";
 import { Limiter, type QuotaChoice } from "./limiter";
-import { checkOptions } from "./options";
+import { checkNoOptions, checkOptions } from "./options";
 import { Permit } from "./permit";
 import { findPreset, type PresetChoice } from "./presets";
 import {
+  type ApiRequest,
   type PresetCost,
   type Cost,
   decodeError,
@@ -31,6 +32,7 @@ export const FETCH_OPTIONS = [
   "maxHoldMs",
   "fetch",
   "prices",
+  "tenantAccounts",
 ];
 
 export interface ChargeOptions {
@@ -65,6 +67,11 @@ export interface TakeResult {
   unit?: string;
   /** The time until that rate's whole limit is available again. */
   resetAfterMs?: number;
+}
+
+function tenantPath(tenant: string): string {
+  if (typeof tenant === "string" && tenant) return `/tenants/${encodeURIComponent(tenant)}`;
+  throw new TypeError("invalid tenant: expected a string that is not empty");
 }
 
 /** A named quota of the cluster. */
@@ -137,6 +144,27 @@ export class Quota {
     await this.#session.declared.withQuota(this.name, charge).catch(this.#failOpen);
   }
 
+  /** Pauses the quota, or only one tenant. A backoff that ends later stays in effect. */
+  async backoff(durationMs: number, options: { tenant?: string } = {}): Promise<void> {
+    checkOptions(options, ["tenant"]);
+    const seconds = Math.ceil(checkMs("durationMs", durationMs, 1) / 1000);
+    await this.#send("POST", "/backoff", { for_s: seconds, tenant: options.tenant });
+  }
+
+  /** Gives a tenant one of the quota's plans. Needs an admin key. */
+  assignPlan(tenant: string, plan: string): Promise<void>;
+  async assignPlan(tenant: string, plan: string, options?: unknown): Promise<void> {
+    checkNoOptions(options);
+    await this.#send("PUT", tenantPath(tenant), { plan });
+  }
+
+  /** Returns a tenant to the limits of `perTenant`. Needs an admin key. */
+  unassignPlan(tenant: string): Promise<void>;
+  async unassignPlan(tenant: string, options?: unknown): Promise<void> {
+    checkNoOptions(options);
+    await this.#send("DELETE", tenantPath(tenant));
+  }
+
   /** Returns a `fetch` that holds a permit for each request, until the response's body ends. */
   fetch(preset: PresetChoice = "default", options: FetchOptions = {}): typeof fetch {
     checkOptions(options, FETCH_OPTIONS);
@@ -158,6 +186,11 @@ export class Quota {
         estimate,
       ),
     );
+  }
+
+  #send(method: ApiRequest["method"], suffix: string, body?: object) {
+    const request = { method, path: quotaPath(this.name) + suffix, body: JSON.stringify(body) };
+    return this.#session.declared.withQuota(this.name, () => this.#session.request(request));
   }
 
   #takeNow({ cost, tenant, priority }: Demand, signal: AbortSignal | undefined) {

@@ -98,7 +98,7 @@ function exhausted(headers: Headers, names: string[]) {
 }
 
 /** Reads seconds, a duration, a Unix time in seconds or milliseconds, or an RFC 3339 time. */
-function untilResetMs(text: string): number | undefined {
+export function untilResetMs(text: string): number | undefined {
   const number = scaled(text, 1);
   if (number === undefined) {
     return /^\d{4}-/.test(text) ? untilMs(Date.parse(text)) : durationMs(text);

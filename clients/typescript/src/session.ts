@@ -74,6 +74,8 @@ export class Session {
   remember(quota: string, definition: QuotaDefinition): void {
     const definitions = this.#route && routing()?.definitions;
     if (!definitions || definitions.has(quota)) return;
+    // A later node would reject a quota whose parent ended with its test.
+    if (![definition.parents ?? []].flat().every((parent) => definitions.has(parent))) return;
     definitions.set(quota, JSON.parse(JSON.stringify(definition)) as QuotaDefinition);
   }
 

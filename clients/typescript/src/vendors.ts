@@ -39,6 +39,8 @@ interface Rules {
     window_headers: string[];
     bucket_headers: string[];
   };
+  /** The unit of each family of limit headers. */
+  readings: Record<string, string>;
   outputs: { default_tokens: number; recent: number };
   model_in_path: string;
   model_version: string;

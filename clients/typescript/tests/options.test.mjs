@@ -4,13 +4,15 @@ import { Fermata } from "fermata-client";
 import { startNode } from "fermata-client/testing";
 import { node } from "./stand-in.mjs";
 
-/** Methods that take a cost or a number, or are internal. `release` has its own test. */
+/** Methods that take a cost or headers, or are internal. `release` has its own test. */
 const WITHOUT_OPTIONS = [
   "settle",
-  "throttled",
+  "reportLimits",
   "release",
   "settleActual",
   "lendTo",
+  "noteFailedStatus",
+  "fail",
   "end",
   "requeue",
 ];
@@ -44,6 +46,11 @@ test("every constructor and method rejects an unknown option, unless it is undef
     "Quota.take": [(it) => quota.take(it), "timeoutMs"],
     "Quota.tryTake": [(it) => quota.tryTake(it), "signal"],
     "Quota.charge": [(it) => quota.charge(it), "cost"],
+    "Quota.backoff": [(it) => quota.backoff(1, it), "tenant"],
+    "Quota.assignPlan": [(it) => quota.assignPlan("acme", "gold", it), "none"],
+    "Quota.unassignPlan": [(it) => quota.unassignPlan("acme", it), "none"],
+    "Permit.throttled": [(it) => quota.run((permit) => permit.throttled(1, it)), "tenantOnly"],
+    plan: [(it) => fermata.defineQuota("q", { plans: { gold: it } }), "weight"],
     "Quota.fetch": [(it) => quota.fetch("openai", it), "maxHoldMs"],
     preset: [(it) => quota.fetch({ refusal, ...it }), "usage"],
     price: [(it) => quota.fetch("openai", { prices: { m: { input: 1, ...it } } }), "cachedInput"],

@@ -47,6 +47,19 @@ for (const { preset, name, estimate, body, sse, cost } of cases.usage) {
   });
 }
 
+for (const { preset, name, headers, vendor } of cases.readings) {
+  test(`${preset} readings: ${name}`, async (t) => {
+    t.mock.method(Date, "now", () => cases.now * 1000);
+    const cluster = await node(
+      t,
+      ({ method }) => method === "GET" && [200, { follow_vendor: true }],
+    );
+    const fetch = async () => new Response(null, { headers });
+    await new Fermata(cluster.url).quota("q").fetch(preset, { fetch })("http://vendor.invalid");
+    assert.deepEqual(cluster.bodies("/completed")[0].vendor ?? null, vendor);
+  });
+}
+
 const { cached_input: cachedInput, ...price } = cases.prices.big;
 
 for (const { preset, name, method, path, request, status, body, sse, ...expected } of cases.calls) {

@@ -3,8 +3,8 @@
 from . import presets
 from ._client import AsyncFermata, Fermata
 from ._errors import ApiError, FermataError, LeaseLost, QueueFull, QuotaTimeout, Unavailable
+from ._fencing import FencingToken
 from ._job import AsyncJob, Job
-from ._lease import FencingToken
 from ._permit import AsyncPermit, Permit
 from ._quota import AsyncQuota, Quota
 from ._takes import TakeResult

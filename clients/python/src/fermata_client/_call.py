@@ -19,12 +19,17 @@ RESPONSE_TIMEOUT_S = 3.0
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
-def path(collection: str, name: str, action: str = "") -> str:
+def segment(name: str) -> str:
     if not isinstance(name, str) or not name:
         raise ValueError(f"expected a name or ID, got {name!r}")
     if not (name.isascii() and name.isalnum()):
         # An unescaped "." or ".." would be resolved as a path segment.
         name = quote(name, safe="").replace(".", "%2E")
+    return name
+
+
+def path(collection: str, name: str, action: str = "") -> str:
+    name = segment(name)
     return f"/v1/{collection}/{name}/{action}" if action else f"/v1/{collection}/{name}"
 
 

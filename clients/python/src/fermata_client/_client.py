@@ -14,7 +14,7 @@ from ._cluster import Cluster
 from ._config import Config, FilePath
 from ._job import AsyncJob, Job, SubmitOptions
 from ._limiter import Limiter, QuotaChoice
-from ._options import HttpOptions, integer
+from ._options import HttpOptions, boolean, integer
 from ._quota import AsyncQuota, Quota
 from ._rates import Rates, parse_rates
 from ._strict import check_names, strict
@@ -36,6 +36,12 @@ class Definition(TypedDict, total=False):
     per_tenant: Mapping[str, Any] | None
     """`max`, `queue` and `rate` for each tenant."""
     reserve_percent: int | None
+    parents: str | Sequence[str] | None
+    """The names of quotas that all work of this one must also pass."""
+    plans: Mapping[str, Mapping[str, Any]] | None
+    """Named replacements for `per_tenant`, which may also have a `weight`."""
+    follow_vendor: bool | None
+    """Whether reports of the vendor's limits may lower the rates for a while."""
 
 
 class StoredDefinition(Definition, total=False):
@@ -49,18 +55,40 @@ class StoredDefinition(Definition, total=False):
 
 def _limits(definition: Mapping[str, Any]) -> Json:
     body = present(**definition)
-    for name in body.keys() & {"max", "queue", "reserve_percent"}:
+    for name in body.keys() & {"max", "queue", "reserve_percent", "weight"}:
         body[name] = integer(name, body[name])
     if "rate" in body or "rates" in body:
         body["rates"] = parse_rates(body.pop("rate", [])) + parse_rates(body.get("rates", []))
     if "per_tenant" in body:
-        if not isinstance(body["per_tenant"], Mapping):
-            raise TypeError(
-                f'per_tenant: expected a mapping such as {{"max": 2}}, got {body["per_tenant"]!r}'
-            )
-        check_names("per_tenant", body["per_tenant"], ("max", "queue", "rate", "rates"))
-        body["per_tenant"] = _limits(body["per_tenant"])
+        body["per_tenant"] = _tenant_limits("per_tenant", body["per_tenant"])
+    # Older nodes reject these fields, so they are sent only when used.
+    if parents := _parents(body.pop("parents", [])):
+        body["parents"] = parents
+    if plans := _plans(body.pop("plans", {})):
+        body["plans"] = plans
+    if boolean("follow_vendor", body.pop("follow_vendor", False)):
+        body["follow_vendor"] = True
     return body
+
+
+def _tenant_limits(field: str, limits: object, *other_names: str) -> Json:
+    if not isinstance(limits, Mapping):
+        raise TypeError(f'{field}: expected a mapping such as {{"max": 2}}, got {limits!r}')
+    check_names(field, limits, ("max", "queue", "rate", "rates", *other_names))
+    return _limits(limits)
+
+
+def _parents(parents: object) -> list[str]:
+    names = [parents] if isinstance(parents, str) else parents
+    if not (isinstance(names, Sequence) and all(isinstance(name, str) for name in names)):
+        raise TypeError(f"parents: expected names of quotas, got {parents!r}")
+    return list(names)
+
+
+def _plans(plans: object) -> Json:
+    if not isinstance(plans, Mapping):
+        raise TypeError(f'plans: expected a mapping such as {{"gold": {{"max": 10}}}}, got {plans!r}')
+    return {name: _tenant_limits(f"plans[{name!r}]", plan, "weight") for name, plan in plans.items()}
 
 
 @strict
@@ -221,7 +249,13 @@ def node_client(url: str) -> Fermata:
 
 
 def define_quotas(url: str, bodies: Mapping[str, Json]) -> None:
-    """Repeats earlier definitions on a new test node."""
+    """Repeats earlier definitions on a new test node, except those whose parent ended with its test."""
+    pending = dict(bodies)
+    defined: set[str] = set()
     with node_client(url) as client:
-        for name, body in list(bodies.items()):
-            client._cluster.run(client._cluster.send(Call("PUT", path("quotas", name), body)))
+        while ready := [name for name in pending if defined.issuperset(pending[name].get("parents", []))]:
+            for name in ready:
+                client._cluster.run(
+                    client._cluster.send(Call("PUT", path("quotas", name), pending.pop(name)))
+                )
+            defined.update(ready)

@@ -1,8 +1,8 @@
-"""Checks costs, and fits a preset's cost to the rates of a quota."""
+"""Checks costs, and fits a preset's cost to the rates of a quota and its ancestors."""
 
 import math
 import numbers
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from ._call import Json
@@ -55,7 +55,7 @@ def counted(preset_cost: PresetCost, definition: Json) -> Amounts:
     """Drops the units that no rate counts, and gives each short rate its amount by window ID."""
     known = units(definition) | {"requests"}
     cost = {unit: amount for unit, amount in preset_cost.units.items() if unit in known or ":" in unit}
-    for window, rate in _windows(definition):
+    for window, rate, _ in _windows(definition):
         amount = preset_cost.short_term.get(rate["unit"])
         is_short = rate.get("per_seconds", SHORT_TERM_S) < SHORT_TERM_S
         if window and is_short and amount is not None and amount != cost.get(rate["unit"]):
@@ -63,13 +63,16 @@ def counted(preset_cost: PresetCost, definition: Json) -> Amounts:
     return cost
 
 
-def fitted(preset_cost: PresetCost, definition: Json, has_tenant: bool, priority: int) -> Amounts:
+def fitted(
+    preset_cost: PresetCost, definition: Json, has_tenant: bool, priority: int, is_refit: bool
+) -> Amounts:
     """Also lowers each amount to the most that one start may take. Settlement charges the rest."""
     cost = counted(preset_cost, definition)
-    reserve_percent = definition.get("reserve_percent", 0) if priority < 0 else 0
-    rates = [(window, rate, reserve_percent) for window, rate in _windows(definition)]
+    rates = [(window, rate, reserve if priority < 0 else 0) for window, rate, reserve in _windows(definition)]
     if has_tenant or definition.get("has_default_tenant"):
-        rates += [("", rate, 0) for rate in tenant_rates(definition)]
+        # Only the cluster knows a tenant's plan, so the smallest is assumed once it has rejected the cost.
+        quotas = [quota for quota in lineage(definition) if is_refit or not quota.get("plans")]
+        rates += [("", rate, 0) for quota in quotas for rate in tenant_rates(quota)]
     for window, rate, percent in rates:
         if (name := window if window in cost else rate["unit"]) in cost:
             size = rate.get("burst") or rate["count"]
@@ -83,18 +86,26 @@ def refunded(preset_cost: PresetCost, definition: Json) -> Amounts:
 
 
 def units(definition: Json) -> set[str]:
-    return {rate["unit"] for rate in _rates(definition) + tenant_rates(definition)}
+    return {rate["unit"] for quota in lineage(definition) for rate in _rates(quota) + tenant_rates(quota)}
 
 
-def tenant_rates(definition: Json) -> list[Json]:
-    return _rates(definition.get("per_tenant") or {})
+def lineage(definition: Json) -> list[Json]:
+    """The quota and its ancestors, all of which a start must pass."""
+    return [definition, *definition.get("ancestor_definitions", [])]
+
+
+def tenant_rates(quota: Json) -> list[Json]:
+    plans = [quota.get("per_tenant") or {}, *quota.get("plans", {}).values()]
+    return [rate for plan in plans for rate in _rates(plan)]
 
 
 def _rates(limits: Json) -> list[Json]:
     return limits.get("rates") or []
 
 
-def _windows(definition: Json) -> list[tuple[str, Json]]:
-    """Each of the quota's own rates, with the ID of its window."""
-    ids = iter([usage["window"] for usage in _rates(definition.get("usage") or {})])
-    return [(next(ids, ""), rate) for rate in _rates(definition)]
+def _windows(definition: Json) -> Iterator[tuple[str, Json, int]]:
+    """Each shared rate, with the ID of its window and its quota's reserve."""
+    for quota in lineage(definition):
+        ids = iter([usage["window"] for usage in _rates(quota.get("usage") or {})])
+        for rate in _rates(quota):
+            yield next(ids, ""), rate, quota.get("reserve_percent", 0)

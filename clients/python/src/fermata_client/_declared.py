@@ -26,13 +26,22 @@ async def _with_quota(cluster: Cluster, quota: str, use: Callable[[], Coroutine[
     except ApiError as error:
         if error.code != "unknown_pool":
             raise
+    await _create(cluster, quota, set())
+    return await use()
+
+
+async def _create(cluster: Cluster, quota: str, visited: set[str]) -> None:
+    visited.add(quota)
+    # A declared parent may never be used directly.
+    for parent in cluster.declared[quota].get("parents", []):
+        if parent in cluster.declared and parent not in visited:
+            await _create(cluster, parent, visited)
     # Revision 0 only matches a quota that does not exist.
     create = Call("PUT", path("quotas", quota), cluster.declared[quota] | {"revision": 0})
     status, body = await cluster.sender.request(create)
     if status >= 300 and status != 412:
         body["detail"] = f"quota {quota!r} does not exist, and cannot be created: {body.get('detail')}"
         raise error_of(status, body)
-    return await use()
 
 
 async def _compare(cluster: Cluster, quota: str) -> None:
@@ -50,9 +59,10 @@ async def _compare(cluster: Cluster, quota: str) -> None:
 
 
 def _differences(declared: Json, stored: Json) -> list[str]:
-    names = ["max", *(name for name in ("queue", "reserve_percent") if name in declared)]
+    names = ["max", *(name for name in ("queue", "reserve_percent", "follow_vendor") if name in declared)]
     fields = [name for name in names if declared.get(name) != stored.get(name)]
     rates, stored_rates = declared.get("rates") or [], stored.get("rates") or []
+    stored_rates = [{"starts_on": 1} | rate for rate in stored_rates]
     # The cluster adds defaults to each rate.
     are_stored = all(any(rate.items() <= other.items() for other in stored_rates) for rate in rates)
     if len(rates) != len(stored_rates) or not are_stored:
@@ -60,4 +70,15 @@ def _differences(declared: Json, stored: Json) -> list[str]:
     tenants = [limits.get("per_tenant") or {} for limits in (declared, stored)]
     if any(tenants) and _differences(*tenants):
         fields.append("per_tenant")
+    if "parents" in declared and set(declared["parents"]) != set(stored.get("parents", [])):
+        fields.append("parents")
+    if "plans" in declared and not _are_same_plans(declared["plans"], stored.get("plans", {})):
+        fields.append("plans")
     return fields
+
+
+def _are_same_plans(declared: Json, stored: Json) -> bool:
+    return declared.keys() == stored.keys() and all(
+        plan.get("weight", 1) == stored[name].get("weight", 1) and not _differences(plan, stored[name])
+        for name, plan in declared.items()
+    )

@@ -25,7 +25,15 @@ async def load(cluster: Cluster, quota: str, patience: float | None = None) -> J
         )
 
     definition = await read(path("quotas", quota))
-    if _costs.tenant_rates(definition):
+    ancestors = definition["ancestor_definitions"] = []
+    for name in (definition.get("usage") or {}).get("ancestors", []):
+        try:
+            ancestors.append(await read(path("quotas", name)))
+        except ApiError as error:
+            # It may have been detached, and then deleted or hidden from this key.
+            if error.status not in (403, 404):
+                raise
+    if any(map(_costs.tenant_rates, _costs.lineage(definition))):
         # A key that lists tenants gives the first to work without one.
         definition["has_default_tenant"] = bool((await read("/v1/session")).get("tenants"))
     for name in [name for name, (read_at, _) in cluster.definitions.items() if now() > read_at + KEEP_S]:
@@ -38,18 +46,24 @@ async def adjusted(
     cluster: Cluster, quota: str, preset_cost: PresetCost, adjust: Callable[[PresetCost, Json], Amounts]
 ) -> Amounts:
     """Applies the quota's definition, which must be recent if it changes the cost."""
+    definition = await _current(cluster, quota, lambda old: adjust(preset_cost, old) != preset_cost.units)
+    return preset_cost.units if definition is None else adjust(preset_cost, definition)
+
+
+async def follows_vendor(cluster: Cluster, quota: str) -> bool:
+    definition = await _current(cluster, quota, lambda _: False)
+    return any(member.get("follow_vendor") for member in _costs.lineage(definition or {}))
+
+
+async def _current(cluster: Cluster, quota: str, must_be_fresh: Callable[[Json], bool]) -> Json | None:
     read_at, definition = cluster.definitions.get(quota, (0, None))
     age = now() - read_at
-    if (
-        definition is None
-        or age >= KEEP_S
-        or (age >= FRESH_S and adjust(preset_cost, definition) != preset_cost.units)
-    ):
+    if definition is None or age >= KEEP_S or (age >= FRESH_S and must_be_fresh(definition)):
         if quota not in cluster.refreshes:
             cluster.refreshes[quota] = spawn(_refresh(cluster, quota))
         await asyncio.wait([cluster.refreshes[quota]])
         _, definition = cluster.definitions.get(quota, (0, definition))
-    return preset_cost.units if definition is None else adjust(preset_cost, definition)
+    return definition
 
 
 async def _refresh(cluster: Cluster, quota: str) -> None:

@@ -1,6 +1,6 @@
 """The decisions about one limited HTTP request, for every HTTP library.
 
-Only the cost, the delay of a refusal, and the status or type of a failure reach the cluster.
+Only the cost, the vendor's limits, a refusal's delay, and a failure's status or type reach the cluster.
 """
 
 import math
@@ -14,6 +14,7 @@ from ._limiter import Limiter
 from ._messages import PERMANENT, Request, Response
 from ._options import DURATION_MAX_S
 from ._outcome import WITHDRAWN, describe
+from ._readings import read_limits
 from ._runtime import log, now
 from ._usage import UsageReader
 
@@ -75,6 +76,8 @@ class Exchange:
     def should_retry(self, response: Response) -> bool:
         """Records a refusal, and returns whether the request should wait for another turn."""
         self._status = response.status
+        self.lease.outcome.readings = read_limits(response.headers)
+        self.lease.outcome.is_tenant_account = self._limiter.tenant_accounts
         refusal = self._limiter.preset.refusal(response)
         if response.status >= 500 or refusal == PERMANENT:
             self.lease.outcome.failed_status = response.status

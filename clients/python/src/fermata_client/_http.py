@@ -72,7 +72,7 @@ class Http:
             await self._supervise(exchange, url, timeout)
             if exchange.cancelled():
                 raise Failure(url, "the leader changed", is_silent=True)
-            return self._result(url, exchange.result(), key)
+            return self._result(call.method, url, exchange.result(), key)
         except OSError as error:
             if isinstance(error, ConnectError):
                 call.may_be_applied = was_applied
@@ -170,13 +170,15 @@ class Http:
         finally:
             exchange.cancel()
 
-    def _result(self, url: str, response: RawResponse, key: str | None) -> Response:
+    def _result(self, method: str, url: str, response: RawResponse, key: str | None) -> Response:
         status, body = response.status, _decode(response)
         if status == 421 or not self.nodes.is_ours(url, response.headers):
             problem = {"code": "wrong_cluster", "detail": f"{url} belongs to another cluster"}
             raise Failure(url, "another cluster", is_silent=True, error=ApiError(421, problem))
         self.has_responded = True
         self.nodes.learn(url, response.headers)
+        if status == 204 and method == "DELETE":
+            return status, {}
         if body is not None and 200 <= status < 300:
             return status, body
         problem = body or {"detail": f"{url} did not respond like a fermata node"}

@@ -5,7 +5,7 @@ import contextlib
 import functools
 import math
 import os
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from . import _costs, _declared, _definitions, _early_timeout, _long_waits
 from ._call import RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
@@ -13,11 +13,11 @@ from ._cluster import Cluster
 from ._config import QuotaKey
 from ._costs import Amounts, PresetCost
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
+from ._fencing import FencingToken
 from ._lending import Borrower, Lender, enclosing_tenant, is_refusal
 from ._options import DURATION_MAX_S, Options
 from ._outcome import WITHDRAWN, Outcome
 from ._runtime import Blocked, Caller, is_on_loop, log, loop, now, resolve, spawn, wait_until
-from ._strict import strict
 from ._watch import Report
 
 # The work sees a loss after this share of the lease, and has the rest to stop.
@@ -30,18 +30,6 @@ RELAUNCH_PAUSE_S = 0.25
 
 _FINAL_STATES = ("complete", "aborted")
 _ENDED_CODES = ("final", "stale_attempt", "unknown_job")
-
-
-@strict
-@dataclass(frozen=True, order=True)
-class FencingToken:
-    """Higher for each later start in the cluster. Compare tokens, not their `INDEX.ORDINAL` strings."""
-
-    index: int
-    ordinal: int
-
-    def __str__(self) -> str:
-        return f"{self.index}.{self.ordinal}"
 
 
 def _withdrawal_wait(error: BaseException) -> float:
@@ -66,7 +54,7 @@ class Lease:
         """A preset's actual cost."""
         self.retry_after: float | None = None
         self.shares_backoff = True
-        """Whether `retry_after` pauses the whole quota, or only this caller."""
+        """Whether `retry_after` becomes a backoff in the cluster, or pauses only this caller."""
         self.outcome = Outcome()
         self.is_released = False
         self._estimate = estimate
@@ -253,11 +241,14 @@ class Lease:
         elif self._launch:
             self._launch.deadline = self.deadline
 
-    async def _new_launch(self, may_queue: bool) -> Call:
+    async def _new_launch(self, may_queue: bool, is_refit: bool) -> Call:
         options, cost = self.options, _costs.checked(self.options.cost)
         if self._estimate:
             fit = functools.partial(
-                _costs.fitted, has_tenant=options.tenant is not None, priority=options.priority or 0
+                _costs.fitted,
+                has_tenant=options.tenant is not None,
+                priority=options.priority or 0,
+                is_refit=is_refit,
             )
             cost = await _definitions.adjusted(self.cluster, options.quota, self._estimate, fit)
             _definitions.check_units(self.cluster, options.quota, self._estimate)
@@ -315,7 +306,7 @@ class Lease:
         """Launches the job, or renews its lease by repeating that."""
         may_refit = self._estimate is not None
         while True:
-            call = self._launch = self._launch or await self._new_launch(may_queue)
+            call = self._launch = self._launch or await self._new_launch(may_queue, is_refit=not may_refit)
             try:
                 job = await self.cluster.sender.send(call)
             except ApiError as error:
@@ -451,6 +442,9 @@ class Lease:
             cost = await _definitions.adjusted(self.cluster, quota, preset_cost, _costs.counted)
         backoff = self.retry_after if self.shares_backoff else None
         report = present(attempt=self._attempt) | self.outcome.report(backoff)
+        readings = None if self.outcome.is_tenant_account else self.outcome.readings
+        if readings and await _definitions.follows_vendor(self.cluster, quota):
+            report["vendor"] = readings
         return await self._settle(self.id, report, cost, preset_cost, patience)
 
     async def _settle(

@@ -13,7 +13,7 @@ from ._costs import MONEY
 from ._errors import ApiError
 from ._messages import Request
 from ._meters import NO_PROMPT, Meter, Prompt, TokenMeter
-from ._options import DURATION_MAX_S, HttpOptions, Options, seconds
+from ._options import DURATION_MAX_S, HttpOptions, Options, boolean, seconds
 from ._prices import checked_prices, for_model
 from ._refusals import OVERLOADED, model_refusal
 from ._vendors import RULES, Vendor, find, route_kind
@@ -47,6 +47,7 @@ class Limiter:
         rest: dict[str, Any] = {"timeout": TIMEOUT_S, **options}
         self.retries: int = rest.pop("retries", RETRIES)
         self.max_hold: float = rest.pop("max_hold", MAX_HOLD_S)
+        self.tenant_accounts = boolean("tenant_accounts", rest.pop("tenant_accounts", False))
         prices, usage = rest.pop("prices", None), self.preset.usage
         self._quota = quota
         self._options = Options("", **rest)

@@ -20,6 +20,12 @@ def integer(field: str, value: float) -> int:
     return int(value)
 
 
+def boolean(field: str, value: bool) -> bool:
+    if not isinstance(value, bool):
+        raise TypeError(f"{field}: expected True or False, got {value!r}")
+    return value
+
+
 def seconds(field: str, value: float) -> float:
     if not _costs.is_number(value):
         raise TypeError(f"{field}: expected a number of seconds, got {value!r}")
@@ -53,6 +59,8 @@ class HttpOptions(PermitOptions, total=False):
     """Seconds from its headers after which a response that is left open loses its permit."""
     prices: Mapping[str, Mapping[str, float]]
     """Dollars per million tokens by model: `input`, `cached_input`, `cache_write` and `output`."""
+    tenant_accounts: bool
+    """Each tenant has its own vendor account: a refusal pauses only it, and no limits are reported."""
 
 
 @dataclass(slots=True)
@@ -78,8 +86,7 @@ class Options:
         if not 1 <= seconds("lease", self.lease) <= DURATION_MAX_S:
             raise ValueError(f"lease: expected 1 second to 366 days, got {self.lease!r}")
         self.lease = math.ceil(self.lease)
-        if not isinstance(self.borrow, bool):
-            raise TypeError(f"borrow: expected True or False, got {self.borrow!r}")
+        boolean("borrow", self.borrow)
 
     def in_context(self) -> "Options":
         """Adds the tenant and priority of the enclosing `context`, unless they are given."""

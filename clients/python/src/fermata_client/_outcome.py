@@ -21,11 +21,15 @@ def describe(kind: type[BaseException]) -> str:
 
 @dataclass(slots=True)
 class Outcome:
-    """The result of one attempt, which succeeds unless a field is set."""
+    """The result of one attempt, which succeeds unless it has a failure or a failed status."""
 
     failed_status: int | None = None
     """The vendor's HTTP status. It takes precedence over whatever then happens to the body."""
     failure: str | None = None
+    readings: list[Json] | None = None
+    """The limits that the vendor's headers state."""
+    is_tenant_account: bool = False
+    """Whether the vendor's refusal and limits concern only the permit's tenant."""
 
     def fail(self, description: str | None) -> None:
         """Keeps the first cause."""
@@ -40,4 +44,6 @@ class Outcome:
             # The work reported the vendor's refusal and then raised it.
             description = WITHDRAWN
         throttled = None if backoff is None else {"retry_after_s": backoff}
+        if throttled and self.is_tenant_account:
+            throttled["tenant"] = True
         return present(code=int(description is not None), description=description, throttled=throttled)

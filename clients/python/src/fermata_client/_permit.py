@@ -12,10 +12,12 @@ from typing import Any, NoReturn, TypeVar, cast
 from . import _costs
 from ._cluster import Cluster
 from ._errors import FermataError, LeaseLost
-from ._lease import FencingToken, Lease
+from ._fencing import FencingToken
+from ._lease import Lease
 from ._lending import GeneratorScope
-from ._options import DURATION_MAX_S, Options, seconds
+from ._options import DURATION_MAX_S, Options, boolean, seconds
 from ._outcome import WITHDRAWN, describe
+from ._readings import read_limits
 from ._runtime import log
 from ._strict import strict
 
@@ -59,11 +61,20 @@ class _Permit:
         """Sets the actual cost, which is reported on release."""
         self._unreleased().settled.update(_costs.checked(cost) | _costs.checked(units))
 
-    def throttled(self, retry_after: float) -> None:
-        """Records a vendor's refusal. On release, the whole quota backs off for this many seconds."""
+    def throttled(self, retry_after: float, *, tenant_only: bool = False) -> None:
+        """Records a vendor's refusal. On release, the quota or tenant backs off for this many seconds."""
         if math.isnan(seconds("throttled", retry_after)):
             raise ValueError("throttled: expected a number of seconds, got nan")
-        self._unreleased().retry_after = float(min(max(retry_after, 0), DURATION_MAX_S))
+        lease = self._unreleased()
+        lease.outcome.is_tenant_account = boolean("tenant_only", tenant_only)
+        lease.retry_after = float(min(max(retry_after, 0), DURATION_MAX_S))
+
+    def report_limits(self, headers: Mapping[str, str]) -> None:
+        """Records a response's rate limit headers. The release reports them if the quota follows them."""
+        if not hasattr(headers, "items"):
+            raise TypeError(f"headers: expected a response's headers, got a {type(headers).__name__}")
+        outcome = self._unreleased().outcome
+        outcome.readings = read_limits(headers) or outcome.readings
 
     def _unreleased(self) -> Lease:
         if self._lease.is_released:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import httpx2
 
-from . import _declared, _takes
-from ._call import Call, path
+from . import _declared, _options, _takes
+from ._call import Call, Json, path, present, segment
 from ._cluster import Cluster
 from ._limiter import Limiter
 from ._options import HttpOptions, Options, PermitOptions, TakeOptions, TryTakeOptions
@@ -45,10 +46,15 @@ class _Quota:
         options = options.in_context()
         return _declared.with_quota(self._cluster, self.name, lambda: operation(self._cluster, options))
 
-    def _get(self) -> Coroutine[Any, Any, dict[str, Any]]:
+    def _send(self, method: str, suffix: str = "", body: Json | None = None) -> Coroutine[Any, Any, Json]:
         return _declared.with_quota(
-            self._cluster, self.name, lambda: self._cluster.send(Call("GET", self._path))
+            self._cluster, self.name, lambda: self._cluster.send(Call(method, self._path + suffix, body))
         )
+
+    def _backoff(self, seconds: float, tenant: str | None) -> Coroutine[Any, Any, Json]:
+        if not 0 < _options.seconds("backoff", seconds) < math.inf:
+            raise ValueError(f"backoff: expected more than 0 seconds, got {seconds!r}")
+        return self._send("POST", "/backoff", present(for_s=math.ceil(seconds), tenant=tenant))
 
 
 @strict
@@ -79,7 +85,19 @@ class Quota(_Quota):
 
     def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""
-        return self._cluster.run(self._get())
+        return self._cluster.run(self._send("GET"))
+
+    def backoff(self, seconds: float, *, tenant: str | None = None) -> None:
+        """Pauses the quota, or only one tenant. A backoff that ends later stays in effect."""
+        self._cluster.run(self._backoff(seconds, tenant))
+
+    def assign_plan(self, tenant: str, plan: str) -> None:
+        """Gives a tenant one of the quota's plans. This needs an admin key."""
+        self._cluster.run(self._send("PUT", f"/tenants/{segment(tenant)}", {"plan": plan}))
+
+    def unassign_plan(self, tenant: str) -> None:
+        """Returns a tenant to the limits of `per_tenant`. This needs an admin key."""
+        self._cluster.run(self._send("DELETE", f"/tenants/{segment(tenant)}"))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
@@ -131,7 +149,19 @@ class AsyncQuota(_Quota):
 
     async def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""
-        return await self._cluster.arun(self._get())
+        return await self._cluster.arun(self._send("GET"))
+
+    async def backoff(self, seconds: float, *, tenant: str | None = None) -> None:
+        """Pauses the quota, or only one tenant. A backoff that ends later stays in effect."""
+        await self._cluster.arun(self._backoff(seconds, tenant))
+
+    async def assign_plan(self, tenant: str, plan: str) -> None:
+        """Gives a tenant one of the quota's plans. This needs an admin key."""
+        await self._cluster.arun(self._send("PUT", f"/tenants/{segment(tenant)}", {"plan": plan}))
+
+    async def unassign_plan(self, tenant: str) -> None:
+        """Returns a tenant to the limits of `per_tenant`. This needs an admin key."""
+        await self._cluster.arun(self._send("DELETE", f"/tenants/{segment(tenant)}"))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]

@@ -9,7 +9,7 @@ from ._strict import check_names
 Rate = str | Mapping[str, Any]
 Rates = Rate | Sequence[Rate]
 
-_FIELDS = ("unit", "count", "per_seconds", "style", "burst", "period", "time_zone")
+_FIELDS = ("unit", "count", "per_seconds", "style", "burst", "period", "time_zone", "starts_on")
 _NUMBER = r"\+?[0-9]+"
 _COUNT = r"\+?(?:[1-9][0-9]{0,2}(?:[,_][0-9]{3})+|[0-9]+(?:(?:\.[0-9]+)?[kKmMBG])?)"
 _ZEROS = {"k": 3, "K": 3, "M": 6, "B": 9, "G": 9}
@@ -28,7 +28,8 @@ _LENGTHS = {
 }
 _RATE = re.compile(
     rf"(?:(?P<unit>[a-z][a-z0-9_]*)=)?(?P<count>{_COUNT})(?:/| per )"
-    r"(?:(?P<period>day|week|month)(?:,time_zone=(?P<time_zone>[^,]+))?|(?P<length>[^,]+)"
+    r"(?:(?P<period>day|week|month)(?:,time_zone=(?P<time_zone>[^,]+)|,starts_on=(?P<starts_on>[0-9]+))*"
+    r"|(?P<length>[^,]+)"
     rf"(?:,style=(?P<style>sliding|fixed|token[_-]bucket)|,burst=(?P<burst>{_COUNT}))*)"
 )
 
@@ -55,15 +56,20 @@ def _checked_rate(rate: Mapping[str, Any]) -> dict[str, Any]:
 
 def _parse_rate(text: str) -> dict[str, Any]:
     match = _RATE.fullmatch(str(text))
-    if not match or text.count(",style=") > 1 or text.count(",burst=") > 1:
+    if not match or any(text.count(f",{option}=") > 1 for option in _FIELDS):
         raise ValueError(
             "rate: expected [UNIT=]COUNT/DURATION[,style=…][,burst=…] or "
-            f"[UNIT=]COUNT/day|week|month[,time_zone=…], such as tokens=90k/1m, got {text!r}"
+            "[UNIT=]COUNT/day|week|month[,time_zone=…][,starts_on=…], "
+            f"such as tokens=90k/1m, got {text!r}"
         )
     rate: dict[str, Any] = {"unit": "requests"} | {k: v for k, v in match.groupdict().items() if v}
     rate["count"] = _parse_count(rate["count"])
     if length := rate.pop("length", None):
         rate["per_seconds"] = _LENGTHS.get(length) or parse_duration(length, "rate")
+    if "starts_on" in rate:
+        rate["starts_on"] = int(rate["starts_on"])
+        if rate["period"] != "month" or not 1 <= rate["starts_on"] <= 31:
+            raise ValueError(f"rate: starts_on requires a monthly rate and a day from 1 to 31, got {text!r}")
     if "style" in rate:
         rate["style"] = rate["style"].replace("-", "_")
     if "burst" in rate:

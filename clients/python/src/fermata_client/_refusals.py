@@ -110,11 +110,11 @@ def _exhausted(headers: Mapping[str, str], names: list[str]) -> Iterator[tuple[f
         remaining, reset, limit = (
             headers.get(name.replace("*", part)) for part in ("remaining", "reset", "limit")
         )
-        if remaining == "0" and (seconds := _until(reset or "")) is not None:
+        if remaining == "0" and (seconds := until_reset(reset or "")) is not None:
             yield seconds, _number(limit)
 
 
-def _until(reset: str) -> float | None:
+def until_reset(reset: str) -> float | None:
     """Reads seconds, a duration, a Unix time in seconds or milliseconds, or an RFC 3339 time."""
     if (number := _number(reset)) is not None:
         if number < 1e9:

@@ -24,13 +24,18 @@ export class Completion {
   /** Completes the job's attempt. Returns whether the job goes on to another one. */
   async complete(
     job: JobView,
-    { outcome, failure, cost, actualCost, throttledMs }: Report,
+    { outcome, failure, cost, actualCost, throttledMs, readings, tenantOnly }: Report,
   ): Promise<boolean> {
     const description = failure ?? (outcome === "succeeded" ? undefined : WITHDRAWN);
     const code = description === undefined ? 0 : 1;
-    const throttled = throttledMs === undefined ? undefined : { retry_after_s: throttledMs / 1000 };
+    const tenant = tenantOnly || undefined;
+    const throttled =
+      throttledMs === undefined ? undefined : { retry_after_s: throttledMs / 1000, tenant };
+    const isFollowed =
+      readings && !tenantOnly && (await this.cluster.definitions.followsVendor(this.quota));
+    const vendor = isFollowed ? readings : undefined;
     const send = async (cost?: Cost) => {
-      const body = { attempt: job.attempt, code, description, cost, throttled };
+      const body = { attempt: job.attempt, code, description, cost, throttled, vendor };
       return !(await this.#post(`${jobPath(this.id)}/completed`, body)).ended_at;
     };
     try {

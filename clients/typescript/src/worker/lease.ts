@@ -195,7 +195,7 @@ export class Lease {
     for (let hasRefitted = false; ;) {
       const launch = (this.#launch ??= this.#prepare(
         mayQueue,
-        estimate && (await this.#fit(estimate)),
+        estimate && (await this.#fit(estimate, hasRefitted)),
       ));
       let job;
       try {
@@ -267,9 +267,9 @@ export class Lease {
     return started.finally(abortIfTooLate(this.#cluster, id, deadline, signal));
   }
 
-  async #fit(estimate: PresetCost): Promise<FittedCost> {
+  async #fit(estimate: PresetCost, isRefit: boolean): Promise<FittedCost> {
     const { quota } = this.#demand;
-    const adjust = fit.bind(undefined, estimate, this.#demand);
+    const adjust = fit.bind(undefined, estimate, this.#demand, isRefit);
     const definition = await this.#cluster.definitions.current(quota, estimate, adjust);
     if (!definition) return { cost: estimate.units };
     return { cost: adjust(definition), warnings: checkUnits(quota, estimate, definition) };

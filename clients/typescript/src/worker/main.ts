@@ -75,7 +75,10 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
   const waits = (client.waits ??= new LongWaits(cluster, warn, heldCounter(cluster)));
   switch (call[0]) {
     case "request":
-      return cluster.send(call[3]).then(bodyOf);
+      return cluster.send(call[3]).then((answer) => {
+        const isDeleted = call[3].method === "DELETE" && answer.status === 204;
+        return isDeleted ? undefined : bodyOf(answer);
+      });
     case "submit":
       return submit(cluster, call[3], settler(call[1]));
     case "cancel":

@@ -26,7 +26,10 @@ export interface Definition {
   rates?: Rate[];
   per_tenant?: { rates?: Rate[] };
   reserve_percent?: number;
-  usage?: { rates?: { window: string }[] };
+  plans?: Record<string, { rates?: Rate[] }>;
+  follow_vendor?: boolean;
+  usage?: { rates?: { window: string }[]; ancestors?: string[] };
+  ancestorDefinitions?: Definition[];
   /** Whether the API key gives a tenant to work without one. */
   hasDefaultTenant?: boolean;
 }
@@ -50,11 +53,20 @@ export class Definitions {
   }
 
   /** Returns the definition if it can be read. If `adjust` changes the cost, it is a recent one. */
-  async current(quota: string, { units }: PresetCost, adjust: (definition: Definition) => Cost) {
+  current(quota: string, { units }: PresetCost, adjust: (definition: Definition) => Cost) {
+    return this.#current(quota, (cached) => !isDeepStrictEqual(adjust(cached), units));
+  }
+
+  async followsVendor(quota: string): Promise<boolean> {
+    const definition = await this.#current(quota, () => false);
+    return lineage(definition ?? {}).some((member) => member.follow_vendor);
+  }
+
+  async #current(quota: string, mustBeFresh: (cached: Definition) => boolean) {
     const { definition, readAt = 0 } = this.#cache.get(quota) ?? {};
     const age = now() - readAt;
     if (definition && age < KEEP_MS) {
-      if (age < FRESH_MS || isDeepStrictEqual(adjust(definition), units)) return definition;
+      if (age < FRESH_MS || !mustBeFresh(definition)) return definition;
     }
     let refresh = this.#refreshes.get(quota);
     if (!refresh) {
@@ -71,7 +83,12 @@ export class Definitions {
     const get = (path: string) => this.#cluster.send({ method: "GET", path }, { signal });
     const answer = await get(quotaPath(quota));
     const body = bodyOf<Definition>(answer);
-    if (body.per_tenant?.rates?.length) {
+    const ancestors = await Promise.all((body.usage?.ancestors ?? []).map(quotaPath).map(get));
+    body.ancestorDefinitions = ancestors
+      // One may have been detached, and then deleted or hidden from this key.
+      .filter(({ status }) => status !== 403 && status !== 404)
+      .map(bodyOf<Definition>);
+    if (lineage(body).flatMap(tenantRates).length > 0) {
       const session = bodyOf<{ tenants?: string[] }>(await get("/v1/session"));
       body.hasDefaultTenant = Boolean(session.tenants?.length);
     }
@@ -82,8 +99,17 @@ export class Definitions {
   }
 }
 
+/** The quota and its ancestors, all of which a start must pass. */
+const lineage = (definition: Definition) => [definition, ...(definition.ancestorDefinitions ?? [])];
+
+const tenantRates = ({ per_tenant, plans = {} }: Definition) =>
+  [per_tenant, ...Object.values(plans)].flatMap((plan) => plan?.rates ?? []);
+
 function unitsOf(definition: Definition): string[] {
-  const rates = [...(definition.rates ?? []), ...(definition.per_tenant?.rates ?? [])];
+  const rates = lineage(definition).flatMap((quota) => [
+    ...(quota.rates ?? []),
+    ...tenantRates(quota),
+  ]);
   return [...new Set(rates.map((it) => it.unit))];
 }
 
@@ -96,7 +122,8 @@ export function counted({ units, shortTerm = {} }: PresetCost, definition: Defin
   const known = ["requests", ...unitsOf(definition)];
   const isKnown = ([unit]: [string, number]) => known.includes(unit) || unit.includes(":");
   const cost = Object.fromEntries(Object.entries(units).filter(isKnown));
-  for (const { unit, window, per_seconds = SHORT_TERM_S } of windowsOf(definition)) {
+  const windows = lineage(definition).flatMap(windowsOf);
+  for (const { unit, window, per_seconds = SHORT_TERM_S } of windows) {
     const amount = Object.hasOwn(shortTerm, unit) ? shortTerm[unit] : undefined;
     const isShort = per_seconds < SHORT_TERM_S;
     if (window && isShort && amount !== undefined && amount !== cost[unit]) cost[window] = amount;
@@ -114,6 +141,7 @@ export const refunded = (cost: Cost, definition: Definition): Cost =>
 export function fit(
   estimate: PresetCost,
   { tenant, priority = 0 }: Demand,
+  isRefit: boolean,
   definition: Definition,
 ) {
   const cost = counted(estimate, definition);
@@ -124,8 +152,12 @@ export function fit(
       if ((cost[name] ?? 0) > most) cost[name] = most;
     }
   };
-  limit(windowsOf(definition), 100 - (priority < 0 ? (definition.reserve_percent ?? 0) : 0));
-  if (tenant || definition.hasDefaultTenant) limit(definition.per_tenant?.rates, 100);
+  const hasTenant = tenant || definition.hasDefaultTenant;
+  for (const quota of lineage(definition)) {
+    limit(windowsOf(quota), 100 - (priority < 0 ? (quota.reserve_percent ?? 0) : 0));
+    // Only the cluster knows a tenant's plan, so the smallest is assumed once it has rejected the cost.
+    if (hasTenant && (isRefit || !quota.plans)) limit(tenantRates(quota), 100);
+  }
   return cost;
 }
 

@@ -1,0 +1,71 @@
+"""Parents, plans, and what a completion reports of the vendor's limits."""
+
+import httpx2
+import pytest
+from conftest import metered
+
+from fermata_client import Fermata, _client, _declared, _definitions
+
+URL = "http://vendor.invalid/v1/responses"
+HEADERS = {"X-RateLimit-Limit": "60", "Retry-After": "0"}
+READINGS = [{"unit": "requests", "limit": 60}]
+
+
+def send(quota, statuses, **options):
+    vendor = httpx2.MockTransport(lambda _: httpx2.Response(statuses.pop(0), headers=HEADERS))
+    quota.http_client("openai", inner=vendor, **options).post(URL, json={"max_tokens": 5000})
+
+
+def test_new_parent_is_charged_and_followed_within_a_minute(node, quota, monkeypatch):
+    monkeypatch.setattr(_definitions, "now", lambda: 0)
+    send(quota, [200])
+    metered(node)
+    responses = {
+        "/v1/quotas/org": httpx2.Response(200, json=node.definition | {"follow_vendor": True}),
+        "/v1/quotas/deleted": httpx2.Response(404, json={"code": "unknown_pool"}),
+    }
+    node.intercept = lambda request, _: responses.get(request.url.path)
+    node.definition = {"usage": {"ancestors": ["deleted", "org"]}}
+    monkeypatch.setattr(_definitions, "now", lambda: 60)
+    send(quota, [200], prices={"*": {"input": 2}})
+    assert node.bodies("jobs")[1]["cost"] == {"tokens": 1000, "microusd": 2000, "cap:q": 5000}
+    assert [body.get("vendor") for body in node.bodies("completed")] == [None, READINGS]
+
+
+@pytest.mark.parametrize("tenant_accounts", [False, True])
+def test_limits_are_reported_only_for_a_shared_account(node, quota, tenant_accounts):
+    node.definition = {"follow_vendor": True}
+    send(quota, [429, 429, 200], tenant_accounts=tenant_accounts)
+    with quota.permit() as permit:
+        permit.report_limits(HEADERS)
+        permit.throttled(0, tenant_only=tenant_accounts)
+    throttled = {"retry_after_s": 0} | ({"tenant": True} if tenant_accounts else {})
+    reports = node.bodies("completed")
+    assert [body.get("throttled") for body in reports] == [throttled, throttled, None, throttled]
+    assert [body.get("vendor") for body in reports] == [None if tenant_accounts else READINGS] * 4
+
+
+def test_unused_fields_are_not_sent(node):
+    Fermata().define_quota("q", parents=[], plans={}, follow_vendor=False)
+    assert node.bodies("quotas/q") == [{}]
+
+
+@pytest.mark.parametrize(
+    ("field", "value"), [("parents", [1]), ("plans", []), ("plans", {"a": {"typo": 1}}), ("follow_vendor", 1)]
+)
+def test_invalid_field_is_named(field, value):
+    with pytest.raises(TypeError, match=field):
+        Fermata().quota("q", **{field: value})
+
+
+def test_declared_fields_are_compared():
+    declared = {"follow_vendor": True, "parents": ["a", "b"], "plans": {"gold": {"weight": 1}}}
+    assert not _declared._differences(declared, declared | {"parents": ["b", "a"], "plans": {"gold": {}}})
+    assert _declared._differences(declared, {"plans": {"gold": {"weight": 2}}}) == list(declared)
+
+
+def test_new_test_node_gets_parents_first(node):
+    _client.define_quotas(
+        "http://node.invalid", {"q": {"parents": ["org"]}, "org": {}, "x": {"parents": ["y"]}}
+    )
+    assert [request.url.path for request, _ in node.requests] == ["/v1/quotas/org", "/v1/quotas/q"]
