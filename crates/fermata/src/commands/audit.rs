@@ -67,7 +67,13 @@ fn row(entry: &AuditEntry) -> [Cell; 6] {
         cell(action(entry)),
         maybe(target(entry)),
         maybe(record.revision),
-        maybe(record.change.as_ref()),
+        // The filter of a bulk action names a quota by its pool.
+        maybe(
+            record
+                .change
+                .as_ref()
+                .map(|change| change.replace(r#""pool":"cap:"#, r#""quota":""#)),
+        ),
     ]
 }
 

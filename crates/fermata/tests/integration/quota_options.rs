@@ -50,6 +50,7 @@ fn parent_limits_and_explains_the_work_of_its_child() {
         "job submit --quota big --executor caller --id j",
         "queued",
     );
+    assert!(cluster.json(&["quota", "show", "org"])["usage"]["flow"]["drain"].is_string());
     ok(&cluster, "job why j", "slot of quota \"org\"");
     ok(
         &cluster,
@@ -96,4 +97,12 @@ fn export_applies_to_an_empty_cluster_with_parents_first() {
         .run(&["apply", "-f", &empty.file("all.yaml", &exported)])
         .assert_exit(0, "");
     assert_eq!(empty.run_line("export").stdout, exported);
+}
+
+#[test]
+fn further_period_starts_with_what_was_used_in_it() {
+    let cluster = cluster();
+    ok(&cluster, "quota take big --cost microusd=400", "");
+    ok(&cluster, "quota set org --rate microusd=450/week", "");
+    ok(&cluster, "quota show org", "400/450 microusd");
 }

@@ -75,7 +75,7 @@ impl Pool {
         let jobs = self
             .waiters
             .jobs_in(&job.queue)
-            .filter(|_| job.quota.is_some() && job.features.passes_oversized_jobs());
+            .filter(|_| job.quota.is_some() && self.features().passes_oversized_jobs());
         let front = jobs
             .into_iter()
             .flat_map(|jobs| jobs.iter().take(SCANNED_JOBS_MAX))

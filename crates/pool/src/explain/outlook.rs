@@ -110,6 +110,29 @@ impl Pool {
         if is_bucket_name(name) {
             return self.flow_of_bucket(number, name, at, calendar);
         }
+        let flows = self
+            .definitions
+            .subtree(number)
+            .filter_map(|pool| self.flow_of_pool(pool, at, calendar));
+        // A parent has drained when its last descendant has.
+        let lateness = |drain: &Drain| match drain {
+            Drain::At(at) => (0, *at),
+            Drain::Unknown => (1, at),
+            Drain::Never => (2, at),
+        };
+        flows.reduce(|sum, flow| Flow {
+            arrivals_per_s: sum.arrivals_per_s + flow.arrivals_per_s,
+            starts_per_s: sum.starts_per_s + flow.starts_per_s,
+            drain: sum.drain.into_iter().chain(flow.drain).max_by_key(lateness),
+        })
+    }
+
+    fn flow_of_pool(
+        &self,
+        number: ScopeNumber,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<Flow> {
         let Some(head) = self.slowest_head(number) else {
             let traffic = self.waiters.traffic_of(number)?;
             return Some(Flow {

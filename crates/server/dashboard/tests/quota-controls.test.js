@@ -68,6 +68,7 @@ pageTest(
     await confirm(page, "Set override");
     await visit(page, "quotas/openai");
     await see(card(page, "Overrides"), "0 at once instead of 20");
+    await see(card(page, "Overrides"), /0 at once instead of 20, set by oncall, ends in 5\dm/);
     await see(card(page, "Overrides"), halved);
     await see(page, "Blocked");
     await showsNoIds(page);

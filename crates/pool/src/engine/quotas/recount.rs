@@ -15,7 +15,7 @@ use crate::model::time::Instant;
 use crate::model::window::meter::Charge;
 use crate::parts::usage::TENANTS_PER_DAY_MAX;
 
-/// The new rates that replace one of their unit, where either is a calendar period.
+/// The new rates of an already counted unit that have a calendar period, or replace one.
 fn changed<'a>(
     before: &'a [QuotaRate],
     after: &'a [QuotaRate],
@@ -26,12 +26,13 @@ fn changed<'a>(
             .any(|other| other.has_window_of(rate) && other.starts_on() == rate.starts_on())
     };
     after.iter().filter(move |new| {
-        let replaces = |old| {
-            !is_in(after, old) && old.unit == new.unit && old.period().or(new.period()).is_some()
+        let follows = |old: &QuotaRate| {
+            old.unit == new.unit
+                && (new.period().is_some() || (old.period().is_some() && !is_in(after, old)))
         };
         new.settings().style != Style::TokenBucket
             && !is_in(before, new)
-            && before.iter().any(replaces)
+            && before.iter().any(follows)
     })
 }
 

@@ -4,7 +4,6 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Job, JobNumber, ScopeNumber, SpecNumber};
 use crate::model::queue::{QueueKey, QueueOwner};
@@ -35,7 +34,9 @@ pub(crate) struct Applicant {
     pub(crate) plan: Option<usize>,
     /// The quota's ancestors, nearest first.
     pub(crate) ancestors: Vec<Ancestor>,
-    pub(crate) features: Features,
+    /// Whether the format lets a new account go first (S135). A head's copy may predate a rise of the
+    /// format, but its tag is fixed by then.
+    pub(crate) wins_ties: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -129,7 +130,7 @@ impl Gates<'_> {
         Applicant {
             plan: quota.and_then(|stored| plan(pool, stored)),
             ancestors: ancestors.collect(),
-            features: self.header.features(),
+            wins_ties: self.header.features().shares_evenly(),
             pool,
             interned,
             options,

@@ -217,7 +217,8 @@ impl<'a> Gates<'a> {
 
     /// Whether that is so at any rate, so that later jobs of its queue pass it (S138).
     pub(crate) fn is_passed_over(self, job: &Applicant) -> bool {
-        job.features.passes_oversized_jobs() && self.needs_of(job).any(|need| self.exceeds(&need))
+        self.header.features().passes_oversized_jobs()
+            && self.needs_of(job).any(|need| self.exceeds(&need))
     }
 
     fn exceeds(self, need: &Need<'_>) -> bool {

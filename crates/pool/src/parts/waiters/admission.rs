@@ -109,7 +109,7 @@ impl WaitersView<'_> {
     pub(crate) fn is_quota_queue_full(self, job: &Applicant) -> bool {
         job.own_level().is_some_and(|level| {
             let quota = &level.stored.quota;
-            let reserve = if job.features.reserves_queue() {
+            let reserve = if self.gates.header.features().reserves_queue() {
                 quota.reserve(quota.queue, job.priority())
             } else {
                 0

@@ -223,8 +223,7 @@ fn queues(model: &Model, pool: &Pool) -> Check {
         let gate = first.map(|first| (jobs[first].id(), model.waits_for(first)));
         let found = view.as_ref().and_then(|view| view.head).map(|(id, gate)| {
             let gate = match gate {
-                fermata_pool::scope::Gate::ParentSlot(_)
-                | fermata_pool::scope::Gate::ParentTenantSlot(_) => {
+                pool_scope::Gate::ParentSlot(_) | pool_scope::Gate::ParentTenantSlot(_) => {
                     unreachable!("these scenarios have no parents")
                 }
                 pool_scope::Gate::Due => None,

@@ -47,7 +47,11 @@ function OverrideForm(props: {
 }) {
   const { title, quota, tenant, plan, current } = props;
   const [values, setValues] = useState<Record<string, Scalar>>({});
-  const [options, setOptions] = useState<{ expires_at?: number; note?: string }>({});
+  // Editing a timed override must not make it permanent by default.
+  const ends = current.find((it) => it.expires_at)?.expires_at;
+  const [options, setOptions] = useState<{ expires_at?: number | string; note?: string }>({
+    expires_at: ends ?? undefined,
+  });
   const rates = tenant ? tenantRates(quota, plan) : quota.rates;
   const isEdited = (rate?: QuotaRate) => values[limitKey(rate)] != null;
   const overrideOf = (rate?: QuotaRate) =>
@@ -60,7 +64,8 @@ function OverrideForm(props: {
       tenant,
       max: values.max,
       rates: edited.map((rate) => ({ ...rateName(rate), count: values[limitKey(rate)] })),
-      expires_at: options.expires_at && inSeconds(options.expires_at),
+      expires_at:
+        typeof options.expires_at === "number" ? inSeconds(options.expires_at) : options.expires_at,
       note: options.note,
     });
   }
@@ -107,7 +112,10 @@ function OverrideForm(props: {
         value={options}
         onChange={setOptions}
         specs={{
-          expires_at: { label: "Expires", options: EXPIRIES },
+          expires_at: {
+            label: "Expires",
+            options: ends ? [[ends, "With the current override"], ...EXPIRIES] : EXPIRIES,
+          },
           note: { label: "Note", placeholder: "Reason or ticket" },
         }}
       />

@@ -105,8 +105,8 @@ impl Waiters {
             Some(tagged) => tagged.tag,
             None => {
                 // A tenant that had nothing waiting wins a tie with a backlog, which halves its wait.
-                let is_new = job.features.shares_evenly()
-                    && self.tables.share_accounts.get(&job.account_key()).is_none();
+                let is_new =
+                    job.wins_ties && self.tables.share_accounts.get(&job.account_key()).is_none();
                 self.balance_of(job)
                     .saturating_add((job.share_us(&[]) - u64::from(is_new)).max(1))
             }

@@ -21,7 +21,7 @@ impl Scheduler<'_> {
     /// Starts or extends the pace of the rates that a job has to share with a backlog. Call this when the
     /// job has left its queue and was charged.
     pub(crate) fn pace_backlogs(&mut self, job: &Applicant) {
-        if !job.features.shares_evenly()
+        if !self.header.features().shares_evenly()
             || !self.waiters.has_managed_heads()
             || self.waiters.managed_head_of(&job.queue).is_some()
         {
@@ -79,8 +79,8 @@ impl Scheduler<'_> {
     /// Follows the opening of the gate that a head waited for.
     pub(super) fn share_opened_gate(&mut self, holder: JobNumber, gate: Gate) -> Option<()> {
         let (head, now) = (self.waiters.managed.get(holder)?, self.header.now());
-        let job =
-            Some(&head.job).filter(|job| job.quota.is_some() && job.features.shares_evenly())?;
+        let job = Some(&head.job)
+            .filter(|job| job.quota.is_some() && self.header.features().shares_evenly())?;
         let scarce_until = self
             .waiters
             .tables
