@@ -37,8 +37,8 @@ fn parent_limits_and_explains_the_work_of_its_child() {
     );
     ok(
         &cluster,
-        "job submit --quota big --executor caller --count 2 --dry-run",
-        "queued",
+        "job submit --quota big --executor caller --dry-run",
+        "would start",
     );
     ok(
         &cluster,

@@ -185,8 +185,6 @@ impl Pool {
         activity: &Activity<'_>,
     ) {
         if let Some(series) = self.touch_history(scope) {
-            self.usage
-                .add_activity(series, when, activity, self.features());
             if let (at, Some(tenant)) = when
                 && self.features().keeps_daily_totals()
                 && let Some(stored) = self.definitions.quota_at(scope)
@@ -196,6 +194,8 @@ impl Pool {
                         self.definitions.midnight_after(&stored.quota, at)
                     });
             }
+            self.usage
+                .add_activity(series, when, activity, self.features());
         }
     }
 

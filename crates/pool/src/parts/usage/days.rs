@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use super::Usage;
 use crate::collections::prefixed::Prefixed;
+use crate::model::named_quota::pool_of;
 use crate::model::series::{Activity, Counts, Step, UsageDay};
 use crate::model::time::Instant;
 
@@ -48,7 +49,8 @@ impl Usage {
             .get(&(day, Prefixed::new(Arc::clone(tenant))))
     }
 
-    /// Adds activity to the day that contains `at`. `midnight_after` finds the end of a new day.
+    /// Adds activity to the day that contains `at`, before it is added to the hour.
+    /// `midnight_after` finds the end of a new day.
     pub(crate) fn add_to_day(
         &mut self,
         quota: &str,
@@ -76,10 +78,13 @@ impl Usage {
             return;
         }
         let day = found.map_or_else(|| self.open_day(quota, at, midnight_after), |(day, _)| day);
-        let mut counts = Counts::default();
+        let known = self.tables.daily_totals.remove(&key(day));
+        self.tables
+            .days
+            .change(&day, |day| day.tenants += u32::from(known.is_none()));
+        let mut counts = known.unwrap_or_default();
         counts.add(activity);
         self.tables.daily_totals.insert(key(day), counts);
-        self.tables.days.change(&day, |day| day.tenants += 1);
     }
 
     fn open_day(
@@ -97,13 +102,25 @@ impl Usage {
             .iter()
             .next_back()
             .map_or(0, |(last, _)| last + 1);
+        // The hour may have begun before the quota existed, or before the rise to format 4.
+        let series = self.series_named(&pool_of(quota)).into_iter();
+        let earlier = series.flat_map(|(series, _)| self.tracked_tenants(series, Step::Hour));
+        let earlier = Vec::from_iter(
+            earlier.map(|(name, tracked)| (Arc::clone(name), tracked.counts.clone())),
+        );
+        let tenants = earlier.len() as u32;
+        for (name, counts) in earlier {
+            self.tables
+                .daily_totals
+                .insert((number, Prefixed::new(name)), counts);
+        }
         self.tables.days.insert(
             number,
             UsageDay {
                 quota: quota.into(),
                 start,
                 end,
-                tenants: 0,
+                tenants,
             },
         );
         self.days.kept.entry(quota.into()).or_default().push(number);

@@ -40,116 +40,125 @@ pub(crate) fn measure(windows: i64) -> Vec<Figure> {
         let mut add = |name: &str, percent, target| {
             figures.push(Figure(format!("{style:?}, {name}"), percent, target));
         };
-        let starts = |count, max, groups: [Callers; 2]| {
-            run(
-                &mut cluster(count, style, max),
-                &groups,
-                (1, windows),
-                |_| Vec::new(),
-            )
-        };
-        let (other, heavy) = (
+        sharing(style, windows, &mut add);
+        following(style, windows, &mut add);
+    }
+    figures
+}
+
+fn sharing(style: Style, windows: i64, add: &mut impl FnMut(&str, f64, RangeInclusive<f64>)) {
+    let starts = |count, max, groups: [Callers; 2]| {
+        run(
+            &mut cluster(count, style, max),
+            &groups,
+            (1, windows),
+            |_| Vec::new(),
+        )
+    };
+    let (other, heavy) = (
+        Callers {
+            tenant: "b",
+            ..BACKLOG
+        },
+        Callers {
+            tenant: "gold",
+            ..BACKLOG
+        },
+    );
+    let light = starts(
+        100,
+        None,
+        [
+            BACKLOG,
             Callers {
-                tenant: "b",
-                ..BACKLOG
+                count: 1,
+                pause_ms: 300,
+                ..other
             },
-            Callers {
-                tenant: "gold",
-                ..BACKLOG
-            },
-        );
-        let light = starts(
-            100,
-            None,
+        ],
+    );
+    add(
+        "demand of a light tenant that is served",
+        light[1] * 310.0 / 50.0,
+        80.0..=101.0,
+    );
+    add("quota used beside it", light[0] + light[1], 90.0..=101.0);
+    add(
+        "rate at weight 3",
+        starts(100, Some(8), [heavy, other])[0],
+        72.0..=78.0,
+    );
+    for (name, long, target) in [
+        ("slots of long jobs", BACKLOG, 47.0..=53.0),
+        ("the same at weight 3", heavy, 72.0..=78.0),
+    ] {
+        let starts = starts(
+            10_000,
+            Some(8),
             [
-                BACKLOG,
                 Callers {
-                    count: 1,
-                    pause_ms: 300,
+                    run_ms: 2_000,
+                    ..long
+                },
+                Callers {
+                    run_ms: 100,
                     ..other
                 },
             ],
         );
-        add(
-            "demand of a light tenant that is served",
-            light[1] * 310.0 / 50.0,
-            80.0..=101.0,
-        );
-        add("quota used beside it", light[0] + light[1], 90.0..=101.0);
-        add(
-            "rate at weight 3",
-            starts(100, Some(8), [heavy, other])[0],
-            72.0..=78.0,
-        );
-        for (name, long, target) in [
-            ("slots of long jobs", BACKLOG, 47.0..=53.0),
-            ("the same at weight 3", heavy, 72.0..=78.0),
-        ] {
-            let starts = starts(
-                10_000,
-                Some(8),
-                [
-                    Callers {
-                        run_ms: 2_000,
-                        ..long
-                    },
-                    Callers {
-                        run_ms: 100,
-                        ..other
-                    },
-                ],
-            );
-            add(name, starts[0] * 0.4 / 8.0 * 100.0, target);
-        }
-        for (name, limit, others) in [
-            ("half", 100, 0),
-            ("half, 40% used by others", 100, 40),
-            ("all, 40% used by others", 200, 80),
-        ] {
-            let mut vendor = Vendor {
-                style,
-                limit,
-                others,
-                ..Vendor::default()
-            };
-            let served = run(
-                &mut cluster(200, Style::Sliding, Some(8)),
-                &[BACKLOG],
-                (1, windows),
-                |ms| vendor.respond(ms),
-            )[0];
-            let refused = f64::from(vendor.refused) / windows as f64;
-            add(
-                &format!("vendor allows {name}: refused"),
-                100.0 * refused / (served + refused),
-                0.0..=2.0,
-            );
-            add(
-                &format!("vendor allows {name}: used"),
-                100.0 * served / (limit - others) as f64,
-                85.0..=f64::MAX,
-            );
-        }
+        add(name, starts[0] * 0.4 / 8.0 * 100.0, target);
+    }
+}
+
+/// `style` is the vendor's.
+fn following(style: Style, windows: i64, add: &mut impl FnMut(&str, f64, RangeInclusive<f64>)) {
+    for (name, limit, others) in [
+        ("half", 100, 0),
+        ("half, 40% used by others", 100, 40),
+        ("all, 40% used by others", 200, 80),
+    ] {
         let mut vendor = Vendor {
             style,
+            limit,
+            others,
             ..Vendor::default()
         };
         let served = run(
             &mut cluster(200, Style::Sliding, Some(8)),
             &[BACKLOG],
-            (4, windows),
-            |ms| {
-                vendor.limit = if ms < 3 * WINDOW_MS { 100 } else { 200 };
-                vendor.respond(ms)
-            },
+            (1, windows),
+            |ms| vendor.respond(ms),
+        )[0];
+        let refused = f64::from(vendor.refused) / windows as f64;
+        add(
+            &format!("vendor allows {name}: refused"),
+            100.0 * refused / (served + refused),
+            0.0..=2.0,
         );
         add(
-            "vendor's limit returns: used",
-            served[0] / 2.0,
-            85.0..=101.0,
+            &format!("vendor allows {name}: used"),
+            100.0 * served / (limit - others) as f64,
+            85.0..=f64::MAX,
         );
     }
-    figures
+    let mut vendor = Vendor {
+        style,
+        ..Vendor::default()
+    };
+    let served = run(
+        &mut cluster(200, Style::Sliding, Some(8)),
+        &[BACKLOG],
+        (4, windows),
+        |ms| {
+            vendor.limit = if ms < 3 * WINDOW_MS { 100 } else { 200 };
+            vendor.respond(ms)
+        },
+    );
+    add(
+        "vendor's limit returns: used",
+        served[0] / 2.0,
+        85.0..=101.0,
+    );
 }
 
 /// A stand-in with a limit per window, of which another consumer evenly asks for `others`.

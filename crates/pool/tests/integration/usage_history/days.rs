@@ -5,6 +5,7 @@ use fermata_pool::query::HistoryOptions;
 use fermata_pool::snapshot::Row;
 
 use super::*;
+use crate::quotas::harness::Formats;
 
 /// In a zone that is 5:30 ahead of UTC. The month begins with day 0.
 fn midnight(day: u64) -> Instant {
@@ -118,4 +119,21 @@ fn daily_totals_are_bounded_and_expire() {
     while cluster.pool.walk(100, &mut |row| {
         assert!(!matches!(row, Row::UsageDay(..) | Row::DailyTotal(..)))
     }) {}
+}
+
+#[test]
+fn day_of_the_upgrade_keeps_the_earlier_usage() {
+    let mut cluster = Cluster::new(Formats::of(3));
+    cluster.apply_all(vec![
+        put_quota(None, &[rate("tokens", 99, 60, Style::Fixed)]),
+        charge(Some("a"), 5),
+    ]);
+    cluster.upgrade(LATEST);
+    cluster.apply(charge(Some("a"), 2));
+    assert_eq!(
+        of_quota(&cluster, Resolution::Hour).tenants[0]
+            .1
+            .units_of("tokens"),
+        7
+    );
 }
