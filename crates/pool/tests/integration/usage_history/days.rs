@@ -117,7 +117,7 @@ fn daily_totals_are_bounded_and_expire() {
     }
     cluster.pool.begin_walk().unwrap();
     while cluster.pool.walk(100, &mut |row| {
-        assert!(!matches!(row, Row::UsageDay(..) | Row::DailyTotal(..)))
+        assert!(!matches!(row, Row::UsageDay(..) | Row::DailyTotal(..)));
     }) {}
 }
 
