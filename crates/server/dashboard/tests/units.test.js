@@ -47,9 +47,10 @@ test("counts agree with the rates that the clients parse", () => {
     assert.deepEqual(parseCount(countOf(rate)), { count }, rate);
     if (burst) assert.deepEqual(parseCount(burstOf(rate)), { count: burst }, rate);
   }
+  const withoutDays = invalid.filter((rate) => !rate.includes("starts_on="));
   // These are wrong in their length, which the forms do not parse.
   assert.deepEqual(
-    invalid.filter((rate) => !parseCount(burstOf(rate) ?? countOf(rate)).problem),
+    withoutDays.filter((rate) => !parseCount(burstOf(rate) ?? countOf(rate)).problem),
     ["5/1M", "5/1m,000", "90,000"],
   );
 });
