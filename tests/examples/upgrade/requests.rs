@@ -40,6 +40,14 @@ pub(crate) async fn check_leader(cluster: &Cluster, load: &mut Load, leader: u64
                 .await,
             );
         }
+        // Released nodes do not label a record with its quota and tenant.
+        let records = pages
+            .iter_mut()
+            .filter_map(|page| page["items"].as_array_mut())
+            .flatten();
+        for record in records.filter_map(|record| record.as_object_mut()) {
+            record.retain(|field, _| field != "quota" && field != "tenant");
+        }
         pages.iter().all(|page| *page == pages[0]).then_some(())
     })
     .await;
