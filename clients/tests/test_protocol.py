@@ -1,4 +1,4 @@
-"""Both clients have the constants of docs/client-protocol.md."""
+"""Both clients have the constants of docs/development/client-protocol.md."""
 
 import re
 from fractions import Fraction
@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = (ROOT / "docs/client-protocol.md").read_text()
+PAGE = (ROOT / "docs/development/client-protocol.md").read_text()
 PYTHON = ROOT / "clients/python/src/fermata_client"
 TYPESCRIPT = ROOT / "clients/typescript/src"
 

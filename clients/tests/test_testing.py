@@ -328,7 +328,7 @@ def test_binary_lookup_and_errors(project, start_once):
     for name in ("cat", "mktemp", "rm", "sed", "sleep", "tail"):
         (tools / name).symlink_to(shutil.which(name))
     project.env |= {"PATH": str(tools), "FERMATA_BIN": ""}
-    assert re.search("cannot find the fermata binary.*docs/install.md", project.run(start_once, 1))
+    assert re.search("cannot find the fermata binary.*docs/reference/install.md", project.run(start_once, 1))
 
     # A launcher that does not exec.
     project.write({"bin/fermata": f'#!/bin/sh\n"{project.binary}" "$@"\nexit'})

@@ -1,4 +1,4 @@
-"""The recipes of docs/vendors.md. Each must leave the month's rates at the vendor's bill."""
+"""The recipes of docs/reference/vendors.md. Each must leave the month's rates at the vendor's bill."""
 
 import json
 import re
@@ -35,7 +35,7 @@ const fermata = new Fermata();
 
 def documented(heading, model):
     """The code under a heading, with the test's quota, prices and model."""
-    page = (CLIENTS.parent / "docs/vendors.md").read_text()
+    page = (CLIENTS.parent / "docs/reference/vendors.md").read_text()
     code = re.search(rf"### {heading}\n.*?```\w+\n(.*?)```", page, re.DOTALL)[1]
     code = code.replace('quota="llm"', "quota=QUOTA, prices=PRICES")
     code = code.replace('quota: "llm"', "quota: QUOTA, prices: PRICES")

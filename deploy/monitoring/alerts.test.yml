@@ -17,7 +17,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "critical"}
             exp_annotations:
               summary: The cluster has no leader, so no job can start.
-              runbook: docs/runbook.md#no-leader
+              runbook: docs/on-call.md#no-leader
 
   - interval: 1m
     input_series:
@@ -35,7 +35,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "critical"}
             exp_annotations:
               summary: Half or more of the nodes are down.
-              runbook: docs/runbook.md#a-majority-is-lost
+              runbook: docs/on-call.md#a-majority-is-lost
 
   - interval: 1m
     input_series:
@@ -51,7 +51,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
             exp_annotations:
               summary: Node a is down or cut off.
-              runbook: docs/runbook.md#a-node-is-down
+              runbook: docs/on-call.md#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -67,7 +67,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
             exp_annotations:
               summary: Node a is down or cut off.
-              runbook: docs/runbook.md#a-node-is-down
+              runbook: docs/on-call.md#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -83,7 +83,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: The leader changed more than five times in 15 minutes.
-              runbook: docs/runbook.md#no-leader
+              runbook: docs/on-call.md#no-leader
 
   - interval: 1m
     input_series:
@@ -97,7 +97,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", peer: "2"}
             exp_annotations:
               summary: Node 2 is over 1,000 log entries behind.
-              runbook: docs/runbook.md#a-node-lags
+              runbook: docs/on-call.md#a-node-lags
 
   - interval: 1m
     input_series:
@@ -117,7 +117,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: A running node has not become a voter.
-              runbook: docs/runbook.md#replace-a-node
+              runbook: docs/on-call.md#replace-a-node
 
   - interval: 1m
     input_series:
@@ -135,7 +135,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
             exp_annotations:
               summary: Over 1% of log syncs on a exceed 100 ms.
-              runbook: docs/runbook.md#a-node-lags
+              runbook: docs/on-call.md#a-node-lags
 
   - interval: 1m
     input_series:
@@ -151,7 +151,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "critical", instance: "a"}
             exp_annotations:
               summary: The disk of a is almost full.
-              runbook: docs/runbook.md#a-disk-is-full
+              runbook: docs/on-call.md#a-disk-is-full
 
   - interval: 1m
     input_series:
@@ -169,7 +169,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "critical", instance: "a"}
             exp_annotations:
               summary: The disk of a is almost full.
-              runbook: docs/runbook.md#a-disk-is-full
+              runbook: docs/on-call.md#a-disk-is-full
 
   - interval: 1m
     input_series:
@@ -183,7 +183,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", peer: "2"}
             exp_annotations:
               summary: The clocks of node 2 and the leader differ by over a second.
-              runbook: docs/runbook.md#clock-skew
+              runbook: docs/on-call.md#clock-skew
 
   - interval: 1m
     input_series:
@@ -197,7 +197,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", instance: "a", certificate: "node"}
             exp_annotations:
               summary: The node certificate of a expires within 14 days.
-              runbook: docs/runbook.md#a-certificate-is-expiring
+              runbook: docs/on-call.md#a-certificate-is-expiring
 
   - interval: 1m
     input_series:
@@ -211,7 +211,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
             exp_annotations:
               summary: a cannot load its new certificate files.
-              runbook: docs/runbook.md#a-certificate-is-expiring
+              runbook: docs/on-call.md#a-certificate-is-expiring
 
   - interval: 1m
     input_series:
@@ -227,7 +227,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: The nodes run different versions.
-              runbook: docs/runbook.md#upgrade
+              runbook: docs/on-call.md#upgrade
 
   - interval: 1m
     input_series:
@@ -243,7 +243,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: The nodes run different versions.
-              runbook: docs/runbook.md#upgrade
+              runbook: docs/on-call.md#upgrade
 
   - interval: 1m
     input_series:
@@ -259,7 +259,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: Over 5% of API requests get a 5xx response.
-              runbook: docs/runbook.md#no-leader
+              runbook: docs/on-call.md#no-leader
 
   - interval: 1m
     input_series:
@@ -277,7 +277,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: The backlog keeps growing, and a job has waited over 15 minutes.
-              runbook: docs/runbook.md#a-queue-keeps-growing
+              runbook: docs/on-call.md#a-queue-keeps-growing
 
   - interval: 1m
     input_series:
@@ -297,7 +297,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "critical"}
             exp_annotations:
               summary: Jobs are queued, and every enabled worker is offline.
-              runbook: docs/runbook.md#workers-are-offline
+              runbook: docs/on-call.md#workers-are-offline
 
   - interval: 1m
     input_series:
@@ -321,7 +321,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: Unfinished jobs, tenants and receipts use over 80% of the memory budget.
-              runbook: docs/runbook.md#the-cluster-is-full
+              runbook: docs/on-call.md#the-cluster-is-full
       - {alertname: FermataTenantMemoryAlmostUsed, eval_time: 20m, exp_alerts: []}
       - alertname: FermataTenantMemoryAlmostUsed
         eval_time: 23m
@@ -329,7 +329,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: The tenants of a quota use over 80% of their memory.
-              runbook: docs/runbook.md#a-quota-has-too-many-tenants
+              runbook: docs/on-call.md#a-quota-has-too-many-tenants
 
   - interval: 1m
     input_series:
@@ -349,7 +349,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
             exp_annotations:
               summary: Node a reaches the leader, but is not ready.
-              runbook: docs/runbook.md#replace-a-node
+              runbook: docs/on-call.md#replace-a-node
 
   # The target that is down is not needed until the quorum is lost.
   - interval: 1m
@@ -368,7 +368,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "critical"}
             exp_annotations:
               summary: Half or more of the nodes are down.
-              runbook: docs/runbook.md#a-majority-is-lost
+              runbook: docs/on-call.md#a-majority-is-lost
 
   - interval: 1m
     input_series:
@@ -386,7 +386,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", pool: "cap:llm", unit: "tokens", period: "month"}
             exp_annotations:
               summary: At its current pace, cap:llm uses up its tokens before the month ends.
-              runbook: docs/runbook.md#a-budget-is-running-out
+              runbook: docs/on-call.md#a-budget-is-running-out
 
   - interval: 1m
     input_series:
@@ -404,7 +404,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", pool: "event:sync"}
             exp_annotations:
               summary: Ten or more jobs of event:sync failed within a day and were not rerun.
-              runbook: docs/runbook.md#jobs-are-failing
+              runbook: docs/on-call.md#jobs-are-failing
 
   - interval: 1m
     input_series:
@@ -420,7 +420,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: Ten or more jobs failed within a day and were not rerun.
-              runbook: docs/runbook.md#jobs-are-failing
+              runbook: docs/on-call.md#jobs-are-failing
 
   - interval: 1m
     input_series:
@@ -434,7 +434,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: Scrapes lack a viewer key, so pool metrics and their alerts are missing.
-              runbook: docs/runbook.md#pool-metrics-are-hidden
+              runbook: docs/on-call.md#pool-metrics-are-hidden
 
   - interval: 1m
     input_series:
@@ -448,4 +448,4 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
             exp_annotations:
               summary: a has found its state inconsistent.
-              runbook: docs/runbook.md#an-invariant-is-violated
+              runbook: docs/on-call.md#an-invariant-is-violated

@@ -9,7 +9,7 @@ groups:
           severity: critical
         annotations:
           summary: "The cluster has no leader, so no job can start."
-          runbook: docs/runbook.md#no-leader
+          runbook: docs/on-call.md#no-leader
 
       - alert: FermataMajorityDown
         # While nodes are being replaced, the targets include some that do not vote.
@@ -21,7 +21,7 @@ groups:
           severity: critical
         annotations:
           summary: "Half or more of the nodes are down."
-          runbook: docs/runbook.md#a-majority-is-lost
+          runbook: docs/on-call.md#a-majority-is-lost
 
       - alert: FermataNodeDown
         expr: |
@@ -32,7 +32,7 @@ groups:
           severity: warning
         annotations:
           summary: "Node {{ $labels.instance }} is down or cut off."
-          runbook: docs/runbook.md#a-node-is-down
+          runbook: docs/on-call.md#a-node-is-down
 
       - alert: FermataNodeNotReady
         expr: fermata_node_ready == 0 and on (job, instance) fermata_raft_has_leader == 1
@@ -41,7 +41,7 @@ groups:
           severity: warning
         annotations:
           summary: "Node {{ $labels.instance }} reaches the leader, but is not ready."
-          runbook: docs/runbook.md#replace-a-node
+          runbook: docs/on-call.md#replace-a-node
 
       - alert: FermataFrequentElections
         # A restarted node replays this counter, which increase() would count again.
@@ -53,7 +53,7 @@ groups:
           severity: warning
         annotations:
           summary: "The leader changed more than five times in 15 minutes."
-          runbook: docs/runbook.md#no-leader
+          runbook: docs/on-call.md#no-leader
 
       - alert: FermataNodeLagging
         expr: max by (job, peer) (fermata_raft_replication_lag_entries) > 1000
@@ -62,7 +62,7 @@ groups:
           severity: warning
         annotations:
           summary: "Node {{ $labels.peer }} is over 1,000 log entries behind."
-          runbook: docs/runbook.md#a-node-lags
+          runbook: docs/on-call.md#a-node-lags
 
       - alert: FermataVoterMissing
         expr: |
@@ -73,7 +73,7 @@ groups:
           severity: warning
         annotations:
           summary: "A running node has not become a voter."
-          runbook: docs/runbook.md#replace-a-node
+          runbook: docs/on-call.md#replace-a-node
 
       - alert: FermataSlowDisk
         expr: histogram_quantile(0.99, rate(fermata_wal_fsync_duration_seconds_bucket[5m])) > 0.1
@@ -82,7 +82,7 @@ groups:
           severity: warning
         annotations:
           summary: "Over 1% of log syncs on {{ $labels.instance }} exceed 100 ms."
-          runbook: docs/runbook.md#a-node-lags
+          runbook: docs/on-call.md#a-node-lags
 
       - alert: FermataDiskAlmostFull
         expr: |
@@ -93,7 +93,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} is almost full."
-          runbook: docs/runbook.md#a-disk-is-full
+          runbook: docs/on-call.md#a-disk-is-full
 
       - alert: FermataClockSkew
         expr: max by (job, peer) (abs(fermata_peer_clock_offset_seconds)) > 1
@@ -102,7 +102,7 @@ groups:
           severity: warning
         annotations:
           summary: "The clocks of node {{ $labels.peer }} and the leader differ by over a second."
-          runbook: docs/runbook.md#clock-skew
+          runbook: docs/on-call.md#clock-skew
 
       - alert: FermataCertificateExpiring
         expr: fermata_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -111,7 +111,7 @@ groups:
           severity: warning
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 14 days."
-          runbook: docs/runbook.md#a-certificate-is-expiring
+          runbook: docs/on-call.md#a-certificate-is-expiring
 
       - alert: FermataCertificateReloadFailing
         expr: fermata_certificate_reload_failing == 1
@@ -120,7 +120,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot load its new certificate files."
-          runbook: docs/runbook.md#a-certificate-is-expiring
+          runbook: docs/on-call.md#a-certificate-is-expiring
 
       - alert: FermataInvariantViolated
         # Not increase(): a node may count one before its first scrape, and the damage stays.
@@ -129,7 +129,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has found its state inconsistent."
-          runbook: docs/runbook.md#an-invariant-is-violated
+          runbook: docs/on-call.md#an-invariant-is-violated
 
       - alert: FermataMixedVersions
         # Nodes of the first release have no build_info, and count as one more version.
@@ -142,7 +142,7 @@ groups:
           severity: warning
         annotations:
           summary: "The nodes run different versions."
-          runbook: docs/runbook.md#upgrade
+          runbook: docs/on-call.md#upgrade
 
       - alert: FermataServerErrors
         expr: |
@@ -153,7 +153,7 @@ groups:
           severity: warning
         annotations:
           summary: "Over 5% of API requests get a 5xx response."
-          runbook: docs/runbook.md#no-leader
+          runbook: docs/on-call.md#no-leader
 
       - alert: FermataQueueGrowing
         expr: |
@@ -164,7 +164,7 @@ groups:
           severity: warning
         annotations:
           summary: "The backlog keeps growing, and a job has waited over 15 minutes."
-          runbook: docs/runbook.md#a-queue-keeps-growing
+          runbook: docs/on-call.md#a-queue-keeps-growing
 
       - alert: FermataNoWorkers
         expr: |
@@ -179,7 +179,7 @@ groups:
           severity: critical
         annotations:
           summary: "Jobs are queued, and every enabled worker is offline."
-          runbook: docs/runbook.md#workers-are-offline
+          runbook: docs/on-call.md#workers-are-offline
 
       - alert: FermataMemoryBudgetAlmostUsed
         expr: |
@@ -194,7 +194,7 @@ groups:
           severity: warning
         annotations:
           summary: "Unfinished jobs, tenants and receipts use over 80% of the memory budget."
-          runbook: docs/runbook.md#the-cluster-is-full
+          runbook: docs/on-call.md#the-cluster-is-full
 
       - alert: FermataTenantMemoryAlmostUsed
         expr: max by (job) (fermata_tenant_memory_ratio and fermata_raft_is_leader == 1) > 0.8
@@ -203,7 +203,7 @@ groups:
           severity: warning
         annotations:
           summary: "The tenants of a quota use over 80% of their memory."
-          runbook: docs/runbook.md#a-quota-has-too-many-tenants
+          runbook: docs/on-call.md#a-quota-has-too-many-tenants
 
       - alert: FermataBudgetRunningOut
         # Needs --metrics-pools. The series exists only while the rate runs out before it resets.
@@ -216,7 +216,7 @@ groups:
           severity: warning
         annotations:
           summary: "At its current pace, {{ $labels.pool }} uses up its {{ $labels.unit }} before the {{ $labels.period }} ends."
-          runbook: docs/runbook.md#a-budget-is-running-out
+          runbook: docs/on-call.md#a-budget-is-running-out
 
       - alert: FermataJobsFailing
         # The cluster's total stands in while no pool is named, as without --metrics-pools.
@@ -228,7 +228,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ten or more jobs{{ with $labels.pool }} of {{ . }}{{ end }} failed within a day and were not rerun."
-          runbook: docs/runbook.md#jobs-are-failing
+          runbook: docs/on-call.md#jobs-are-failing
 
       - alert: FermataPoolMetricsHidden
         expr: max by (job) (fermata_pool_metrics_hidden) == 1
@@ -237,4 +237,4 @@ groups:
           severity: warning
         annotations:
           summary: "Scrapes lack a viewer key, so pool metrics and their alerts are missing."
-          runbook: docs/runbook.md#pool-metrics-are-hidden
+          runbook: docs/on-call.md#pool-metrics-are-hidden

@@ -33,7 +33,7 @@ environment:
   FERMATA_BIN       a binary for this machine to package, instead of building one
   CARGO_TARGET_DIR  holds the build and the pinned tools from PyPI (default: target)
 
-Needs Python 3.10 or later with venv, and strip. See docs/install.md."""
+Needs Python 3.10 or later with venv, and strip. See docs/reference/install.md."""
 
 
 def parse_arguments() -> argparse.Namespace:

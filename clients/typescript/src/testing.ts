@@ -15,7 +15,7 @@ import { enableRouting, type Route, type Routing } from "./routing";
 /** The shell script that runs and removes a node, which the build inserts. */
 declare const NODE_SCRIPT: string;
 
-const INSTALL_HINT = "see docs/install.md in the fermata repository";
+const INSTALL_HINT = "see docs/reference/install.md in the fermata repository";
 /** Child processes must not bring the developer's settings to the test node. */
 const HIDDEN = ["URL", "API_KEY", "API_KEY_FILE", "CA_CERT", "DEADLINE_S"].map(
   (name) => `FERMATA_${name}`,

@@ -1,6 +1,6 @@
 //! Replays an hour of a mixed workload in each window style, and fails if it misses a target.
 //!
-//! Time is virtual, so the figures are the same on every machine. `docs/benchmarks.md` has the
+//! Time is virtual, so the figures are the same on every machine. `docs/development/benchmarks.md` has the
 //! method.
 
 #![expect(clippy::expect_used, reason = "a panic fails the benchmark")]

@@ -1,4 +1,4 @@
-//! `cargo xtask`: the repository's checks. `docs/testing.md` is the manual.
+//! `cargo xtask`: the repository's checks. `docs/development/testing.md` is the manual.
 
 mod faults;
 mod field;

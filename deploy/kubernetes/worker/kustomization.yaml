@@ -1,4 +1,4 @@
-# Apply this after the conductors, which issue worker.key. See docs/deployment.md.
+# Apply this after the conductors, which issue worker.key. See docs/deploy.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: fermata

@@ -1,4 +1,4 @@
-//! The steps of "Secure a running cluster" in `docs/security.md`, under load.
+//! The steps of "Secure a running cluster" in `docs/reference/security.md`, under load.
 
 #![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-const GUIDE: &str = include_str!("../../../docs/security.md");
+const GUIDE: &str = include_str!("../../../docs/reference/security.md");
 const ALLOWED: &str = "--insecure --auth optional --peer-tls allowed --client-tls allowed";
 const PREFERRED: &str = "--insecure --auth optional --peer-tls preferred --client-tls preferred";
 

@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-INSTALL_HINT = "see docs/install.md in the fermata repository"
+INSTALL_HINT = "see docs/reference/install.md in the fermata repository"
 
 
 class StartError(Exception):

@@ -270,7 +270,7 @@ fn empty_settings_take_the_defaults() {
 
 #[test]
 fn docs_list_every_setting_with_its_default() {
-    let docs = include_str!("../../../../docs/settings.md");
+    let docs = include_str!("../../../../docs/reference/settings.md");
     let defaults = serde_json::to_value(Settings::default()).expect("JSON");
     for (name, value) in defaults.as_object().expect("an object") {
         let value = match value {

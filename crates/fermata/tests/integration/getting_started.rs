@@ -1,4 +1,4 @@
-//! Runs the `sh` blocks of `docs/getting-started.md` and checks the results that the page promises.
+//! Runs the `sh` blocks of `docs/tutorial.md` and checks the results that the page promises.
 //!
 //! The blocks run as written, except that `fermata dev` gets free ports. The environment selects
 //! JSON output, so the assertions do not depend on the wording of messages.
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::shell::{Shell, blocks};
 
-const PAGE: &str = include_str!("../../../../docs/getting-started.md");
+const PAGE: &str = include_str!("../../../../docs/tutorial.md");
 
 #[tokio::test]
 async fn documented_commands_work() {

@@ -1,4 +1,4 @@
-//! Runs "Set up a cluster" of `docs/security.md`, then logs in as its browser would.
+//! Runs "Set up a cluster" of `docs/reference/security.md`, then logs in as its browser would.
 //!
 //! The blocks run as written in one shell, on loopback addresses of their own.
 
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::shell::{Shell, blocks};
 
-const PAGE: &str = include_str!("../../../../docs/security.md");
+const PAGE: &str = include_str!("../../../../docs/reference/security.md");
 
 /// Each test process has its own loopback addresses. The ports move away from the defaults, on which
 /// a real node may listen for all addresses.

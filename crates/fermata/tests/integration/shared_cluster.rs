@@ -1,4 +1,4 @@
-//! Runs "Share a cluster between teams" of `docs/authentication.md`.
+//! Runs "Share a cluster between teams" of `docs/keys.md`.
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use crate::harness::{Node, fermata};
 use crate::shell::{Shell, blocks};
 
-const PAGE: &str = include_str!("../../../../docs/authentication.md");
+const PAGE: &str = include_str!("../../../../docs/keys.md");
 const ADMIN: &str = "bootstrap-key-of-the-shared-cluster";
 
 #[tokio::test]

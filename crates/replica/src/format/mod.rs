@@ -3,7 +3,7 @@
 //! All values go through bincode 1.3.3 with one configuration, [`options`]: fixed-width
 //! little-endian integers, a size limit and no trailing bytes. Only our own types are encoded, never
 //! openraft's. bincode is positional, so released types are frozen and enums grow only at the end;
-//! `docs/formats.md` has the procedure, and `tests/fixtures` has the frozen bytes.
+//! `docs/development/formats.md` has the procedure, and `tests/fixtures` has the frozen bytes.
 //!
 //! | Record | Location | Version marker | Format 1 | Later formats | Integrity check |
 //! |---|---|---|---|---|---|

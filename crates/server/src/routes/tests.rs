@@ -36,7 +36,7 @@ fn allowed_methods_include_head() {
 /// `tests/integration/auth/roles.rs` sends requests for every cell of the documented table.
 #[test]
 fn declared_roles_match_the_documented_table() {
-    let page = include_str!("../../../../docs/authentication.md");
+    let page = include_str!("../../../../docs/keys.md");
     let mut documented = BTreeSet::new();
     for row in page.lines().filter(|line| line.starts_with("| `/")) {
         let mut cells = row

@@ -1,4 +1,4 @@
-//! Runs the nginx configuration of `docs/dashboard.md` in a real nginx.
+//! Runs the nginx configuration of `docs/reference/dashboard.md` in a real nginx.
 
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command};
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use crate::harness::{self, Node};
 
 fn documented_block() -> &'static str {
-    let page = include_str!("../../../../docs/dashboard.md");
+    let page = include_str!("../../../../docs/reference/dashboard.md");
     let (_, rest) = page.split_once("```nginx\n").expect("an nginx block");
     rest.split_once("```").expect("the end of the block").0
 }

@@ -1,4 +1,4 @@
-//! Reads definitions of all kinds from files. `docs/definitions.md` describes the format.
+//! Reads definitions of all kinds from files. `docs/reference/definitions.md` describes the format.
 //!
 //! Every syntax is parsed into one tree and passed to the API decoder as JSON. The decoder names
 //! the invalid field, and the tree knows that field's line.

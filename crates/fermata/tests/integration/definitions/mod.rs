@@ -185,7 +185,7 @@ fn all_conflicts_are_found_before_any_change() {
 #[test]
 fn the_documented_example_applies_and_can_be_disabled() {
     let cluster = Cluster::start();
-    let page = include_str!("../../../../../docs/definitions.md");
+    let page = include_str!("../../../../../docs/reference/definitions.md");
     let example = page.split("```").find_map(|it| it.strip_prefix("yaml"));
     let file = cluster.file("example.yaml", example.unwrap());
     cluster

@@ -2,7 +2,7 @@
 //!
 //! Nodes of one cluster can run different binaries. Rules therefore branch on the [`Features`] of
 //! the state's format, never on [`FORMAT_LATEST`].
-//! `docs/formats.md` explains how to extend a format.
+//! `docs/development/formats.md` explains how to extend a format.
 
 mod features;
 mod named_quotas;

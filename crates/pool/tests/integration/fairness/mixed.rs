@@ -1,4 +1,4 @@
-//! The workload of `scripts/bench/pool fairness`, which `docs/benchmarks.md` describes.
+//! The workload of `scripts/bench/pool fairness`, which `docs/development/benchmarks.md` describes.
 
 use super::driver::{Driver, Pace, Random};
 use super::work::{SECOND, Window, Work};

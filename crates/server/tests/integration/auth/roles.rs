@@ -11,7 +11,7 @@ use crate::harness::TIMEOUT;
 /// Each request, and who may send it. Writes and downloads get an unknown parameter, so that a
 /// permitted one fails with 400 and has no effect.
 fn requests() -> Vec<(String, &'static str)> {
-    let page = include_str!("../../../../../docs/authentication.md");
+    let page = include_str!("../../../../../docs/keys.md");
     let mut requests = Vec::new();
     for row in page.lines().filter(|line| line.starts_with("| `/")) {
         let mut cells = row
