@@ -267,17 +267,3 @@ fn empty_settings_take_the_defaults() {
         (30, 3)
     );
 }
-
-#[test]
-fn docs_list_every_setting_with_its_default() {
-    let docs = include_str!("../../../../docs/reference/settings.md");
-    let defaults = serde_json::to_value(Settings::default()).expect("JSON");
-    for (name, value) in defaults.as_object().expect("an object") {
-        let value = match value {
-            Value::Object(_) => String::new(),
-            number => format!("{number} "),
-        };
-        let row = format!("| `{name}` | {value}|");
-        assert!(docs.contains(&row), "no row begins with {row:?}");
-    }
-}

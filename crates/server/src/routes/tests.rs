@@ -1,5 +1,4 @@
-//! Checks the lookup of routes and the OpenAPI document against the declarations, and the declared
-//! roles against the documentation.
+//! Checks the lookup of routes and the OpenAPI document against the declarations.
 
 use std::collections::BTreeSet;
 
@@ -31,28 +30,6 @@ fn allowed_methods_include_head() {
         POLICY.find(&Method::HEAD, routes::JOBS),
         POLICY.find(&Method::GET, routes::JOBS)
     );
-}
-
-/// `tests/integration/auth/roles.rs` sends requests for every cell of the documented table.
-#[test]
-fn declared_roles_match_the_documented_table() {
-    let page = include_str!("../../../../docs/keys.md");
-    let mut documented = BTreeSet::new();
-    for row in page.lines().filter(|line| line.starts_with("| `/")) {
-        let mut cells = row
-            .split('|')
-            .skip(1)
-            .map(|cell| cell.trim_matches([' ', '`']));
-        let path = cells.next().unwrap();
-        let roles = ["GET", "POST", "PUT", "DELETE"].into_iter().zip(cells);
-        documented.extend(
-            roles
-                .filter(|(_, role)| !role.is_empty())
-                .map(|(method, role)| (method, path, role)),
-        );
-    }
-    let listed = rules().map(|rule| (rule.method, rule.path, rule.access.name()));
-    assert_eq!(documented, listed.collect());
 }
 
 /// The documented table does not tell these kinds of "anyone" and "admin" apart.

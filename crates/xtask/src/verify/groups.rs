@@ -27,6 +27,7 @@ pub(crate) enum Group {
     Tools,
     Root,
     Scripts,
+    Reference,
     Dashboard,
     Clients,
     Integrations,
@@ -53,6 +54,7 @@ impl Group {
         Self::Tools,
         Self::Root,
         Self::Scripts,
+        Self::Reference,
         Self::Dashboard,
         Self::Clients,
         Self::Integrations,
@@ -83,6 +85,7 @@ impl Group {
             ),
             Self::Root => ("root", "tests that need root, with ip, mount or strace"),
             Self::Scripts => ("scripts", "ruff, mypy and shellcheck"),
+            Self::Reference => ("reference", "the generated docs are current (python3)"),
             Self::Dashboard => ("dashboard", "lints and browser tests (npm, chromium)"),
             Self::Clients => (
                 "clients",
@@ -123,7 +126,12 @@ impl Group {
             | Self::DocTests
             | Self::Simulation
             | Self::Cases => Tier::Standard,
-            Self::Tools | Self::Root | Self::Scripts | Self::Dashboard | Self::Clients => Tier::Ci,
+            Self::Tools
+            | Self::Root
+            | Self::Scripts
+            | Self::Reference
+            | Self::Dashboard
+            | Self::Clients => Tier::Ci,
             Self::Integrations
             | Self::MacOs
             | Self::Seeds

@@ -94,6 +94,7 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
         }
         Group::Chaos => return chaos_jobs(root, build),
         Group::Scripts => (Command::new(root.join("scripts/lint")), Kind::Check),
+        Group::Reference => return script_jobs(root, build, &["reference"]),
         Group::Dashboard => return script_jobs(root, build, &["dashboard"]),
         Group::Clients => return script_jobs(root, build, &["clients"]),
         Group::Integrations => {

@@ -1,4 +1,4 @@
-//! Walks the documented access table, which a unit test keeps equal to the router.
+//! Walks the documented access table, which `scripts/check-reference` keeps equal to the router.
 
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -11,27 +11,23 @@ use crate::harness::TIMEOUT;
 /// Each request, and who may send it. Writes and downloads get an unknown parameter, so that a
 /// permitted one fails with 400 and has no effect.
 fn requests() -> Vec<(String, &'static str)> {
-    let page = include_str!("../../../../../docs/keys.md");
+    let page = include_str!("../../../../../docs/reference/routes.md");
     let mut requests = Vec::new();
-    for row in page.lines().filter(|line| line.starts_with("| `/")) {
+    for row in page.lines().filter(|line| line.starts_with("| `")) {
         let mut cells = row
             .split('|')
             .skip(1)
             .map(|cell| cell.trim_matches([' ', '`']));
-        let path = cells.next().expect("a path").replace("{id}", "x");
-        for (method, needed) in ["GET", "POST", "PUT", "DELETE"].into_iter().zip(cells) {
-            let forms = match method {
-                _ if needed.is_empty() => vec![],
-                "GET" if !matches!(&*path, "/v1/stream" | "/v1/backup") => {
-                    vec![("GET", ""), ("HEAD", ""), ("GET", "?consistency=stale")]
-                }
-                _ => vec![(method, "?unknown=1")],
-            };
-            requests.extend(
-                forms
-                    .iter()
-                    .map(|(method, query)| (format!("{method} {path}{query}"), needed)),
-            );
+        let request = cells.next().expect("a request").replace("{id}", "x");
+        let needed = cells.next().expect("a role");
+        let (method, path) = request.split_once(' ').expect("a method and a path");
+        let forms = if method == "GET" && !matches!(path, "/v1/stream" | "/v1/backup") {
+            vec![("GET", ""), ("HEAD", ""), ("GET", "?consistency=stale")]
+        } else {
+            vec![(method, "?unknown=1")]
+        };
+        for (method, query) in forms {
+            requests.push((format!("{method} {path}{query}"), needed));
         }
     }
     requests
