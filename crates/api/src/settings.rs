@@ -14,34 +14,34 @@ pub struct Settings {
     /// Fallback limits for the types that no other source sets (S7).
     #[serde(deserialize_with = "object::by_name")]
     pub universal_limits: UniversalLimits,
-    /// Seconds within which a start must be confirmed (S15).
+    /// Seconds to confirm a start before it is refunded and the job is requeued (S15).
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::DURATION_S_MAX }>")]
     pub start_timeout_s: u64,
     /// The number of start timeouts after which a job is aborted (S15).
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::START_ATTEMPTS_MAX }>")]
     pub max_start_attempts: u32,
-    /// Seconds without a poll after which a server is offline (S42).
+    /// Seconds without a poll after which a worker is offline and gets no jobs (S42).
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::DURATION_S_MAX }>")]
     pub server_timeout_s: u64,
-    /// Further seconds after which its active jobs are lost (S42).
+    /// Seconds after which an offline worker's jobs are lost and their slots are freed (S42).
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::DURATION_S_MAX }>")]
     pub job_timeout_s: u64,
-    /// The default lease of a caller, in seconds (S46).
+    /// The lease of a permit that does not set its own, in seconds (S46).
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::DURATION_S_MAX }>")]
     pub lease_s: u64,
-    /// How long finished jobs are kept (S47), in seconds.
+    /// Seconds for which finished jobs and receipts are kept and their IDs stay reserved (S47).
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::DURATION_S_MAX }>")]
     pub retention_s: u64,
-    /// Maximum finished jobs that are kept (S47).
+    /// Maximum finished jobs kept (S47), and separately the maximum receipts older than a minute.
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::JOBS_KEPT_MAX }>")]
     pub finished_max: u64,
-    /// Maximum unfinished jobs (S47).
+    /// Maximum unfinished jobs (S47). Further ones get `cluster_full`.
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::JOBS_KEPT_MAX }>")]
     pub unfinished_max: u64,
-    /// The threshold, in seconds, for reporting a step of the leader's clock as skew.
+    /// The largest forward jump of the leader's clock, in seconds, that needs no majority to agree.
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::DURATION_S_MAX }>")]
     pub max_clock_step_s: u64,
-    /// Maximum bytes of a job's parameters (S11), up to [`bounds::PARAMS_BYTES_MAX`].
+    /// Maximum bytes of a job's parameters (S11), up to 65,536.
     #[serde(deserialize_with = "integer::number::<_, _, 0, { bounds::PARAMS_BYTES_MAX as u64 }>")]
     pub params_bytes_max: u64,
     /// The current revision. In a `PUT`, the expected revision.
@@ -91,7 +91,7 @@ pub struct UniversalLimits {
 #[serde(deny_unknown_fields, expecting = "an object with `budget_bytes`")]
 #[non_exhaustive]
 pub struct MemoryBudget {
-    /// The maximum size of all jobs.
+    /// The maximum size of all jobs, tenants and receipts, from 1 MiB to 1 TiB.
     #[serde(deserialize_with = "integer::number::<_, _, BUDGET_BYTES_MIN, BUDGET_BYTES_MAX>")]
     pub budget_bytes: u64,
 }

@@ -46,7 +46,7 @@ impl Metrics {
         let request_duration = HistogramVec::new(
             options(
                 "fermata_http_request_duration_seconds",
-                "Time to respond to API requests, except long polls.",
+                "Time until the response to an API request starts, except for long polls.",
                 LATENCY_BUCKETS_S,
             ),
             &["method", "route"],

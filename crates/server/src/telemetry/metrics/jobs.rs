@@ -18,14 +18,24 @@ pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
         ("active", counts.active as f64),
         ("finished", counts.finished as f64),
     ];
-    scrape.gauges("jobs", "Jobs, by state.", "state", counts);
+    scrape.gauges(
+        "jobs",
+        "Jobs that are delayed, queued, starting, active, or finished and still retained.",
+        "state",
+        counts,
+    );
     scrape.gauge(
         "oldest_queued_job_age_seconds",
         "The longest time that a job now in a queue has been there.",
         seconds(oldest.map_or(0, |at| replica.now().since_us(at).max(0))),
     );
     let workers = replica.read(count_workers);
-    scrape.gauges("workers", "Workers, by state.", "state", workers);
+    scrape.gauges(
+        "workers",
+        "Workers that are online, draining, disabled or offline.",
+        "state",
+        workers,
+    );
     let now = replica.now();
     let backoffs = replica.read(|pool| pool.backoffs("", now).count());
     scrape.gauge(
@@ -35,7 +45,7 @@ pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
     );
     scrape.gauge(
         "recent_failures",
-        "Worker jobs that failed in the last day and were not rerun.",
+        "Jobs and permits that failed in the last 24 hours and were neither rerun nor dismissed.",
         replica.read(|pool| pool.recent_failures_total(now)) as f64,
     );
     totals(&replica.read(|pool| pool.stats().clone()), scrape);
@@ -43,7 +53,7 @@ pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
     let tenants = replica.read(Pool::largest_tenant_memory);
     scrape.gauge(
         "tenant_memory_ratio",
-        "Share of its tenant memory that the fullest quota uses.",
+        "Share of its tenant memory that the fullest quota uses. At 1, it rejects new tenants.",
         tenants.map_or(0.0, |memory| {
             memory.used_bytes as f64 / memory.limit_bytes as f64
         }),
@@ -89,10 +99,15 @@ fn totals(stats: &Stats, scrape: &Scrape) {
     );
     let aborted = Reason::ALL.into_iter().map(Reason::code).zip(stats.aborted);
     let ended = aborted.chain([("succeeded", stats.succeeded), ("failed", stats.failed)]);
-    scrape.counters("jobs_ended_total", "Jobs ended.", "result", ended);
+    scrape.counters(
+        "jobs_ended_total",
+        "Finished jobs, by result: succeeded, failed or the reason for the abort.",
+        "result",
+        ended,
+    );
     scrape.counters(
         "rate_decisions_total",
-        "Rate limit decisions.",
+        "Rate checks, by outcome: acquired, skipped or throttled.",
         "outcome",
         [
             ("acquired", stats.acquired),

@@ -1,4 +1,4 @@
-//! `GET /metrics`, in the Prometheus text format. `docs/reference/monitoring.md` lists the metrics.
+//! `GET /metrics`, in the Prometheus text format. `docs/reference/metrics.md` lists the metrics.
 
 mod jobs;
 mod node;

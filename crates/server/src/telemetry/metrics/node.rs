@@ -37,11 +37,15 @@ pub(super) fn collect(app: &AppState, health: Health, scrape: &Scrape) {
     index("raft_applied_index", "Last applied index.", status.applied);
     gauge("state_format", "State format in use.", status.format.into());
     let snapshot = app.replica.snapshot_bytes();
-    gauge("snapshot_bytes", "Size of the newest snapshot.", snapshot);
+    gauge(
+        "snapshot_bytes",
+        "Size of the whole state in the newest snapshot.",
+        snapshot,
+    );
     let elections = app.replica.read(Pool::takeovers);
     scrape.counter(
         "raft_leader_changes_total",
-        "Elections won by any node.",
+        "Elections won by any node. Every node reports the same count.",
         elections,
     );
     scrape.counter(
@@ -70,7 +74,7 @@ fn peers(status: &Status, scrape: &Scrape) {
     let peers = peers.map(|peer| (peer.member.node.to_string(), peer));
     scrape.gauges(
         "raft_replication_lag_entries",
-        "Log entries that a peer has not acknowledged.",
+        "Log entries that a peer has not acknowledged. Only on the leader.",
         "peer",
         peers
             .clone()
@@ -78,7 +82,7 @@ fn peers(status: &Status, scrape: &Scrape) {
     );
     scrape.gauges(
         "peer_clock_offset_seconds",
-        "How far a peer's clock is ahead of the leader's.",
+        "How far a peer's clock is ahead of the leader's. Only on the leader.",
         "peer",
         peers.filter_map(|(id, peer)| Some((id, seconds(peer.report.as_ref()?.clock_ahead_us)))),
     );
@@ -87,7 +91,7 @@ fn peers(status: &Status, scrape: &Scrape) {
 fn disk(usage: DiskUsage, scrape: &Scrape) {
     scrape.gauges(
         "disk_used_bytes",
-        "Disk space used by the data directory.",
+        "Disk space used by the log and by the state, sampled every 5 s.",
         "store",
         [
             ("log", usage.log_bytes as f64),
@@ -111,7 +115,7 @@ fn certificates(identity: &Identity, scrape: &Scrape) {
     let authority = identity.ca_expires_at_s().map(|at| ("ca", at as f64));
     scrape.gauges(
         "certificate_expiry_timestamp_seconds",
-        "When a certificate in use expires, in Unix time.",
+        "When the certificate of the `node` or of its `ca` expires, in Unix time.",
         "certificate",
         authority.into_iter().chain([node]),
     );

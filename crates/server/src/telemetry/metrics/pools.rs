@@ -71,15 +71,17 @@ pub(super) fn collect(replica: &Replica, pools_max: usize, scrape: &Scrape) {
     gauges("pool_queued_jobs", "Queued jobs.", |pool| pool.queued);
     gauges(
         "pool_concurrency_limit",
-        "Slots available in total.",
+        "The concurrency limit in effect; absent if unlimited.",
         |pool| pool.concurrency_limit,
     );
-    gauges("pool_rate_used", "Units used in the open window.", |pool| {
-        pool.rate_used
-    });
+    gauges(
+        "pool_rate_used",
+        "Units used in the open window, or tokens spent from a token bucket.",
+        |pool| pool.rate_used,
+    );
     gauges(
         "pool_rate_limit",
-        "Units allowed in the open window.",
+        "Units allowed in the open window, or the burst of a token bucket.",
         |pool| pool.rate_limit,
     );
 }

@@ -37,7 +37,7 @@ pub(super) fn collect(replica: &Replica, live: &[&str], pools_max: usize, scrape
     scrape.labelled_counters("pool_units_total", "Units used.", ["pool", "unit"], units);
     scrape.gauges(
         "pool_recent_failures",
-        "Jobs that failed in the last day and were not rerun.",
+        "The pool's share of fermata_recent_failures; absent if 0.",
         "pool",
         failures,
     );
