@@ -1,13 +1,16 @@
 import signal
 from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 pytest.register_assert_rewrite("harness")
 
-from harness.cluster import Cluster, running_cluster  # noqa: E402
+from harness.cluster import Cluster, find_binary, running_cluster  # noqa: E402
 from harness.installed import RELEASES, Installed, Released  # noqa: E402
 from harness.scenario import KINDS, Case, Each, run_all  # noqa: E402
+from harness.terminal import Terminal  # noqa: E402
 from harness.vendor import Vendor  # noqa: E402
 
 
@@ -80,3 +83,12 @@ def cases(commands: dict[str, list[str]], cluster: Cluster) -> Iterator[list[Cas
 def each(cases: list[Case]) -> Each:
     """A decorator that runs a scenario at once, for every kind of driver."""
     return lambda scenario: run_all(cases, scenario)
+
+
+@pytest.fixture
+def terminal(installed: Installed, vendor: Vendor, tmp_path: Path) -> Iterator[Terminal]:
+    """A shell with `fermata` and the Python client, whose OpenAI SDK calls the stand-in vendor."""
+    with closing(Terminal(tmp_path, find_binary(), installed.python)) as terminal:
+        terminal.env["OPENAI_BASE_URL"] = vendor.base_url("openai")
+        terminal.env["OPENAI_API_KEY"] = vendor.account().key
+        yield terminal

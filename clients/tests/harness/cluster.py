@@ -159,12 +159,16 @@ class Cluster:
         wait_for(is_healthy, "three healthy voters")
 
 
-@contextmanager
-def running_cluster(directory: Path) -> Iterator[Cluster]:
+def find_binary() -> Path:
     binary = shutil.which(os.environ.get("FERMATA_BIN", ""))
     if not binary:
         pytest.exit("FERMATA_BIN must name a fermata binary; scripts/check-clients builds one", 2)
-    cluster = Cluster(str(Path(binary).resolve()), directory)
+    return Path(binary).resolve()
+
+
+@contextmanager
+def running_cluster(directory: Path) -> Iterator[Cluster]:
+    cluster = Cluster(str(find_binary()), directory)
     try:
         cluster.start()
         yield cluster

@@ -16,7 +16,6 @@ mod exec;
 mod exec_quotas;
 mod failed_jobs;
 mod failover;
-mod getting_started;
 mod harness;
 mod help;
 mod import;
