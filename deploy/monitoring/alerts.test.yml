@@ -117,7 +117,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: A running node has not become a voter.
-              runbook: docs/on-call.md#replace-a-node
+              runbook: docs/on-call.md#a-node-is-not-ready
 
   - interval: 1m
     input_series:
@@ -227,7 +227,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: The nodes run different versions.
-              runbook: docs/on-call.md#upgrade
+              runbook: docs/on-call.md#the-nodes-run-different-versions
 
   - interval: 1m
     input_series:
@@ -243,7 +243,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: The nodes run different versions.
-              runbook: docs/on-call.md#upgrade
+              runbook: docs/on-call.md#the-nodes-run-different-versions
 
   - interval: 1m
     input_series:
@@ -259,7 +259,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning"}
             exp_annotations:
               summary: Over 5% of API requests get a 5xx response.
-              runbook: docs/on-call.md#no-leader
+              runbook: docs/on-call.md#requests-fail
 
   - interval: 1m
     input_series:
@@ -349,7 +349,7 @@ tests:
           - exp_labels: {job: "fermata", severity: "warning", instance: "a"}
             exp_annotations:
               summary: Node a reaches the leader, but is not ready.
-              runbook: docs/on-call.md#replace-a-node
+              runbook: docs/on-call.md#a-node-is-not-ready
 
   # The target that is down is not needed until the quorum is lost.
   - interval: 1m

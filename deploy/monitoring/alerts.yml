@@ -41,7 +41,7 @@ groups:
           severity: warning
         annotations:
           summary: "Node {{ $labels.instance }} reaches the leader, but is not ready."
-          runbook: docs/on-call.md#replace-a-node
+          runbook: docs/on-call.md#a-node-is-not-ready
 
       - alert: FermataFrequentElections
         # A restarted node replays this counter, which increase() would count again.
@@ -73,7 +73,7 @@ groups:
           severity: warning
         annotations:
           summary: "A running node has not become a voter."
-          runbook: docs/on-call.md#replace-a-node
+          runbook: docs/on-call.md#a-node-is-not-ready
 
       - alert: FermataSlowDisk
         expr: histogram_quantile(0.99, rate(fermata_wal_fsync_duration_seconds_bucket[5m])) > 0.1
@@ -142,7 +142,7 @@ groups:
           severity: warning
         annotations:
           summary: "The nodes run different versions."
-          runbook: docs/on-call.md#upgrade
+          runbook: docs/on-call.md#the-nodes-run-different-versions
 
       - alert: FermataServerErrors
         expr: |
@@ -153,7 +153,7 @@ groups:
           severity: warning
         annotations:
           summary: "Over 5% of API requests get a 5xx response."
-          runbook: docs/on-call.md#no-leader
+          runbook: docs/on-call.md#requests-fail
 
       - alert: FermataQueueGrowing
         expr: |
