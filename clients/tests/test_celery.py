@@ -9,10 +9,11 @@ import time
 from contextlib import ExitStack, closing, suppress
 
 from harness.driver import client_environment
-from harness.installed import CLIENTS
+from harness.page import Page
 from harness.server import Exchange, Server
 from harness.wait import TIMEOUT_S, wait_for
 
+PAGE = Page("python.md")
 PROCESSES, TASKS = 6, 24
 RUNNING_MAX, RATE, WINDOW_S = 2, 8, 2
 
@@ -50,8 +51,8 @@ def start(cleanup: ExitStack, command, **options) -> None:
 def test_celery_pool_never_exceeds_its_limit(cluster, installed, tmp_path_factory):
     assert shutil.which("redis-server"), "this test needs redis-server"
     directory, crm = tmp_path_factory.mktemp("celery"), Crm()
-    # The README's example uses the name "crm" too.
-    recipe = (CLIENTS / "python/examples/tasks.py").read_text()
+    # Other examples use the name "crm" too.
+    recipe = PAGE.files["tasks.py"]
     (directory / "tasks.py").write_text(recipe.replace('quota("crm")', 'quota("celery")'))
     rate = {"count": RATE, "per_seconds": WINDOW_S}
     cluster.api("PUT", "/v1/quotas/celery", {"max": RUNNING_MAX, "rates": [rate]})
@@ -64,7 +65,8 @@ def test_celery_pool_never_exceeds_its_limit(cluster, installed, tmp_path_factor
         broker = f"redis+socket://{directory}/redis.sock"
         variables = {**cluster.env("submitter"), "CELERY_BROKER_URL": broker, "CRM_URL": server.url}
         options = {"cwd": directory, "env": client_environment(variables)}
-        worker = f"-m celery --app tasks worker --pool prefork --concurrency {PROCESSES}"
+        _define, celery = PAGE.commands["Limit Celery tasks"]
+        worker = f"-m {celery} --pool prefork --concurrency {PROCESSES}"
         # Processes are replaced while others hold permits.
         worker += " --max-tasks-per-child 3 --without-mingle --without-gossip"
         start(cleanup, [installed.python, *worker.split()], **options)

@@ -21,6 +21,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.page import Page
 from harness.wait import TIMEOUT_S, wait_for
 
 TESTS = Path(__file__).resolve().parent
@@ -205,11 +206,13 @@ def test_packages_name_the_glibc_of_the_stripped_binary(packages: Path, project:
 
 
 @contextmanager
-def launched_node(launcher: Project, directory: Path) -> Iterator[subprocess.Popen[bytes]]:
+def launched_node(
+    launcher: Project, directory: Path, dev: str = "node_modules/.bin/fermata dev"
+) -> Iterator[subprocess.Popen[bytes]]:
     ready = directory / "ready.json"
     ports = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"]
     files = ["--data", str(directory / "data"), "--ready-file", str(ready)]
-    command = ["node_modules/.bin/fermata", "dev", *ports, *files]
+    command = [*dev.split(), *ports, *files]
     with subprocess.Popen(
         command, cwd=launcher.directory, env=launcher.env, start_new_session=True
     ) as process:
@@ -219,6 +222,37 @@ def launched_node(launcher: Project, directory: Path) -> Iterator[subprocess.Pop
             yield process
         finally:
             process.kill()
+
+
+def follow_client_page(title: str, packages: Path, project: Project) -> None:
+    """Installs the packages, starts a node and runs the tests with the page's own commands."""
+    page = Page(f"{title.lower()}.md")
+    page.write_files(project.directory)
+    (project.directory / "packages").symlink_to(packages)
+    *install, dev = page.commands[title]
+    project.run("sh", "-ec", "\n".join(install))
+    with launched_node(project, project.directory, dev) as node:
+        node.terminate()
+        assert node.wait(TIMEOUT_S) == 0
+    (test,) = page.commands["Test your code"]
+    assert "2 passed" in project.run("sh", "-c", test, NO_COLOR="1")
+
+
+def test_python_page_works_in_a_new_project(packages: Path, project: Project) -> None:
+    venv.create(project.directory / "venv", symlinks=True, with_pip=True)
+    project.env["PATH"] = f"{project.directory}/venv/bin:{project.env['PATH']}"
+    project.env["PIP_CONSTRAINT"] = str(TESTS / "requirements.txt")
+    follow_client_page("Python", packages, project)
+
+
+def test_typescript_page_works_in_a_new_project(packages: Path, project: Project) -> None:
+    # npm installs the versions that the project already names.
+    pins = json.loads((TESTS / "package.json").read_text())["dependencies"]
+    manifest = {"dependencies": {name: pins[name] for name in ("openai", "vitest")}}
+    (project.directory / "package.json").write_text(json.dumps(manifest))
+    shutil.copy(TESTS / "package-lock.json", project.directory)
+    project.env |= {"npm_config_audit": "false", "npm_config_prefer_offline": "true"}
+    follow_client_page("TypeScript", packages, project)
 
 
 def test_launcher_stops_cleanly_on_ctrl_c(launcher: Project, tmp_path: Path) -> None:

@@ -1,62 +1,116 @@
-"""The examples of docs/python.md run against real nodes. test_celery.py has the Celery recipe."""
+"""The commands and code of docs/python.md, with the installed package and real nodes.
+
+test_packages.py runs its installation and its tests, and test_celery.py its Celery recipe.
+"""
 
 import re
 import socket
-import subprocess
-from contextlib import closing
+from contextlib import closing, contextmanager
 
-from harness.driver import client_environment
+import httpx
+import pytest
+
+from harness.cluster import running_cluster
 from harness.installed import CLIENTS
+from harness.page import Page, Shell
 from harness.server import Server
-from harness.wait import TIMEOUT_S
+from harness.vendor import INPUT_TOKENS, OUTPUT_TOKENS, TEXT
+from harness.wait import TIMEOUT_S, wait_for
 
-EXAMPLES = CLIENTS / "python/examples"
-PAGE = (CLIENTS.parent / "docs/python.md").read_text(encoding="utf-8")
-BLOCKS = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
-
-
-def run(installed, variables, program):
-    command = [installed.python, "-B", "-c", program]
-    env = client_environment(variables)
-    return subprocess.check_output(command, env=env, cwd=EXAMPLES, text=True, timeout=TIMEOUT_S)
+PAGE, REFERENCE = Page("python.md"), Page("reference/clients.md")
 
 
-def test_page_has_the_recipes():
-    for name in ("tasks.py", "vendor.py", "web.py"):
-        assert (EXAMPLES / name).read_text() in BLOCKS, f"docs/python.md differs from {name}"
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    """A cluster of its own, because other pages use the same quota names."""
+    with running_cluster(tmp_path_factory.mktemp("python-docs")) as cluster:
+        yield cluster
 
 
-def test_introduction_and_jobs(cluster, installed):
-    # No worker runs the job, so the example must cancel it.
-    cluster.api("PUT", "/v1/quotas/held", {"rates": [{"count": 1, "per_seconds": 3600}]})
-    cluster.api("POST", "/v1/quotas/held/charge", {})
-    cluster.api("PUT", "/v1/events/python-docs", {"quota": "held"})
-    jobs = BLOCKS[2].replace("timeout=60", "timeout=0.2").replace('"sync"', '"python-docs"')
-    program = (BLOCKS[0] + jobs).replace('"llm"', '"python-docs"')
-    assert run(installed, cluster.env(), program + "summarize(''); print(job.state)") == "aborted\n"
-    assert cluster.used("python-docs") == {"requests": 3, "tokens": 900 + 1 + 300 + 1}
+@pytest.fixture
+def shell(cluster, installed, tmp_path):
+    PAGE.write_files(tmp_path)
+    REFERENCE.write_files(tmp_path)
+    (tmp_path / "fermata").symlink_to(cluster.binary)
+    return Shell(tmp_path, cluster, tmp_path, installed.python.parent)
 
 
-def test_web_handler_answers_429_or_503(cluster, installed):
-    assert cluster.cli("quota", "set", "api", "--tenant-rate", "2/1h").returncode == 0
-    program = """
-import web
-for customer in {}:
-    response = web.app.test_client().get(f"/customers/{{customer}}/report")
-    print(response.status_code, int(response.headers.get("Retry-After", 0)) > 3000)
-"""
-    output = run(installed, cluster.env("submitter"), program.format("'aaab'"))
-    assert output.splitlines() == ["200 False", "200 False", "429 True", "200 False"]
+def test_page_has_no_untested_block():
+    assert not PAGE.fragments
+    files = ["app.py", "test_app.py", "permits.py", "web.py", "tasks.py", "submit.py"]
+    assert list(PAGE.files) == files
+    assert list(PAGE.commands) == [
+        "Python",
+        "Limit an OpenAI client",
+        "Test your code",
+        "Limit your own API",
+        "Limit Celery tasks",
+    ]
+
+
+def test_example_files_match_the_manual():
+    for path in (CLIENTS / "python/examples").glob("*.py"):
+        assert path.read_text() == (PAGE.files | REFERENCE.files)[path.name]
+
+
+def test_openai_client_has_a_monthly_budget(cluster, vendor, shell):
+    run, show, raise_budget = PAGE.commands["Limit an OpenAI client"]
+    sdk = {"OPENAI_BASE_URL": vendor.base_url("openai"), "OPENAI_API_KEY": vendor.account().key}
+    assert shell.run(run, **sdk) == f"{TEXT}\n"
+    price = INPUT_TOKENS * 2.5 + OUTPUT_TOKENS * 10
+    assert cluster.used("llm") == {"tokens": INPUT_TOKENS + OUTPUT_TOKENS, "microusd": price}
+    assert "month" in shell.run(show)
+
+    cluster.api("POST", "/v1/quotas/llm/charge", {"cost": {"microusd": 500_000_000}})
+    assert "RateLimitError" in shell.run(f"! {run} 2>&1", **sdk)
+    shell.run(raise_budget)
+    assert shell.run(run, **sdk, **cluster.env("submitter")) == f"{TEXT}\n"
+
+
+def test_permits_and_jobs(cluster, shell):
+    assert shell.run("python permits.py") == "exporting 42\n"
+    assert cluster.used("exports") == {"requests": 3, "rows": 900 + 1 + 10}
+    with shell.start("fermata worker --server w1 -- grep 42"):
+        assert shell.run("python submit.py") == "succeeded\n"
+
+
+def test_web_handler_answers_429_or_503(cluster, shell):
+    define, serve = PAGE.commands["Limit your own API"]
+
+    @contextmanager
+    def flask(**variables):
+        with shell.start(f"python -m {serve} --port 0", **variables) as log:
+            url = wait_for(lambda: re.search(r"Running on (\S+)\n", log.read_text()), "Flask")[1]
+            with httpx.Client(base_url=url, trust_env=False, timeout=TIMEOUT_S) as http:
+                yield lambda customer: http.get(f"/customers/{customer}/report")
+
+    shell.run(define)
+    with flask(**cluster.env("submitter")) as get:
+        cluster.api("POST", "/v1/quotas/api/charge", {"tenant": "a", "cost": {"requests": 98}})
+        responses = [get(customer) for customer in "aaab"]
+    assert [response.status_code for response in responses] == [200, 200, 429, 200]
+    assert 1 < int(responses[2].headers["retry-after"]) <= 61
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        variables = {"FERMATA_URL": f"http://127.0.0.1:{closed.getsockname()[1]}"}
-        assert run(installed, variables, program.format("'a'")) == "503 False\n"
+        with flask(FERMATA_URL=f"http://127.0.0.1:{closed.getsockname()[1]}") as get:
+            assert get("a").status_code == 503
 
 
-def test_own_preset_settles_its_unit(cluster, installed):
-    rate = {"unit": "credits", "count": 100, "per_seconds": 3600}
-    cluster.api("PUT", "/v1/quotas/search", {"rates": [rate]})
+def test_celery_quota_is_defined(cluster, shell):
+    define, _worker = PAGE.commands["Limit Celery tasks"]
+    shell.run(define)
+    assert shell.run("""python -c 'import tasks; print(tasks.crm.get()["max"])'""") == "5\n"
+
+
+def test_own_preset_settles_its_unit(cluster, shell):
+    shell.run("fermata quota set search --rate credits=100/1h")
     with closing(Server(lambda exchange: exchange.respond(200, {"credits_used": 7}))) as server:
         program = f"import vendor; vendor.client.post({server.url!r}, json={{'queries': [1, 2]}})"
-        run(installed, cluster.env("submitter"), program)
+        shell.run(f'python -c "{program}"', **cluster.env("submitter"))
     assert cluster.used("search") == {"credits": 7}
+
+
+def test_package_readme(shell):
+    code = "".join(Page("../clients/python/README.md").fragments)
+    (shell.directory / "readme.py").write_text(code)
+    assert shell.run("python readme.py", OPENAI_API_KEY="unused") == "syncing 42\n"

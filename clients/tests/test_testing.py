@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from harness.driver import client_environment
-from harness.installed import CLIENTS
+from harness.page import Page
 from harness.server import Server
 from harness.wait import TIMEOUT_S, wait_for
 
@@ -73,8 +73,7 @@ class Project:
                 path.chmod(0o755)
 
     def write_examples(self, page):
-        text = (CLIENTS.parent / "docs" / page).read_text().split("## Test your code")[1]
-        self.write(dict(re.findall(r"```\w+\n(?:#|//) (\S+)\n(.*?)```", text, re.DOTALL)))
+        Page(page).write_files(self.directory)
 
     def pytest(self, *arguments):
         options = ["-q", "-W", "error", "-p", "no:langsmith_plugin"]
@@ -85,7 +84,7 @@ class Project:
         if not modules.exists():
             # Links, as pnpm makes them.
             modules.mkdir()
-            for name in ("fermata-client", "jest", "vitest"):
+            for name in ("fermata-client", "jest", "openai", "vitest"):
                 (modules / name).symlink_to(self.installed.node_dir / "node_modules" / name)
             self.write({"package.json": "{}"})
         return [shutil.which("node"), *arguments]
@@ -328,7 +327,9 @@ def test_binary_lookup_and_errors(project, start_once):
     for name in ("cat", "mktemp", "rm", "sed", "sleep", "tail"):
         (tools / name).symlink_to(shutil.which(name))
     project.env |= {"PATH": str(tools), "FERMATA_BIN": ""}
-    assert re.search("cannot find the fermata binary.*docs/reference/install.md", project.run(start_once, 1))
+    assert re.search(
+        "cannot find the fermata binary.*docs/reference/install.md", project.run(start_once, 1)
+    )
 
     # A launcher that does not exec.
     project.write({"bin/fermata": f'#!/bin/sh\n"{project.binary}" "$@"\nexit'})
@@ -450,7 +451,7 @@ def test_vitest_and_typescript_page(project):
     project.write_examples("typescript.md")
     forgetful = 'test("forgets stop", () => startNode(), 60_000);'
     project.write({"a.test.mjs": VITEST_HEADER + SUITE, "b.test.mjs": VITEST_HEADER + forgetful})
-    assert "6 passed" in project.run(project.vitest("--maxWorkers=2"))
+    assert "7 passed" in project.run(project.vitest("--maxWorkers=2"))
     assert project.requests == ["Bearer secret"]
 
 
@@ -472,7 +473,7 @@ test.each([1, 2])("starts clean", async () => {
   await node.stop();
 }, 60_000);
 """
-    project.write_examples("typescript.md")
+    project.write_examples("reference/clients.md")
     config = 'export default { test: { setupFiles: ["./setup.mjs"] } };'
     project.write({"app.mjs": app, "app.test.mjs": VITEST_HEADER + tests})
     project.write({"vitest.config.mjs": config})

@@ -1,4 +1,4 @@
-"""The recipes of docs/reference/vendors.md. Each must leave the month's rates at the vendor's bill."""
+"""The recipes of docs/reference/vendors.md. Each must charge the month what the vendor bills."""
 
 import json
 import re

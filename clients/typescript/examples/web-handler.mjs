@@ -1,7 +1,6 @@
 import { createServer } from "node:http";
 import { Fermata, QuotaTimeout, Unavailable } from "fermata-client";
 
-// fermata quota set pdf --max 10 --tenant-rate 2/1m
 const pdf = new Fermata({ unavailableTimeoutMs: 2000 }).quota("pdf");
 
 const server = createServer(async (request, response) => {
