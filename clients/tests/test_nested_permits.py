@@ -145,3 +145,72 @@ def test_wrapped_sdk_borrows_and_waits_out_a_refusal(each: Each, cluster, vendor
         assert [call.refused_by for call in account.calls] == ["rate_limit_exceeded", None, None]
         cluster.wait_for_usage(quota, running=0, queued=0)
         assert cluster.used(quota)["requests"] == 1 + len(account.calls)
+
+
+def child_of(case: Case, parent: str, **limits) -> str:
+    name = case.name()
+    case.cluster.api("PUT", f"/v1/quotas/{name}", {"parents": [parent], "queue": 100, **limits})
+    return name
+
+
+@pytest.mark.parametrize("path", ["org big", "capped org", "capped big", "capped org capped"])
+def test_related_quotas_borrow(each: Each, cluster, path):
+    @each
+    def _(case: Case):
+        driver, org = case.driver(), case.quota(max=1)
+        quotas = {"org": org, "big": child_of(case, org), "capped": child_of(case, org, max=1)}
+        names = path.split()
+        call = nested(quotas[names[-1]])
+        for name in reversed(names[:-1]):
+            call = nested(quotas[name], call)
+        assert granted([driver.call(**call)]) == len(names)
+        cluster.wait_for_usage(org, running=0, queued=0)
+        assert cluster.used(org) == {"requests": len(names)}
+        assert "deadlock" not in driver.log()
+
+
+def test_related_quotas_borrow_one_at_a_time(each: Each, cluster):
+    @each
+    def _(case: Case):
+        driver, org, vendor = case.driver(), case.quota(max=1), HeldVendor(case)
+        quotas = [child_of(case, org), child_of(case, org), org]
+        driver.send(**nested(org, *[nested(quota, url=vendor.url) for quota in quotas]))
+        for started in range(1, 4):
+            vendor.wait_for_calls(started)
+            cluster.wait_for_usage(org, running=1, queued=3 - started)
+            vendor.finishes.release()
+        assert granted([driver.result()]) == 4
+        assert vendor.running_max == 1
+
+
+@pytest.mark.parametrize("limits", [{"max": 1}, {"per_tenant": {"max": 1}}])
+def test_childs_own_max_is_enforced_with_one_warning(each: Each, limits):
+    @each
+    def _(case: Case):
+        driver, org = case.driver(), case.quota(max=5)
+        child = child_of(case, org, **limits)
+        case.driver().call("permit", quota=child, tenant="acme")
+        outer = driver.call(**nested(org, *[nested(child, tenant="acme", timeout_s=1)] * 2))
+        assert [reply.get("error") for reply in outer["inner"]] == ["QuotaTimeout"] * 2
+        assert driver.log().count(f'"{child}" inside one of "{org}" can deadlock') == 1
+
+
+def test_opting_out_hides_the_slots_of_related_quotas(each: Each):
+    @each
+    def _(case: Case):
+        driver, org, vendor = case.driver(), case.quota(max=2), HeldVendor(case)
+        child = child_of(case, org)
+        driver.send(**nested(org, nested(child, *[nested(org, url=vendor.url)] * 2, borrow=False)))
+        case.cluster.wait_for_usage(org, running=2, queued=1)
+        vendor.finishes.release(2)
+        assert granted([driver.result()]) == 4
+
+
+def test_wrapped_sdk_of_a_declared_child_borrows_on_first_use(each: Each, cluster, vendor):
+    @each
+    def _(case: Case):
+        driver, org, child = case.driver(cluster.env()), case.quota(max=1), case.name()
+        driver.call("declare", quota=child, parents=[org])
+        chat = {"op": "chat", "sdk": "openai", "quota": child, "prompt": "Hi", "max_tokens": 50}
+        chat |= {"base_url": vendor.base_url("openai"), "api_key": vendor.account().key}
+        assert driver.call(**nested(org, chat, chat))["inner"] == [{"text": TEXT}] * 2

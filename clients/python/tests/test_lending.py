@@ -9,7 +9,7 @@ import httpx2
 import pytest
 from conftest import paused_client, until, wait_for
 
-from fermata_client import Fermata, QuotaTimeout, _line
+from fermata_client import AsyncFermata, Fermata, QuotaTimeout, _line
 
 
 def lender_of(node, permit):
@@ -298,3 +298,27 @@ def test_wrapped_client_borrows_for_every_turn(node, quota, borrow):
         assert client.get("http://vendor.invalid").status_code == 204
     assert [body.get("borrows") for body in node.bodies("jobs")[1:]] == [outer.id if borrow else None] * 2
     wait_for(lambda: node.running() == 0)
+
+
+def test_unanswered_lookup_of_related_quotas_ends_with_the_wait(node, async_quota):
+    node.intercept = lambda request, _: asyncio.Event().wait() if request.method == "GET" else None
+
+    async def main():
+        async with AsyncFermata() as fermata, async_quota.permit(), async_quota.permit():
+            assert not node.bodies("quotas/q")
+            holder = Holder(fermata.quota("r"))
+            await until(lambda: node.bodies("quotas/r"))
+            holder.task.cancel()
+            await asyncio.wait([holder.task])
+            async with fermata.quota("r").permit(timeout=0.1) as permit:
+                assert (lender_of(node, permit), len(node.jobs)) == (None, 3)
+
+    run(main)
+
+
+def test_permit_inside_another_quota_fails_open(node, quota):
+    with Fermata(fail_open=True, unavailable_timeout=0.1) as fermata, quota.permit():
+        node.intercept = lambda *_: httpx2.Response(503, json={"code": "no_leader"})
+        with fermata.quota("r").permit() as permit:
+            assert permit.fencing_token is None
+        node.intercept = lambda *_: None

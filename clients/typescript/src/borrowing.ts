@@ -3,7 +3,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { follow } from "./abort";
 import { ApiError } from "./errors";
-import type { Grant } from "./protocol";
+import type { Demand, Grant } from "./protocol";
 import type { Session } from "./session";
 
 /** Waits for a permit. `borrows` is the lender's job. */
@@ -28,11 +28,14 @@ export class Lender {
   #onReturn: (() => void) | undefined;
 
   constructor(
-    private readonly session: Session,
-    private readonly quota: string,
+    readonly session: Session,
+    readonly quota: string,
     private readonly tenant: string | undefined,
     readonly job: string,
     private readonly isHeld: () => boolean,
+    /** False if this permit opted out, which says that the outer slots are in use. */
+    readonly mayBorrow: boolean,
+    private readonly source: Lender | undefined,
   ) {}
 
   /** The tenant of the innermost running callback of this quota, even if its permit cannot lend. */
@@ -49,12 +52,19 @@ export class Lender {
     return quota === this.quota && session.sharesCluster(this.session);
   }
 
-  /** `mayBorrow` is false if this permit opted out, which says that the outer slots are in use. */
-  async run<T>(work: () => T | PromiseLike<T>, mayBorrow: boolean): Promise<T> {
+  get mayLend(): boolean {
+    return !this.#isClosed && this.isHeld();
+  }
+
+  /** The permit that a borrower names. A borrowed slot counts against the limits of its source. */
+  holderFor(quota: string): Lender {
+    return this.source && quota !== this.quota ? this.source.holderFor(quota) : this;
+  }
+
+  async run<T>(work: () => T | PromiseLike<T>): Promise<T> {
     const outer = (enclosing.getStore() ?? [])
       // A callback that schedules its successor must not build an endless list.
-      .filter((lender) => lender.#isRunning)
-      .filter((lender) => mayBorrow || !lender.covers(this.session, this.quota));
+      .filter((lender) => lender.#isRunning);
     try {
       return await enclosing.run([this, ...outer], work);
     } finally {
@@ -87,20 +97,38 @@ export class Borrower {
   /** Whose slot it has. */
   #lender: Lender | undefined;
 
-  private constructor(private readonly lenders: Lender[]) {}
+  private constructor(
+    private readonly session: Session,
+    private readonly demand: Demand,
+    private lenders: Lender[],
+  ) {}
 
-  /** Returns undefined unless an enclosing `run()` uses the same quota. */
-  static find(session: Session, quota: string): Borrower | undefined {
-    const lenders = enclosing.getStore()?.filter((lender) => lender.covers(session, quota));
-    return lenders?.length ? new Borrower(lenders) : undefined;
+  /** Returns undefined unless an enclosing `run()` uses the same cluster. */
+  static find(session: Session, demand: Demand): Borrower | undefined {
+    const lenders = enclosing.getStore()?.filter((lender) => session.sharesCluster(lender.session));
+    return lenders?.length ? new Borrower(session, demand, lenders) : undefined;
+  }
+
+  get lender(): Lender | undefined {
+    return this.#lender;
   }
 
   /** Waits for a permit. After a throttle, `requeue` waits with the job that it already has. */
   async acquire(signal: AbortSignal | undefined, launch: Request, requeue?: Request) {
-    if (!requeue) this.#borrow();
+    const { quota } = this.demand;
+    if (!requeue) {
+      const quotaOf = (lender: Lender) => lender.holderFor(quota).quota;
+      const others = new Set(this.lenders.filter((lender) => lender.mayLend).map(quotaOf));
+      others.delete(quota);
+      const related = others.size > 0 ? await this.#lendingQuotas([...others], signal) : [];
+      this.lenders = this.lenders.filter((lender) => [quota, ...related].includes(quotaOf(lender)));
+      const optedOut = this.lenders.findIndex((lender) => !lender.mayBorrow);
+      if (optedOut >= 0) this.lenders.splice(optedOut + 1);
+      this.#borrow();
+    }
     const first = requeue ?? launch;
     try {
-      if (this.#lender) return await first(signal, this.#lender.job);
+      if (this.#lender) return await first(signal, this.#lender.holderFor(quota).job);
       return await this.#raceOwnSlot(signal, first, launch);
     } catch (error) {
       const lender = this.#lender;
@@ -116,6 +144,20 @@ export class Borrower {
     const lender = this.#lender;
     this.#lender = undefined;
     lender?.takeBack();
+  }
+
+  async #lendingQuotas(outer: string[], signal: AbortSignal | undefined): Promise<string[]> {
+    const { quota, deadline } = this.demand;
+    const nesting = { quota, outer, deadline, isDeclared: this.session.declared.has(quota) };
+    try {
+      const { quotas, warnings } = await this.session.call("lendingQuotas", [nesting], signal);
+      for (const warning of warnings) this.session.warnRarely(warning);
+      return quotas;
+    } catch (error) {
+      if (error instanceof ApiError && error.code === "unknown_pool") throw error;
+      // The launch reports an abort, a timeout or an outage.
+      return [];
+    }
   }
 
   #borrow(): boolean {
@@ -150,7 +192,7 @@ export class Borrower {
       unfollow();
     }
     // The abort has withdrawn the first job at no cost, so the rates are charged once.
-    return launch(signal, this.#lender?.job);
+    return launch(signal, this.#lender?.holderFor(this.demand.quota).job);
   }
 }
 

@@ -59,7 +59,7 @@ export class Permit {
   /** @internal */
   static acquire(session: Session, demand: PermitDemand, mayBorrow: boolean, signal?: AbortSignal) {
     demand.tenant ??= Lender.enclosingTenant(session, demand.quota);
-    const borrower = mayBorrow ? Borrower.find(session, demand.quota) : undefined;
+    const borrower = mayBorrow ? Borrower.find(session, demand) : undefined;
     const origin = { session, lease: nextId(), demand, signal, borrower };
     const launch = request(origin);
     return Permit.#granted(origin, borrower?.acquire(signal, launch) ?? launch(signal));
@@ -164,12 +164,20 @@ export class Permit {
    * @internal
    */
   lendTo<T>(work: (permit: Permit) => T | PromiseLike<T>, mayBorrow: boolean): Promise<T> {
-    const { session, demand } = this.#origin;
+    const { session, demand, borrower } = this.#origin;
     const validUntil = this.#validUntil;
     // A permit that failed open has no slot.
     const isHeld = () => validUntil !== undefined && now() < Atomics.load(...validUntil);
-    this.#lender = new Lender(session, demand.quota, demand.tenant, this.id, isHeld);
-    return this.#lender.run(() => work(this), mayBorrow);
+    this.#lender = new Lender(
+      session,
+      demand.quota,
+      demand.tenant,
+      this.id,
+      isHeld,
+      mayBorrow,
+      borrower?.lender,
+    );
+    return this.#lender.run(() => work(this));
   }
 
   /**

@@ -95,6 +95,20 @@ export interface PermitDemand extends Demand {
   borrows?: string;
 }
 
+/** A permit of `quota` inside permits of the `outer` quotas. */
+export interface Nesting {
+  quota: string;
+  outer: string[];
+  isDeclared: boolean;
+  deadline: number;
+}
+
+export interface Lending {
+  /** The outer quotas whose permits count against every concurrency limit of the inner one. */
+  quotas: string[];
+  warnings: string[];
+}
+
 /** A slot of shared memory with a time, which a blocked thread can read. */
 export type SharedTime = [page: BigInt64Array, slot: number];
 
@@ -140,6 +154,7 @@ export interface Operations {
   /** Each body stands for its count of calls. */
   tryTake: [[path: string, bodies: string[], counts: number[]], void];
   take: [[Demand], void];
+  lendingQuotas: [[Nesting], Lending];
   /** With a report, it first reports a throttle of the held permit. */
   acquire: [[lease: number, PermitDemand, Report?], Grant];
   /** Returns a warning if the cluster did not accept the whole report. */

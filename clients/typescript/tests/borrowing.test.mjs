@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Fermata, QuotaTimeout } from "fermata-client";
-import { eventually, metered, node, problem, QUEUED, serve } from "./stand-in.mjs";
+import { eventually, HANG, metered, node, problem, QUEUED, serve } from "./stand-in.mjs";
 
 const limited = { timeout: 30_000 };
 
@@ -303,4 +303,27 @@ test("nested permit without a tenant takes the enclosing one", limited, async (t
   await quota.run(work, { tenant: "acme" });
   ended.open();
   assert.equal(await late, undefined);
+});
+
+test("unanswered lookup of related quotas ends with the wait", limited, async (t) => {
+  const hang = ({ path }) => path.startsWith("/v1/quotas/") && HANG;
+  const { cluster, fermata, quota, jobs, lenderOf } = await setUp(t, 2, hang);
+  await quota.run(async () => {
+    await quota.run(() => assert.deepEqual(cluster.bodies("/quotas/q"), []));
+    const aborted = fermata.quota("r").acquire({ signal: AbortSignal.timeout(50) });
+    await assert.rejects(aborted, { name: "TimeoutError" });
+    assert.equal(await fermata.quota("r").run(lenderOf, { timeoutMs: 100 }), undefined);
+  });
+  assert.equal(jobs.size, 3);
+});
+
+test("permit inside another quota fails open", limited, async (t) => {
+  let isDown = false;
+  const options = { failOpen: true, unavailableTimeoutMs: 200, logger: { warn() {} } };
+  const { fermata, quota } = await setUp(t, 1, () => isDown && problem(503, "no_leader"), options);
+  await quota.run(async () => {
+    isDown = true;
+    assert.equal(await fermata.quota("r").run((permit) => permit.fencingToken), undefined);
+    isDown = false;
+  });
 });

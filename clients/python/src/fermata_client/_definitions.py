@@ -1,4 +1,4 @@
-"""Keeps the definitions of the quotas that presets charge, and reports where the two do not match."""
+"""Caches the definitions of quotas, and reports where a preset does not match one."""
 
 import asyncio
 import contextlib
@@ -46,16 +46,18 @@ async def adjusted(
     cluster: Cluster, quota: str, preset_cost: PresetCost, adjust: Callable[[PresetCost, Json], Amounts]
 ) -> Amounts:
     """Applies the quota's definition, which must be recent if it changes the cost."""
-    definition = await _current(cluster, quota, lambda old: adjust(preset_cost, old) != preset_cost.units)
+    definition = await current(cluster, quota, lambda old: adjust(preset_cost, old) != preset_cost.units)
     return preset_cost.units if definition is None else adjust(preset_cost, definition)
 
 
 async def follows_vendor(cluster: Cluster, quota: str) -> bool:
-    definition = await _current(cluster, quota, lambda _: False)
+    definition = await current(cluster, quota)
     return any(member.get("follow_vendor") for member in _costs.lineage(definition or {}))
 
 
-async def _current(cluster: Cluster, quota: str, must_be_fresh: Callable[[Json], bool]) -> Json | None:
+async def current(
+    cluster: Cluster, quota: str, must_be_fresh: Callable[[Json], bool] = lambda _: False
+) -> Json | None:
     read_at, definition = cluster.definitions.get(quota, (0, None))
     age = now() - read_at
     if definition is None or age >= KEEP_S or (age >= FRESH_S and must_be_fresh(definition)):

@@ -92,7 +92,7 @@ class Lease:
         def is_held() -> bool:
             return self.fencing_token is not None and self.loss() is None
 
-        self._as_lender = Lender(self._quota_key(), self.id, is_held, self.options)
+        self._as_lender = Lender(self._quota_key(), self.id, is_held, self.options, self._as_borrower.lender)
         return self._as_lender
 
     def _quota_key(self) -> QuotaKey:
@@ -165,7 +165,9 @@ class Lease:
         try:
             if self.retry_after is not None:
                 await self._requeue(self.retry_after)
-            if await self._as_borrower.borrow_or(self._quota_key(), self._wait_in_turn):
+            if await self._as_borrower.borrow_or(
+                self.cluster, self._quota_key(), self.deadline, self._wait_in_turn
+            ):
                 await self._wait_as_borrower()
         except QuotaTimeout as error:
             raise type(error)(f"quota {options.quota!r}: {error}", error.retry_after) from None
@@ -255,13 +257,14 @@ class Lease:
         left = self.deadline - now()
         queue_timeout = max(0, math.ceil(left)) if left < math.inf else None
         self.id, self._is_accepted, self._throttled_attempt = loop().new_id(), False, None
+        lender = self._as_borrower.lender
         body = present(
             id=self.id,
             quota=options.quota,
             cost=cost or None,
             tenant=options.tenant,
             priority=options.priority or None,
-            borrows=self._as_borrower.lender.job if self._as_borrower.lender else None,
+            borrows=lender.holder_for(self._quota_key()).job if lender else None,
             executor="caller",
             confirm=True,
             lease_s=options.lease,

@@ -10,7 +10,8 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar
 from typing import Any
 
-from . import _green
+from . import _green, _related
+from ._cluster import Cluster
 from ._config import QuotaKey
 from ._errors import ApiError
 from ._options import Options
@@ -23,7 +24,9 @@ _enclosing: ContextVar[tuple["Lender", ...]] = ContextVar("fermata_lenders", def
 class Lender:
     """A permit that is held for a block, and lends its slot to the permits inside it."""
 
-    def __init__(self, key: QuotaKey, job: str, is_held: Callable[[], bool], options: Options) -> None:
+    def __init__(
+        self, key: QuotaKey, job: str, is_held: Callable[[], bool], options: Options, source: "Lender | None"
+    ) -> None:
         self.key = key
         self.job = job
         self.tenant = options.tenant
@@ -31,8 +34,16 @@ class Lender:
         self.is_in_block = True
         self.is_lent = False
         self.waiters: OrderedDict[Borrower, None] = OrderedDict()
+        self._source = source
         self._is_held: Callable[[], bool] | None = is_held
         self._release: Callable[[], object] | None = None
+
+    def holder_for(self, key: QuotaKey) -> "Lender":
+        """The permit that a borrower names. A borrowed slot counts against the limits of its source."""
+        holder = self
+        while holder._source and not holder.key.matches(key):
+            holder = holder._source
+        return holder
 
     def enter(self) -> None:
         _green.on_gevent_spawn(_inherit_lenders)
@@ -72,11 +83,13 @@ class Borrower:
         self._may_borrow = may_borrow
         self._own_wait: asyncio.Task[None] | None = None
 
-    async def borrow_or(self, key: QuotaKey, wait: Callable[[], Coroutine[Any, Any, None]]) -> bool:
+    async def borrow_or(
+        self, cluster: Cluster, key: QuotaKey, deadline: float, wait: Callable[[], Coroutine[Any, Any, None]]
+    ) -> bool:
         """Borrows a slot and returns true, unless `wait` first gets the permit one of its own."""
         if self.lender:
             return True
-        lenders = _lenders(key) if self._may_borrow else []
+        lenders = await _lenders(cluster, key, deadline) if self._may_borrow and _enclosing.get() else []
         if not lenders:
             await wait()
         elif free := next(filter(Lender.is_free, lenders), None):
@@ -136,10 +149,16 @@ def enclosing_tenant(key: QuotaKey) -> str | None:
     return None
 
 
-def _lenders(key: QuotaKey) -> list[Lender]:
+async def _lenders(cluster: Cluster, key: QuotaKey, deadline: float) -> list[Lender]:
+    quotas = {
+        lender: lender.holder_for(key).key.name for lender in _enclosing.get() if lender.key.urls & key.urls
+    }
+    lending = {key.name}
+    if others := {quota for lender, quota in quotas.items() if lender.may_lend()} - lending:
+        lending |= await _related.lending_quotas(cluster, key.name, others, deadline)
     lenders = []
-    for lender in _enclosing.get():
-        if lender.key.matches(key):
+    for lender, quota in quotas.items():
+        if quota in lending:
             lenders.append(lender)
             # `borrow=False` says that the outer slots are in use for the whole of its block.
             if not lender.may_borrow:

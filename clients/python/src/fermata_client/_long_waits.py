@@ -110,12 +110,16 @@ def _explain(why: Json) -> str:
 
 def _closed_gate(gate: Json) -> str:
     tenant = f' for tenant "{gate["tenant"]}"' if gate.get("tenant") else ""
+    name = gate.get("name")
     if gate.get("gate") == "slot":
         holders = ", ".join(gate.get("holders", [])[:HOLDERS_MAX])
         usage = f"{gate.get('running')} of {gate.get('amount')} in use"
-        return f"no slot is free{tenant} ({usage}{holders and f', held by {holders}'})"
+        cause = f"no {name} is free" if name else f"no slot is free{tenant}"
+        return f"{cause} ({usage}{holders and f', held by {holders}'})"
     if gate.get("backoff_until"):
         return f"the quota backs off{tenant} until {gate['backoff_until']}"
     until = f" until {gate['opens_at']}" if gate.get("opens_at") else ""
     limit = f"{gate.get('max')} {gate.get('unit', 'requests')}"
+    if name:
+        return f"{name} ({limit}) has no room{until}"
     return f"rate {gate.get('id')} ({limit}) has no room{tenant}{until}"

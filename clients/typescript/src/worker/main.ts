@@ -10,6 +10,7 @@ import { submit, tryTake } from "./bulk";
 import { Cluster } from "./cluster";
 import { Lease } from "./lease";
 import { LongWaits } from "./long-waits";
+import { lendingQuotas } from "./related";
 import { ABORTED, Signal } from "./signal";
 import { charge, take } from "./take";
 import { allFinished, coalesced, onFinished, onStarted } from "./tasks";
@@ -95,6 +96,8 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
       return cluster.unlessDown(signal, () =>
         take(cluster, call[3], signal, waits.add(call[1], call[3].quota)),
       );
+    case "lendingQuotas":
+      return cluster.unlessDown(signal, () => lendingQuotas(cluster, call[3], signal));
     case "release":
       return leases.take(call[3])?.release(call[4]);
     case "acquire": {

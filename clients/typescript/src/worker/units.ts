@@ -22,11 +22,16 @@ interface Rate {
   per_seconds?: number;
 }
 
-export interface Definition {
+interface Limits {
+  max?: number | null;
   rates?: Rate[];
-  per_tenant?: { rates?: Rate[] };
+}
+
+export interface Definition extends Limits {
+  name?: string;
+  per_tenant?: Limits;
   reserve_percent?: number;
-  plans?: Record<string, { rates?: Rate[] }>;
+  plans?: Record<string, Limits>;
   follow_vendor?: boolean;
   usage?: { rates?: { window: string }[]; ancestors?: string[] };
   ancestorDefinitions?: Definition[];
@@ -42,7 +47,7 @@ interface Entry {
 export const isCostError = (error: unknown) =>
   error instanceof ApiError && error.status === 400 && /^cost\b/.test(error.field ?? "");
 
-/** The definitions of the quotas that presets charge. */
+/** Caches the definitions of quotas. */
 export class Definitions {
   readonly #cluster: Cluster;
   readonly #cache = new Map<string, Entry>();
@@ -57,8 +62,12 @@ export class Definitions {
     return this.#current(quota, (cached) => !isDeepStrictEqual(adjust(cached), units));
   }
 
+  get(quota: string): Promise<Definition | undefined> {
+    return this.#current(quota, () => false);
+  }
+
   async followsVendor(quota: string): Promise<boolean> {
-    const definition = await this.#current(quota, () => false);
+    const definition = await this.get(quota);
     return lineage(definition ?? {}).some((member) => member.follow_vendor);
   }
 
@@ -100,7 +109,10 @@ export class Definitions {
 }
 
 /** The quota and its ancestors, all of which a start must pass. */
-const lineage = (definition: Definition) => [definition, ...(definition.ancestorDefinitions ?? [])];
+export const lineage = (definition: Definition) => [
+  definition,
+  ...(definition.ancestorDefinitions ?? []),
+];
 
 const tenantRates = ({ per_tenant, plans = {} }: Definition) =>
   [per_tenant, ...Object.values(plans)].flatMap((plan) => plan?.rates ?? []);

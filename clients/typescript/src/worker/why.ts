@@ -8,6 +8,7 @@ interface Gate {
   gate: string;
   open: boolean;
   id?: string;
+  name?: string;
   opens_at?: string;
   backoff_until?: string;
   tenant?: string;
@@ -45,9 +46,12 @@ function describeGate(gate: Gate): string {
   if (gate.gate === "slot") {
     const holders = gate.holders?.slice(0, HOLDERS_MAX).join(", ");
     const usage = `${gate.running} of ${gate.amount} in use`;
-    return `no slot is free${tenant} (${usage}${holders ? `, held by ${holders}` : ""})`;
+    const cause = gate.name ? `no ${gate.name} is free` : `no slot is free${tenant}`;
+    return `${cause} (${usage}${holders ? `, held by ${holders}` : ""})`;
   }
   if (gate.backoff_until) return `the quota backs off${tenant} until ${gate.backoff_until}`;
   const until = gate.opens_at ? ` until ${gate.opens_at}` : "";
-  return `rate ${gate.id} (${gate.max} ${gate.unit ?? "requests"}) has no room${tenant}${until}`;
+  const limit = `${gate.max} ${gate.unit ?? "requests"}`;
+  if (gate.name) return `${gate.name} (${limit}) has no room${until}`;
+  return `rate ${gate.id} (${limit}) has no room${tenant}${until}`;
 }
