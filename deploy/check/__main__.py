@@ -8,6 +8,8 @@
 
 Uses FERMATA_BIN if it is set, and otherwise a debug build. Needs PyYAML and Compose 2 or later.
 The rollout needs the conda-forge packages kubernetes-server, kubernetes-client and etcd.
+The other stages need kubectl and the Debian packages curl, iproute2, procps, socat, systemd, tini
+and, optionally, prometheus.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-# Three conductors and a worker, with API keys and TLS. See docs/deploy.md.
+# Three nodes and a worker, with API keys and TLS. See docs/reference/containers.md.
 #
 # Secrets are generated into named volumes. Compose's file secrets keep their owner on the host, so
 # a non-root container could read them only if everyone could.

@@ -1,4 +1,4 @@
-# Three conductors with API keys and TLS. Run ./create-secrets first; see docs/deploy.md.
+# Three nodes with API keys and TLS. Run ./create-secrets first; see docs/reference/containers.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: fermata

@@ -1,5 +1,5 @@
 # Mounts the volume of a stopped conductor for `fermata inspect`, `recover` or `restore`. Not part
-# of the kustomization: set the image and claimName, then follow docs/on-call.md.
+# of the kustomization: set the image and claimName, then follow docs/reference/recovery.md.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -98,7 +98,8 @@ spec:
             httpGet: {scheme: HTTPS, port: https, path: /readyz}
             periodSeconds: 3
             timeoutSeconds: 3
-          # No CPU limit, because throttling causes elections. For memory, see docs/sizing.md.
+          # No CPU limit, because throttling causes elections.
+          # For memory, see docs/reference/cluster.md.
           resources:
             requests: {cpu: 500m, memory: 2Gi}
           securityContext:

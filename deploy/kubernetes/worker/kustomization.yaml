@@ -1,4 +1,4 @@
-# Apply this after the conductors, which issue worker.key. See docs/deploy.md.
+# Apply this after the nodes, which issue worker.key. See docs/reference/containers.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: fermata

@@ -1,4 +1,4 @@
-//! Runs "Share a cluster between teams" of `docs/keys.md`.
+//! Runs the commands of `docs/keys.md`.
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -15,10 +15,8 @@ async fn documented_commands_isolate_two_teams() {
     let mut command = fermata();
     command.env("FERMATA_BOOTSTRAP_KEY", ADMIN);
     let node = Node::start_from(command, directory.path(), 1, &["--bootstrap"]);
-    std::fs::write(directory.path().join("admin.key"), ADMIN).unwrap();
-    let recipe = blocks(PAGE)
-        .into_iter()
-        .filter(|(heading, _)| *heading == "Share a cluster between teams");
+    std::fs::write(directory.path().join("operator.key"), ADMIN).unwrap();
+    let recipe = blocks(PAGE).into_iter();
     let script = Vec::from_iter(recipe.map(|(_, script)| script)).join("\n");
     // The shell stays, so that dropping it kills the worker.
     let script = format!(
