@@ -113,10 +113,16 @@ fn ledger_of(job: &Job<'_>) -> Ledger {
     (job_spec::pool_of(job), job.plan.priority)
 }
 
-/// The time that the quota's slowest rate needs to supply a cost, given for each window and rate.
+fn shared_rates<'a>(job: &Job<'a>) -> Vec<(Scope, &'a QuotaRate)> {
+    job.levels
+        .iter()
+        .flat_map(|level| rates_of(level.quota, None))
+        .collect()
+}
+
+/// The time that the slowest rate needs to supply a cost, given for each window and rate.
 fn supply_us(job: &Job<'_>, cost: impl Fn(&str, &QuotaRate) -> u64) -> i64 {
-    let rates = rates_of(job.quota.expect("a governed job"), None);
-    let times = rates.into_iter().map(|(scope, rate)| {
+    let times = shared_rates(job).into_iter().map(|(scope, rate)| {
         let length_us = u128::from(settings_of(rate).window_s) * 1_000_000;
         (u128::from(cost(&scope, rate)) * length_us).div_ceil(rate.count.into())
     });
@@ -125,15 +131,23 @@ fn supply_us(job: &Job<'_>, cost: impl Fn(&str, &QuotaRate) -> u64) -> i64 {
 
 /// The share of the job's costs, or of the `actual` ones where given.
 fn share_us(job: &Job<'_>, actual: &[Cost]) -> i64 {
-    let time_us = supply_us(job, |scope, _| {
+    let mut time_us = supply_us(job, |scope, _| {
         job_spec::amount_for(job, actual, scope).unwrap_or(job_spec::cost(job, scope))
     });
-    time_us.clamp(1, AHEAD_US_MAX)
+    if job
+        .levels
+        .iter()
+        .any(|level| !level.quota.options.plans.is_empty())
+        && shared_rates(job).is_empty()
+    {
+        time_us = 1_000_000;
+    }
+    ((time_us as u64).div_ceil(job.plan_weight()) as i64).clamp(1, AHEAD_US_MAX)
 }
 
 fn added(job: &Job<'_>, tag: Option<i64>, share_us: i64) -> Fact {
     let period_us = supply_us(job, |_, rate| {
-        let rates = job.quota.iter().flat_map(|quota| &quota.rates);
+        let rates = job.levels.iter().flat_map(|level| &level.quota.rates);
         let of_unit = rates.filter(|it| it.unit == rate.unit);
         of_unit.map(|it| it.count).fold(rate.count, u64::min)
     });
@@ -217,23 +231,32 @@ impl Model {
         let (job, pool) = (&jobs[holder.job], job_spec::pool_of(&jobs[holder.job]));
         let quota = job.quota.filter(|_| self.has_format(4))?;
         if let Gate::Rate(scope) = gate {
-            let (_, rate) = rates_of(quota, None)
-                .into_iter()
-                .find(|(id, _)| id == scope)?;
+            let (_, rate) = shared_rates(job).into_iter().find(|(id, _)| id == scope)?;
             return Some(vec![Fact::ScarceRates(
                 pool,
                 self.now()
                     .plus_s(settings_of(rate).window_s.min(3_600).into()),
             )]);
         }
-        let is_deletion = |fact: &Fact| matches!(fact, Fact::Configured(Command::DeleteQuota { quota: name, .. }) if *name == quota.name);
+        let Gate::Slot(slots) = gate else { return None };
+        let is_deletion = |fact: &Fact| match fact {
+            Fact::Configured(Command::DeleteQuota { quota: name, .. }) => *name == quota.name,
+            _ => false,
+        };
+        let is_scarce = |fact: &Fact| match fact {
+            Fact::ScarceRates(of, until) => *of == pool && self.now() <= *until,
+            _ => false,
+        };
         let mut facts = self
             .facts
             .iter()
             .rev()
             .take_while(|fact| !is_deletion(fact));
-        if *gate != Gate::Slot || facts.any(|fact| matches!(fact, Fact::ScarceRates(of, until) if *of == pool && self.now() <= *until)) { return None; }
-        let held = |job: &&Job<'_>| self.of_tenant(job, |other| other.is_running());
+        if facts.any(is_scarce) {
+            return None;
+        }
+        // The scenarios' weights all divide this.
+        let held = |job: &&Job<'_>| self.slots_of_tenant(job, slots) * 60 / job.plan_weight();
         let later = self
             .heads()
             .into_iter()

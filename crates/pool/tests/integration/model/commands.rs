@@ -1,5 +1,6 @@
 //! The model's job commands and their outcomes.
 
+use super::families::with_options;
 use super::history::{Fact, Job, Lease, Model, Number, Phase, Plan};
 use super::job_spec;
 use fermata_pool::attribute::{Attribute, find_attribute};
@@ -71,6 +72,9 @@ impl Model {
                 }
                 Command::PutEvent { event, .. } => {
                     return self.put_event_with(&event.id, command, attributes);
+                }
+                Command::PutQuota { .. } => {
+                    return self.command(&with_options(command, attributes));
                 }
                 Command::PutServer { server, .. } => return self.register(&server.id, command),
                 Command::Completed {
@@ -201,7 +205,7 @@ impl Model {
     ) -> Job<'a> {
         let mut job = Job::launched(self.jobs().len(), launch, plan, Lease::default());
         job.limits = Some(limits);
-        job.quota = job_spec::governing(&self.quotas(), job.limits);
+        job.govern(&self.facts, &self.quotas());
         job
     }
 

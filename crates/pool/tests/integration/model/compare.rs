@@ -10,9 +10,10 @@ use fermata_pool::time::Instant;
 use fermata_pool::{Pool, scope as pool_scope};
 
 use super::commands::Response;
+use super::families::seen_by;
 use super::history::{Fact, Gate, Job, Lease, Model, Scope};
 use super::job_spec;
-use super::named_quotas::{rates_of, settings_of, tenant_of};
+use super::named_quotas::{pool_id, rates_of, settings_of, tenant_of};
 
 /// Describes the first difference.
 pub(crate) type Check = Result<(), String>;
@@ -214,7 +215,10 @@ fn queues(model: &Model, pool: &Pool) -> Check {
         same(format!("queue of {name}"), waiting, found)?;
         let view = pool.pool(name, Instant::EPOCH);
         let running = view.as_ref().map_or(0, |view| view.running as usize);
-        same(format!("running in {name}"), model.running(name), running)?;
+        let own = jobs
+            .iter()
+            .filter(|job| job.is_running() && job_spec::pool_of(job) == *name);
+        same(format!("running in {name}"), own.count(), running)?;
         let head = heads
             .iter()
             .find(|head| job_spec::pool_of(&jobs[head.job]) == *name);
@@ -223,12 +227,15 @@ fn queues(model: &Model, pool: &Pool) -> Check {
         let gate = first.map(|first| (jobs[first].id(), model.waits_for(first)));
         let found = view.as_ref().and_then(|view| view.head).map(|(id, gate)| {
             let gate = match gate {
-                pool_scope::Gate::ParentSlot(_) | pool_scope::Gate::ParentTenantSlot(_) => {
-                    unreachable!("these scenarios have no parents")
+                pool_scope::Gate::ParentSlot(number) => {
+                    pool.scope_name(number).map(|name| Gate::Slot(name.into()))
                 }
+                pool_scope::Gate::ParentTenantSlot(number) => pool
+                    .scope_name(number)
+                    .map(|name| Gate::TenantSlot(name.into())),
                 pool_scope::Gate::Due => None,
-                pool_scope::Gate::TenantSlot => Some(Gate::TenantSlot),
-                pool_scope::Gate::Slot => Some(Gate::Slot),
+                pool_scope::Gate::TenantSlot => Some(Gate::TenantSlot(name.clone())),
+                pool_scope::Gate::Slot => Some(Gate::Slot(name.clone())),
                 pool_scope::Gate::Server => Some(Gate::Server),
                 pool_scope::Gate::Rate(number) => {
                     pool.scope_name(number).map(|name| Gate::Rate(name.into()))
@@ -308,7 +315,7 @@ fn quotas(model: &Model, pool: &Pool) -> Check {
     let (jobs, now) = (model.jobs(), model.now());
     for quota in quotas {
         let name = &*quota.name;
-        let is_member = |job: &&Job<'_>| job.quota == Some(quota) && !job.is_final();
+        let is_member = |job: &&Job<'_>| job.is_under(&pool_id(quota)) && !job.is_final();
         let members: Vec<_> = jobs.iter().filter(is_member).collect();
         let busy = members.iter().filter(|it| it.in_queue || it.is_running());
         let mut tenants: Vec<&str> = busy.filter_map(|job| job.tenant()).collect();
@@ -322,6 +329,7 @@ fn quotas(model: &Model, pool: &Pool) -> Check {
                 .filter(|it| tenant.is_none() || it.tenant() == tenant);
             let running = own.clone().filter(|job| job.is_running()).count() as u64;
             let queued = own.filter(|job| job.in_queue).count() as u64;
+            let quota = &seen_by(&model.facts, quota, tenant);
             let rates = rates_of(quota, tenant).into_iter().map(|(scope, rate)| {
                 let unused = || model.unused_window(&scope, settings_of(rate));
                 let window = model.window(&scope).unwrap_or_else(unused);

@@ -60,7 +60,7 @@ fn cases_of(wait: &Wait) -> impl Iterator<Item = Case> {
     });
     kept.chain(wait.reservation.as_ref().map(|_| match wait.gate {
         Gate::Rate(_) => Case::KeptServerAtRate,
-        Gate::Slot | Gate::TenantSlot => Case::KeptServerAtSlot,
+        Gate::Slot(_) | Gate::TenantSlot(_) => Case::KeptServerAtSlot,
         Gate::Server => Case::HeavyReservation,
     }))
 }

@@ -138,7 +138,7 @@ fn cost() -> impl Strategy<Value = u64> {
     select(vec![1_u64, 1, 1, 2, 2, 4, 5, UNITS])
 }
 
-fn priority() -> impl Strategy<Value = i8> {
+pub(crate) fn priority() -> impl Strategy<Value = i8> {
     select(vec![0_i8, 0, 0, 0, 0, 1, 1, -1])
 }
 
@@ -214,7 +214,7 @@ fn launch(limits: &Limits) -> impl Strategy<Value = Operation> + use<> {
         let launch = Box::new(Launch {
             limits,
             priority: Some(priority),
-delay_s,
+            delay_s,
             executor: server.is_none().then_some(Executor::Caller),
             targets: server.flatten(),
             ..Launch::default()
@@ -231,7 +231,7 @@ fn use_quota(usage: Usage, priority: i8, is_charge: bool, has_id: bool) -> Opera
     Operation::Named(QuotaOperation::Use(request, usage, has_id))
 }
 
-fn completion() -> impl Strategy<Value = Operation> {
+pub(crate) fn completion() -> impl Strategy<Value = Operation> {
     let report = (weighted(0.4, 0..2 * UNITS), weighted(0.03, Just(2_u64)));
     (any::<u8>(), report).prop_map(|(job, (tokens, retry_after_s))| {
         let completed = Box::new(Operation::Completed {

@@ -11,7 +11,7 @@ use super::history::{
 };
 use super::holds::Hold;
 use super::job_spec;
-use super::named_quotas::{is_tenant_window, reserve};
+use super::named_quotas::{is_tenant_window, pool_id, reserve_at};
 use super::turns::{Head, queue_of};
 use super::windows::Opening;
 
@@ -24,7 +24,7 @@ pub(crate) struct Blocked {
 impl Blocked {
     pub(crate) fn reason(&self) -> Reason {
         match self.gate {
-            Gate::TenantSlot | Gate::Slot => Reason::ConcurrencyLimited,
+            Gate::TenantSlot(_) | Gate::Slot(_) => Reason::ConcurrencyLimited,
             Gate::Rate(_) => Reason::RateLimited,
             Gate::Server => Reason::NoServer,
         }
@@ -46,12 +46,24 @@ pub(crate) fn blocked_at(job: &Job<'_>, gate: Gate) -> Blocked {
 pub(crate) fn gates_of(job: &Job<'_>) -> Vec<Gate> {
     let pool = job_spec::pool_of(job);
     let rates = job_spec::rates(job).into_iter().map(|(scope, ..)| scope);
-    let rates = rates.filter(|scope| *scope != pool);
+
     let (of_tenant, others): (Vec<Scope>, _) = rates.partition(|it| is_tenant_window(it));
-    let mut gates = Vec::from_iter(job.quota.map(|_| Gate::TenantSlot));
+    let mut gates = Vec::from_iter(
+        job.levels
+            .iter()
+            .map(|level| Gate::TenantSlot(pool_id(level.quota))),
+    );
     gates.extend(of_tenant.into_iter().map(Gate::Rate));
-    gates.extend([Gate::Slot, Gate::Rate(pool)]);
-    gates.extend(others.into_iter().map(Gate::Rate));
+    if job.quota.is_none() {
+        gates.extend([Gate::Slot(pool.clone()), Gate::Rate(pool)]);
+    }
+    gates.extend(job.levels.iter().flat_map(|level| level.gates()));
+    gates.extend(
+        others
+            .into_iter()
+            .filter(|scope| scope.starts_with("rate:"))
+            .map(Gate::Rate),
+    );
     gates.push(Gate::Server);
     gates
 }
@@ -63,22 +75,22 @@ fn members<'a>(jobs: &'a [Job<'a>], pool: &'a str) -> impl Iterator<Item = &'a J
 }
 
 /// Whether a fact wakes the head even if its gate stays closed (S32, S33).
-pub(crate) fn wakes(fact: &Fact, gate: &Gate, pool: &str) -> bool {
+pub(crate) fn wakes(fact: &Fact, gate: &Gate) -> bool {
     let changed = match fact {
-        Fact::Reset(scope) => Some(&**scope).filter(|_| *gate != Gate::Slot),
+        Fact::Reset(scope) => Some(&**scope).filter(|_| !matches!(gate, Gate::Slot(_))),
         other => override_change(other).map(|(scope, _)| scope),
     };
     changed.is_some_and(|scope| match gate {
-        Gate::Rate(rate) => **rate == *scope,
-        Gate::Slot => *pool == *scope,
-        Gate::TenantSlot | Gate::Server => false,
+        Gate::Rate(own) | Gate::Slot(own) => **own == *scope,
+        Gate::TenantSlot(_) | Gate::Server => false,
     })
 }
 
 impl Model {
     pub(crate) fn running(&self, pool: &str) -> usize {
-        members(&self.jobs(), pool)
-            .filter(|job| job.is_running())
+        self.jobs()
+            .iter()
+            .filter(|job| job.is_running() && job.is_under(pool))
             .count()
     }
 
@@ -93,10 +105,10 @@ impl Model {
     }
 
     /// The effective concurrency limit, if any.
-    pub(crate) fn effective_amount(&self, job: &Job<'_>) -> Option<u32> {
-        let sizes = self.override_of(&job_spec::pool_of(job));
-        let own = match job.quota {
-            Some(quota) => quota.max.unwrap_or(0) as u32,
+    pub(crate) fn effective_amount(&self, job: &Job<'_>, pool: &str) -> Option<u32> {
+        let sizes = self.override_of(pool);
+        let own = match job.level(pool) {
+            Some(level) => level.quota.max.unwrap_or(0) as u32,
             None => job_spec::amount(job.limits.expect("resolved")),
         };
         sizes
@@ -104,26 +116,27 @@ impl Model {
             .or(Some(own).filter(|own| *own > 0))
     }
 
-    fn slot_is_open(&self, job: &Job<'_>) -> bool {
-        let running = self.running(&job_spec::pool_of(job));
-        match self.effective_amount(job).map(u64::from) {
+    fn slot_is_open(&self, job: &Job<'_>, pool: &str) -> bool {
+        let running = self.running(pool);
+        match self.effective_amount(job, pool).map(u64::from) {
             Some(amount) if job.is_take() => amount > 0,
-            Some(amount) => running as u64 + reserve(job, amount) < amount,
+            Some(amount) => running as u64 + reserve_at(job, pool, amount) < amount,
             None => true,
         }
     }
 
-    /// How many jobs and takes of this job's tenant in its pool match.
-    pub(crate) fn of_tenant(&self, job: &Job<'_>, matches: impl Fn(&Job<'_>) -> bool) -> u64 {
-        let (jobs, pool) = (self.jobs(), job_spec::pool_of(job));
-        let own = members(&jobs, &pool).filter(|other| other.tenant() == job.tenant());
-        own.filter(|other| matches(other)).count() as u64
+    /// The slots of a pool that this job's tenant holds.
+    pub(crate) fn slots_of_tenant(&self, job: &Job<'_>, pool: &str) -> u64 {
+        let holds = |other: &&Job<'_>| {
+            other.tenant() == job.tenant() && other.is_running() && other.is_under(pool)
+        };
+        self.jobs().iter().filter(holds).count() as u64
     }
 
-    pub(crate) fn tenant_slot_is_open(&self, job: &Job<'_>) -> bool {
-        let max = job.quota.and_then(|quota| quota.per_tenant.max);
+    fn tenant_slot_is_open(&self, job: &Job<'_>, pool: &str) -> bool {
+        let max = job.level(pool).and_then(|level| level.limits().max);
         max.filter(|_| job.tenant().is_some() && !job.is_take())
-            .is_none_or(|max| self.of_tenant(job, |it| it.is_running()) < max)
+            .is_none_or(|max| self.slots_of_tenant(job, pool) < max)
     }
 
     fn has_server(&self, job: &Job<'_>) -> bool {
@@ -221,7 +234,6 @@ impl Model {
             _ => None,
         })?;
         let job = &jobs[number];
-        let pool = job_spec::pool_of(job);
         let ends_wait = |fact: &Fact| match fact {
             Fact::Started(start) => start.job == number,
             Fact::Deposed(head) => *head == number && job.quota.is_some() && self.has_format(4),
@@ -231,9 +243,7 @@ impl Model {
                     && jobs[*other].order() < job.order()
                     && queue_of(&jobs[*other]) == queue_of(job)
             }
-            _ => {
-                wakes(fact, &wait.gate, &pool) || wait.kept.iter().any(|it| wakes(fact, it, &pool))
-            }
+            _ => wakes(fact, &wait.gate) || wait.kept.iter().any(|it| wakes(fact, it)),
         };
         (!self.facts[place..].iter().any(ends_wait)).then_some(wait)
     }
@@ -241,8 +251,8 @@ impl Model {
     /// Whether a gate is open for the job, apart from any hold.
     pub(crate) fn is_open(&self, job: &Job<'_>, gate: &Gate) -> bool {
         match gate {
-            Gate::TenantSlot => self.tenant_slot_is_open(job),
-            Gate::Slot => self.slot_is_open(job),
+            Gate::TenantSlot(pool) => self.tenant_slot_is_open(job, pool),
+            Gate::Slot(pool) => self.slot_is_open(job, pool),
             Gate::Server => self.has_server(job),
             Gate::Rate(scope) => self.opening_for(job, scope) == Opening::Open,
         }
@@ -371,16 +381,18 @@ impl Model {
         if !waits || max == Some(0) {
             return Some(blocked().reason());
         }
-        let waiting = self.queue(&job_spec::pool_of(job));
+        let (jobs, pool) = (self.jobs(), job_spec::pool_of(job));
+        let of_tenant =
+            members(&jobs, &pool).filter(|it| it.in_queue && it.tenant() == job.tenant());
+        let waiting = self.queue(&pool);
         let waiting = waiting.iter().filter(|other| **other != job.number).count();
         let tenant_max = job
             .tenant()
-            .and(job.quota)
-            .and_then(|it| it.per_tenant.queue);
+            .and(job.levels.first())
+            .and_then(|level| level.limits().queue);
         let is_full = max.is_some_and(|max| {
-            waiting as u64 + u64::from(self.has_format(4)) * reserve(job, max) >= max
-        }) || tenant_max
-            .is_some_and(|max| self.of_tenant(job, |it| it.in_queue) >= max);
+            waiting as u64 + u64::from(self.has_format(4)) * reserve_at(job, &pool, max) >= max
+        }) || tenant_max.is_some_and(|max| of_tenant.count() as u64 >= max);
         is_full.then_some(Reason::QueueFull)
     }
 

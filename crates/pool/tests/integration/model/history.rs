@@ -16,6 +16,7 @@ use fermata_pool::time::{Boundaries, Instant};
 
 use super::accounts::{Booking, Ledger, Placement};
 use super::coverage::Case;
+use super::families::Level;
 use super::job_spec;
 use super::reservations::Reservation;
 use super::turns::Queue;
@@ -29,8 +30,8 @@ pub(crate) type Scope = Rc<str>;
 /// The gate that blocks the head of a queue (S20).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Gate {
-    TenantSlot,
-    Slot,
+    TenantSlot(Scope),
+    Slot(Scope),
     Rate(Scope),
     Server,
 }
@@ -240,6 +241,9 @@ pub(crate) struct Job<'a> {
     pub(crate) limits: Option<&'a [Limit]>,
     /// The quota that governs the job at present (S80).
     pub(crate) quota: Option<&'a Quota>,
+    /// That quota, and then its ancestors (S131).
+    pub(crate) levels: Vec<Level<'a>>,
+    pub(crate) has_relatives: bool,
     pub(crate) phase: Phase,
     /// When its queue timeout ends, unless it has been active (S88).
     pub(crate) queue_deadline: Option<Instant>,
@@ -301,6 +305,8 @@ impl<'a> Job<'a> {
             plan,
             limits: None,
             quota: None,
+            levels: Vec::new(),
+            has_relatives: false,
             phase: Phase::Queued,
             queue_deadline: plan.queue_timeout_s.map(|timeout_s| due.plus_s(timeout_s)),
             was_requeued: false,
@@ -518,7 +524,7 @@ impl Model {
         }
         if !quotas.is_empty() {
             for job in &mut jobs {
-                job.quota = job_spec::governing(&quotas, job.limits);
+                job.govern(&self.facts, &quotas);
             }
         }
         jobs

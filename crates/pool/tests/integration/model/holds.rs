@@ -7,7 +7,7 @@ use super::coverage::Case;
 use super::gates::{blocked_at, gates_of, wakes};
 use super::history::{Fact, Gate, Job, Model, Number, Wait, override_change};
 use super::job_spec;
-use super::named_quotas::{is_tenant_window, reserve};
+use super::named_quotas::{is_tenant_window, reserve_at};
 use super::turns::{Head, queue_of};
 use super::windows::Opening;
 
@@ -17,7 +17,7 @@ pub(crate) type Hold = (Head, Gate);
 fn is_tenant_gate(gate: &Gate) -> bool {
     match gate {
         Gate::Rate(scope) => is_tenant_window(scope),
-        other => *other == Gate::TenantSlot,
+        other => matches!(other, Gate::TenantSlot(_)),
     }
 }
 
@@ -25,7 +25,7 @@ fn is_tenant_gate(gate: &Gate) -> bool {
 fn is_pool_gate(gate: &Gate) -> bool {
     match gate {
         Gate::Rate(scope) => !scope.starts_with("rate:"),
-        other => *other == Gate::Slot,
+        other => matches!(other, Gate::Slot(_)),
     }
 }
 
@@ -38,13 +38,12 @@ impl Model {
     /// Whether another job needs the gate that the first one holds.
     fn shares(&self, holder: &Job<'_>, gate: &Gate, other: &Job<'_>) -> bool {
         let servers = |job: &Job<'_>| (job.plan.executor, job.plan.targets.clone(), job.weight());
-        let same_pool = || job_spec::pool_of(holder) == job_spec::pool_of(other);
         match gate {
             Gate::Server => servers(holder) == servers(other),
             // Only a hold blocks a take here (S86).
-            Gate::Slot => same_pool() && holder.is_take() == other.is_take(),
-            Gate::TenantSlot => {
-                same_pool() && holder.tenant() == other.tenant() && !other.is_take()
+            Gate::Slot(pool) => other.is_under(pool) && holder.is_take() == other.is_take(),
+            Gate::TenantSlot(pool) => {
+                other.is_under(pool) && holder.tenant() == other.tenant() && !other.is_take()
             }
             Gate::Rate(_) => gates_of(other).contains(gate),
         }
@@ -136,12 +135,12 @@ impl Model {
                 let charge = job_spec::charges(job).into_iter().find(|it| it.0 == *scope);
                 charge.is_none_or(|(.., cost)| self.leaves_enough(holder, scope, cost))
             }
-            Gate::Slot => {
-                let running = self.running(&job_spec::pool_of(holder)) as u64 + 1;
-                let amount = self.effective_amount(holder).map(u64::from);
-                amount.is_none_or(|amount| running + reserve(holder, amount) < amount)
+            Gate::Slot(pool) => {
+                let running = self.running(pool) as u64 + 1;
+                let amount = self.effective_amount(holder, pool).map(u64::from);
+                amount.is_none_or(|amount| running + reserve_at(holder, pool, amount) < amount)
             }
-            Gate::TenantSlot | Gate::Server => false,
+            Gate::TenantSlot(_) | Gate::Server => false,
         }
     }
 
@@ -173,7 +172,7 @@ impl Model {
             Gate::Rate(scope) if charges.iter().any(|it| it.0 == *scope) => {
                 Some(Case::Backfill(self.window(scope)?.settings.style))
             }
-            Gate::Slot => Some(Case::BackfillOfSlot),
+            Gate::Slot(_) => Some(Case::BackfillOfSlot),
             _ => None,
         };
         let ahead = self.holds_ahead(&holds, job);
@@ -228,10 +227,12 @@ impl Model {
         let Gate::Rate(scope) = first else {
             return first.clone();
         };
+        let depth = |gate: &Gate| job.depth_of(gate).or(job.levels.len().checked_sub(1));
         let mut last = (self.opening_for(job, scope), first.clone());
         for gate in gates_of(job) {
             if let Gate::Rate(scope) = &gate
                 && is_tenant_gate(&gate) == is_tenant_gate(first)
+                && depth(&gate) == depth(first)
                 && blocked_at(job, gate.clone()).mode != Some(Mode::Skip)
                 && self.opening_for(job, scope) > last.0
             {
@@ -267,8 +268,13 @@ impl Model {
                 Gate::Rate(scope) => {
                     self.backoff(scope).is_none() && self.opening_for(job, scope) != Opening::Never
                 }
-                Gate::Slot => *gate == Gate::Server && self.effective_amount(job) != Some(0),
-                Gate::Server | Gate::TenantSlot => false,
+                Gate::Slot(pool) => {
+                    let is_older = |kept| self.creation_of(kept) < self.creation_of(pool);
+                    self.effective_amount(job, pool) != Some(0)
+                        && (*gate == Gate::Server
+                            || matches!(gate, Gate::Slot(kept) if is_older(kept)))
+                }
+                Gate::Server | Gate::TenantSlot(_) => false,
             };
             waits_again
                 && is_allowed
@@ -283,7 +289,7 @@ impl Model {
     pub(crate) fn push_waking(&mut self, fact: Fact) {
         if matches!(fact, Fact::Reset(_)) || override_change(&fact).is_some() {
             for (head, gate) in self.holds() {
-                if wakes(&fact, &gate, "") && self.waits_for(head.job).as_ref() == Some(&gate) {
+                if wakes(&fact, &gate) && self.waits_for(head.job).as_ref() == Some(&gate) {
                     self.facts.push(Fact::Contended(gate));
                 }
             }
@@ -299,6 +305,7 @@ impl Model {
         let backs_off = matches!(&wait.gate, Gate::Rate(scope) if self.backoff(scope).is_some());
         !is_tenant_gate(&wait.gate) && gates_of(job).iter().any(has_closed)
             || backs_off && (!wait.kept.is_empty() || wait.reservation.is_some())
+            || self.is_paused_below(job, &wait.gate)
             || self.is_fair() && self.reservation_is_stale(job, wait)
     }
 
@@ -319,9 +326,9 @@ impl Model {
             let has_opened = self.is_open(&job, &gate);
             let clears = self.is_fair()
                 && match gate {
-                    Gate::TenantSlot => false,
+                    Gate::TenantSlot(_) => false,
                     Gate::Server => has_opened || self.reservation_is_stale(&job, wait),
-                    Gate::Slot | Gate::Rate(_) => has_opened,
+                    Gate::Slot(_) | Gate::Rate(_) => has_opened,
                 };
             let shared = has_opened.then(|| self.sharing(head, &gate)).flatten();
             self.facts.extend(shared.into_iter().flatten());

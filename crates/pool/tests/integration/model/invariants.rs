@@ -1,6 +1,7 @@
 //! Safety properties checked on the history alone, independent of the scheduling logic.
 
-use super::history::{Fact, Model, Number, Phase, Scope, Start, override_change};
+use super::gates::gates_of;
+use super::history::{Fact, Gate, Model, Number, Phase, Scope, Start, override_change};
 use super::job_spec;
 use super::turns::queue_of;
 use super::windows::Opening;
@@ -202,6 +203,7 @@ fn no_overtaking(before: &Model, start: &Start) -> Check {
             && other.order() < job.order()
             && job_spec::pool_of(other) == job_spec::pool_of(job)
             && queue_of(other) == queue_of(job)
+            && !before.is_passed_over(other)
     });
     ahead.map_or(Ok(()), |ahead| {
         Err(format!("{} overtakes {}", job.id(), ahead.id()))
@@ -211,9 +213,10 @@ fn no_overtaking(before: &Model, start: &Start) -> Check {
 /// A job starts only below its concurrency limit and with its rates open.
 fn gates_were_open(before: &Model, start: &Start) -> Check {
     let job = before.job(start.job);
-    let running = before.running(&job_spec::pool_of(&job));
-    let amount = before.effective_amount(&job);
-    if amount.is_some_and(|it| running >= it as usize) || !before.tenant_slot_is_open(&job) {
+    let is_full = |gate: &Gate| {
+        matches!(gate, Gate::Slot(_) | Gate::TenantSlot(_)) && !before.is_open(&job, gate)
+    };
+    if gates_of(&job).iter().any(is_full) {
         return Err(format!("{} exceeds its concurrency limit", job.id()));
     }
     let rates = job_spec::rates(&job).into_iter().map(|(scope, ..)| scope);

@@ -160,8 +160,9 @@ pub(crate) fn charges(job: &Job<'_>) -> Vec<(Scope, Rate, u64)> {
 pub(crate) fn costs_are_known(job: &Job<'_>) -> bool {
     let is_unit = |name: &str| {
         let counts = |quota: &Quota| quota.all_rates().any(|rate| *rate.unit == *name);
-        job.quota
-            .is_some_and(|it| name == "requests" || *pool_of(job) == *name || counts(it))
+        job.levels
+            .iter()
+            .any(|it| name == "requests" || *pool_of(job) == *name || counts(it.quota))
     };
     let is_window = |name: &str| rates(job).iter().any(|it| *it.0 == *name);
     let mut costs = job.plan.options.costs.iter();

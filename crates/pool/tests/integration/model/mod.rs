@@ -6,8 +6,8 @@
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
 //! [`turns`], [`holds`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
-//! [`apply`], [`retention`], [`commands`] and [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`],
-//! [`named_quota_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
+//! [`families`], [`apply`], [`retention`], [`commands`] and [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`],
+//! [`named_quota_scenarios`], [`family_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
 //! [`proposer`] turns them into entries, and [`run`] applies those. [`compare`], [`invariants`] and
 //! [`predictions`] check the results, and [`coverage`] checks that rare cases occurred.
 //!
@@ -26,6 +26,8 @@ mod coverage;
 mod definitions;
 mod fair_openings;
 mod fair_scenarios;
+mod families;
+mod family_scenarios;
 mod gates;
 mod history;
 mod holds;
@@ -70,6 +72,8 @@ const QUOTA_SCENARIOS: u64 = 200;
 const NAMED_QUOTA_SCENARIOS: u64 = 120;
 /// Default number of scenarios in which heads compete for several gates.
 const FAIR_SCENARIOS: u64 = 35;
+/// Default number of scenarios with parents and plans.
+const FAMILY_SCENARIOS: u64 = 30;
 /// Default number of scenarios with jobs that keep failing.
 const RETRY_SCENARIOS: u64 = 60;
 /// How often the predictions for all waiting jobs are checked.
@@ -143,7 +147,9 @@ fn run_scenarios(
 ) -> Coverage {
     let check_interval = match test {
         "random_mixed_gates" => MIXED_GATE_ENTRIES_PER_PREDICTION,
-        "random_named_quotas" | "random_fair_scheduling" => NAMED_QUOTA_ENTRIES_PER_PREDICTION,
+        "random_named_quotas" | "random_fair_scheduling" | "random_families" => {
+            NAMED_QUOTA_ENTRIES_PER_PREDICTION
+        }
         _ => ENTRIES_PER_PREDICTION,
     };
     let config = Config {
@@ -312,6 +318,27 @@ fn random_fair_scheduling_matches_the_model() {
     let scenarios = fair_scenarios::scenario();
     let coverage = run_scenarios("random_fair_scheduling", &scenarios, seed, count);
     println!("{:?}", coverage.counts());
+}
+
+#[test]
+fn fixed_seed_families_match_the_model() {
+    run_scenarios(
+        "random_families",
+        &family_scenarios::scenario(),
+        1,
+        FAMILY_SCENARIOS,
+    );
+}
+
+#[test]
+fn random_families_match_the_model() {
+    let (seed, count) = seed_and_count(FAMILY_SCENARIOS);
+    run_scenarios(
+        "random_families",
+        &family_scenarios::scenario(),
+        seed,
+        count,
+    );
 }
 
 #[test]

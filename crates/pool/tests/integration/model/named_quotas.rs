@@ -1,7 +1,10 @@
 //! The model's named quotas: definitions, edits, calendars and takes (S78–S86).
 
 use super::commands::Response;
-use super::history::{Fact, Job, Model, Number, Phase, Scope, override_change, update_quotas};
+use super::families::seen_by;
+use super::history::{
+    Fact, Gate, Job, Model, Number, Phase, Scope, override_change, update_quotas,
+};
 use super::job_spec;
 use super::receipts::Receipt;
 use super::windows::Window;
@@ -40,6 +43,10 @@ fn longest_s(period: Period) -> u32 {
     }
 }
 
+pub(crate) fn pool_id(quota: &Quota) -> Scope {
+    format!("cap:{}", quota.name).into()
+}
+
 fn bucket_prefix(quota: &str) -> String {
     format!("quota:{}/", quota.replace('%', "%25").replace('/', "%2F"))
 }
@@ -71,38 +78,37 @@ pub(crate) fn rates_of<'a>(quota: &'a Quota, tenant: Option<&str>) -> Vec<(Scope
         Some(_) => &quota.per_tenant.rates,
     };
     let with_id = |(place, rate)| match (place, tenant) {
-        (0, None) => (format!("cap:{}", quota.name).into(), rate),
+        (0, None) => (pool_id(quota), rate),
         _ => (bucket_id(&quota.name, rate, tenant), rate),
     };
     rates.iter().enumerate().map(with_id).collect()
 }
 
-/// The rates of a job's tenant, then those of its quota (S80).
+/// The rates of a job's tenant, then those of its quota and ancestors (S80, S131).
 pub(crate) fn governed_rates<'a>(job: &Job<'a>) -> Vec<(Scope, &'a QuotaRate)> {
-    let Some(quota) = job.quota else {
-        return Vec::new();
-    };
-    let mut rates = job
-        .tenant()
-        .map_or(Vec::new(), |it| rates_of(quota, Some(it)));
-    rates.extend(rates_of(quota, None));
+    let mut rates = Vec::new();
+    for level in job.levels.iter().filter(|_| job.tenant().is_some()) {
+        let with_id = |rate| (bucket_id(&level.quota.name, rate, job.tenant()), rate);
+        rates.extend(level.limits().rates.iter().map(with_id));
+    }
+    rates.extend(
+        job.levels
+            .iter()
+            .flat_map(|level| rates_of(level.quota, None)),
+    );
     rates
 }
 
-/// What the job must leave unused of one of its quota's limits (S85).
-pub(crate) fn reserve(job: &Job<'_>, size: u64) -> u64 {
-    let quota = job.quota.filter(|_| job.plan.priority < 0 && size > 0);
-    quota.map_or(0, |it| {
-        (size * it.reserve_percent).div_ceil(100).min(size - 1)
-    })
-}
-
-/// The reserve of any window of the job.
+/// What the job must leave unused of a pool's slots or queue, or of a window (S85).
 pub(crate) fn reserve_at(job: &Job<'_>, scope: &str, size: u64) -> u64 {
-    match scope.starts_with("rate:") || is_tenant_window(scope) {
-        true => 0,
-        false => reserve(job, size),
+    if job.plan.priority >= 0 || size == 0 {
+        return 0;
     }
+    job.depth_of(&Gate::Rate(scope.into())).map_or(0, |depth| {
+        (size * job.levels[depth].quota.reserve_percent)
+            .div_ceil(100)
+            .min(size - 1)
+    })
 }
 
 /// The limits of an event, and those of each of its nodes.
@@ -136,7 +142,7 @@ pub(crate) fn period_end(facts: &[Fact], scope: &str, at: Instant) -> Option<Ins
 }
 
 /// A rate that a quota had before an edit.
-struct Earlier {
+pub(crate) struct Earlier {
     /// Its window ID, and its `quota:` ID.
     scope: Scope,
     bucket: Scope,
@@ -151,6 +157,7 @@ pub(crate) fn is_quota_override(facts: &[Fact], scope: &str) -> bool {
         .rposition(|fact| override_change(fact).is_some_and(|it| it.0 == scope));
     let earlier = &facts[..set_at.unwrap_or(0)];
     let has_scope = |quota: &Quota| {
+        let quota = &seen_by(earlier, quota, tenant_of(&quota.name, scope));
         let rates = rates_of(quota, tenant_of(&quota.name, scope));
         scope == format!("cap:{}", quota.name) || rates.iter().any(|(id, _)| **id == *scope)
     };
@@ -206,6 +213,7 @@ impl Model {
                     Response::Done
                 }
             },
+            Command::AssignPlan(assignment) => self.assign_plan(command, assignment),
             Command::SetCalendar(calendar) => {
                 self.push(Fact::Calendar(calendar.clone()));
                 Response::Done
@@ -225,7 +233,11 @@ impl Model {
     /// Whether an override gives a quota's fixed window another length (S90).
     pub(crate) fn resizes_fixed_rate(&self, scope: &str, sizes: &Override) -> bool {
         let quotas = self.quotas().into_iter();
-        let rates = quotas.flat_map(|it| rates_of(it, tenant_of(&it.name, scope)));
+        let quotas =
+            Vec::from_iter(quotas.map(|it| seen_by(&self.facts, it, tenant_of(&it.name, scope))));
+        let rates = quotas
+            .iter()
+            .flat_map(|it| rates_of(it, tenant_of(&it.name, scope)));
         let mut own = rates
             .filter(|it| *it.0 == *scope)
             .map(|it| settings_of(it.1));
@@ -281,7 +293,7 @@ impl Model {
             return Response::Refused("revision_conflict");
         }
         let before = stored.map_or_else(|| Quota::new(&quota.name), |it| it.0.clone());
-        if self.moves_override(&before, quota) {
+        if self.moves_override(&before, quota) || !self.has_valid_parents(quota) {
             return Response::Refused("invalid_request");
         }
         for calendar in calendars {
@@ -309,16 +321,13 @@ impl Model {
             self.push(Fact::Backoff(pool, until));
             self.push(Fact::Backoff(bucket, None));
         }
-        self.update_accounts(&[]);
-        for head in self.heads() {
-            if self.job(head.job).quota == Some(quota) {
-                self.push(Fact::Due(head.job));
-            }
-        }
+        let pools = self.pools_of_edit(&before, quota);
+        self.reconsider(|job| pools.iter().any(|pool| job.is_under(pool)));
         response
     }
 
-    fn earlier_rates(&self, quota: &Quota, tenant: Option<&str>) -> Vec<Earlier> {
+    pub(crate) fn earlier_rates(&self, quota: &Quota, tenant: Option<&str>) -> Vec<Earlier> {
+        let quota = &seen_by(&self.facts, quota, tenant);
         let earlier = |(scope, rate): (Scope, &QuotaRate)| Earlier {
             bucket: bucket_id(&quota.name, rate, tenant),
             unit: rate.unit.clone(),
@@ -349,7 +358,8 @@ impl Model {
     }
 
     /// Gives the rates of an edited quota, or of one tenant, what the earlier ones used (S82).
-    fn carry_over(&mut self, earlier: &[Earlier], quota: &Quota, tenant: Option<&str>) {
+    pub(crate) fn carry_over(&mut self, earlier: &[Earlier], quota: &Quota, tenant: Option<&str>) {
+        let quota = &seen_by(&self.facts, quota, tenant);
         let rates = rates_of(quota, tenant);
         let bucket_of = |rate: &QuotaRate| bucket_id(&quota.name, rate, tenant);
         let is_removed = |it: &&Earlier| rates.iter().all(|(_, rate)| bucket_of(rate) != it.bucket);

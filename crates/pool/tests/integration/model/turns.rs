@@ -56,8 +56,11 @@ fn tenants_wait_in(jobs: &[Job<'_>], pool: &Scope) -> bool {
 /// Whether a queue can have a turn at this priority.
 fn takes_turns(jobs: &[Job<'_>], queue: &Queue, priority: i8) -> bool {
     let mut waiting = jobs.iter().filter(|job| job.in_queue);
-    waiting.any(|job| job.plan.priority == priority && queue_of(job) == *queue)
-        && (queue.1.is_some() || tenants_wait_in(jobs, &queue.0))
+    waiting
+        .find(|job| job.plan.priority == priority && queue_of(job) == *queue)
+        .is_some_and(|job| {
+            job.has_relatives || queue.1.is_some() || tenants_wait_in(jobs, &queue.0)
+        })
 }
 
 /// The first job of a queue.
@@ -100,12 +103,7 @@ impl Model {
         };
         let before = self.heads();
         self.push_waking(fact);
-        let jobs = self.jobs();
-        let mut lost = self.turns();
-        lost.retain(|(queue, priority, ..)| !takes_turns(&jobs, queue, *priority));
-        let lost = lost.into_iter();
-        self.facts
-            .extend(lost.map(|(queue, priority, ..)| Fact::TurnLost(queue, priority)));
+        self.drop_lost_turns();
         self.update_accounts(&turned);
         let after = self.heads();
         for head in before.into_iter().filter(|head| !after.contains(head)) {
@@ -114,6 +112,15 @@ impl Model {
                 self.facts.push(Fact::Deposed(head.job));
             }
         }
+    }
+
+    pub(crate) fn drop_lost_turns(&mut self) {
+        let (jobs, mut lost) = (self.jobs(), self.turns());
+        lost.retain(|(queue, priority, ..)| !takes_turns(&jobs, queue, *priority));
+        self.facts.extend(
+            lost.into_iter()
+                .map(|(queue, priority, ..)| Fact::TurnLost(queue, priority)),
+        );
     }
 
     pub(crate) fn turn(&self, job: &Job<'_>) -> Place {
@@ -192,7 +199,7 @@ impl Model {
             (Gate::Server, Some(server)) => {
                 other.plan.executor == Executor::Server && other.targets(server.definition)
             }
-            (Gate::TenantSlot | Gate::Slot | Gate::Server, _) => false,
+            (Gate::TenantSlot(_) | Gate::Slot(_) | Gate::Server, _) => false,
         };
         contended.filter(is_shared).collect()
     }
