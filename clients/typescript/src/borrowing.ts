@@ -45,7 +45,7 @@ export class Lender {
   }
 
   get isFree(): boolean {
-    return !this.isLent && !this.#isClosed && this.isHeld();
+    return !this.isLent && this.mayLend;
   }
 
   covers(session: Session, quota: string): boolean {

@@ -22,7 +22,7 @@ use crate::engine::Pool;
 use crate::engine::jobs::resolve::{PendingSpecs, ResolvedLaunch};
 use crate::engine::restore::RestoreError;
 use crate::explain::report::Why;
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Command, Entry, Executor};
 use crate::model::definitions::Algo;
 use crate::model::interned_spec::InternedSpec;
@@ -183,9 +183,16 @@ impl Pool {
                 let pool = self.jobs.get(known).and_then(|job| job.pool);
                 touched.pools.extend(pool);
             }
-            // The copy will reject this launch too. For a wrong cost, it needs the job's limits.
+            // The copy will reject this launch too. For a wrong cost, it needs the limits of the
+            // job and of its tenant.
             let resolve = |it: &Submission<'_>| self.resolve_launch(it, Some(&before));
-            let without_costs = || resolve(&Submission::new(launch, &[]));
+            let without_costs = || {
+                let tenant = find_attribute!(submission.attributes, Tenant)
+                    .cloned()
+                    .map(Attribute::Tenant);
+                resolve(&Submission::new(launch, tenant.as_slice()))
+                    .or_else(|_| resolve(&Submission::new(launch, &[])))
+            };
             let found = resolve(submission);
             let is_valid = found.is_ok();
             let Ok(resolved) = found.or_else(|_| without_costs()) else {

@@ -49,7 +49,8 @@ impl Pool {
             self.waiters_view()
                 .first_head(number)
                 .or_else(at_slots)
-                .or_else(|| Some((self.first_waiter_at(number)?, Gate::Rate(number))))?
+                .or_else(|| Some((self.first_waiter_at(number)?, Gate::Rate(number))))
+                .or_else(|| self.descendant_at_ancestor(number))?
         };
         let head = self.gates().applicant(head)?;
         match gate {
@@ -75,6 +76,19 @@ impl Pool {
                 .get(self.first_oversized(self.windows.number(pool)?)?)?
                 .id,
         )
+    }
+
+    /// The first head of a descendant that waits for one of this quota's ancestors, and its gate.
+    fn descendant_at_ancestor(&self, pool: ScopeNumber) -> Option<(JobNumber, Gate)> {
+        let quota_of = |gate| match gate {
+            Gate::ParentSlot(pool) => Some(pool),
+            Gate::Rate(scope) => Some(self.gates().quota_of_window(scope)?.0),
+            _ => None,
+        };
+        let ancestors = self.definitions.ancestors_of(pool);
+        let descendants = self.definitions.subtree(pool).skip(1);
+        let mut heads = descendants.filter_map(|pool| self.waiters_view().first_head(pool));
+        heads.find(|(_, gate)| quota_of(*gate).is_some_and(|pool| ancestors.contains(&pool)))
     }
 
     fn first_oversized(&self, pool: ScopeNumber) -> Option<JobNumber> {

@@ -1,6 +1,7 @@
 //! Pages of filtered jobs, and the counts of recent failures (S99).
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
@@ -24,7 +25,7 @@ use crate::query::jobs::{JobView, JobsPage, StateKind};
 pub struct JobSelector {
     /// The state.
     pub state: Option<StateKind>,
-    /// The name of the pool.
+    /// The name of the pool. A quota's pool also selects the jobs of its descendants.
     pub pool: Option<Box<str>>,
     /// The event.
     pub event: Option<Box<str>>,
@@ -82,10 +83,9 @@ impl JobSelector {
 
 /// Merges lists into one sequence of jobs that may match.
 struct Candidates<'a> {
-    /// Each list with its next number.
-    lists: Vec<(&'a Postings, Option<u64>)>,
+    /// Each list with what is wanted of it, and its next number.
+    lists: Vec<(&'a Postings, Summary, Option<u64>)>,
     direction: Direction,
-    wanted: Summary,
 }
 
 /// The number next to a cursor.
@@ -100,14 +100,18 @@ impl Iterator for Candidates<'_> {
     type Item = JobNumber;
 
     fn next(&mut self) -> Option<JobNumber> {
-        let lists = self.lists.iter_mut().filter(|(_, next)| next.is_some());
-        let (list, next) = match self.direction {
-            Direction::Ascending => lists.min_by_key(|(_, next)| *next)?,
-            Direction::Descending => lists.max_by_key(|(_, next)| *next)?,
+        let numbers = self.lists.iter().filter_map(|(.., next)| *next);
+        let number = match self.direction {
+            Direction::Ascending => numbers.min()?,
+            Direction::Descending => numbers.max()?,
         };
-        let number = (*next)?;
         let from = beyond(number, self.direction);
-        *next = from.and_then(|from| list.seek(from, self.direction, &self.wanted));
+        // The searches of several pools may share a list, such as their tenant's.
+        for (list, wanted, next) in &mut self.lists {
+            if *next == Some(number) {
+                *next = from.and_then(|from| list.seek(from, self.direction, wanted));
+            }
+        }
         Some(JobNumber(number))
     }
 }
@@ -165,7 +169,17 @@ impl Pool {
             jobs: Vec::new(),
             next: None,
         };
-        let view = |number| self.view_of(number).filter(|it| self.matches(it, selector));
+        let pools = match selector.pool.as_deref() {
+            Some(pool) => BTreeSet::from_iter(self.pools_under(pool).map(Some)),
+            None => BTreeSet::from([None]),
+        };
+        let is_in_pools = |view: &JobView<'_>| {
+            selector.pool.is_none() || pools.contains(&self.pool_name(view).as_deref())
+        };
+        let view = |number| {
+            self.view_of(number)
+                .filter(|it| is_in_pools(it) && self.matches(it, selector))
+        };
         let Some(from) = beyond(cursor, direction) else {
             return page;
         };
@@ -179,25 +193,22 @@ impl Pool {
                 .extend(self.jobs.number_of_job(id).filter(is_ahead).and_then(view));
             return page;
         }
-        let names = [
-            &selector.event,
-            &selector.pool,
-            &selector.tenant,
-            &selector.owner,
-        ];
-        let labels = Labels::new(names.map(|it| it.as_deref()));
-        let wanted = selector.summary(&labels);
-        let lists = self
-            .jobs
-            .listing()
-            .narrowest(&labels, |it| selector.wants(it));
-        let lists = lists
-            .into_iter()
-            .map(|it| (it, it.seek(from, direction, &wanted)));
+        let [event, tenant, owner] =
+            [&selector.event, &selector.tenant, &selector.owner].map(Option::as_deref);
+        let lists = pools.iter().flat_map(|pool| {
+            let labels = Labels::new([event, *pool, tenant, owner]);
+            let wanted = selector.summary(&labels);
+            let lists = self
+                .jobs
+                .listing()
+                .narrowest(&labels, |class| selector.wants(class));
+            lists
+                .into_iter()
+                .map(move |list| (list, wanted, list.seek(from, direction, &wanted)))
+        });
         let candidates = Candidates {
             lists: lists.collect(),
             direction,
-            wanted,
         };
         for (looked_at, number) in candidates.enumerate() {
             if page.jobs.len() == jobs_max || looked_at == rows_max {
@@ -210,6 +221,14 @@ impl Pool {
         page
     }
 
+    /// A pool, and those of its quota's descendants.
+    fn pools_under<'a>(&'a self, pool: &'a str) -> impl Iterator<Item = &'a str> {
+        let number = self.windows.number(pool).into_iter();
+        let descendants = number.flat_map(|pool| self.definitions.subtree(pool).skip(1));
+        core::iter::once(pool).chain(descendants.filter_map(|pool| self.scope_name(pool)))
+    }
+
+    /// Checks every field but the pool.
     fn matches(&self, view: &JobView<'_>, selector: &JobSelector) -> bool {
         let (server, reason) = match &view.job.state {
             State::Ended(end) => {
@@ -241,7 +260,6 @@ impl Pool {
             )
             && (selector.owner.is_none()
                 || asked(&selector.owner, self.jobs.job_owner(view.number)))
-            && (selector.pool.is_none() || asked(&selector.pool, self.pool_name(view).as_deref()))
             && (!selector.is_open_failure || self.jobs.is_open_failure(view.number, view.job))
             && selector.dismissed.is_none_or(|wanted| {
                 wanted
@@ -260,6 +278,14 @@ impl Pool {
     pub fn recent_failures(&self, pool: &str, at: Instant) -> u64 {
         let failures = self.jobs.open_failures().pools.get(pool);
         failures.map_or(0, |it| failures_since(it, recent_since(at)))
+    }
+
+    /// The [recent failures](Pool::recent_failures) of a pool and of its quota's descendants.
+    #[must_use]
+    pub fn recent_failures_under(&self, pool: &str, at: Instant) -> u64 {
+        self.pools_under(pool)
+            .map(|pool| self.recent_failures(pool, at))
+            .sum()
     }
 
     /// The shared pools after the cursor that have [recent failures](Pool::recent_failures), by name.

@@ -152,7 +152,7 @@ pub(crate) fn view(
             .collect();
         usage.children = pool.quota_children(name).map(str::to_owned).collect();
         usage.oversized_job = pool.oversized_job(&id).map(str::to_owned);
-        usage.recent_failures = pool.recent_failures(&id, at);
+        usage.recent_failures = pool.recent_failures_under(&id, at);
         usage.tenant_memory = pool
             .tenant_memory(name)
             .filter(|memory| memory.tenants > 0)

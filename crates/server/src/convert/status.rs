@@ -43,7 +43,7 @@ fn tenant_warning(state: &Pool, id: &str) -> Option<String> {
 }
 
 fn status_of_work(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option<String>) {
-    let failing = match state.recent_failures(id, at) {
+    let failing = match state.recent_failures_under(id, at) {
         0 => None,
         1 => Some("1 job failed in the last 24 hours".to_owned()),
         jobs => Some(format!("{jobs} jobs failed in the last 24 hours")),
@@ -81,7 +81,7 @@ fn status_of_work(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option<St
 pub(crate) fn describe(state: &Pool, stall: &Stall) -> (PoolStatus, String) {
     match stall {
         // The quota still serves its other tenants.
-        Stall::Paused { by } | Stall::BackingOff { by } if is_tenants(by) => (
+        Stall::Paused { by } | Stall::BackingOff { by } if is_tenant_window(by) => (
             PoolStatus::Throttled,
             "the next job's tenant is paused".to_owned(),
         ),
@@ -149,11 +149,11 @@ pub(crate) fn scope_of(stall: &Stall) -> Option<&str> {
     }
 }
 
-fn is_tenants(window: &str) -> bool {
+fn is_tenant_window(window: &str) -> bool {
     QuotaWindow::parse(window).is_some_and(|window| window.tenant.is_some())
 }
 
-fn is_parents(state: &Pool, window: &str) -> bool {
+fn is_parent_window(state: &Pool, window: &str) -> bool {
     WindowLabel::of(state, window)
         .quota
         .is_some_and(|quota| state.quota_children(&quota).next().is_some())
@@ -161,8 +161,8 @@ fn is_parents(state: &Pool, window: &str) -> bool {
 
 fn name(state: &Pool, window: &str) -> String {
     match state.quota_rate_of(window) {
-        _ if is_tenants(window) => "its tenant's rate".to_owned(),
-        Some(rate) if is_parents(state, window) => format!(
+        _ if is_tenant_window(window) => "its tenant's rate".to_owned(),
+        Some(rate) if is_parent_window(state, window) => format!(
             "the rate {} of {}",
             rate.name(),
             names::owner(state, window)

@@ -105,14 +105,22 @@ fn explain(
     // The quota and each of its ancestors has one slot gate, in this order.
     let mut owners = lineage();
     let gates = why.gates.iter().map(|view| {
-let mut shown = gate(pool, why, view, seen);
-if let GateDetail::Slot { amount, .. } = shown.what && let Some((depth, quota)) = owners.next() {
-shown.reserve = amount.map(|amount| quota.reserve(amount, subject.priority)).filter(|it| *it > 0);
-if depth > 0 {
-shown.name = Some(format!("slot of quota \"{}\"", quota.name));
-shown.waited_for = matches!(why.waits_for, Some(Gate::ParentSlot(scope)) if pool.is_gate_of(scope, &pool_of(&quota.name)));
-}}
-add_rate(pool, subject, seen.0, &mut shown);
+        let mut shown = gate(pool, why, view, seen);
+        if let GateDetail::Slot { amount, .. } = shown.what
+            && let Some((depth, quota)) = owners.next()
+        {
+            shown.reserve = amount
+                .map(|amount| quota.reserve(amount, subject.priority))
+                .filter(|it| *it > 0);
+            if depth > 0 {
+                shown.name = Some(format!("slot of quota \"{}\"", quota.name));
+                shown.waited_for = match why.waits_for {
+                    Some(Gate::ParentSlot(scope)) => pool.is_gate_of(scope, &pool_of(&quota.name)),
+                    _ => false,
+                };
+            }
+        }
+        add_rate(pool, subject, seen.0, &mut shown);
         shown
     });
     let tenant = subject.options.tenant.as_deref();

@@ -8,7 +8,7 @@ use crate::engine::Pool;
 use crate::engine::jobs::resolve::ResolvedLaunch;
 use crate::model::attribute::find_attribute;
 use crate::model::command::Executor;
-use crate::model::job::{JobNumber, State};
+use crate::model::job::{JobNumber, ScopeNumber, State};
 use crate::model::limits::InvalidField;
 use crate::model::submission::Submission;
 use alloc::collections::BTreeSet;
@@ -23,11 +23,16 @@ impl Pool {
         let Some((job, pool)) = job.and_then(|job| Some((job, job.pool?))).required() else {
             return found;
         };
-        let running = self.jobs.states().running_in(pool);
-        let queued = self.waiters.queued_in(pool);
+        let family = self.definitions.family(pool).into_iter();
+        let jobs = family.flat_map(|pool| {
+            self.jobs
+                .states()
+                .running_in(pool)
+                .chain(self.waiters.queued_in(pool))
+        });
         let mut lenders = BTreeSet::from([&job.id]);
         // A borrower is launched after its lender, so one pass finds all.
-        for number in BTreeSet::from_iter(running.chain(queued).filter(|number| *number > lender)) {
+        for number in BTreeSet::from_iter(jobs.filter(|number| *number > lender)) {
             let lender_id = find_attribute!(self.jobs.attributes(number), Borrows);
             if lender_id.is_some_and(|id| lenders.contains(id)) {
                 lenders.extend(self.jobs.get(number).map(|job| &job.id));
@@ -37,7 +42,30 @@ impl Pool {
         found
     }
 
-    /// Checks that a launch which borrows is a permit, and names an active permit of its quota and owner.
+    /// Whether the quotas are related, and the lender's permit counts against every `max` of the borrower.
+    fn covers_slots(&self, lender: ScopeNumber, borrower: ScopeNumber) -> bool {
+        let is_shared = |pool| self.definitions.lineage(lender).any(|held| held == pool);
+        let needed = || self.definitions.lineage(borrower);
+        needed().any(is_shared) && needed().all(|pool| is_shared(pool) || !self.limits_slots(pool))
+    }
+
+    fn limits_slots(&self, pool: ScopeNumber) -> bool {
+        let overridden = self
+            .windows
+            .scope(pool)
+            .and_then(|scope| scope.sizes.as_ref()?.amount);
+        // A pause stops borrowers too, so it needs no slot to take effect.
+        overridden.is_some_and(|max| max > 0)
+            || self.definitions.quota_at(pool).is_some_and(|stored| {
+                stored.quota.max.is_some()
+                    || stored
+                        .quota
+                        .tenant_limits()
+                        .any(|(_, limits)| limits.max.is_some())
+            })
+    }
+
+    /// Checks that a launch which borrows is a permit, and that its lender holds the slots that it needs.
     pub(crate) fn check_lender(
         &self,
         submission: &Submission<'_>,
@@ -57,7 +85,10 @@ impl Pool {
             self.jobs.get(number).is_some_and(|job| {
                 matches!(job.state, State::Active(_))
                     && job.lease.is_some()
-                    && job.pool == quota_pool
+                    && job
+                        .pool
+                        .zip(quota_pool)
+                        .is_some_and(|(own, pool)| self.covers_slots(own, pool))
                     && self.jobs.job_owner(number) == owner
             })
         };
@@ -65,7 +96,8 @@ impl Pool {
             return Ok(());
         }
         // One message for all causes, so that it reveals nothing about another owner's job.
-        let allowed = "an active permit of the same quota and owner as this permit";
+        let allowed = "an active permit of the same owner, and of the same quota or a related one \
+                       that is under every max of this one";
         Err(InvalidField::new("borrows", format!("{id:?}"), allowed))
     }
 }

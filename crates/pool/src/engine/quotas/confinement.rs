@@ -57,13 +57,17 @@ impl Pool {
     fn required_unit(&self, cost: &Cost) -> Option<&str> {
         let (quota, rate, is_tenants) = self.definitions.quota_window(&cost.window)?;
         let is_budget = rate.settings().window_s >= BUDGET_S_MIN;
+        if !is_tenants && !is_budget {
+            return None;
+        }
         let family = self
             .definitions
             .family(self.definitions.pool_of_quota(&quota.name)?);
         let mut family = family
             .into_iter()
             .filter_map(|pool| self.definitions.quota_at(pool));
-        ((is_tenants || is_budget) && family.any(|stored| limits_tenants(&stored.quota, rate)))
+        family
+            .any(|stored| limits_tenants(&stored.quota, rate))
             .then_some(&rate.unit)
     }
 

@@ -62,7 +62,7 @@ impl Pool {
 
     /// Whether a completion speaks for all users of the quota. A key that may not stop them for long may not
     /// slow them either.
-    fn speaks_for_all(&self, job: JobNumber, attributes: &[Attribute]) -> bool {
+    fn may_slow_all_tenants(&self, job: JobNumber, attributes: &[Attribute]) -> bool {
         let key = find_attribute!(attributes, Key);
         let is_capped = self.access.backoff_max_s_of(key).is_some()
             || find_attribute!(self.jobs.attributes(job), BackoffMax).is_some();
@@ -78,7 +78,7 @@ impl Pool {
         let level = job
             .levels()
             .find(|level| level.stored.quota.options.follow_vendor)
-            .filter(|_| self.speaks_for_all(job.number(), attributes))?;
+            .filter(|_| self.may_slow_all_tenants(job.number(), attributes))?;
         let (began_at, now) = (
             self.jobs.get(job.number())?.current()?.confirmed_at?,
             self.now(),

@@ -115,21 +115,17 @@ impl Gates<'_> {
             self.definitions
                 .plan_position(pool, &stored.quota, tenant.as_ref())
         };
-        let ancestors = self
-            .definitions
-            .ancestors_of(pool)
-            .iter()
-            .filter_map(|&pool| {
-                let stored = Arc::clone(self.definitions.quota_at(pool)?);
-                Some(Ancestor {
-                    pool,
-                    plan: plan(pool, &stored),
-                    stored,
-                })
-            });
+        let mut ancestors = Vec::new();
+        for &pool in self.definitions.ancestors_of(pool) {
+            ancestors.extend(self.definitions.quota_at(pool).map(|stored| Ancestor {
+                pool,
+                plan: plan(pool, stored),
+                stored: Arc::clone(stored),
+            }));
+        }
         Applicant {
             plan: quota.and_then(|stored| plan(pool, stored)),
-            ancestors: ancestors.collect(),
+            ancestors,
             wins_ties: self.header.features().shares_evenly(),
             pool,
             interned,

@@ -70,7 +70,7 @@ impl Applicant {
             .count()
     }
 
-    /// The rate gates of one of those pools, without the tenant's.
+    /// The rate gates of one of its pools, without the tenant's.
     pub(crate) fn rates_in(&self, pool: ScopeNumber) -> impl Iterator<Item = ScopeNumber> {
         let windows = self
             .level(pool)
@@ -79,7 +79,7 @@ impl Applicant {
     }
 
     /// The weight of the tenant's nearest plan.
-    pub(crate) fn weight(&self) -> u64 {
+    pub(crate) fn plan_weight(&self) -> u64 {
         self.levels()
             .find_map(|level| level.plan)
             .map_or(1, |plan| plan.weight)

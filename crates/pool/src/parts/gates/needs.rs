@@ -215,7 +215,7 @@ impl<'a> Gates<'a> {
         need.is_some_and(|need| self.exceeds(&need))
     }
 
-    /// Whether that is so at any rate, so that later jobs of its queue pass it (S138).
+    /// Whether the job exceeds one of its rates, so that later jobs of its queue pass it (S138).
     pub(crate) fn is_passed_over(self, job: &Applicant) -> bool {
         self.header.features().passes_oversized_jobs()
             && self.needs_of(job).any(|need| self.exceeds(&need))

@@ -96,19 +96,19 @@ impl Scheduler<'_> {
     /// Must follow an override, a backoff or a cost above its estimate. Each can close a gate of the
     /// pool or tenant of a head that waits elsewhere.
     pub(crate) fn recheck_own_gates(&mut self, scope: ScopeNumber) {
-        match self.gates().tenant_at(scope) {
-            Some((pool, tenant)) => self.recheck_tenant(pool, &tenant),
-            None => self.recheck_plain_head(scope),
+        let quota = self.gates().quota_of_window(scope);
+        if let Some((pool, Some(tenant))) = &quota {
+            return self.recheck_tenant(*pool, tenant);
         }
+        self.recheck_plain_head(scope);
         let definitions = self.definitions;
-        let ancestors = definitions
-            .subtree(scope)
-            .flat_map(|pool| definitions.ancestors_of(pool));
-        for rate in ancestors
-            .filter_map(|pool| Some(definitions.quota_at(*pool)?.scopes(*pool)))
-            .flatten()
-        {
-            self.refresh_rate(rate);
+        let subtree = quota
+            .into_iter()
+            .flat_map(|(pool, _)| definitions.subtree(pool));
+        for &pool in BTreeSet::from_iter(subtree.flat_map(|pool| definitions.ancestors_of(pool))) {
+            if let Some(stored) = definitions.quota_at(pool) {
+                stored.scopes(pool).for_each(|rate| self.refresh_rate(rate));
+            }
         }
     }
 

@@ -1,9 +1,9 @@
 //! One example for each rule.
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::Command;
-use fermata_pool::limits::Style;
-use fermata_pool::named_quota::{Quota, VendorReading};
+use fermata_pool::command::{Command, Launch, Submission};
+use fermata_pool::limits::{Limit, Style};
+use fermata_pool::named_quota::{Quota, QuotaOverride, VendorReading};
 use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
 use fermata_pool::quota::Throttle;
 
@@ -263,4 +263,84 @@ fn repeated_refusals_lower_a_rate_and_it_recovers() {
         cluster.apply_all(Vec::new());
         assert_eq!(pace(&cluster), expected);
     }
+}
+
+#[test]
+fn related_permit_borrows_unless_it_has_a_max_of_its_own() {
+    let mut cluster = cluster(&[
+        &quota("org", &[], Some(1), 20),
+        &quota("a", &["org"], None, 10),
+        &quota("b", &["org"], None, 10),
+        &quota("limited", &["org"], Some(1), 10),
+        &quota("unrelated", &[], None, 10),
+    ]);
+    let borrow = |quota, lender: &str| {
+        let mut command = permit(quota, (quota, ""), 1, 0);
+        if let Command::With { attributes, .. } = &mut command {
+            attributes.push(Attribute::Borrows(lender.into()));
+        }
+        command
+    };
+    cluster.apply_all(vec![
+        permit("a", ("a", ""), 1, 0),
+        permit("waiting", ("b", ""), 1, 0),
+        borrow("org", "a"),
+        borrow("b", "org"),
+    ]);
+    assert_eq!((cluster.starts.len(), used(&cluster, "org", None)), (3, 3));
+    for quota in ["limited", "unrelated"] {
+        assert_eq!(invalid_field(cluster.apply(borrow(quota, "a"))), "borrows");
+    }
+    cluster.apply(Command::Cancel { job: "a".into() }.with(vec![Attribute::Force]));
+    let is_final = |id| {
+        cluster
+            .pool
+            .standing(id)
+            .is_some_and(|status| status.is_final())
+    };
+    assert_eq!(["org", "b", "waiting"].map(is_final), [true, true, false]);
+    assert_eq!(cluster.pool.check_invariants(), Ok(()));
+}
+
+#[test]
+fn batch_dry_run_rejects_a_cost_above_the_tenants_plan() {
+    let mut org = quota("org", &[], None, 20);
+    org.options.plans = gold(1, tokens(3, Style::Sliding));
+    let mut cluster = cluster(&[&org]);
+    cluster.apply(assign("org", "t", Some("gold")));
+    let launch = Launch {
+        id: "j".into(),
+        limits: vec![Limit::quota("org")],
+        ..Launch::default()
+    };
+    let attributes = [
+        Attribute::Costs(costs("tokens", 4)),
+        Attribute::Tenant("t".into()),
+    ];
+    let batch = [Submission::new(&launch, &attributes)];
+    let calendar = |_| cluster.pool.stamp().boundaries;
+    let dry_run = cluster
+        .pool
+        .dry_run_batch(&batch, cluster.now, &calendar)
+        .unwrap();
+    let refusal = dry_run.predict(&batch[0]).unwrap_err();
+    assert_eq!(invalid_field(Outcome::Refused(refusal)), "cost.tokens");
+}
+
+#[test]
+fn paused_child_lets_go_of_the_parents_rate() {
+    let mut cluster = cluster(&[
+        &quota("org", &[], None, 10),
+        &quota("a", &["org"], None, 10),
+    ]);
+    for (id, quota, cost) in [("first", "org", 5), ("large", "a", 10)] {
+        cluster.apply(permit(id, (quota, ""), cost, 0));
+    }
+    cluster.now = cluster.now.plus_s(1);
+    cluster.apply(permit("small", ("org", ""), 1, 0));
+    assert_eq!(used(&cluster, "org", None), 5);
+    let mut pause = Box::<QuotaOverride>::default();
+    (pause.quota, pause.rates) = ("a".into(), tokens(0, Style::Sliding));
+    cluster.apply(Command::OverrideQuota(pause));
+    assert_eq!(used(&cluster, "org", None), 6);
 }

@@ -308,17 +308,17 @@ impl WaitersView<'_> {
 
     /// Whether a job waits for an ancestor's rate while a nearer quota is paused.
     fn is_stopped_below(self, job: &Applicant, awaited: Gate) -> bool {
-        let is_ancestors = job
+        let awaits_ancestor = job
             .levels()
             .skip(1)
             .any(|level| level.scopes().any(|scope| awaited == Gate::Rate(scope)));
         let is_stopped = |pool| {
             job.rates_in(pool)
                 .map(Gate::Rate)
-                .any(|gate| self.gates.backs_off(gate))
-                || self.gates.is_stopped(job, job.slot_gate(pool))
+                .chain([job.slot_gate(pool)])
+                .any(|gate| self.gates.is_stopped(job, gate))
         };
-        is_ancestors && job.pools().take(job.depth_of(awaited)).any(is_stopped)
+        awaits_ancestor && job.pools().take(job.depth_of(awaited)).any(is_stopped)
     }
 
     /// Whether a head waits for a gate of all tenants while one of its tenant's is closed (S84).

@@ -48,7 +48,7 @@ impl Applicant {
                 0
             }
         });
-        share_us.div_ceil(self.weight()).clamp(1, SHARE_US_MAX)
+        share_us.div_ceil(self.plan_weight()).clamp(1, SHARE_US_MAX)
     }
 
     /// How far an account may fall behind the clock: the share of one full window.

@@ -123,7 +123,9 @@ impl Scheduler<'_> {
                 && head.rank.priority() == holder.rank.priority()
                 && head.status == Status::Due
                 && head.job.needs_slot();
-            if competes && held(&head.job) * lightest.weight() < fewest * head.job.weight() {
+            if competes
+                && held(&head.job) * lightest.plan_weight() < fewest * head.job.plan_weight()
+            {
                 (lightest, fewest) = (&head.job, held(&head.job));
             }
         }
