@@ -1,5 +1,7 @@
 //! `fermata export`: prints the cluster's definitions as a file for `fermata apply`.
 
+use std::collections::BTreeMap;
+
 use fermata_api::bounds::PAGE_ITEMS_MAX;
 use fermata_api::events::{Category, EventDefinition};
 use fermata_api::named_quotas::Quota;
@@ -22,9 +24,9 @@ pub(super) const REDACTED: &str = "<redacted>";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The output has the settings, quotas, categories and events, without revisions. It includes the
-headers of start actions, which may be secrets. Use `fermata backup` to save jobs, overrides and
-keys too.
+The output has the settings, quotas, plan assignments, categories and events, without revisions. It
+includes the headers of start actions, which may be secrets. Use `fermata backup` to save jobs,
+overrides and keys too.
 
 Examples:
   fermata export > cluster.json
@@ -37,6 +39,8 @@ pub(crate) struct ExportArgs {
     remote: RemoteArgs,
 }
 
+pub(super) type PlanByTenant = BTreeMap<String, String>;
+
 #[derive(Serialize)]
 struct Export {
     settings: Settings,
@@ -48,6 +52,8 @@ struct Export {
     /// Omitted if empty, because released versions of `apply` refuse the section.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     quotas: Vec<Quota>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    assignments: BTreeMap<String, PlanByTenant>,
     categories: Vec<Category>,
     events: Vec<EventDefinition>,
 }
@@ -65,8 +71,16 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
                 .await?
                 .filter(|it| it.failed_retention_s != FAILED_RETENTION_S_DEFAULT),
             quotas: Vec::new(),
+            assignments: BTreeMap::new(),
         };
         for_each_quota(&client, |quota| export.quotas.push(quota.normalized())).await?;
+        let with_plans = export.quotas.iter().filter(|quota| !quota.plans.is_empty());
+        for name in with_plans.filter_map(|quota| quota.name.clone()) {
+            let assignments = assignments_of(&client, &name).await?;
+            if !assignments.is_empty() {
+                export.assignments.insert(name, assignments);
+            }
+        }
         export.settings.revision = None;
         for category in &mut export.categories {
             category.revision = None;
@@ -124,6 +138,19 @@ pub(super) async fn for_each_quota(
         Err(error) if is_unsupported(&error) => Ok(()),
         visited => visited,
     }
+}
+
+pub(super) async fn assignments_of(
+    client: &Client,
+    quota: &str,
+) -> Result<PlanByTenant, ClientError> {
+    let mut plans = PlanByTenant::new();
+    let tenants = async |page: PageQuery| client.quota_tenants(quota, &page).await;
+    for_each_item(tenants, |usage| {
+        plans.extend(usage.plan.map(|plan| (usage.tenant, plan)));
+    })
+    .await?;
+    Ok(plans)
 }
 
 /// Whether the node or the cluster's format is too old for the request.

@@ -106,3 +106,85 @@ fn further_period_starts_with_what_was_used_in_it() {
     ok(&cluster, "quota set org --rate microusd=450/week", "");
     ok(&cluster, "quota show org", "400/450 microusd");
 }
+
+#[test]
+fn assignments_survive_export_and_apply() {
+    let source = cluster();
+    for tenant in ["a/b", "007", "null", "params", "x.y"] {
+        source.json(&["quota", "assign", "big", tenant, "--plan", "gold"]);
+    }
+    for format in ["json", "toml", "yaml"] {
+        let copy = Cluster::start();
+        let text = source.run(&["export", "--format", format]).stdout;
+        let file = copy.file(&format!("all.{format}"), &text);
+        for result in ["created", "unchanged"] {
+            copy.run(&["apply", "-f", &file])
+                .assert_exit(0, &format!("assignment big 007 {result}"));
+        }
+        assert_eq!(copy.json(&["export"]), source.json(&["export"]));
+    }
+    let file = source.file(
+        "end.yaml",
+        "assignments: {big: {a/b: null, x.y: '', 42: gold, new: null}}",
+    );
+    source
+        .run(&["apply", "-f", &file])
+        .assert_exit(0, "assignment big new unchanged");
+    let left = serde_json::json!({"007": "gold", "42": "gold", "null": "gold", "params": "gold"});
+    assert_eq!(source.json(&["export"])["assignments"]["big"], left);
+}
+
+#[test]
+fn invalid_assignments_change_nothing() {
+    let cluster = cluster();
+    ok(&cluster, "quota assign big acme --plan gold", "");
+    let before = cluster.json(&["export"]);
+    for (text, code, error) in [
+        (
+            "assignments: {big: {a: gold, b: tin}}",
+            4,
+            "no plan \"tin\"",
+        ),
+        ("assignments: {none: {a: gold}}", 4, "quota \"none\""),
+        ("assignments: {big: {'': gold}}", 4, "invalid tenant"),
+        ("assignments: {big: {a: [gold]}}", 2, "plan"),
+        ("assignments: {big: gold}", 2, "maps tenants to plans"),
+        ("quotas: [{name: big}]", 4, "still has tenants"),
+    ] {
+        let file = cluster.file("bad.yaml", &format!("settings: {{lease_s: 77}}\n{text}"));
+        cluster
+            .run(&["apply", "-f", &file])
+            .assert_exit(code, error);
+        assert_eq!(cluster.json(&["export"]), before);
+    }
+}
+
+#[test]
+fn ancestors_show_the_jobs_and_failures_of_their_descendants() {
+    let cluster = cluster();
+    ok(&cluster, "quota set leaf --parent big", "");
+    cluster
+        .run_line("exec --quota leaf -- false")
+        .assert_exit(1, "");
+    let usage = |name| cluster.json(&["quota", "show", name])["usage"].take();
+    assert_eq!(usage("org")["recent_failures"], 1);
+    assert_eq!(usage("org")["status"], "failing");
+    for quota in ["org", "leaf"] {
+        ok(
+            &cluster,
+            &format!("job submit --quota {quota} --executor caller --tenant t"),
+            "",
+        );
+    }
+    assert_eq!(usage("big")["status"], "saturated");
+    for (filter, jobs) in [
+        ("org", 3),
+        ("org --tenant t", 2),
+        ("org --failed", 1),
+        ("big", 2),
+    ] {
+        let line = format!("job list --quota {filter}");
+        let page = cluster.json(&Vec::from_iter(line.split(' ')));
+        assert_eq!(page["items"].as_array().unwrap().len(), jobs, "{filter}");
+    }
+}

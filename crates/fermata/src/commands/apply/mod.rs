@@ -1,5 +1,6 @@
 //! `fermata apply`: creates and updates quotas, events, categories and settings from files.
 
+mod assignments;
 mod parents;
 mod plan;
 mod stored;
@@ -26,8 +27,8 @@ use crate::text::{json_name, printable_lines};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A file has one event, a list of events, or any of the sections `quotas`, `events`, `categories`,
-`settings`, `memory` and `retention`, as `fermata export` writes them.
+A file has one event, a list of events, or any of the sections `quotas`, `assignments`, `events`,
+`categories`, `settings`, `memory` and `retention`, as `fermata export` writes them.
 
 Everything but time zones and the nodes' --start-action-hosts is checked before the first change.
 Each definition replaces the stored one, so omitted fields get their defaults. Other definitions

@@ -42,6 +42,7 @@ pub(super) async fn plan(
     let mut stored = Stored::read(client, &entries).await?;
     for entry in &entries {
         stored.parents.add(&entry.definition);
+        stored.assignments.add_plans(&entry.definition);
     }
     entries.sort_by_cached_key(|entry| {
         (
@@ -59,11 +60,16 @@ pub(super) async fn plan(
             Definition::Settings(settings) => params_bytes_max = settings.params_bytes_max,
             Definition::Quota(quota) => quotas.extend(quota.name.clone()),
             Definition::Category(category) => categories.extend(category.id.clone()),
-            Definition::Event(_) | Definition::Memory(_) | Definition::Retention(_) => {}
+            Definition::Assignment(_)
+            | Definition::Event(_)
+            | Definition::Memory(_)
+            | Definition::Retention(_) => {}
         }
         let old = stored.replaced.remove(&definition.name());
+        let old = old.or_else(|| stored.assignments.replaced_by(&definition));
         let change = check_counts(&definition, state_format)
             .and_then(|()| stored.parents.check(&definition, state_format))
+            .and_then(|()| stored.assignments.check(&definition))
             .and_then(|()| compare(old, definition));
         let change = change.and_then(|change| match &change.new {
             Definition::Event(event) if change.outcome != Outcome::Unchanged => {

@@ -6,6 +6,7 @@ use fermata_api::query::PageQuery;
 use fermata_api::settings::MemoryBudget;
 use fermata_client::{Client, ClientError};
 
+use super::assignments::Assignments;
 use super::parents::Parents;
 use crate::commands::export::{for_each_item, for_each_quota, retention};
 use crate::config::definitions::{Definition, Entry, Keys, Kind, Name};
@@ -22,6 +23,7 @@ pub(super) struct Stored {
     pub(super) params_bytes_max: u64,
     keys: Keys,
     pub(super) parents: Parents,
+    pub(super) assignments: Assignments,
 }
 
 impl Stored {
@@ -35,11 +37,16 @@ impl Stored {
         let mut add = |definition: Definition| {
             let name = definition.name();
             stored.parents.add(&definition);
+            stored.assignments.add_plans(&definition);
             stored.keys.add_stored(&definition, names.contains(&name));
             match name.kind {
                 Kind::Category => stored.categories.extend(name.id.clone()),
                 Kind::Quota => stored.quotas.extend(name.id.clone()),
-                Kind::Settings | Kind::Memory | Kind::Retention | Kind::Event => {}
+                Kind::Settings
+                | Kind::Memory
+                | Kind::Retention
+                | Kind::Assignment
+                | Kind::Event => {}
             }
             if names.contains(&name) {
                 stored.replaced.insert(name, definition);
@@ -61,6 +68,7 @@ impl Stored {
         for_each_item(categories, |it| add(Definition::Category(it))).await?;
         let events = async |page: PageQuery| client.list_events(&page).await;
         for_each_item(events, |it| add(Definition::Event(it))).await?;
+        stored.assignments.read(client, entries).await?;
         Ok(stored)
     }
 

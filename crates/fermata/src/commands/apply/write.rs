@@ -93,6 +93,11 @@ async fn write(client: &Client, change: &Change) -> Result<(), ClientError> {
             .map(drop),
         Definition::Retention(retention) => client.put_retention(retention).await.map(drop),
         Definition::Quota(quota) => client.put_quota(&id, quota).await.map(drop),
+        Definition::Assignment(assignment) => {
+            client
+                .assign_plan(&id, &assignment.tenant, assignment.plan.as_deref())
+                .await
+        }
         Definition::Category(category) => client.put_category(&id, category).await.map(drop),
         Definition::Event(event) => client.save_event(&id, event).await.map(drop),
     }

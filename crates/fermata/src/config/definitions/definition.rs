@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::tree::{Content, PARAMS, PARAMS_JSON, Tree, canonical};
-use super::{lint, without_line};
+use super::{Assignment, lint, without_line};
 use crate::config::arguments;
 use crate::text::json_name;
 
@@ -28,6 +28,7 @@ pub(crate) enum Kind {
     Memory,
     Retention,
     Quota,
+    Assignment,
     Category,
     Event,
 }
@@ -38,12 +39,18 @@ pub(crate) struct Name {
     pub(crate) kind: Kind,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<String>,
+    /// Set for an assignment, whose `id` is the quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tenant: Option<String>,
 }
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&json_name(&self.kind))?;
-        self.id.as_ref().map_or(Ok(()), |id| write!(f, " {id}"))
+        self.id
+            .iter()
+            .chain(&self.tenant)
+            .try_for_each(|part| write!(f, " {part}"))
     }
 }
 
@@ -54,6 +61,7 @@ pub(crate) enum Definition {
     Memory(MemoryBudget),
     Retention(Retention),
     Quota(Quota),
+    Assignment(Assignment),
     Category(Category),
     Event(EventDefinition),
 }
@@ -66,6 +74,7 @@ impl Definition {
             Kind::Settings => return decode_tree(tree).map(Self::Settings),
             Kind::Memory => return decode_tree(tree).map(Self::Memory),
             Kind::Retention => return decode_tree(tree).map(Self::Retention),
+            Kind::Assignment => return decode_tree(tree).map(Self::Assignment),
             Kind::Quota => Self::Quota(decode_tree(tree)?),
             Kind::Category => Self::Category(decode_tree(tree)?),
             Kind::Event => Self::Event(decode_tree(tree)?),
@@ -89,6 +98,7 @@ impl Definition {
         match self {
             Self::Settings(settings) => normalize::cluster_settings(settings).map(Self::Settings),
             Self::Memory(_) | Self::Retention(_) => Ok(self),
+            Self::Assignment(assignment) => assignment.normalize().map(Self::Assignment),
             Self::Quota(quota) => normalize::quota_definition(quota).map(Self::Quota),
             Self::Category(category) => {
                 normalize::category_definition(category).map(Self::Category)
@@ -109,10 +119,15 @@ impl Definition {
             Self::Memory(_) => (Kind::Memory, None),
             Self::Retention(_) => (Kind::Retention, None),
             Self::Quota(quota) => (Kind::Quota, quota.name.clone()),
+            Self::Assignment(assignment) => (Kind::Assignment, Some(assignment.quota.clone())),
             Self::Category(category) => (Kind::Category, category.id.clone()),
             Self::Event(event) => (Kind::Event, event.id.clone()),
         };
-        Name { kind, id }
+        let tenant = match self {
+            Self::Assignment(assignment) => Some(assignment.tenant.clone()),
+            _ => None,
+        };
+        Name { kind, id, tenant }
     }
 
     /// Sets the revision and returns the previous one.
@@ -122,7 +137,7 @@ impl Definition {
             | Self::Quota(Quota { revision, .. })
             | Self::Category(Category { revision, .. }) => std::mem::replace(revision, new),
             Self::Event(event) => std::mem::replace(&mut event.revision, new),
-            Self::Memory(_) | Self::Retention(_) => None,
+            Self::Memory(_) | Self::Retention(_) | Self::Assignment(_) => None,
         }
     }
 
@@ -136,7 +151,9 @@ impl Definition {
                     .chain(&universal.workflow)
                     .collect()
             }
-            Self::Memory(_) | Self::Retention(_) | Self::Quota(_) => Vec::new(),
+            Self::Memory(_) | Self::Retention(_) | Self::Quota(_) | Self::Assignment(_) => {
+                Vec::new()
+            }
             Self::Category(category) => category.limits.iter().collect(),
             Self::Event(event) => {
                 let of_nodes = event.nodes.iter().flat_map(|node| &node.limits);

@@ -3,6 +3,7 @@
 //! Every syntax is parsed into one tree and passed to the API decoder as JSON. The decoder names
 //! the invalid field, and the tree knows that field's line.
 
+mod assignment;
 mod definition;
 mod files;
 mod keys;
@@ -18,6 +19,7 @@ use std::path::{Path, PathBuf};
 use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 
+pub(crate) use self::assignment::Assignment;
 pub(crate) use self::definition::{Definition, Kind, Name};
 pub(crate) use self::files::read_text;
 pub(crate) use self::keys::Keys;
@@ -30,9 +32,10 @@ use crate::output::logging::warn;
 use crate::output::printer::Format;
 use crate::text::json_name;
 
-const SECTIONS: [&str; 7] = [
+const SECTIONS: [&str; 8] = [
     "events",
     "quotas",
+    "assignments",
     "categories",
     "settings",
     "memory",
@@ -237,6 +240,9 @@ fn split(file: &str, document: Tree) -> Result<Vec<(Kind, Origin)>, String> {
             }
             ("events" | "items", Content::List(items)) => list(Kind::Event, items),
             ("quotas", Content::List(items)) => list(Kind::Quota, items),
+            ("assignments", Content::Map(quotas)) => {
+                list(Kind::Assignment, assignment::flatten(quotas)?)
+            }
             ("categories", Content::List(items)) => list(Kind::Category, items),
             ("settings", content) => one(Kind::Settings, Tree { line, content }),
             ("memory", content) => one(Kind::Memory, Tree { line, content }),
@@ -245,7 +251,8 @@ fn split(file: &str, document: Tree) -> Result<Vec<(Kind, Origin)>, String> {
             _ => {
                 return Err(format!(
                     "invalid section `{}` at line {line}, expected the lists `events`, \
-                     `quotas` and `categories`, or the objects `settings`, `memory` and `retention`",
+                     `quotas` and `categories`, or the objects `assignments`, `settings`, \
+                     `memory` and `retention`",
                     excerpt(&name)
                 ));
             }
