@@ -71,7 +71,7 @@
 //! # Newer servers
 //!
 //! The client ignores unknown response fields. It replaces or omits unknown enum values and logs a
-//! warning. `docs/client-compatibility.md` in the repository lists the fallbacks.
+//! warning. `docs/reference/upgrades.md` in the repository lists the fallbacks.
 //!
 //! # Caveats
 //!

@@ -56,7 +56,7 @@ enum Command {
     Take(take::TakeArgs),
     /// Define, inspect and reset quotas, and take from them
     Quota(quota::QuotaArgs),
-    /// Manage events, the templates that jobs are launched from
+    /// Manage events, the templates that jobs are created from
     Event(event::EventArgs),
     /// Create or update quotas, events, categories and settings from files
     Apply(apply::ApplyArgs),

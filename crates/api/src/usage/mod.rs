@@ -45,6 +45,7 @@ pub struct UsageQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_days: Option<bool>,
     /// How many tenants to list, up to 20,000; 100 by default.
+    #[schema(minimum = 1, maximum = 20_000)]
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",

@@ -1,4 +1,4 @@
-//! Decodes responses, including those of newer servers. See `docs/client-compatibility.md`.
+//! Decodes responses, including those of newer servers. See `docs/reference/upgrades.md`.
 //!
 //! The API types are strict because the server reads requests with them. A response is decoded with
 //! them directly first. Only if that fails does a second pass skip unknown fields ([`lenient`]) and

@@ -26,7 +26,7 @@ pub(crate) struct AuditArgs {
     remote: RemoteArgs,
     #[command(flatten)]
     list: ListArgs,
-    /// Show the old and new value of each changed field (needs data format 2)
+    /// Show the old and new value of each changed field
     #[arg(long)]
     values: bool,
 }

@@ -46,7 +46,7 @@ enum BackoffAction {
         /// Only this tenant of the quota
         #[arg(long, value_name = "NAME", value_parser = key)]
         tenant: Option<String>,
-        /// Minimum duration from now, at most 32d (1d before data format 3)
+        /// Minimum duration from now, at most 32d
         #[arg(long = "for", value_name = "DURATION", value_parser = seconds(1..=LONG_BACKOFF_S_MAX))]
         for_s: u64,
     },

@@ -76,13 +76,13 @@ Examples:
         #[arg(value_parser = id)]
         id: String,
     },
-    /// Allow events to be launched
+    /// Accept new jobs of events
     Enable {
         /// Event ids
         #[arg(required = true, value_parser = id)]
         id: Vec<String>,
     },
-    /// Reject new launches of events; their queued and running jobs continue
+    /// Reject new jobs of events; their queued and running jobs continue
     Disable {
         /// Event ids
         #[arg(required = true, value_parser = id)]

@@ -20,8 +20,8 @@ Run this inside a command of `fermata worker` or `fermata exec`. It writes the f
 FERMATA_REPORT, which is sent with the result when the command exits. It needs no connection or
 API key. A later report replaces only the values that it sets.
 
-After a throttle, the job's quota or windows back off and the job is requeued without using a retry, whatever
-its exit code. This happens at most 10 times per job.
+After a throttle, the job's quota or windows back off and the job is requeued without using a retry,
+whatever its exit code. This happens at most 10 times per job.
 
 A command can also write the file itself:
   {\"cost\": {\"tokens\": 900}, \"throttled\": {\"retry_after_s\": 0.35}}

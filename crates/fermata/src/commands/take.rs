@@ -1,4 +1,4 @@
-//! `fermata take`: takes units from a rate bucket without launching a job (S72).
+//! `fermata take`: takes units from a rate bucket without submitting a job (S72).
 
 use std::time::Duration;
 

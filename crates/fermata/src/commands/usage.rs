@@ -25,8 +25,9 @@ const PEAKS_NOTE: &str = "Peaks include estimates that were later settled lower;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The cluster keeps minutes for a day, and hours for 35 days. If a quota has a daily, weekly or monthly
-rate, midnights and days follow that rate's time zone. Otherwise midnights are local, and days are UTC.
+The cluster keeps minutes for a day, and hours for 35 days. If a quota has a daily, weekly or
+monthly rate, midnights and days follow that rate's time zone. Otherwise midnights are local, and
+days are UTC.
 
 Examples:
   fermata usage openai

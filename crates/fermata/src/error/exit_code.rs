@@ -19,12 +19,12 @@ Exit codes:
   3  job, event, quota, server, pool, override, key or node not found
   4  rejected by the cluster because of a limit, a conflict, a rule or the API key
   5  unavailable: no node could handle the request, or its certificate is not trusted
-  6  outcome unknown: a launch with an id is safe to retry; otherwise check first
+  6  outcome unknown: a submission with an id is safe to retry; otherwise check first
   7  --timeout expired while waiting for a job or a drain
 
 With 3, 4 and 5, nothing changed except what stdout shows. However, a delete or conditional update
 that is retried after a lost response can exit with 3 or 4 although it succeeded, and a job stays
-launched if its key is revoked during --wait.
+submitted if its key is revoked during --wait.
 
 Given several ids or events, a command tries all of them, reports each failure and exits with the
 code of the first. `fermata exec` has its own exit codes; see its help.";

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
@@ -67,19 +67,6 @@ impl Shell {
                 return value;
             }
         }
-    }
-
-    /// Waits for a successful exit and returns the remaining output.
-    pub(crate) async fn finish(mut self) -> String {
-        let mut output = String::new();
-        let exited = timeout(DEADLINE, async {
-            self.stdout.read_to_string(&mut output).await?;
-            self.child.wait().await
-        });
-        let status = exited.await.expect("an exit in time").expect("a status");
-        print!("{output}");
-        assert!(status.success(), "the block failed: {status}");
-        output
     }
 
     pub(crate) fn signal(&self, signal: Signal) {

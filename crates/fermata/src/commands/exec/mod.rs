@@ -51,10 +51,10 @@ const HELP: &str = "\
 With --quota, the cluster holds the numbers; see `fermata quota set --help`.
 
 With --key, the command brings its own. All users of a key share one pool, on any machine: other
-`fermata exec` commands, and jobs whose job limit has the key as its `cap_key`. A quota with the key's
-name replaces their numbers. Without one, use the same limits everywhere. If they differ, each command
-is checked against its own --max and against the --rate of the command that opened the window, and the
-job's log shows a warning.
+`fermata exec` commands, and jobs whose job limit has the key as its `cap_key`. A quota with the
+key's name replaces their numbers. Without one, use the same limits everywhere. If they differ, each
+command is checked against its own --max and against the --rate of the command that opened the
+window, and the job's log shows a warning.
 
 The command inherits stdin, stdout and stderr. fermata itself writes only warnings and errors to
 stderr; use `--log info` for more.
@@ -72,7 +72,7 @@ Signals:
   left its process group (timeout, setsid). A second signal kills them. SIGQUIT, SIGUSR1 and SIGUSR2
   are forwarded to the command only.
 
-  When the command exits, remaining descendants are killed immediately, or after --grace-s if they
+  When the command exits, remaining descendants are killed within 2 s, or after --grace-s if they
   were signalled to terminate. The slot is then released. Processes of other users (sudo) and
   processes started by a service (containers) cannot be killed and may outlive the permit.
 
@@ -102,7 +102,7 @@ Waiting and failures:
   result not reported  Exits with the command's code, and the slot is released when the lease
                        expires. After a signal, reporting is limited to 3 s.
 
-Exit codes (otherwise the command's own; after a throttle, \"did not run\" means \"did not run again\"):
+Exit codes (or the command's own; after a throttle, \"did not run\" means \"did not run again\"):
   2      usage error
   69     cluster unreachable (--if-unreachable); the command did not run
   75     no permit: limit reached (--skip), timeout (--wait, --queue-timeout), queue full or job

@@ -1,4 +1,4 @@
-//! Converts one xyOps event or category. `docs/migrating.md` lists the rules.
+//! Converts one xyOps event or category. `docs/reference/inline-limits.md` lists the rules.
 //!
 //! Each step removes the fields that it understands. What remains is reported as dropped, so that
 //! a field of a newer xyOps is never lost silently.

@@ -21,7 +21,7 @@ use crate::output::printer::Printer;
        fermata job cancel [OPTIONS] <--pool <POOL>|--event <EVENT>|--tenant <TENANT>>",
     after_help = "\
 Filters cancel up to 1,000 jobs per step, newest first, and need the admin role. Jobs
-launched meanwhile are kept. A queued job that starts during its step is stopped; to avoid that,
+submitted meanwhile are kept. A queued job that starts during its step is stopped; to avoid that,
 first pause the pool with an override. If the command is interrupted, run it again.
 
 Examples:

@@ -17,7 +17,7 @@ pub(super) struct CommonFilters {
     #[arg(long, value_parser = key)]
     pub(super) tenant: Option<String>,
     /// Only jobs that ended since this time, such as 12h, yesterday or an RFC 3339 timestamp. For an
-    /// unfinished job, its launch counts
+    /// unfinished job, its submission counts
     #[arg(long, value_name = "TIME", value_parser = past)]
     pub(super) since: Option<Timestamp>,
     /// Likewise, only jobs before this time

@@ -41,7 +41,7 @@ pub(crate) struct JobArgs {
 const WHY_HELP: &str = "\
 A job starts when all its gates are open: a slot in its pool, the pool's rate, each of its rate
 buckets, and a server with free capacity. The head of a queue waits on one gate at a time, the first
-blocked one, but all gates are shown. To check before submitting, use `fermata job submit --dry-run`.
+blocked one, but all gates are shown. To check in advance, use `fermata job submit --dry-run`.
 
 The earliest start assumes that nothing else changes. It is exact if the job only has to wait for
 time to pass, including the expiry of an override. \"not before\" marks a lower bound: other jobs are
@@ -100,7 +100,7 @@ struct JobListArgs {
     /// Only jobs whose current attempt is on this server
     #[arg(long)]
     server: Option<String>,
-    /// Only jobs that the API keys of this owner launched
+    /// Only jobs that the API keys of this owner submitted
     #[arg(long, value_parser = id)]
     owner: Option<String>,
     #[command(flatten)]

@@ -27,8 +27,9 @@ const PAUSE: Duration = Duration::from_millis(500);
     override_usage = "fermata job retry [OPTIONS] <ID>...
        fermata job retry [OPTIONS] <--failed|--group <ID>|--result <RESULT>|--reason <REASON>>",
     after_help = "\
-A rerun is a new job with the same params, tenant, cost, priority and owner, and it obeys all limits.
-Each job is rerun at most once, so the command is safe to repeat. A submitter reruns only its owner's jobs.
+A rerun is a new job with the same params, tenant, cost, priority and owner, and it obeys all
+limits. Each job is rerun at most once, so the command is safe to repeat. A submitter reruns only
+its owner's jobs.
 
 If a full queue or a rate leaves no room for some reruns, the exit code is 4. Run the command again
 later, or use --wait.

@@ -24,7 +24,7 @@ Only the secret goes to stdout, so it can be redirected to a key file. Run `umas
 
 Roles:
   viewer     reads everything except keys, backups and the audit log
-  submitter  also launches jobs, and cancels or executes its own
+  submitter  also submits jobs, and cancels or executes its own
   worker     also registers servers and executes their jobs
   admin      has no restrictions
 
@@ -53,7 +53,7 @@ pub(super) struct CreateArgs {
     /// Share jobs and servers with the other keys of this owner [default: the key's id]
     #[arg(long, value_name = "ID", value_parser = arguments::id)]
     owner: Option<String>,
-    /// Let a submitter set limits on a launch, bypassing the event's
+    /// Let a submitter set limits on a job, bypassing the event's
     #[arg(long)]
     limits: bool,
     /// Restrict a submitter to this event; may be repeated
@@ -100,7 +100,7 @@ struct RestrictionArgs {
     /// Highest priority of a submitter's jobs and takes
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = arguments::priority)]
     priority_max: Option<Priority>,
-    /// Reject a submitter's launches while its owner has this many unfinished jobs
+    /// Reject a submitter's new jobs while its owner has this many unfinished jobs
     #[arg(long, value_name = "COUNT", value_parser = arguments::number(1..=JOBS_KEPT_MAX))]
     unfinished_max: Option<u64>,
     /// Shorten the key's backoffs and throttles to this duration

@@ -20,8 +20,8 @@ use crate::process::runtime::block_on;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A pool is a set of jobs that share limits and a queue. Its id is `cap:KEY`, `event:ID`,
-`node:NODE@JOB` or `job:ID`. A rate bucket's id is `rate:KEY`. The pool of a quota is `cap:NAME`, but
-`fermata quota` operates it by name.
+`node:NODE@JOB` or `job:ID`. A rate bucket's id is `rate:KEY`. The pool of a quota is `cap:NAME`,
+but `fermata quota` operates it by name.
 
 Examples:
   fermata pool list                     # pools in trouble first

@@ -60,7 +60,7 @@ enum QuotaAction {
         #[arg(required = true, value_parser = key)]
         name: Vec<String>,
     },
-    /// Charge all rates of a quota if they have room, without launching a job
+    /// Charge all rates of a quota if they have room, without submitting a job
     Take(take::TakeArgs),
     /// Record usage that has already happened, even beyond the limit
     Charge(take::UsageArgs),

@@ -24,7 +24,7 @@ const ATTEMPTS_MAX: u32 = 5;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-RATE is [UNIT=]COUNT/LENGTH[,OPTION=VALUE]... The unit is `requests` by default. The length is one of:
+RATE is [UNIT=]COUNT/LENGTH[,OPTION=VALUE]... The unit is `requests` by default. The length is:
   a duration such as 1m   options: style=sliding (default), fixed or token_bucket; burst=N
   day, week or month      options: time_zone=NAME (default: UTC); starts_on=DAY for a month
 A count may be written as 90000, 90,000, 90k or 1.5M, and a rate as '100 per minute'.

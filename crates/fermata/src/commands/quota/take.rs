@@ -1,4 +1,4 @@
-//! `fermata quota take` and `charge`: use a quota's rates without launching a job (S86).
+//! `fermata quota take` and `charge`: use a quota's rates without submitting a job (S86).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -2609,8 +2609,9 @@ export interface components {
          */
         LaunchRequest: {
             /**
-             * @description The id of an active permit of the same quota and owner. This permit runs in that one's slot,
-             *     and waits only for the rates (S115).
+             * @description The id of an active permit of the same owner. This permit runs in that one's slot, and waits
+             *     only for the rates. The lender has the same quota, or a related one that is under every `max`
+             *     of this one (S115).
              */
             borrows?: string | null;
             /**
@@ -2798,7 +2799,7 @@ export interface components {
         MemoryBudget: {
             /**
              * Format: int64
-             * @description The maximum size of all jobs.
+             * @description The maximum size of all jobs, tenants and receipts, from 1 MiB to 1 TiB.
              */
             budget_bytes: number;
         };
@@ -3907,25 +3908,25 @@ export interface components {
         Settings: {
             /**
              * Format: int64
-             * @description Maximum finished jobs that are kept (S47).
+             * @description Maximum finished jobs kept (S47), and separately the maximum receipts older than a minute.
              * @default 1000000
              */
             finished_max?: number;
             /**
              * Format: int64
-             * @description Further seconds after which its active jobs are lost (S42).
+             * @description Seconds after which an offline worker's jobs are lost and their slots are freed (S42).
              * @default 120
              */
             job_timeout_s?: number;
             /**
              * Format: int64
-             * @description The default lease of a caller, in seconds (S46).
+             * @description The lease of a permit that does not set its own, in seconds (S46).
              * @default 30
              */
             lease_s?: number;
             /**
              * Format: int64
-             * @description The threshold, in seconds, for reporting a step of the leader's clock as skew.
+             * @description The largest forward jump of the leader's clock, in seconds, that needs no majority to agree.
              * @default 5
              */
             max_clock_step_s?: number;
@@ -3937,13 +3938,13 @@ export interface components {
             max_start_attempts?: number;
             /**
              * Format: int64
-             * @description Maximum bytes of a job's parameters (S11), up to `bounds::PARAMS_BYTES_MAX`.
+             * @description Maximum bytes of a job's parameters (S11), up to 65,536.
              * @default 16384
              */
             params_bytes_max?: number;
             /**
              * Format: int64
-             * @description How long finished jobs are kept (S47), in seconds.
+             * @description Seconds for which finished jobs and receipts are kept and their IDs stay reserved (S47).
              * @default 3600
              */
             retention_s?: number;
@@ -3954,19 +3955,19 @@ export interface components {
             revision?: number | null;
             /**
              * Format: int64
-             * @description Seconds without a poll after which a server is offline (S42).
+             * @description Seconds without a poll after which a worker is offline and gets no jobs (S42).
              * @default 30
              */
             server_timeout_s?: number;
             /**
              * Format: int64
-             * @description Seconds within which a start must be confirmed (S15).
+             * @description Seconds to confirm a start before it is refunded and the job is requeued (S15).
              * @default 30
              */
             start_timeout_s?: number;
             /**
              * Format: int64
-             * @description Maximum unfinished jobs (S47).
+             * @description Maximum unfinished jobs (S47). Further ones get `cluster_full`.
              * @default 2000000
              */
             unfinished_max?: number;
