@@ -1,7 +1,7 @@
 //! One example for each rule.
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Launch, Submission};
+use fermata_pool::command::{Command, Launch, Override, Submission};
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{Quota, QuotaOverride, VendorReading};
 use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
@@ -343,4 +343,26 @@ fn paused_child_lets_go_of_the_parents_rate() {
     (pause.quota, pause.rates) = ("a".into(), tokens(0, Style::Sliding));
     cluster.apply(Command::OverrideQuota(pause));
     assert_eq!(used(&cluster, "org", None), 6);
+}
+
+#[test]
+fn count_of_zero_does_not_pause_a_child_without_rates() {
+    let mut child = quota("a", &["org"], None, 10);
+    child.rates.clear();
+    let mut cluster = cluster(&[&quota("org", &[], None, 10), &child]);
+    for id in ["first", "second"] {
+        cluster.apply(permit(id, ("a", ""), 10, 0));
+    }
+    let sizes = Override {
+        count: Some(0),
+        ..Override::default()
+    };
+    assert_eq!(
+        cluster.apply(Command::PutOverride {
+            scope: "cap:a".into(),
+            sizes
+        }),
+        Outcome::Done
+    );
+    assert_eq!(cluster.pool.next_deadline(), Some(cluster.now.plus_s(5)));
 }

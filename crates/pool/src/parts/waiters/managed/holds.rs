@@ -312,8 +312,11 @@ impl WaitersView<'_> {
             .levels()
             .skip(1)
             .any(|level| level.scopes().any(|scope| awaited == Gate::Rate(scope)));
+        let now = self.gates.header.now();
         let is_stopped = |pool| {
             job.rates_in(pool)
+                // A count of 0 leaves a pool without a rate open, and the job would return at once.
+                .filter(|scope| !self.gates.is_open_for(job, *scope, now))
                 .map(Gate::Rate)
                 .chain([job.slot_gate(pool)])
                 .any(|gate| self.gates.is_stopped(job, gate))
