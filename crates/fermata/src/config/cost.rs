@@ -1,8 +1,7 @@
 //! Parses `--cost`.
 
-use fermata_api::bounds::COUNT_MAX;
-
-use super::arguments::{number, pool, unit};
+use super::arguments::{pool, unit};
+use super::count::count;
 
 /// Parses `UNIT=N` or `[WINDOW=]N`. Only the cost of a unit may be 0.
 pub(super) fn launch_cost(text: &str) -> Result<(Option<String>, u64), String> {
@@ -29,7 +28,7 @@ fn cost(text: &str, window_least: u64) -> Result<(Option<String>, u64), String> 
         }
         None => (None, text, window_least),
     };
-    Ok((name, number(least..=COUNT_MAX)(amount)?))
+    Ok((name, count(amount, least)?))
 }
 
 #[cfg(test)]
@@ -42,6 +41,7 @@ mod tests {
         assert_eq!(launch_cost("input_tokens=0"), named("input_tokens", 0));
         assert_eq!(launch_cost("rate:a=b=5"), named("rate:a=b", 5));
         assert_eq!(launch_cost("5"), Ok((None, 5)));
+        assert_eq!(launch_cost("tokens=1.5k"), named("tokens", 1_500));
         let long = format!("{}=1", "a".repeat(33));
         for invalid in [
             "0",

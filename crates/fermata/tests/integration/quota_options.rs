@@ -188,3 +188,28 @@ fn ancestors_show_the_jobs_and_failures_of_their_descendants() {
         assert_eq!(page["items"].as_array().unwrap().len(), jobs, "{filter}");
     }
 }
+
+#[test]
+fn plan_that_lifts_a_tenant_limit_gets_a_warning() {
+    let cluster = cluster();
+    let warnings = |flags| {
+        cluster
+            .run_line(&format!("quota set big {flags}"))
+            .assert_exit(0, "")
+            .stderr
+    };
+    let lifted = "plan gold has no limit in place of --tenant-rate 9/month";
+    assert!(warnings("--tenant-rate 9/month").contains(lifted));
+    assert!(warnings("--plan gold --weight 2").contains(lifted));
+    assert_eq!(warnings("--queue 5"), "");
+    assert_eq!(warnings("--plan gold --tenant-rate 90/month"), "");
+}
+
+#[test]
+fn failures_do_not_hide_a_spent_budget() {
+    let cluster = cluster();
+    cluster
+        .run_line("exec --quota org --cost microusd=500 -- false")
+        .assert_exit(1, "");
+    ok(&cluster, "quota show org", "is used up; 1 job failed");
+}

@@ -57,24 +57,28 @@ fn status_of_work(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option<St
             .window_usage(window, at)
             .is_some_and(|usage| usage.remaining == 0)
     };
-    match (stall.map(|stall| describe(state, &stall)), failing) {
-        (Some((status, why)), Some(failing)) => (status, Some(format!("{why}; {failing}"))),
-        (Some((status, why)), None) => (status, Some(why)),
-        (None, Some(failing)) => (PoolStatus::Failing, Some(failing)),
-        (None, None) => match [id.to_owned()]
+    let used_up = || {
+        let window = [id.to_owned()]
             .into_iter()
             .chain(further())
-            .find(is_used_up)
-        {
-            Some(window) => {
-                let rate = state
-                    .quota_rate_of(&window)
-                    .map_or("the rate".to_owned(), |_| name(state, &window));
-                (PoolStatus::AtLimit, Some(format!("{rate} is used up")))
-            }
-            None => (PoolStatus::Ok, None),
-        },
-    }
+            .find(is_used_up)?;
+        let rate = state
+            .quota_rate_of(&window)
+            .map_or("the rate".to_owned(), |_| name(state, &window));
+        Some(format!("{rate} is used up"))
+    };
+    let (status, why) = match stall.map(|stall| describe(state, &stall)) {
+        Some((status, why)) => (status, Some(why)),
+        None if failing.is_some() => (PoolStatus::Failing, used_up()),
+        None => used_up().map_or((PoolStatus::Ok, None), |why| {
+            (PoolStatus::AtLimit, Some(why))
+        }),
+    };
+    let reasons = why.into_iter().chain(failing);
+    (
+        status,
+        reasons.reduce(|why, failing| format!("{why}; {failing}")),
+    )
 }
 
 /// Names no job or tenant, since those may be another owner's (S113).

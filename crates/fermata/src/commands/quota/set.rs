@@ -144,6 +144,11 @@ pub(super) async fn run(
             warn(printer.format, &message);
         }
     }
+    for plan in quota.plans.keys() {
+        if args.plan.as_ref() == Some(plan) || before.per_tenant != quota.per_tenant {
+            warnings::about_plan(&quota, plan, printer.format);
+        }
+    }
     warnings::after_edit(client, name, &quota, printer.format).await;
     let report = Report {
         result: match &old {

@@ -7,8 +7,10 @@ use fermata_api::query::PageQuery;
 use fermata_api::why::{GateDetail, GateStatus};
 use fermata_client::{Client, ClientError};
 
+use super::changes::find;
 use super::overrides::Overrides;
 use crate::commands::impact::unless_refused;
+use crate::config::quota_rate::format_rate;
 use crate::config::scope::ScopeKind;
 use crate::output::logging::warn;
 use crate::output::printer::Format;
@@ -20,6 +22,29 @@ const TENANTS_MAX: u32 = 100;
 pub(super) async fn after_edit(client: &Client, name: &str, quota: &Quota, format: Format) {
     if let Err(error) = check(client, name, quota, format).await {
         let message = format!("cannot check the overrides and queue of quota {name}: {error}");
+        warn(format, &message);
+    }
+}
+
+/// A plan replaces all per-tenant limits, so one that it omits is lifted, even a monthly budget.
+pub(super) fn about_plan(quota: &Quota, plan: &str, format: Format) {
+    let (ordinary, own) = (quota.limits_of(None), quota.limits_of(Some(plan)));
+    let bounds = [
+        ("max", ordinary.max, own.max),
+        ("queue", ordinary.queue, own.queue),
+    ];
+    let bounds = bounds
+        .into_iter()
+        .filter(|(.., own)| own.is_none())
+        .filter_map(|(flag, most, _)| Some(format!("--tenant-{flag} {}", most?)));
+    let rates = ordinary
+        .rates
+        .iter()
+        .filter(|rate| find(&own.rates, rate).is_none())
+        .map(|rate| format!("--tenant-rate {}", format_rate(rate)));
+    for limit in bounds.chain(rates) {
+        let message =
+            format!("plan {plan} has no limit in place of {limit}, so its tenants are exempt");
         warn(format, &message);
     }
 }
@@ -38,13 +63,19 @@ async fn check(
     if quota.usage.as_ref().is_some_and(|usage| usage.queued == 0) {
         return Ok(());
     }
-    for job in heads(client, &ScopeKind::Capacity.id(name)).await? {
+    let mut jobs = heads(client, &ScopeKind::Capacity.id(name)).await?;
+    // A job that others pass is not a head.
+    jobs.extend(
+        quota
+            .usage
+            .iter()
+            .filter_map(|usage| usage.oversized_job.clone()),
+    );
+    for job in jobs {
         let why = unless_refused(client.explain_job(&job).await)?;
         let gates = why.map(|why| why.gates).unwrap_or_default();
         if let Some(excess) = gates.iter().find_map(excess) {
-            let message = format!(
-                "job {job} {excess}, and blocks the jobs behind it; raise the rate or cancel the job"
-            );
+            let message = format!("job {job} {excess}; raise the rate or cancel the job");
             warn(format, &message);
         }
     }

@@ -51,6 +51,7 @@ pub(super) fn nulls_that_change_limits(definition: &Tree) -> Vec<(String, &'stat
     };
     let of_definition = |field: &str| match field {
         "max" | "queue" => Some(UNLIMITED),
+        "plan" => Some("ends the tenant's assignment"),
         "per_tenant" => Some(NO_TENANT_LIMITS),
         "category" | "event" | "inherit_rates" | "queue_timeout_s" | "quota" => Some(UNSET),
         _ => None,
@@ -58,6 +59,8 @@ pub(super) fn nulls_that_change_limits(definition: &Tree) -> Vec<(String, &'stat
     let mut parts = vec![(String::new(), definition)];
     let of_tenants = definition.get("per_tenant");
     parts.extend(of_tenants.map(|tree| ("per_tenant.".to_owned(), tree)));
+    let plans = definition.get("plans").into_iter().flat_map(Tree::fields);
+    parts.extend(plans.map(|(name, plan)| (format!("plans.{name}."), plan)));
     parts.extend(items("", definition, "nodes"));
     for (path, part) in parts {
         check(&path, part, &of_definition);

@@ -16,6 +16,7 @@ use super::tree::{Content, PARAMS, Tree};
 const JSON_DEPTH_MAX: usize = 10;
 /// The spacing of the line index. An entry for every line could be larger than the text.
 const BLOCK_BYTES: usize = 64;
+const DUPLICATE_KEY_ADVICE: &str = ", set DuplicateKeyPolicy in Options if acceptable";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Syntax {
@@ -202,7 +203,8 @@ fn yaml(text: &str) -> Result<Vec<Tree>, String> {
         },
     };
     serde_saphyr::from_str_multiple_with_options::<Tree, Vec<Tree>>(text, options)
-        .map_err(|error| error.to_string())
+        // The library adds advice for programmers.
+        .map_err(|error| error.to_string().replace(DUPLICATE_KEY_ADVICE, ""))
 }
 
 impl<'de> Deserialize<'de> for Tree {

@@ -84,7 +84,7 @@ export function RecentChart({ data, error }: { data?: RecentUsage; error?: Error
   const times = useTimes(data?.history);
   if (!data?.rate) return <LoadState error={error} />;
   const { rate, span, history } = data;
-  const title = `${words(nameRate(rate))} ${span}`;
+  const title = `${words(rate.period ? (rate.unit ?? "requests") : nameRate(rate))} ${span}`;
   return (
     <Card title={title}>
       <LoadState data={data} error={error} />
