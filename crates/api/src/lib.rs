@@ -12,7 +12,7 @@
 //!   the offending field; see [`decode::parse`].
 //! - Responses may gain fields, and clients must ignore unknown ones. The types shared with
 //!   requests are strict, so `fermata-client` does that for them. Read
-//!   `docs/reference/upgrades.md` before adding to the API.
+//!   `docs/development/http-api.md` before adding to the API.
 //! - Sizes are limited during parsing ([`bounds`]), so a small body cannot become a large value.
 //! - Types that may gain fields are `#[non_exhaustive]`. Create one with `new` or [`Default`], then
 //!   set its public fields:

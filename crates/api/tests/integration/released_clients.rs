@@ -1,4 +1,4 @@
-//! Freezes what released clients parse strictly. See `docs/reference/upgrades.md`.
+//! Freezes what released clients parse strictly. See `docs/development/http-api.md`.
 //!
 //! `tests/data/released.json` describes commit 19237e4 and must not change.
 
@@ -17,7 +17,7 @@ fn assert_released<'a>(name: &str, current: impl Iterator<Item = &'a str>) {
     assert_eq!(
         current.collect::<BTreeSet<_>>(),
         released[name],
-        "released clients cannot parse this {name}; see docs/reference/upgrades.md"
+        "released clients cannot parse this {name}; see docs/development/http-api.md"
     );
 }
 

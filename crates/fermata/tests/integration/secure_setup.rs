@@ -24,8 +24,8 @@ const WORKER_CONFIG: &str = include_str!("../../../../deploy/systemd/worker.env"
 const WORKER_UNIT: &str = include_str!("../../../../deploy/systemd/fermata-worker.service");
 const NODES: [&str; 3] = ["a", "b", "c"];
 const WORKER: &str = "w1";
-/// These sections need apt and curl.
-const SKIPPED: [&str; 2] = ["Prepare three machines", "Fit the memory budget"];
+/// This section needs apt.
+const SKIPPED: [&str; 1] = ["Prepare three machines"];
 
 /// Each test process has its own loopback addresses. The ports move away from the defaults, on which
 /// a real node may listen for all addresses. System paths move into the machine's directory.
