@@ -56,8 +56,8 @@ fn home(host: &str) -> String {
 fn configure(directory: &Path) {
     let write = |host: &str, name: &str, text: &str| {
         let etc = directory.join(home(host)).join("etc");
-        fs::create_dir_all(&etc).unwrap();
-        fs::write(etc.join(name), relocate(text)).unwrap();
+        fs::create_dir_all(&etc).expect("a directory");
+        fs::write(etc.join(name), relocate(text)).expect("a file");
     };
     for node in NODES {
         let host = format!("{node}.example.com");
