@@ -1,4 +1,4 @@
-"""Follows the tutorial and the two pages on limits, and checks the results that they promise."""
+"""Follows the tutorial and the other pages that need one node, and checks what they promise."""
 
 import json
 import signal
@@ -67,3 +67,46 @@ def test_inline_limits_page(terminal):
 
     assert terminal.query("job submit daily-report --wait end")["pool"] == "cap:warehouse"
     assert terminal.query("job submit imported --wait end")["code"] == 0
+
+
+def test_jobs_page(terminal):
+    page = "docs/jobs.md"
+    limit, cron, work, apply, submit, delay, report, fail, rerun, drain = blocks(page, "sh")
+    for name, language in [("sync.py", "python"), ("sync.yaml", "yaml")]:
+        (terminal.directory / name).write_text(blocks(page, language)[0])
+    terminal.start_node()
+    terminal.run(limit + cron + apply)
+    worker = terminal.start(f"exec {work}")
+
+    assert terminal.run(submit).endswith("sync-42  complete  code 0\n")
+    terminal.run(delay + report)
+    assert terminal.used("crm")[1] == 4 + 900, "four default costs and the reported one"
+
+    # The submission exits with the code of its job.
+    assert "e85baa40" in terminal.run(f"set +e\n{fail}")
+    terminal.run(rerun)
+    jobs = terminal.query("job list --event sync")["items"]
+    assert len(jobs) == 4, "the page submits three jobs and reruns one"
+
+    terminal.run(drain)
+    worker.terminate()
+    finish(worker)
+
+
+def test_http_page(terminal):
+    page = "docs/http.md"
+    # `scripts/check-openapi` covers the last block, which generates a client.
+    create, take, denied, acquire, renew, report, submit, keyed, typo, _ = blocks(page, "sh")
+    terminal.start_node()
+    terminal.env["API"] = terminal.env["FERMATA_URL"].rstrip("/") + "/v1"
+    terminal.run(create)
+
+    outputs = [terminal.run(take)]
+    assert terminal.run(denied).startswith("HTTP/1.1 429 Too Many Requests\nretry-after: ")
+    outputs.append(terminal.run(acquire))
+    assert json.loads(terminal.run(renew))["cancel"] is False
+    outputs += map(terminal.run, [report, submit, typo])
+    assert outputs == blocks(page, "json")
+
+    terminal.run(keyed + keyed)
+    assert terminal.used("openai") == [60_000 + 900 + 1 + 500]
