@@ -83,7 +83,7 @@ impl Pool {
             let is_covered = !key.is_bound()
                 || definition.node.is_some()
                 || launch.limits.iter().any(|limit| key.has_key_of(limit));
-            let allowed = "an event or capacity key that the key is bound to";
+            let allowed = "a quota, event or capacity key that the key is bound to";
             return is_covered
                 .then_some(())
                 .ok_or_else(|| InvalidField::new("event", "no event", allowed));

@@ -33,7 +33,7 @@ impl ApiKey {
         let allowed = match self.role {
             Role::Admin => return Ok(()),
             Role::Submitter if !self.is_bound() || self.lists_key(quota) => return Ok(()),
-            Role::Submitter => "a capacity key that the key is bound to",
+            Role::Submitter => "a quota that the key is bound to",
             Role::Viewer | Role::Worker => "none, because the key may not launch jobs",
         };
         Err(InvalidField::new("quota", format!("{quota:?}"), allowed))
