@@ -100,7 +100,9 @@ pub(crate) fn run(root: &Path, filters: &[&str]) -> bool {
     };
     let is_selected =
         |fault: &&Fault| filters.is_empty() || filters.iter().any(|part| fault.name.contains(part));
-    let chosen: Vec<&Fault> = faults.iter().filter(is_selected).collect();
+    let mut chosen: Vec<&Fault> = faults.iter().filter(is_selected).collect();
+    // Switching between packages would rebuild the crate that the previous fault patched.
+    chosen.sort_by_cached_key(|fault| fault.test.to_string());
     if chosen.is_empty() {
         eprintln!("no fault in {DIRECTORY} matches {}", filters.join(", "));
         return false;
