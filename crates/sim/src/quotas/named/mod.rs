@@ -60,6 +60,8 @@ async fn run_family(user: User) {
             ..user.clone()
         };
         clients.spawn(clients::hold_permits(client(), child, "a", "a"));
+        // A tenant holds at most one slot, so it takes several to reach the parent's `max`.
+        clients.spawn(clients::hold_permits(client(), child, "own", child));
         clients.spawn(clients::take(client(), child, "t", Some(tenant)));
     }
     for edit in (1..).take_while(|_| !user.faults_have_ended()) {
