@@ -6,7 +6,12 @@
 use std::path::Path;
 
 /// Each released format, and the CRC-32 of its fixtures' names and digits in name order.
-const FROZEN: &[(u32, u32)] = &[(1, 0xa0a5_d43a), (2, 0xdff5_b327), (3, 0x183b_1178)];
+const FROZEN: &[(u32, u32)] = &[
+    (1, 0xa0a5_d43a),
+    (2, 0xdff5_b327),
+    (3, 0x183b_1178),
+    (4, 0x3dbe_0370),
+];
 
 fn checksum(directory: &Path) -> u32 {
     let entries = std::fs::read_dir(directory).unwrap();

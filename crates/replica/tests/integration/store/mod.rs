@@ -27,6 +27,7 @@ mod partial_snapshot;
 mod release_0_1;
 mod release_0_2;
 mod release_0_3;
+mod release_0_4;
 mod released_data;
 mod snapshots;
 

@@ -100,7 +100,7 @@ fn the_snapshot_has_every_row_kind_and_encodes_to_the_same_bytes() {
 #[test]
 fn the_log_has_every_command_kind_and_encodes_to_the_same_bytes() {
     let directory = copy_release(VERSION);
-    let commands = reencode_log(&mut open(directory.path()));
+    let commands = variants(reencode_log(&mut open(directory.path())));
     assert_eq!(commands, (0..COMMAND_KINDS).collect());
 }
 

@@ -3,7 +3,7 @@
 
 use super::released_data::{
     apply_and_restart, assert_inspection, copy_release, open_release, reencode_log,
-    reencode_snapshot,
+    reencode_snapshot, variants,
 };
 use super::snapshots::start;
 use fermata_pool::Pool;
@@ -75,7 +75,7 @@ fn snapshot_has_every_format_2_row_and_encodes_to_the_same_bytes() {
 #[test]
 fn log_has_every_format_2_command_and_encodes_to_the_same_bytes() {
     let directory = copy_release(VERSION);
-    let commands = reencode_log(&mut open_release(directory.path()));
+    let commands = variants(reencode_log(&mut open_release(directory.path())));
     assert!(
         commands.is_superset(&COMMAND_KINDS.collect()),
         "{commands:?}"

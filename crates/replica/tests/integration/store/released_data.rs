@@ -67,9 +67,9 @@ pub(super) fn reencode_snapshot(store: &mut Store) -> BTreeSet<u32> {
     variants(&rows)
 }
 
-/// Asserts that every entry encodes to the released bytes. Returns the variant indexes of the
-/// commands after the snapshot, including wrapped ones.
-pub(super) fn reencode_log(store: &mut Store) -> BTreeSet<u32> {
+/// Asserts that every entry encodes to the released bytes. Returns the commands after the snapshot,
+/// including wrapped ones.
+pub(super) fn reencode_log(store: &mut Store) -> Vec<Command> {
     let (snapshot, _) = run(store.machine.applied_state()).unwrap();
     let mut commands = Vec::new();
     for stored in entries(&mut store.log) {
@@ -94,7 +94,7 @@ pub(super) fn reencode_log(store: &mut Store) -> BTreeSet<u32> {
             }
         }
     }
-    variants(commands)
+    commands
 }
 
 /// Asserts that inspection finds an intact directory with this last index and digest.

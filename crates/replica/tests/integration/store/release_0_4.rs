@@ -1,0 +1,148 @@
+//! A data directory written by release 0.4.0 opens with the same state and encodes to the same
+//! bytes. `tests/fixtures/release-0.4.0/README.md` describes the fixture.
+
+use super::released_data::{
+    apply_and_restart, assert_inspection, copy_release, open_release, reencode_log,
+    reencode_snapshot, variants,
+};
+use super::snapshots::start;
+use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Command;
+use fermata_pool::format::FORMAT_LATEST;
+use fermata_pool::outcome::Standing;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+const VERSION: &str = "0.4.0";
+// From `inspect.json`, the released binary's report.
+const RELEASED_DIGEST: u64 = 0xdd8b_5062_3ed0_e093;
+const RELEASED_APPLIED: u64 = 80;
+
+// The variant indexes that format 4 adds.
+const ROW_KINDS: Range<u32> = 47..59;
+const COMMAND_KINDS: Range<u32> = 51..55;
+const ATTRIBUTE_KINDS: Range<u32> = 20..28;
+/// This row exists only just after a rise from format 3, so only a hex fixture has it.
+const TENANT_MIGRATION: u32 = 50;
+/// Only stored jobs have this attribute.
+const DISMISSED: u32 = 23;
+
+/// Checks what one run of the generator's scenario left in the state.
+fn assert_scenario(pool: &Pool, prefix: &str) {
+    assert_quotas(pool, prefix);
+    assert_jobs(pool, prefix);
+    pool.check_invariants().unwrap();
+}
+
+fn assert_quotas(pool: &Pool, prefix: &str) {
+    // The time of the last entry, so that no window or backoff has ended since.
+    let now = pool.stamp().at;
+    let parent = format!("{prefix}-parent");
+    assert!(pool.quota_children(&parent).eq([prefix]));
+    assert_eq!(pool.tenant_plan(prefix, "acme"), Some("gold"));
+
+    // The isolated key's charge of 5,000 counts as 1,000 in the parent. The new billing month
+    // starts from the history, which has all of it.
+    for (quota, tokens) in [(parent.as_str(), 1_237), (prefix, 5_237)] {
+        let usage = pool.quota_usage(quota, None, now).unwrap();
+        assert_eq!(usage.rates[0].used, tokens, "{quota}");
+    }
+    // A plan, an override, and a reset after an edit.
+    for (tenant, tokens) in [
+        ("acme", (7, 8_993)),
+        ("bolt", (30, 3_970)),
+        ("core", (0, 2_000)),
+    ] {
+        let rates = pool.quota_usage(prefix, Some(tenant), now).unwrap().rates;
+        assert_eq!((rates[0].used, rates[0].remaining), tokens, "{tenant}");
+    }
+
+    let scope = format!("cap:{prefix}");
+    assert_eq!(pool.override_of(&scope).unwrap().amount, Some(3));
+    assert!(pool.override_author(&scope).is_some());
+    let throttled = format!("quota:{prefix}-permits/*/*/acme");
+    assert!(pool.backoff_until(&throttled, now).is_some());
+
+    // The inner permit holds no slot. Two jobs and a take wait.
+    let usage = pool
+        .quota_usage(&format!("{prefix}-permits"), None, now)
+        .unwrap();
+    assert_eq!((usage.running, usage.queued), (1, 3));
+}
+
+fn assert_jobs(pool: &Pool, prefix: &str) {
+    let id = |name: &str| format!("{prefix}-{name}");
+    let standing = |name: &str| pool.standing(&id(name)).unwrap();
+    let number = |name: &str| pool.job(&id(name)).unwrap().number;
+
+    for name in ["early", "late", "outer", "inner"] {
+        assert!(matches!(standing(name), Standing::Active { .. }), "{name}");
+    }
+    for name in ["throttled", "expedited"] {
+        assert_eq!(standing(name), Standing::Queued, "{name}");
+    }
+    assert!(matches!(standing("forced"), Standing::Aborted { .. }));
+
+    let inner = pool.job_attributes(number("inner"));
+    assert!(inner.contains(&Attribute::Borrows(id("outer").into())));
+    let failed = pool.job_attributes(number("failed"));
+    assert!(failed.contains(&Attribute::Dismissed));
+}
+
+#[test]
+fn snapshot_has_the_format_4_rows_and_encodes_to_the_same_bytes() {
+    let directory = copy_release(VERSION);
+    let rows = reencode_snapshot(&mut open_release(directory.path()));
+    let expected: BTreeSet<u32> = ROW_KINDS.filter(|kind| *kind != TENANT_MIGRATION).collect();
+    assert!(rows.is_superset(&expected), "{rows:?}");
+}
+
+#[test]
+fn log_has_the_format_4_commands_and_attributes_and_encodes_to_the_same_bytes() {
+    let directory = copy_release(VERSION);
+    let commands = reencode_log(&mut open_release(directory.path()));
+    let kinds = variants(&commands);
+    assert!(kinds.is_superset(&COMMAND_KINDS.collect()), "{kinds:?}");
+
+    let mut found = BTreeSet::new();
+    for command in commands {
+        if let Command::With { attributes, .. } = command {
+            found.extend(variants(attributes));
+        }
+    }
+    let expected: BTreeSet<u32> = ATTRIBUTE_KINDS.filter(|kind| *kind != DISMISSED).collect();
+    assert!(found.is_superset(&expected), "{found:?}");
+}
+
+#[test]
+fn replay_reaches_the_released_state_and_digest() {
+    let directory = copy_release(VERSION);
+    let mut store = open_release(directory.path());
+    let state = store.machine.shared();
+    state.read(|pool| assert_scenario(pool, "snapshot"));
+    start(&mut store);
+    state.read(|pool| {
+        assert_scenario(pool, "snapshot");
+        assert_scenario(pool, "log");
+        assert_eq!((pool.format(), pool.digest()), (4, RELEASED_DIGEST));
+    });
+}
+
+#[test]
+fn inspection_agrees_with_the_released_binary() {
+    let directory = copy_release(VERSION);
+    assert_inspection(directory.path(), RELEASED_APPLIED, RELEASED_DIGEST);
+}
+
+#[test]
+fn state_survives_a_rise_to_the_latest_format_a_snapshot_and_a_restart() {
+    let directory = copy_release(VERSION);
+    let raise = vec![Command::RaiseFormat { to: FORMAT_LATEST }];
+    let store = apply_and_restart(directory.path(), RELEASED_APPLIED, raise);
+    store.machine.shared().read(|pool| {
+        assert_eq!(pool.format(), FORMAT_LATEST);
+        assert_scenario(pool, "snapshot");
+        assert_scenario(pool, "log");
+    });
+}
