@@ -12,7 +12,7 @@ pub(crate) struct Release {
     pub(crate) newer_snapshot_error: &'static str,
 }
 
-static RELEASES: [Release; 3] = [
+static RELEASES: [Release; 4] = [
     Release {
         version: "0.1.0",
         format: 1,
@@ -30,6 +30,13 @@ static RELEASES: [Release; 3] = [
     Release {
         version: "0.3.0",
         format: 3,
+        rollback_flags: &["--hold-format"],
+        newer_log_error: "has format FORMAT",
+        newer_snapshot_error: "has format FORMAT",
+    },
+    Release {
+        version: "0.4.0",
+        format: 4,
         rollback_flags: &["--hold-format"],
         newer_log_error: "has format FORMAT",
         newer_snapshot_error: "has format FORMAT",
