@@ -55,8 +55,8 @@ def test_waiting_takes_of_a_killed_caller_are_never_charged(each: Each, cluster)
 
 
 def test_paused_caller_submits_its_expired_take_again(each: Each, cluster, request):
-    if request.config.getoption("--released"):
-        pytest.skip("the released packages report an expired take as a timeout")
+    if request.config.getoption("--released") == "0.3.0":
+        pytest.skip("0.3.0 reports an expired take as a timeout")
 
     @each
     def _(case: Case):

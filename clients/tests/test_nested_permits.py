@@ -12,8 +12,8 @@ from harness.wait import TIMEOUT_S, wait_for
 
 @pytest.fixture(autouse=True)
 def current_packages(request):
-    if request.config.getoption("--released"):
-        pytest.skip("the released packages do not borrow")
+    if request.config.getoption("--released") == "0.3.0":
+        pytest.skip("0.3.0 does not borrow")
 
 
 class HeldVendor:

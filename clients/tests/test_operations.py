@@ -81,7 +81,7 @@ def test_define_permit_take_and_charge(each: Each, cluster, tmp_path):
 
 
 def test_take_reports_what_remains(each: Each, cluster, request):
-    if request.config.getoption("--released"):
+    if request.config.getoption("--released") == "0.3.0":
         pytest.skip("0.3.0 does not report it")
 
     @each
