@@ -50,7 +50,7 @@ jobs:
         run: ls "$RUNNER_TEMP/packages/fermata-server-${GITHUB_REF_NAME#v}.tgz"
       - name: Install and test the packages
         run: |
-          python -m pip install --requirement clients/tests/requirements.txt
+          python -m pip install --requirement clients/tests/requirements-packages.txt
           FERMATA_PACKAGES=$RUNNER_TEMP/packages python -m pytest clients/tests/test_packages.py
       - name: Install the Debian package
         if: runner.os == 'Linux'
