@@ -4,6 +4,8 @@ The packages are built from FERMATA_BIN, unless FERMATA_PACKAGES names a directo
 """
 
 import hashlib
+import io
+import itertools
 import json
 import os
 import re
@@ -11,6 +13,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import tarfile
 import threading
 import time
 import venv
@@ -307,6 +310,77 @@ def test_npm_never_looks_up_the_platform_packages(
     project.run("npm", "ci", "--no-audit", "--no-fund")
     assert project.run("node_modules/.bin/fermata", "--version") == version_line(packages)
     assert [request for request in registry_requests if "fermata" in request] == []
+
+
+@pytest.fixture(scope="module")
+def package_managers(path: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The directory with the commands of pnpm and Yarn 1."""
+    project = Project(tmp_path_factory.mktemp("package-managers").resolve(), path)
+    shutil.copytree(TESTS / "package-managers", project.directory, dirs_exist_ok=True)
+    project.run("npm", "ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund")
+    return project.directory / "node_modules/.bin"
+
+
+def add_other_platforms(directory: Path) -> None:
+    """Adds the npm packages of the other platforms, without their binaries."""
+    with tarfile.open(find(directory, "fermata-server-[a-z]*.tgz")) as archive:
+        file = archive.extractfile("package/package.json")
+        assert file
+        own = json.load(file)
+    for system, cpu in itertools.product(["darwin", "linux"], ["arm64", "x64"]):
+        name = f"fermata-server-{system}-{cpu}"
+        if name == own["name"]:
+            continue
+        manifest = {"name": name, "version": own["version"], "os": [system], "cpu": [cpu]}
+        if system == "linux":
+            manifest["libc"] = ["glibc"]
+        data = json.dumps(manifest).encode()
+        entry = tarfile.TarInfo("package/package.json")
+        entry.size = len(data)
+        with tarfile.open(directory / f"{name}-{own['version']}.tgz", "w:gz") as archive:
+            archive.addfile(entry, io.BytesIO(data))
+
+
+@pytest.mark.parametrize("platforms", ["one", "all"])
+@pytest.mark.parametrize("manager", ["npm", "pnpm", "yarn"])
+def test_documented_install_needs_no_registry(
+    packages: Path,
+    project: Project,
+    package_managers: Path,
+    registry_requests: list[str],
+    manager: str,
+    platforms: str,
+) -> None:
+    registry = project.env["npm_config_registry"]
+    # Without the developer's settings and caches.
+    project.env = {
+        "PATH": f"{package_managers}:{project.env['PATH']}",
+        "HOME": str(project.directory / "home"),
+        "YARN_CACHE_FOLDER": str(project.directory / "home/yarn"),
+        "YARN_DISABLE_SELF_UPDATE_CHECK": "true",
+        "npm_config_audit": "false",
+        "npm_config_update_notifier": "false",
+        "npm_config_registry": registry,
+        "YARN_REGISTRY": registry,
+    }
+    (project.directory / "package.json").write_text("{}")
+    files = project.directory / "packages"
+    files.mkdir()
+    for package in packages.glob("*.tgz"):
+        shutil.copy(package, files)
+    page = Page("reference/install.md")
+    commands = [it for it in page.commands["Install from files"] if it.startswith(f"{manager} ")]
+    client, server, *server_for_all = commands
+    if platforms == "all":
+        add_other_platforms(files)
+    install = [client, server] if platforms == "one" else [client, *server_for_all]
+    from_lock_file = "npm ci" if manager == "npm" else f"{manager} install --frozen-lockfile"
+
+    for script in (install, ["rm -r node_modules", from_lock_file]):
+        project.run("bash", "-ec", "\n".join(script))
+        assert project.run("node_modules/.bin/fermata", "--version") == version_line(packages)
+    project.run("node", "-e", "require('fermata-client/testing').startNode().then(it => it.stop())")
+    assert registry_requests == []
 
 
 def test_package_rejects_bad_input(project: Project) -> None:

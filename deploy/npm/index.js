@@ -1,12 +1,12 @@
 "use strict";
 
 const path = require("node:path");
-const { optionalDependencies, version } = require("./package.json");
+const { peerDependenciesMeta, version } = require("./package.json");
 
 function binaryPath() {
   const platform = `${process.platform}-${process.arch}`;
   const name = `fermata-server-${platform}`;
-  if (!(name in optionalDependencies)) {
+  if (!(name in peerDependenciesMeta)) {
     throw new Error(`fermata-server has no binary for ${platform}; build one with cargo`);
   }
   const advice = `install the file ${name}-${version}.tgz`;

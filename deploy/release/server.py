@@ -32,15 +32,16 @@ def wheel(server: Server, output: Path) -> None:
 
 def npm(server: Server, output: Path) -> None:
     source = ROOT / "deploy/npm"
-    # npm refuses to publish a private package. See bundleDependencies below.
+    # npm refuses to publish a private package.
     release = {"version": server.version, "private": True}
     manifest = json.loads((source / "package.json").read_text("utf-8")) | release
-    dependencies = {f"fermata-server-{platform}": server.version for platform in NPM_PLATFORMS}
-    manifest["optionalDependencies"] = dependencies
-    # npm never asks a registry for a bundled dependency. Without this, it would install whatever a
-    # stranger publishes under these names, and `npm ci` would fail for as long as nobody does.
-    # Remove it, and `private`, once the platform packages are published.
-    manifest["bundleDependencies"] = list(dependencies)
+    # The platform packages are unpublished, so a registry could only supply a stranger's. They must
+    # be in no list of dependencies: Yarn 1 looks up even bundled ones. An entry here causes no
+    # lookup, and still lets pnpm link the one that the project has installed.
+    # Use `optionalDependencies`, and remove `private`, once they are published.
+    manifest["peerDependenciesMeta"] = {
+        f"fermata-server-{platform}": {"optional": True} for platform in NPM_PLATFORMS
+    }
     names = ["README.md", "bin/fermata", "index.d.ts", "index.js"]
     pack_npm(server, output, manifest, {name: source / name for name in names})
 
