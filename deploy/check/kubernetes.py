@@ -1,6 +1,7 @@
 """Renders the kustomizations and starts their pods in a sandbox."""
 
 import base64
+import math
 import os
 import re
 import shutil
@@ -9,7 +10,7 @@ from pathlib import Path
 
 import yaml
 
-from .commands import DEPLOY, Json, eventually, passed, require, run
+from .commands import DEPLOY, CheckError, Json, eventually, passed, require, run
 from .sandbox import Container, Mount, Sandbox
 from .scenario import Deployment
 
@@ -57,6 +58,26 @@ def verify(manifests: Manifests) -> None:
     ):
         is_exact = _selects(selector, conductors) and not _selects(selector, workers)
         require(is_exact, f"{selector} to select only conductors")
+    (container,) = conductors["template"]["spec"]["containers"]
+    resources, memory = container["resources"], f"{_node_memory_gib()}Gi"
+    require(resources["requests"].get("memory") == memory, f"a memory request of {memory}")
+
+
+def _node_memory_gib() -> int:
+    """The memory that the guide asks for, which must fit the default budget."""
+    (gib,) = _documented("deploy.md", r"About (\d+) GiB of memory")
+    (budget_bytes,) = _documented("reference/settings.md", r"\| `budget_bytes` \| `(\d+)`")
+    factor, base_mib = _documented("reference/cluster.md", r"([\d.]+) . budget_bytes \+ (\d+) MiB")
+    needed_gib = math.ceil((factor * budget_bytes + base_mib * 2**20) / 2**30)
+    require(gib == needed_gib, f"docs/deploy.md to ask for {needed_gib} GiB of memory")
+    return needed_gib
+
+
+def _documented(page: str, pattern: str) -> list[float]:
+    match = re.search(pattern, (DEPLOY.parent / "docs" / page).read_text("utf-8"))
+    if not match:
+        raise CheckError(f"expected docs/{page} to match {pattern}")
+    return [float(number) for number in match.groups()]
 
 
 def _selects(selector: Json, spec: Json) -> bool:

@@ -99,9 +99,9 @@ spec:
             periodSeconds: 3
             timeoutSeconds: 3
           # No CPU limit, because throttling causes elections.
-          # For memory, see docs/reference/cluster.md.
+          # The memory fits the default budget. Lower both together: see docs/deploy.md.
           resources:
-            requests: {cpu: 500m, memory: 2Gi}
+            requests: {cpu: 500m, memory: 6Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
