@@ -3,16 +3,16 @@
 import pytest
 
 from harness.scenario import Case, Each
+from harness.shared_load import ACTUAL_TOKENS, chat
 from harness.vendor import TEXT
 from harness.wait import wait_for
-from test_vendor_sdks import ACTUAL_TOKENS, chat
 
 
 @pytest.fixture(scope="module")
 def drivers(request, commands, cluster):
     """One admin's driver of each kind for the module, because importing an SDK takes seconds."""
-    if request.config.getoption("--released"):
-        pytest.skip("the released packages know no parents or plans")
+    if request.config.getoption("--released") == "0.3.0":
+        pytest.skip("0.3.0 knows no parents or plans")
     cases = [Case(kind, command, cluster) for kind, command in commands.items()]
     yield {case.kind: case.driver(cluster.env()) for case in cases}
     for case in cases:

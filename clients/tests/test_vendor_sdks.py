@@ -1,21 +1,31 @@
 """The official `openai` and `anthropic` packages, wrapped, against the stand-in vendor."""
 
-import itertools
-import signal
 import socket
 from collections import Counter
 
 import pytest
 
 from harness.scenario import Case, Each
+from harness.shared_load import (
+    ACTUAL_TOKENS,
+    MARGIN,
+    MAX_TOKENS,
+    PROCESSES,
+    QUOTA_TOKENS,
+    RATE,
+    RUNNING_MAX,
+    SDKS,
+    TENANTS,
+    VARIANTS,
+    VENDOR_LIMITS,
+    WINDOW_CALLS,
+    chat,
+    kill_leader_in_second_window,
+    shared_load,
+    tenant_calls,
+)
 from harness.vendor import INPUT_TOKENS, OUTPUT_TOKENS, TEXT
 from harness.wait import wait_for
-
-SDKS = ["openai", "anthropic"]
-VARIANTS = list(itertools.product(SDKS, [False, True]))
-TENANTS = ["acme", "globex", "initech"]
-MAX_TOKENS = 50
-ACTUAL_TOKENS = INPUT_TOKENS + OUTPUT_TOKENS
 
 
 @pytest.fixture(scope="module")
@@ -25,19 +35,6 @@ def drivers(commands, cluster):
     yield {case.kind: case.driver() for case in cases}
     for case in cases:
         case.cleanup.close()
-
-
-def chat(vendor, account, sdk, quota, **arguments):
-    return {
-        "sdk": sdk,
-        "base_url": vendor.base_url(sdk),
-        "api_key": account.key,
-        "quota": quota,
-        "prompt": "Say hello",
-        "max_tokens": MAX_TOKENS,
-        "stream": False,
-        **arguments,
-    }
 
 
 def test_usage_is_settled_when_the_body_ends(each: Each, cluster, vendor, drivers):
@@ -117,7 +114,7 @@ def test_hopeless_call_raises_the_sdks_rate_limit_error(each: Each, cluster, ven
 
 
 def test_spent_budget_fails_long_before_the_timeout(each: Each, cluster, vendor, drivers, request):
-    if request.config.getoption("--released"):
+    if request.config.getoption("--released") == "0.3.0":
         pytest.skip("0.3.0 waits for its timeout")
 
     @each
@@ -152,34 +149,37 @@ def test_keys_stay_apart_and_outage_is_no_rate_limit(each: Each, cluster, vendor
         assert len(account.calls) == 1
 
 
-# The vendor counts a call when it arrives, and fermata learns its cost at completion. So the quota
-# is lower than the vendor's limit by max × (largest actual cost + largest underestimate).
-RUNNING_MAX = 3
-MARGIN = RUNNING_MAX * (ACTUAL_TOKENS + (ACTUAL_TOKENS - min(MAX_TOKENS, OUTPUT_TOKENS)))
-QUOTA_TOKENS = 2000
-WINDOW_S = 5
-WINDOWS = 3
+@pytest.fixture(scope="module")
+def processes(commands, cluster, drivers):
+    kind = list(commands)[-1]
+    case = Case(kind, commands[kind], cluster)
+    with case.cleanup:
+        yield [*drivers.values(), *(case.driver() for _ in range(PROCESSES - len(drivers)))]
 
 
-def test_four_processes_share_a_quota_through_a_failover(cases, cluster, vendor, drivers):
-    processes = list(drivers.values())
-    processes += [cases[-1].driver() for _ in range(4 - len(processes))]
-    limits = {"running_max": RUNNING_MAX, "tokens_max": QUOTA_TOKENS + MARGIN, "window_s": WINDOW_S}
+def test_four_processes_wait_only_for_a_full_window(cases, cluster, vendor, processes):
+    account, quota = vendor.account(), cases[0].name()
 
-    def start_load(account, quota, seconds):
-        variants = itertools.cycle(VARIANTS)
-        for process in processes:
-            calls = [
-                chat(vendor, account, sdk, quota, stream=stream, tenant=tenant, prompt=tenant)
-                for tenant, (sdk, stream) in zip(TENANTS, variants, strict=False)
-            ]
-            process.send("load", calls=calls, seconds=seconds)
+    def define(count):
+        rate = {**RATE, "count": count, "per_seconds": 3600}
+        cluster.api("PUT", f"/v1/quotas/{quota}", {"max": RUNNING_MAX, "rates": [rate]})
 
-    # Without fermata. This also imports the SDKs before the measurement.
-    direct, errors = vendor.account(**limits), Counter()
+    define(QUOTA_TOKENS)
+    with shared_load(processes, vendor, account, quota):
+        cluster.wait_for_usage(quota, running=0, queued=PROCESSES * len(TENANTS))
+        served = sum(call.tokens for call in account.calls)
+        # Let the waiting calls finish.
+        define(10**9)
+    assert QUOTA_TOKENS - ACTUAL_TOKENS < served <= QUOTA_TOKENS + MARGIN
+
+
+def test_four_processes_share_a_quota_through_a_failover(cases, cluster, vendor, processes):
+    # Without fermata.
+    direct, errors = vendor.account(**VENDOR_LIMITS), Counter()
 
     def exceeds_the_token_limit():
-        start_load(direct, None, 2)
+        for process, calls in zip(processes, tenant_calls(vendor, direct, None), strict=True):
+            process.send("load", calls=calls, seconds=1)
         for process in processes:
             errors.update(process.result()["errors"])
         return any(call.refused_by == "tokens" for call in direct.calls)
@@ -187,23 +187,17 @@ def test_four_processes_share_a_quota_through_a_failover(cases, cluster, vendor,
     wait_for(exceeds_the_token_limit, "the vendor's token limit")
     assert set(errors) == {"RateLimitError"}
 
-    account, quota = vendor.account(**limits), cases[0].name()
-    rate = {"unit": "tokens", "count": QUOTA_TOKENS, "per_seconds": WINDOW_S}
-    cluster.api("PUT", f"/v1/quotas/{quota}", {"max": RUNNING_MAX, "rates": [rate]})
-    start_load(account, quota, WINDOWS * WINDOW_S)
-    # Early in the second window, while calls are running.
-    second_window = QUOTA_TOKENS // ACTUAL_TOKENS + 2 * RUNNING_MAX
-    wait_for(lambda: len(account.calls) >= second_window, "the second window")
-    cluster.fail_leader(signal.SIGKILL)
-    results = [process.result() for process in processes]
+    account, quota = vendor.account(**VENDOR_LIMITS), cases[0].name()
+    total = {"unit": "tokens", "count": 10**9, "per_seconds": 3600}
+    cluster.api("PUT", f"/v1/quotas/{quota}", {"max": RUNNING_MAX, "rates": [RATE, total]})
+    with shared_load(processes, vendor, account, quota):
+        kill_leader_in_second_window(cluster, account)
+        # The calls that are waiting then fall into the third window.
+        wait_for(lambda: len(account.calls) >= 2 * WINDOW_CALLS, "a full second window")
 
-    assert [call for call in account.calls if call.refused_by] == []
-    assert all(result["ok"] and not result["errors"] for result in results), results
-    assert sum(result["ok"] for result in results) == len(account.calls)
-    start = account.calls[0].at
-    share = account.tokens_between(start, start + WINDOWS * WINDOW_S) / (WINDOWS * QUOTA_TOKENS)
     tenants = Counter(call.prompt for call in account.calls)
-    print(f"used {share:.0%}; calls {dict(tenants)}; without fermata {dict(errors)}")
-    assert share >= 0.9
+    print(f"calls {dict(tenants)}; without fermata {dict(errors)}")
     assert min(tenants[tenant] for tenant in TENANTS) >= len(account.calls) / 4
     cluster.wait_for_usage(quota, running=0, queued=0)
+    # The failover wasted no token: each one that was charged reached the vendor.
+    assert cluster.usage(quota)["rates"][-1]["used"] == sum(call.tokens for call in account.calls)

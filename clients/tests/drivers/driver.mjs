@@ -75,6 +75,7 @@ const operations = {
     }, permitOptions(command));
   },
   spawn({ calls }) {
+    isStopped = false;
     spawned = calls.map((command) => {
       const call = { controller: new AbortController(), result: null };
       void execute(command, call.controller).then((result) => (call.result = result));

@@ -207,6 +207,7 @@ class Driver:
         return await self.under_permit(work, quota, arguments)
 
     async def spawn(self, calls):
+        self.is_stopped = False
         replies = self.replies = [None] * len(calls)
 
         async def call(index, op, **arguments):

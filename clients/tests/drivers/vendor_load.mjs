@@ -1,4 +1,4 @@
-// The mixed load of test_vendor_bill.py, which describes the protocol.
+// The mixed load of harness/billing_load.py, which describes the protocol.
 import { createInterface } from "node:readline";
 import Anthropic from "@anthropic-ai/sdk";
 import { Fermata } from "fermata-client";

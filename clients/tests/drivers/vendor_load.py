@@ -1,4 +1,4 @@
-"""The mixed load of test_vendor_bill.py, which describes the protocol.
+"""The mixed load of harness/billing_load.py, which describes the protocol.
 
 Usage: python vendor_load.py sync|asyncio OPTIONS
 """
