@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use crate::harness::{Cluster, Outcome, capture, fermata};
+use crate::harness::{Cluster, Outcome, capture, fermata, wait_for};
 
 fn import(input: &impl ToString) -> Outcome {
     let file = NamedTempFile::new().expect("a file");
@@ -92,6 +92,56 @@ fn only_limits_that_xyops_enforces_are_kept() {
     assert_eq!(limits[2], Value::Null);
 }
 
+fn day(condition: &str, amount: i64) -> Value {
+    json!({"type": "day", "enabled": true, "condition": condition, "amount": amount})
+}
+
+#[test]
+fn day_limit_is_enforced() {
+    let outcome = import(&json!({"id": "e", "limits": [day("complete", 3)]}));
+    let outcome = outcome.assert_exit(0, "midnight UTC");
+    assert!(!outcome.stderr.contains("dropped"), "{outcome:?}");
+    let cluster = Cluster::start();
+    let file = cluster.file("events.json", &outcome.stdout);
+    cluster.run(&["apply", "-f", &file]).assert_exit(0, "e");
+    let submit = || cluster.run_line("job submit e --executor caller");
+    let today = || jiff::Timestamp::now().as_second() / 86_400;
+    let exit_codes = wait_for("five jobs within one UTC day", || {
+        let day = today();
+        cluster.run_line("pool reset rate:day:e");
+        let exit_codes = [(); 5].map(|()| submit().code);
+        (day == today()).then_some(exit_codes)
+    });
+    assert_eq!(exit_codes, [0, 0, 0, 4, 4].map(Some));
+}
+
+#[test]
+fn each_event_and_step_gets_its_lowest_day_limit() {
+    let outcome = import(&json!([
+        {"id": "c", "sort_order": 0, "limits": [day("complete", 50)]},
+        {"id": "a", "category": "c", "limits": [day("start", 80), day("error", 2), day("start", 0)]},
+        {"id": "b", "category": "c", "limits": [day("start", 30), day("success", 20)]},
+        {"id": "w", "type": "workflow", "workflow": {
+            "nodes": [{"id": "n", "type": "job"}, {"id": "l", "type": "limit", "data": day("start", 7)}],
+            "connections": [{"source": "n", "dest": "l"}]}}]));
+    let result = outcome
+        .assert_exit(0, "limits[1] (day): only the conditions")
+        .assert_exit(0, "limits[2] (day): it stops no job")
+        .json();
+    assert_eq!(result["categories"][0]["limits"][0], Value::Null);
+    let events = &result["events"];
+    for (owner, key, count) in [
+        (&events[0], "day:a", 50),
+        (&events[1], "day:b", 20),
+        (&events[2]["nodes"][0], "day:w:n", 7),
+    ] {
+        let limits = &owner["limits"];
+        let rate = ["key", "count", "per_seconds"].map(|field| &limits[0][field]);
+        assert_eq!(json!(rate), json!([key, count, 86_400]));
+        assert_eq!(limits[1], Value::Null);
+    }
+}
+
 #[test]
 fn workflow_steps_get_their_connected_limits() {
     let outcome = import(&json!({"id": "w", "type": "workflow", "workflow": {
@@ -146,6 +196,7 @@ fn invalid_input_prints_no_definitions() {
         (json!({"id": "e", "limits": 3}), "list of objects"),
         (json!([nightly(), {"id": "nightly"}]), "differs from"),
         (json!([nightly(), negative]), "amount"),
+        (json!({"id": "e", "limits": [day("start", -1)]}), "amount"),
     ] {
         assert_eq!(import(&input).assert_exit(2, error).stdout, "");
     }

@@ -8,9 +8,11 @@ use fermata_api::excerpt::excerpt;
 use fermata_api::limits::Limit;
 use fermata_api::problem::ProblemDetails;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::input::{Input, Object, problem};
+
+const DAY_S: u32 = 86_400;
 
 #[derive(Default)]
 pub(super) struct Converter {
@@ -29,10 +31,10 @@ impl Converter {
 
     pub(super) fn category(&mut self, mut source: Object) -> Result<Object, ProblemDetails> {
         let mut category = take(&mut source, &["id", "title"]);
-        category.insert(
-            "limits".into(),
-            self.limits("", objects(&mut source, "limits")?),
-        );
+        let mut limits = self.limits("", objects(&mut source, "limits")?);
+        // xyOps counts a category's daily limit for each event, so the events get it instead.
+        limits.retain(|limit| !is_daily(limit));
+        category.insert("limits".into(), limits.into());
         if source.remove("enabled").is_some_and(|it| !is_set(&it)) {
             self.warnings
                 .push("it is disabled, so its events are imported as disabled".into());
@@ -51,10 +53,14 @@ impl Converter {
             &["id", "title", "targets", "priority", "params"],
         );
         let mut enabled = source.remove("enabled").is_none_or(|it| is_set(&it));
+        let mut limits = self.limits("", objects(&mut source, "limits")?);
         if let Some(id) = source.remove("category").filter(is_set) {
             if let Some(category) = id.as_str().and_then(|id| input.categories.get(id)) {
                 enabled &= category.fields.get("enabled").is_none_or(is_set);
                 event.insert("category".into(), id);
+                let inherited = objects(&mut category.fields.clone(), "limits")?;
+                let daily = inherited.into_iter().filter(is_daily);
+                limits.extend(daily.filter_map(|mut source| limit(&mut source).ok()));
             } else {
                 self.warnings.push(format!(
                     "dropped category {} and its limits; add its export with -f to keep them",
@@ -66,14 +72,12 @@ impl Converter {
         if let Some(algo) = source.remove("algo").filter(is_set) {
             event.insert("algo".into(), self.algorithm(algo));
         }
-        event.insert(
-            "limits".into(),
-            self.limits("", objects(&mut source, "limits")?),
-        );
+        let id = text(&event, "id").to_owned();
+        event.insert("limits".into(), self.with_daily_rate(&id, limits)?);
         if source.get("type").is_some_and(|kind| kind == "workflow") {
             event.extend(take(&mut source, &["type"]));
             let graph = object(source.remove("workflow"), "workflow")?;
-            event.insert("nodes".into(), self.nodes(graph, input)?);
+            event.insert("nodes".into(), self.nodes(&id, graph, input)?);
         }
         self.drop_rest("", &source);
         Ok(event)
@@ -92,7 +96,12 @@ impl Converter {
     }
 
     /// Keeps the nodes that launch jobs, with the limit nodes that are connected to them.
-    fn nodes(&mut self, mut graph: Object, input: &Input) -> Result<Value, ProblemDetails> {
+    fn nodes(
+        &mut self,
+        workflow: &str,
+        mut graph: Object,
+        input: &Input,
+    ) -> Result<Value, ProblemDetails> {
         let connections = objects(&mut graph, "connections")?;
         let all = objects(&mut graph, "nodes")?;
         let is_step = |node: &Object| matches!(text(node, "type"), "event" | "job");
@@ -109,7 +118,7 @@ impl Converter {
                 let limits = own
                     .map(|(_, limit)| data(limit))
                     .collect::<Result<_, _>>()?;
-                nodes.push(self.node(node, limits, input)?);
+                nodes.push(self.node(workflow, node, limits, input)?);
             } else if !attached.iter().any(|(_, limit)| *limit == node) {
                 let (kind, id) = (excerpt(text(node, "type")), excerpt(text(node, "id")));
                 self.dropped.push(format!("{kind} node {id}"));
@@ -125,6 +134,7 @@ impl Converter {
 
     fn node(
         &mut self,
+        workflow: &str,
         source: &Object,
         limits: Vec<Object>,
         input: &Input,
@@ -142,12 +152,14 @@ impl Converter {
         if let Some(label) = data.remove("label").filter(is_set) {
             node.insert("title".into(), label);
         }
-        node.insert("limits".into(), self.limits(&prefix, limits));
+        let limits = self.limits(&prefix, limits);
+        let owner = format!("{workflow}:{id}");
+        node.insert("limits".into(), self.with_daily_rate(&owner, limits)?);
         self.drop_rest(&prefix, &data);
         Ok(node)
     }
 
-    fn limits(&mut self, prefix: &str, sources: Vec<Object>) -> Value {
+    fn limits(&mut self, prefix: &str, sources: Vec<Object>) -> Vec<Object> {
         let mut limits: Vec<Object> = Vec::new();
         for (index, mut source) in sources.into_iter().enumerate() {
             let (path, kind) = (
@@ -163,11 +175,12 @@ impl Converter {
                 }
             };
             self.drop_rest(&format!("{path}."), &source);
-            let Some(earlier) = limits.iter_mut().find(|it| text(it, "type") == kind) else {
+            let earlier = limits.iter_mut().find(|it| text(it, "type") == kind);
+            let Some(earlier) = earlier.filter(|limit| !is_daily(limit)) else {
                 limits.push(limit);
                 continue;
             };
-            // xyOps enforces every time limit, but only the first of the other types.
+            // xyOps enforces every time and day limit, but only the first of the other types.
             let duration = |it: &Object| it.get("duration").and_then(Value::as_f64);
             if kind == "time" && duration(&limit) < duration(earlier) {
                 *earlier = limit;
@@ -176,7 +189,31 @@ impl Converter {
             self.warnings
                 .push(format!("{path}: kept only the {kept} {kind} limit"));
         }
-        limits.into()
+        limits
+    }
+
+    /// Replaces the `day` limits with one `rate` limit, which has the lowest of their amounts.
+    fn with_daily_rate(
+        &mut self,
+        owner: &str,
+        limits: Vec<Object>,
+    ) -> Result<Value, ProblemDetails> {
+        let (daily, others): (Vec<_>, Vec<_>) = limits.into_iter().partition(is_daily);
+        let mut limits: Vec<Value> = others.into_iter().map(Value::Object).collect();
+        let amounts = daily.iter().map(|limit| limit.get("amount")?.as_u64());
+        let amounts: Vec<u64> = amounts.collect::<Option<_>>().ok_or_else(|| {
+            let detail = "expected the `amount` of a day limit to be a whole number, 0 or more";
+            problem("limits.amount", detail.to_owned())
+        })?;
+        if let Some(count) = amounts.into_iter().min() {
+            let key = format!("day:{owner}");
+            self.warnings.push(format!(
+                "the day limit is now the rate {}, which counts all starts from midnight UTC",
+                excerpt(&key)
+            ));
+            limits.push(json!({"type": "rate", "key": key, "count": count, "per_seconds": DAY_S}));
+        }
+        Ok(limits.into())
     }
 
     fn drop_rest(&mut self, prefix: &str, rest: &Object) {
@@ -190,7 +227,10 @@ impl Converter {
 /// Converts a limit, or says why it is dropped.
 fn limit(source: &mut Object) -> Result<Object, &'static str> {
     let kind = text(source, "type").to_owned();
-    let fields = Limit::fields_of(&kind).ok_or("fermata has no such limit")?;
+    let fields = match kind.as_str() {
+        "day" => &["amount"],
+        _ => Limit::fields_of(&kind).ok_or("fermata has no such limit")?,
+    };
     if !source.remove("enabled").is_some_and(|it| is_set(&it)) {
         return Err("it is not enabled");
     }
@@ -199,6 +239,19 @@ fn limit(source: &mut Object) -> Result<Object, &'static str> {
         if !aborts || !source.get("duration").is_some_and(is_set) {
             return Err("it stops no job without `abort: true` and a duration");
         }
+    }
+    if kind == "day" {
+        if !source.get("amount").is_some_and(is_set) {
+            return Err("it stops no job without an amount");
+        }
+        // A cap on failures is low, so as a cap on starts it would stop healthy jobs.
+        if !matches!(
+            text(source, "condition"),
+            "" | "start" | "complete" | "success"
+        ) {
+            return Err("only the conditions start, complete and success can be enforced");
+        }
+        source.remove("condition");
     }
     // xyOps writes 0 or "" for a field that is not in use.
     let mut limit = take(source, fields);
@@ -213,6 +266,10 @@ fn limit(source: &mut Object) -> Result<Object, &'static str> {
         limit.remove("window");
     }
     Ok(limit)
+}
+
+fn is_daily(limit: &Object) -> bool {
+    text(limit, "type") == "day"
 }
 
 /// Removes the named fields, and returns those that are set.
