@@ -49,8 +49,8 @@ pageTest("failed jobs are found and retried once", {}, async (page, open) => {
   await cluster.api("POST", "servers/broken/drain");
   await cluster.worker("repaired", "true", ["--max-jobs=8", "--group=db"]);
 
+  // There are no quotas yet, so the dashboard opens on the pools.
   await open("");
-  await link(page, "Show pools").click();
   await hasTexts(firstPool(page), ["event:invoice"]);
   await see(row(page, "event:invoice"), "Failing");
   await see(page, "12 jobs failed in the last 24 hours");
@@ -116,7 +116,7 @@ pageTest(
     }
     await cluster.launch("summarize", 1, { id: "last", tenant: "zeta", cost });
 
-    await open("");
+    await open("quotas");
     await link(page, "Show pools").click();
     await see(row(page, "rate:llm"), "29,700 / 30,000");
     await see(row(page, "rate:llm"), /^Throttled$/);

@@ -67,7 +67,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
     <>
       <div class="top">
         <header>
-          <a class="brand" href="#/quotas">
+          <a class="brand" href="#/">
             <img src="assets/icon.svg" alt="" />
             fermata
           </a>

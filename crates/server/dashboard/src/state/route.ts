@@ -32,6 +32,11 @@ export const UNRESOLVED = { result: "failed", retried: "false", dismissed: "fals
 export const failuresHref = (scope?: JobScope) =>
   withQuery("#/jobs", { ...scope, ...UNRESOLVED, since: "24h" });
 
+/** Shows another section instead of the default one, unless the URL names a page. */
+export function redirectHome(section: string) {
+  if (!location.hash.slice(2)) location.replace(`#/${section}`);
+}
+
 /** Keeps filters in the URL, so that a view can be bookmarked. */
 export function setQuery(changes: Query) {
   const { path, query } = route.get();

@@ -31,7 +31,7 @@ export function LoginView() {
     partialLogout.set(false);
     await refreshSession();
     if (!session.get()?.role) throw new ApiError("Allow cookies for this site and try again.");
-    if (route.get().section === "login") location.hash = "#/quotas";
+    if (route.get().section === "login") location.hash = "#/";
   }
   return (
     <main class="login card stack">

@@ -1,3 +1,4 @@
+import { useLayoutEffect } from "preact/hooks";
 import { cursorBefore } from "../api/http";
 import type { Pool, Topics } from "../api/stream-types";
 import type { StoredQuota } from "../api/types";
@@ -12,7 +13,7 @@ import { type Column, Pager, Table, usePages } from "../components/table";
 import { Countdown, Link, Ratio } from "../components/values";
 import { type MeteredRate, scarcestRate } from "../rates";
 import { useQuotas } from "../state/quota";
-import { route } from "../state/route";
+import { redirectHome, route } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useStream } from "../state/stream";
 import { NewQuota } from "./new-quota";
@@ -134,6 +135,10 @@ function NoQuotas() {
 function QuotaTable({ prefix, pools }: { prefix: string; pools?: Topics["pools"] }) {
   const { page, pager } = usePages<StoredQuota>("quotas", {}, cursorBefore(prefix));
   const quotas = page.data?.items.filter(({ name }) => name.startsWith(prefix)) ?? [];
+  const hasOnlyPools = page.data?.items.length === 0 && pools?.rows.some((pool) => !pool.quota);
+  useLayoutEffect(() => {
+    if (hasOnlyPools) redirectHome("pools");
+  }, [hasOnlyPools, route.use()]);
   const parents = quotas.flatMap((quota) => quota.parents ?? []);
   const byName = useQuotas(parents, page.data?.items);
   const trouble = (quota: StoredQuota) => Number(isTrouble(quota.usage.status ?? "ok"));
