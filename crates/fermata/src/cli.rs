@@ -40,7 +40,7 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a one-minute local demo: three nodes, a leader failure and an audit
+    /// Run a 40-second local demo: three nodes, a leader failure and an audit
     Demo(demo::DemoArgs),
     /// Run a single node and a worker for local development
     Dev(dev::DevArgs),

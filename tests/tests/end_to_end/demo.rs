@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
-/// Twice the advertised minute.
+/// Three times the advertised duration.
 const DEMO_DEADLINE: Duration = Duration::from_secs(120);
 
 fn start(directory: &Path) -> Process {

@@ -118,6 +118,8 @@ impl LocalCluster {
         command.arg("--data").arg(folder.join(format!("node-{id}")));
         command.args(["--listen", &node.client.to_string()]);
         command.args(["--peer-listen", &node.peer.to_string()]);
+        // The default on loopback is `fast`, whose heartbeats a debug build can miss.
+        command.args(["--profile", "standard"]);
         if id == 1 {
             command.arg("--bootstrap");
         } else {

@@ -24,7 +24,7 @@ use crate::config::time::now_us;
 const EVENTS: [&str; 2] = ["sync-contacts", "push-orders"];
 const QUEUE: u64 = 1_000;
 /// Jobs in the initial burst.
-const BURST: usize = 100;
+const BURST: usize = 50;
 /// Interval between launches after the burst.
 const TRICKLE_MS: u64 = 350;
 const JOB_MS: std::ops::RangeInclusive<u32> = 200..=1_200;

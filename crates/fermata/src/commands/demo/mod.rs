@@ -43,8 +43,8 @@ const RATE: u64 = 30;
 /// Windows are aligned to UTC.
 const WINDOW_S: u32 = 10;
 const WINDOW_US: i64 = WINDOW_S as i64 * 1_000_000;
-const JOBS: usize = 200;
-/// About three times the normal duration.
+/// Four windows' worth, so that jobs still wait at the last step.
+const JOBS: usize = 120;
 const DEMO_S_MAX: u64 = 240;
 const POLL_MS: u64 = 100;
 /// Delay before a closed window is printed, since workers record a job after its start is
