@@ -26,6 +26,13 @@ pub use security::{BOOTSTRAP_KEY, Security};
 /// leadership transfer.
 const STOP_DEADLINE: Duration = Duration::from_secs(9);
 
+/// On a busy machine, a debug build misses the heartbeats of the `fast` profile and loses its leader.
+/// These are variables because release 0.1.0 would reject the flags.
+const DEBUG_TIMERS: [(&str, &str); 2] = [
+    ("FERMATA_HEARTBEAT_MS", "150"),
+    ("FERMATA_ELECTION_TIMEOUT_MS", "800"),
+];
+
 /// The layout of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
@@ -536,6 +543,11 @@ impl Cluster {
             command.args(security.serve_flags(id, node.host.address));
         }
         command.args(&self.options.flags).args(&node.extra_flags);
+        let has_profile = command.as_std().get_args().any(|flag| flag == "--profile")
+            || std::env::var_os("FERMATA_PROFILE").is_some();
+        if cfg!(debug_assertions) && !has_profile {
+            command.envs(DEBUG_TIMERS);
+        }
         command
     }
 

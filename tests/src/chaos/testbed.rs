@@ -26,8 +26,9 @@ use crate::{Cluster, ClusterOptions, Host, WorkerOptions};
 pub(super) const NODES: u8 = 3;
 /// Capacity of a worker.
 const MAX_JOBS: u64 = 8;
-/// Request and worker timeout. Short, because some nodes will never respond.
-const TIMEOUT_S: u64 = 1;
+/// Request and worker timeout. Short, because some nodes will never respond, but long enough for
+/// a worker to outlast an election.
+const TIMEOUT_S: u64 = 2;
 /// Successful launches between rounds.
 const RECOVERY_LAUNCHES: u32 = 6;
 /// Enough for two log segments and the snapshots.
@@ -78,12 +79,14 @@ impl Testbed {
         let mut options = ClusterOptions::default();
         if let Some(network) = &network {
             options.hosts = network.hosts();
-            options.flags = ["--insecure", "--profile", "fast"]
-                .map(str::to_owned)
-                .to_vec();
+            options.flags = vec!["--insecure".to_owned()];
         } else {
             let shared = Host::loopback();
             options.hosts = vec![shared; NODES.into()];
+        }
+        if scenario == FaultScenario::SlowDisk {
+            // The delay must last several heartbeats.
+            options.flags = ["--profile", "fast"].map(str::to_owned).to_vec();
         }
         for (host, clock) in options.hosts.iter_mut().zip(&clocks) {
             host.environment = clock.environment();

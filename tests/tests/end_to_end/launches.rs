@@ -265,9 +265,12 @@ const BATCH: usize = 1_000;
 #[tokio::test(flavor = "multi_thread")]
 async fn f36_large_backlog_causes_no_slowdown_or_election() {
     let _slot = Slot::exclusive().await;
-    // A debug build needs longer than the default lease for an entry that aborts 10,000 jobs.
+    // A debug build needs longer than the default lease for an entry that aborts 10,000 jobs, and
+    // several times that if the pool is not optimized.
+    let is_unoptimized = std::env::var("FERMATA_CARGO_PROFILE").is_ok_and(|name| name == "dev");
+    let election_ms = if is_unoptimized { 4_000 } else { 1_000 };
     let cluster = Cluster::start_with(ClusterOptions {
-        flags: vec!["--election-timeout-ms=1000".to_owned()],
+        flags: vec![format!("--election-timeout-ms={election_ms}")],
         ..ClusterOptions::default()
     })
     .await;

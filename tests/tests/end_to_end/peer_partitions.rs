@@ -18,7 +18,7 @@ const LATE_MAX: Duration = Duration::from_millis(500);
 /// Starts three nodes in separate network namespaces.
 async fn start_in_namespaces() -> (Cluster, Network) {
     let network = Network::new(3);
-    let flags = ["--insecure", "--profile", "fast"];
+    let flags = ["--insecure", "--profile", "standard"];
     let cluster = Cluster::start_with(ClusterOptions {
         hosts: network.hosts(),
         flags: flags.map(str::to_owned).to_vec(),

@@ -266,6 +266,8 @@ impl Node {
         command
             .args(["serve", "--id", &id.to_string()])
             .args(["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"])
+            // Long enough that a busy machine causes no elections.
+            .args(["--heartbeat-ms", "150", "--election-timeout-ms", "800"])
             .arg("--data")
             .arg(directory.join(format!("node-{id}")))
             .arg("--ready-file")

@@ -6,13 +6,14 @@
     reason = "a panic in the harness fails the test"
 )]
 
+use std::fs::File;
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use fermata_server::member::{self, NodeId, Replica, Start, Timing, Zone};
+use fermata_server::member::{self, NodeId, Replica, Start, Timers, Timing, Zone};
 use fermata_server::{Config, Options};
 use http::{HeaderMap, Method, Request};
 use http_body_util::BodyExt;
@@ -23,7 +24,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -132,14 +133,24 @@ pub(crate) async fn single_node_with(config: Config) -> Node {
     node
 }
 
-/// Allows one three-node cluster at a time. More would starve each other's heartbeats on a small
-/// machine.
-static CLUSTER_PERMIT: Semaphore = Semaphore::const_new(1);
+/// Allows one three-node cluster at a time, because more would starve each other's heartbeats on a
+/// small machine. A file lock works whether the tests are threads or processes.
+async fn lock_machine() -> File {
+    let file = File::open(std::env::current_exe().unwrap()).unwrap();
+    let locking = tokio::task::spawn_blocking(move || file.lock().map(|()| file));
+    locking.await.unwrap().unwrap()
+}
+
+/// Long enough that a busy machine causes no elections.
+fn timers() -> Timers {
+    let [heartbeat, election, connect] = [150, 800, 2_000].map(Duration::from_millis);
+    Timers::new(heartbeat, election, connect).unwrap()
+}
 
 /// Three nodes of one cluster.
 pub(crate) struct Cluster {
     nodes: [Node; 3],
-    _permit: SemaphorePermit<'static>,
+    _lock: File,
 }
 
 impl Deref for Cluster {
@@ -158,7 +169,7 @@ impl DerefMut for Cluster {
 
 /// A three-node cluster. The first node leads, unless there is an election.
 pub(crate) async fn three_nodes() -> Cluster {
-    let permit = CLUSTER_PERMIT.acquire().await.unwrap();
+    let lock = lock_machine().await;
     let first = single_node().await;
     let peers = vec![first.replica.peer_address().to_string()];
     let join = || Start::Join {
@@ -176,10 +187,7 @@ pub(crate) async fn three_nodes() -> Cluster {
     for node in &nodes {
         node.until_ready().await;
     }
-    Cluster {
-        nodes,
-        _permit: permit,
-    }
+    Cluster { nodes, _lock: lock }
 }
 
 /// Repeats `check` until it returns a value, or panics after [`TIMEOUT`].
@@ -304,7 +312,9 @@ impl Node {
         };
         let opening = Replica::open_with(
             member,
-            member::Options::default().with_upgrade_policy(policy),
+            member::Options::default()
+                .with_upgrade_policy(policy)
+                .with_timers(timers()),
         );
         let replica = replica_runtime.spawn(opening).await.unwrap().unwrap();
         let (stop, stopped) = oneshot::channel::<()>();

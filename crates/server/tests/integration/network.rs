@@ -43,9 +43,9 @@ async fn the_cluster_status_has_timers_and_round_trips() {
         .until("/v1/cluster", |it| it["network"]["peers"][1].is_object())
         .await;
     let network = &status["network"];
-    assert_eq!(network["heartbeat_ms"], 100);
-    assert_eq!(network["election_timeout_ms"], 400);
-    assert_eq!(network["round_trip_us_max"], 75_000);
+    assert_eq!(network["heartbeat_ms"], 150);
+    assert_eq!(network["election_timeout_ms"], 800);
+    assert_eq!(network["round_trip_us_max"], 112_500);
     assert_eq!(network["peers"][1]["node"], 3);
     assert!(network["peers"][1]["round_trip_us"].as_u64() > Some(0));
 }

@@ -138,7 +138,7 @@ async fn start(size: u64) -> (Cluster, Firewall) {
     let (mut cluster, firewall) = (Cluster::empty(), Firewall::default());
     let fast = Timers::FAST;
     let timers = Timers::new(fast.heartbeat(), ELECTION_TIMEOUT, fast.connect_timeout());
-    cluster.timers = Some(timers.expect("valid timers"));
+    cluster.timers = timers.expect("valid timers");
     for node in 1..=size {
         let transport = Filtered {
             node,

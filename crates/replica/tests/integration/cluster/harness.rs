@@ -30,8 +30,8 @@ pub(crate) struct Cluster {
     formats: BTreeMap<NodeId, u32>,
     /// Applies from a member's next start.
     pub(crate) policies: BTreeMap<NodeId, UpgradePolicy>,
-    /// Replaces the `fast` profile on members without an environment.
-    pub(crate) timers: Option<Timers>,
+    /// By default long enough that a busy machine causes no elections.
+    pub(crate) timers: Timers,
     /// Replaces TCP on members without an environment.
     pub(crate) transports: BTreeMap<NodeId, Arc<dyn Transport>>,
 }
@@ -39,6 +39,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// A cluster without members.
     pub(crate) fn empty() -> Cluster {
+        let [heartbeat, election, connect] = [150, 800, 2_000].map(Duration::from_millis);
         Cluster {
             running: BTreeMap::new(),
             directories: BTreeMap::new(),
@@ -46,7 +47,7 @@ impl Cluster {
             environments: BTreeMap::new(),
             formats: BTreeMap::new(),
             policies: BTreeMap::new(),
-            timers: None,
+            timers: Timers::new(heartbeat, election, connect).expect("valid timers"),
             transports: BTreeMap::new(),
         }
     }
@@ -115,10 +116,17 @@ impl Cluster {
             peer_advertise: peer_listen.to_owned(),
             client_url: format!("http://node-{node}.test"),
             time_zone: Zone::built_in("UTC").expect("a zone"),
-            timing: Timing::Fast,
+            timing: Timing::Normal,
             start,
             format_max: self.formats.get(&node).copied().unwrap_or(FORMAT_LATEST),
         }
+    }
+
+    pub(crate) fn options(&self, node: NodeId) -> Options {
+        let policy = self.policies.get(&node).copied().unwrap_or_default();
+        Options::default()
+            .with_upgrade_policy(policy)
+            .with_timers(self.timers)
     }
 
     pub(crate) async fn start(
@@ -127,24 +135,18 @@ impl Cluster {
         start: Start,
     ) -> Result<Replica, ReplicaError> {
         let config = self.config(node, start);
+        let options = self.options(node);
         let replica = match self.environments.get(&node) {
             Some(environment) => {
                 let directory = Folder(config.data.clone());
-                Replica::open_in(config, environment.clone(), directory).await?
+                Replica::open_in_with(config, options, environment.clone(), directory).await?
             }
-            None => {
-                let policy = self.policies.get(&node).copied().unwrap_or_default();
-                let options = Options::default().with_upgrade_policy(policy);
-                let options = self
-                    .timers
-                    .map_or(options, |timers| options.with_timers(timers));
-                match self.transports.get(&node) {
-                    Some(transport) => {
-                        Replica::open_with_transport(config, options, Arc::clone(transport)).await?
-                    }
-                    None => Replica::open_with(config, options).await?,
+            None => match self.transports.get(&node) {
+                Some(transport) => {
+                    Replica::open_with_transport(config, options, Arc::clone(transport)).await?
                 }
-            }
+                None => Replica::open_with(config, options).await?,
+            },
         };
         Ok(self.started(node, replica))
     }
@@ -153,7 +155,8 @@ impl Cluster {
     pub(crate) async fn join_with(&mut self, node: NodeId, disk: impl Disk) -> Replica {
         let peers = self.peers();
         let config = self.config(node, Start::Join { peers });
-        let opening = Replica::open_in(config, Environment::machine(), disk).await;
+        let opening =
+            Replica::open_in_with(config, self.options(node), Environment::machine(), disk).await;
         self.started(node, opening.expect("the node joins"))
     }
 

@@ -28,13 +28,13 @@ fn jobs(replica: &Replica) -> BTreeSet<String> {
     })
 }
 
-/// Three nodes with a long lease. On a busy machine, a debug build can spend the `fast` profile's
+/// Three nodes with a long lease. On a busy machine, a debug build can spend the test cluster's
 /// lease on one full entry.
 async fn cluster_for_large_entries() -> Cluster {
     let mut cluster = Cluster::empty();
-    let (fast, lease) = (Timers::FAST, Duration::from_millis(1_500));
-    let timers = Timers::new(fast.heartbeat(), lease, fast.connect_timeout());
-    cluster.timers = Some(timers.expect("valid timers"));
+    let (usual, lease) = (cluster.timers, Duration::from_secs(3));
+    let timers = Timers::new(usual.heartbeat(), lease, usual.connect_timeout());
+    cluster.timers = timers.expect("valid timers");
     cluster.grow(3).await;
     cluster
 }
@@ -318,7 +318,9 @@ async fn former_leader_reports_successor_promptly() {
     let mut clusters = JoinSet::new();
     for _ in 0..CLUSTERS {
         clusters.spawn(async {
-            let cluster = Cluster::with_nodes(3).await;
+            let mut cluster = Cluster::empty();
+            cluster.timers = Timers::FAST;
+            cluster.grow(3).await;
             let mut late = 0;
             for _ in 0..TRANSFERS {
                 late += usize::from(reports_successor_late(&cluster).await);

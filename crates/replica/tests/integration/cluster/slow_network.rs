@@ -10,6 +10,9 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::sleep;
 
+/// Longer than the heartbeat interval of the test cluster.
+const LATE_MS: u64 = 200;
+
 #[derive(Debug, Default)]
 struct Conditions {
     connect_ms: AtomicU64,
@@ -62,6 +65,7 @@ async fn pair(connect_ms: u64) -> (Cluster, Arc<Conditions>) {
     let mut environment = Environment::machine();
     environment.transport = Arc::new(Slow(Arc::clone(&conditions), environment.transport));
     let mut cluster = Cluster::empty();
+    assert!(cluster.timers.heartbeat() < Duration::from_millis(LATE_MS));
     cluster.set_environment(1, environment.clone());
     cluster.set_environment(2, environment);
     cluster.grow(2).await;
@@ -82,14 +86,14 @@ async fn read(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connecting_may_take_longer_than_a_heartbeat() {
-    let (cluster, _) = pair(80).await;
+    let (cluster, _) = pair(LATE_MS).await;
     propose(&cluster, &launch("j1")).await;
     read(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn silently_dead_connections_are_replaced() {
-    let (cluster, conditions) = pair(80).await;
+    let (cluster, conditions) = pair(LATE_MS).await;
     conditions
         .dead_below
         .store(conditions.connections.load(Relaxed), Relaxed);
@@ -106,7 +110,7 @@ async fn late_responses_keep_their_connections_and_cause_a_warning() {
     read(&cluster).await;
     // No connection can be replaced from here on.
     conditions.connect_ms.store(60_000, Relaxed);
-    conditions.response_ms.store(80, Relaxed);
+    conditions.response_ms.store(LATE_MS, Relaxed);
     let node = cluster.running[&2].clone();
     let polling = tokio::spawn(async move {
         loop {
@@ -115,7 +119,7 @@ async fn late_responses_keep_their_connections_and_cause_a_warning() {
     });
     eventually("the round trip is reported", || {
         cluster.running[&2].round_trips().iter().any(|peer| {
-            peer.node == 1 && peer.time >= Duration::from_millis(80) && peer.warning.is_some()
+            peer.node == 1 && peer.time >= Duration::from_millis(LATE_MS) && peer.warning.is_some()
         })
     })
     .await;

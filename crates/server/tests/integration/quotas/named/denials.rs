@@ -10,7 +10,12 @@ const TAKE: &str = "quotas/llm/take";
 const WAITING_TAKE: &str = "quotas/llm/take?timeout_s=600";
 
 async fn take_alone(node: &Node, key: &str, body: Value) -> u16 {
-    let (path, headers) = (format!("/v1/{TAKE}"), [("idempotency-key", key)]);
+    let path = format!("/v1/{TAKE}");
+    // Behind thousands of commands, a debug build can miss the default deadline.
+    let headers = [
+        ("idempotency-key", key),
+        (fermata_api::headers::TIMEOUT_MS, "25000"),
+    ];
     node.json(Method::POST, &path, &headers, body).await.status
 }
 
