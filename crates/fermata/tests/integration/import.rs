@@ -113,6 +113,12 @@ fn day_limit_is_enforced() {
         (day == today()).then_some(exit_codes)
     });
     assert_eq!(exit_codes, [0, 0, 0, 4, 4].map(Some));
+
+    let raised = import(&json!({"id": "e", "limits": [day("complete", 4)]}));
+    let command = raised.stderr.split('`').nth(1).expect("a command");
+    let command = command.trim_start_matches("fermata ");
+    cluster.run_line(command).assert_exit(0, "rate:day:e");
+    assert_eq!(submit().code, Some(0));
 }
 
 #[test]
@@ -126,7 +132,7 @@ fn each_event_and_step_gets_its_lowest_day_limit() {
             "connections": [{"source": "n", "dest": "l"}]}}]));
     let result = outcome
         .assert_exit(0, "limits[1] (day): only the conditions")
-        .assert_exit(0, "limits[2] (day): it stops no job")
+        .assert_exit(0, "limits[2] (day): an amount of 0")
         .json();
     assert_eq!(result["categories"][0]["limits"][0], Value::Null);
     let events = &result["events"];
@@ -148,12 +154,13 @@ fn workflow_steps_get_their_connected_limits() {
         "nodes": [
             {"id": "t", "type": "trigger"},
             {"id": "a", "type": "event", "data": {"event": "other"}},
-            {"id": "b", "type": "job", "data": {"label": "Load", "targets": ["db"]}},
+            {"id": "b", "type": "job", "data": {"label": "Load", "targets": ["db"], "category": "c"}},
             {"id": "l", "type": "limit", "data": {"type": "job", "enabled": true, "amount": 7}}],
         "connections": [{"source": "a", "dest": "b"}, {"source": "b", "dest": "l"}]}}));
     for warning in [
         "trigger node t",
         "nodes.b.targets",
+        "nodes.b.category c and its limits",
         "connections",
         "other is not",
     ] {

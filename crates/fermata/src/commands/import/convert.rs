@@ -152,6 +152,12 @@ impl Converter {
         if let Some(label) = data.remove("label").filter(is_set) {
             node.insert("title".into(), label);
         }
+        if let Some(category) = data.remove("category").filter(is_set) {
+            self.warnings.push(format!(
+                "dropped {prefix}category {} and its limits; copy them to the node to keep them",
+                name(&category)
+            ));
+        }
         let limits = self.limits(&prefix, limits);
         let owner = format!("{workflow}:{id}");
         node.insert("limits".into(), self.with_daily_rate(&owner, limits)?);
@@ -208,7 +214,9 @@ impl Converter {
         if let Some(count) = amounts.into_iter().min() {
             let key = format!("day:{owner}");
             self.warnings.push(format!(
-                "the day limit is now the rate {}, which counts all starts from midnight UTC",
+                "the lowest day limit became a rate that aborts jobs after {count} starts since \
+                 midnight UTC. If it already counted starts today, a changed amount applies \
+                 tomorrow, or at once with `fermata override set rate:{} --count {count} --for 24h`",
                 excerpt(&key)
             ));
             limits.push(json!({"type": "rate", "key": key, "count": count, "per_seconds": DAY_S}));
@@ -242,7 +250,7 @@ fn limit(source: &mut Object) -> Result<Object, &'static str> {
     }
     if kind == "day" {
         if !source.get("amount").is_some_and(is_set) {
-            return Err("it stops no job without an amount");
+            return Err("an amount of 0 means no limit");
         }
         // A cap on failures is low, so as a cap on starts it would stop healthy jobs.
         if !matches!(
