@@ -63,23 +63,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let mut words = std::env::args().skip(1).peekable();
-    if words.peek().is_some_and(|word| word == "--list") {
-        for scenario in FaultScenario::ALL {
-            println!(
-                "{}\t{}\t{}",
-                scenario.name(),
-                scenario.injects(),
-                scenario.needs()
-            );
-        }
-        for scenario in NetworkScenario::ALL {
-            // `cargo xtask verify` runs scenarios with this requirement alone.
-            println!("{scenario}\t{}\tan idle machine", scenario.injects());
-        }
-        return ExitCode::SUCCESS;
-    }
-    let arguments = match parse(words) {
+    let arguments = match parse(std::env::args().skip(1)) {
         Ok(arguments) => arguments,
         Err(why) => {
             eprintln!("scripts/chaos: {why}");

@@ -75,8 +75,10 @@ class Installed:
         return wheel
 
     def _tarball(self) -> Path:
-        run("npm", "pack", "--pack-destination", self.directory, cwd=CLIENTS / "typescript")
-        (tarball,) = self.directory.glob("*.tgz")
+        # The script builds a copy, so it disturbs no test that uses the checkout's dist/.
+        output = self.directory / "packages"
+        run("scripts/package", "--only", "typescript", "--output", output, cwd=CLIENTS.parent)
+        (tarball,) = output.glob("*.tgz")
         return tarball
 
     def _create_project(self) -> None:

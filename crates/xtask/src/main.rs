@@ -14,10 +14,11 @@ const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   verify                  Run the quick tests
+  verify --changed [REV]  Run what the changes since REV can affect (default: upstream, or HEAD)
   verify --standard       Run every group that needs only Rust
   verify --full           Run every group
   verify --only GROUP...  Run the named groups
-  verify NAME...          Run the tests whose names contain a NAME; one option above may follow
+  verify NAME...          Run the tests whose names contain a NAME; a tier or --only may follow
   verify --list           List the groups
   fix                     Apply rustfmt and clippy's automatic fixes
   tidy [DIRECTORY]        Check imports, layout, sizes, links and test rules

@@ -52,16 +52,6 @@ impl NetworkScenario {
         Self::ALL.iter().copied().find(|it| it.name() == name)
     }
 
-    /// A one-line description of the fault.
-    #[must_use]
-    pub const fn injects(self) -> &'static str {
-        match self {
-            Self::SlowNetwork => "reset peer connections at a 50 ms round trip, 500 ms to connect",
-            Self::Wan => "reset peer connections at a 200 ms round trip, with the wan profile",
-            Self::NewAddresses => "restart all nodes at new or swapped peer addresses",
-        }
-    }
-
     fn delays(self) -> Delays {
         let round_trip = match self {
             Self::SlowNetwork => Duration::from_millis(50),

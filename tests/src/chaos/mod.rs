@@ -116,28 +116,6 @@ impl FaultScenario {
             .find(|scenario| scenario.name() == name)
     }
 
-    /// A one-line description of the fault.
-    #[must_use]
-    pub const fn injects(self) -> &'static str {
-        match self {
-            Self::KillLeader => "kill the leader (SIGKILL) and restart it",
-            Self::KillFollower => "kill a follower (SIGKILL) and restart it",
-            Self::KillAll => "kill all nodes (SIGKILL) and restart them",
-            Self::PauseLeader => "pause the leader (SIGSTOP) until another node leads",
-            Self::CutLeader => "partition the leader until another node leads",
-            Self::CutFollower => "partition a follower",
-            Self::CutOneWay => "drop the leader's peer traffic in one direction",
-            Self::ClockSteps => "step a node's wall clock by an hour or a day, then restore it",
-            Self::SlowDisk => "delay every fsync on one node by 150 ms",
-            Self::FullDisk => "fill a node's disk until it exits, then free space and restart it",
-            Self::ReplaceDisks => "replace each disk in turn, waiting only for /readyz",
-            Self::RollingRestart => "stop (SIGTERM) and restart each node in turn",
-            Self::MoveLeadership => "transfer leadership once a second",
-            Self::CutWorker => "partition the leader together with one worker",
-            Self::PauseWorker => "pause a worker (SIGSTOP) until its lease expires",
-        }
-    }
-
     /// The privileges and tools that it needs, or an empty string.
     #[must_use]
     pub const fn needs(self) -> &'static str {

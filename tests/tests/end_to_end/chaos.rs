@@ -79,6 +79,31 @@ fn every_scenario_has_a_script() {
     let files: BTreeSet<String> = files.map(|name| name.expect("UTF-8")).collect();
     let mut scenarios = FaultScenario::ALL.map(FaultScenario::name).to_vec();
     scenarios.extend(NetworkScenario::ALL.iter().map(|it| it.name()));
-    let expected = scenarios.iter().chain(&["all", "run", "README.md"]);
+    let expected = scenarios.iter().chain(&["all", "run", "scenarios.tsv"]);
     assert_eq!(files, expected.map(|name| (*name).to_owned()).collect());
+}
+
+#[test]
+fn help_and_manual_list_every_scenario() {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/chaos/kill-leader");
+    let mut help = std::process::Command::new(script);
+    // Any build would fail.
+    help.arg("--help").env("RUSTC", "false");
+    let help = String::from_utf8(help.output().expect("bash").stdout).expect("UTF-8");
+    let manual = include_str!("../../../docs/failover.md");
+    let faults = FaultScenario::ALL.map(|fault| (fault.name(), !fault.needs().is_empty()));
+    let networks = NetworkScenario::ALL
+        .iter()
+        .map(|network| (network.name(), true));
+    for (name, has_requirements) in faults.into_iter().chain(networks) {
+        let line = help
+            .lines()
+            .find(|line| line.starts_with(&format!("  {name} ")));
+        assert_eq!(
+            line.map(|line| line.ends_with(']')),
+            Some(has_requirements),
+            "{name}"
+        );
+        assert!(manual.contains(&format!("| `{name}` |")), "{name}");
+    }
 }

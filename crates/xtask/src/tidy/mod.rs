@@ -16,7 +16,7 @@ mod tree;
 use std::path::Path;
 
 pub(crate) use imports::packages;
-use tree::Tree;
+pub(crate) use tree::Tree;
 
 use crate::{faults, field};
 

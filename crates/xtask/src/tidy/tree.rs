@@ -12,7 +12,7 @@ const GENERATED: &[&str] = &["target", "node_modules", "__pycache__"];
 /// Frozen copies of released examples, which no rule may force to change.
 const FROZEN: &str = "/released_examples/";
 
-pub(super) struct Tree {
+pub(crate) struct Tree {
     /// Names of the top-level directories.
     pub(super) top_directories: Vec<String>,
     /// All file paths, relative to the root.
@@ -20,7 +20,7 @@ pub(super) struct Tree {
     /// The Rust files among them.
     pub(super) sources: Vec<Source>,
     /// The manifests among them, with their text.
-    pub(super) manifests: Vec<(String, String)>,
+    pub(crate) manifests: Vec<(String, String)>,
     /// The Markdown files among them, with their text.
     pub(super) pages: Vec<(String, String)>,
     /// The list of files that may sleep in a polling loop.
@@ -31,7 +31,16 @@ pub(super) struct Tree {
 pub(super) const WAITS: &str = "crates/xtask/waits.txt";
 
 impl Tree {
-    pub(super) fn read(root: &Path) -> io::Result<Tree> {
+    /// The Rust files that contain `text`.
+    pub(crate) fn files_containing(&self, text: &str) -> Vec<&str> {
+        let sources = self
+            .sources
+            .iter()
+            .filter(|source| source.text.contains(text));
+        sources.map(|source| source.path.as_str()).collect()
+    }
+
+    pub(crate) fn read(root: &Path) -> io::Result<Tree> {
         let mut tree = Tree {
             top_directories: Vec::new(),
             paths: Vec::new(),

@@ -1,6 +1,6 @@
 //! Builds the workspace and finds its binaries and tests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -16,17 +16,22 @@ const ARGUMENTS: &[&str] = &[
     "--locked",
     "--workspace",
     "--bins",
-    "--tests",
     "--message-format=json-render-diagnostics",
 ];
 
-/// The examples that a group runs. Clippy checks the others.
-fn examples(group: Group) -> &'static [&'static str] {
+/// The targets that a group needs besides the binaries. Clippy checks the other examples.
+fn targets(group: Group) -> &'static [&'static str] {
     match group {
-        Group::Cases => &["--example=run_cases"],
+        _ if group.has_tests() => &["--tests"],
+        Group::Manual => &["--example=chaos"],
         Group::Chaos => &["--example=chaos", "--example=vendor"],
         _ => &[],
     }
+}
+
+/// `dev` is shared with `cargo run`. `test` optimizes the pool, which pays off in a long run.
+pub(super) fn profile() -> String {
+    std::env::var("FERMATA_CARGO_PROFILE").unwrap_or_else(|_| "dev".to_owned())
 }
 
 #[derive(Default)]
@@ -51,7 +56,9 @@ impl Build {
         let root = root.canonicalize()?;
         let mut build = Self::default();
         let mut command = cargo(&root, ARGUMENTS);
-        command.args(groups.iter().flat_map(|group| examples(*group)));
+        command.args(["--profile", &profile()]);
+        let targets = groups.iter().flat_map(|group| targets(*group));
+        command.args(targets.collect::<BTreeSet<_>>());
         for line in stdout_of(&mut command)?.lines() {
             let message: Value = serde_json::from_str(line)?;
             let fields = [

@@ -18,14 +18,14 @@ impl Counts {
         }
     }
 
-    /// Adds a summary from libtest (`test result: ok. 3 passed; 0 failed; …`) or from the case
-    /// runner (`3 passed, 1 failed`). Other lines are ignored.
+    /// Adds a summary from libtest (`test result: ok. 3 passed; 0 failed; …`).
+    /// Other lines are ignored.
     pub(super) fn add_line(&mut self, line: &str) {
         let line = line.trim_end();
-        if !(line.starts_with("test result: ") || is_plain(line)) {
+        if !line.starts_with("test result: ") {
             return;
         }
-        let separators = |c: char| c.is_whitespace() || ",;".contains(c);
+        let separators = |c: char| c.is_whitespace() || c == ';';
         let words: Vec<&str> = line
             .split(separators)
             .filter(|word| !word.is_empty())
@@ -42,14 +42,6 @@ impl Counts {
             }
         }
     }
-}
-
-/// `N passed, N failed` and nothing else.
-fn is_plain(line: &str) -> bool {
-    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-    line.strip_suffix(" failed")
-        .and_then(|rest| rest.split_once(" passed, "))
-        .is_some_and(|(passed, failed)| is_number(passed) && is_number(failed))
 }
 
 #[cfg(test)]
@@ -71,7 +63,7 @@ mod tests {
                 5,
                 0,
             ),
-            ("12 passed, 1 failed", 12, 1, 0),
+            ("12 passed, 1 failed", 0, 0, 0),
             ("it said 12 passed, 1 failed", 0, 0, 0),
             (
                 "    test result: FAILED. 0 passed; 1 failed; 0 ignored; 0 measured",
@@ -101,8 +93,8 @@ mod tests {
     #[test]
     fn summaries_add_up() {
         let mut counts = Counts::default();
-        counts.add_line("1 passed, 2 failed");
-        counts.add_line("3 passed, 4 failed");
+        counts.add_line("test result: FAILED. 1 passed; 2 failed");
+        counts.add_line("test result: FAILED. 3 passed; 4 failed");
         assert_eq!(
             counts,
             Counts {

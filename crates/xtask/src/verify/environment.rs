@@ -14,6 +14,7 @@ const INHERITED: &[&str] = &[
     "FERMATA_SEED",
     "FERMATA_MODEL_SEED",
     "FERMATA_MODEL_CASES",
+    "FERMATA_FAMILY_SEEDS",
 ];
 
 const FIXED: [(&str, &str); 3] = [("TZ", "UTC"), ("LC_ALL", "C"), ("SHELL", "/bin/sh")];

@@ -23,13 +23,15 @@ pub(crate) enum Group {
     EndToEnd,
     DocTests,
     Simulation,
-    Cases,
     Tools,
     Root,
     Scripts,
     Reference,
     Dashboard,
+    Python,
+    TypeScript,
     Clients,
+    Manual,
     Integrations,
     MacOs,
     Seeds,
@@ -50,13 +52,15 @@ impl Group {
         Self::EndToEnd,
         Self::DocTests,
         Self::Simulation,
-        Self::Cases,
         Self::Tools,
         Self::Root,
         Self::Scripts,
         Self::Reference,
         Self::Dashboard,
+        Self::Python,
+        Self::TypeScript,
         Self::Clients,
+        Self::Manual,
         Self::Integrations,
         Self::MacOs,
         Self::Seeds,
@@ -78,18 +82,20 @@ impl Group {
             Self::EndToEnd => ("end-to-end", "clusters of real processes"),
             Self::DocTests => ("doc-tests", "examples in doc comments"),
             Self::Simulation => ("simulation", "7 simulation seeds"),
-            Self::Cases => ("cases", "JSON scenarios of the pool, on every format"),
             Self::Tools => (
                 "tools",
-                "tests that need strace, faketime, script, openssl, nginx, curl or tzdata",
+                "tests that need strace, faketime, script, openssl, nginx, curl, git or tzdata",
             ),
             Self::Root => ("root", "tests that need root, with ip, mount or strace"),
             Self::Scripts => ("scripts", "ruff, mypy and shellcheck"),
             Self::Reference => ("reference", "the generated docs are current (python3)"),
             Self::Dashboard => ("dashboard", "lints and browser tests (npm, chromium)"),
-            Self::Clients => (
-                "clients",
-                "all Python and TypeScript client tests (python3, npm, redis-server)",
+            Self::Python => ("python", "lints and unit tests of the Python client"),
+            Self::TypeScript => ("typescript", "the same for the TypeScript client"),
+            Self::Clients => ("clients", "both clients against real nodes (python3, npm)"),
+            Self::Manual => (
+                "manual",
+                "the manual's examples (python3, npm, redis-server)",
             ),
             Self::Integrations => (
                 "integrations",
@@ -124,14 +130,16 @@ impl Group {
             | Self::SlowTests
             | Self::EndToEnd
             | Self::DocTests
-            | Self::Simulation
-            | Self::Cases => Tier::Standard,
+            | Self::Simulation => Tier::Standard,
             Self::Tools
             | Self::Root
             | Self::Scripts
             | Self::Reference
             | Self::Dashboard
-            | Self::Clients => Tier::Ci,
+            | Self::Python
+            | Self::TypeScript
+            | Self::Clients
+            | Self::Manual => Tier::Ci,
             Self::Integrations
             | Self::MacOs
             | Self::Seeds
@@ -158,6 +166,8 @@ impl Group {
                 | Self::Lints
                 | Self::Docs
                 | Self::Scripts
+                | Self::Python
+                | Self::TypeScript
                 | Self::MacOs
                 | Self::Seeds
                 | Self::Semver

@@ -1,9 +1,10 @@
 //! Builds the workspace once and runs the selected groups of checks.
 //!
 //! A failure does not stop the run. Ignored tests run in the `tools` and `root` groups. The last line
-//! is `N passed, N failed`: tests, doc tests and cases count individually, any other check as one.
+//! is `N passed, N failed`: tests and doc tests count individually, any other check as one.
 
 mod build;
+mod changes;
 mod counts;
 mod environment;
 mod groups;

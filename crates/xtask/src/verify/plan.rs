@@ -1,11 +1,11 @@
 //! Turns the selected groups into jobs.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use std::{fs, io};
 
-use super::build::{Build, Test, stdout_of};
+use super::build::{Build, Test, profile};
 use super::groups::Group;
 use super::job::{Job, Kind, Load};
 use super::selection::Selection;
@@ -32,6 +32,15 @@ const DOCS: &[&str] = &[
 /// Broken links fail. Links to private items are allowed, because contributors use them.
 const DOC_FLAGS: &str = "-D warnings -A rustdoc::private_intra_doc_links";
 const DOC_TESTS: &[&str] = &["test", "--locked", "--no-fail-fast", "--workspace", "--doc"];
+/// The `test` profile optimizes the pool. The names of the tests follow.
+const POOL_TESTS: &[&str] = &[
+    "test",
+    "--locked",
+    "--package=fermata-pool",
+    "--test=integration",
+    "--",
+    "--exact",
+];
 /// For this many seeds an optimized build pays off.
 const SEEDS: &[&str] = &[
     "run",
@@ -48,9 +57,6 @@ const SEED_RANGES: [(&str, &str); 5] = [
     ("standard", "1..51"),
     ("wan", "1..51"),
 ];
-const CASES_DIRECTORY: &str = "crates/pool/tests/cases";
-/// A copy of the pool's `FORMAT_LATEST`, because xtask imports no workspace crate.
-const FORMAT_LATEST: u32 = 4;
 const CHAOS_SECONDS: &str = "20";
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -80,11 +86,12 @@ pub(super) fn stages(
         }
     }
     // The groups' jobs are the longest, so they start first and the single tests fill the gaps.
-    stages[0].extend(test_jobs(selection, build)?);
+    stages[0].extend(test_jobs(root, selection, build)?);
     Ok(stages)
 }
 
 fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
+    let scripts = |names| Ok(script_jobs(root, build, names));
     let (mut command, kind) = match group {
         // Already run before the build.
         Group::Format | Group::Tidy => return Ok(Vec::new()),
@@ -94,11 +101,14 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
         }
         Group::Chaos => return chaos_jobs(root, build),
         Group::Scripts => (Command::new(root.join("scripts/lint")), Kind::Check),
-        Group::Reference => return script_jobs(root, build, &["reference"]),
-        Group::Dashboard => return script_jobs(root, build, &["dashboard"]),
-        Group::Clients => return script_jobs(root, build, &["clients"]),
+        Group::Reference => return scripts(&["reference"]),
+        Group::Dashboard => return scripts(&["dashboard"]),
+        Group::Python => return scripts(&["clients python"]),
+        Group::TypeScript => return scripts(&["clients typescript"]),
+        Group::Clients => return scripts(&["clients scenarios"]),
+        Group::Manual => return scripts(&["clients manual"]),
         Group::Integrations => {
-            return script_jobs(root, build, &["deploy", "monitoring", "openapi", "release"]);
+            return scripts(&["deploy", "monitoring", "openapi", "release"]);
         }
         Group::Lints => (cargo(root, LINTS), Kind::Check),
         Group::Docs => {
@@ -106,7 +116,11 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
             command.env("RUSTDOCFLAGS", DOC_FLAGS);
             (command, Kind::Check)
         }
-        Group::DocTests => (cargo(root, DOC_TESTS), Kind::Suite),
+        Group::DocTests => {
+            let mut command = cargo(root, DOC_TESTS);
+            command.args(["--profile", &profile()]);
+            (command, Kind::Suite)
+        }
         Group::Simulation => {
             let mut command = environment::for_test(build.binary("fermata-sim")?);
             // Running the first seed twice checks determinism.
@@ -114,7 +128,6 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
             (command, Kind::Check)
         }
         Group::Seeds => return Ok(seed_jobs(root)),
-        Group::Cases => return case_jobs(root, build),
         Group::Upgrade => {
             let mut command = environment::for_build_and_test(root.join("scripts/upgrade-test"));
             command.env("FERMATA_BIN", build.binary("fermata")?);
@@ -150,19 +163,38 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
     }])
 }
 
-fn test_jobs(selection: &Selection, build: &Build) -> io::Result<Vec<Job>> {
+fn test_jobs(root: &Path, selection: &Selection, build: &Build) -> io::Result<Vec<Job>> {
     if !selection.groups.iter().any(|group| group.has_tests()) {
         return Ok(Vec::new());
     }
     let ids: Vec<&str> = build.tests.iter().map(|test| test.id.as_str()).collect();
     test_lists::check_prefixes(&ids).map_err(io::Error::other)?;
     selection.check_names(&ids).map_err(io::Error::other)?;
-    let mut jobs = Vec::new();
+    let (mut jobs, mut slow_pool_tests) = (Vec::new(), Vec::new());
     for test in &build.tests {
         test_lists::check_ignored(&test.id, test.is_ignored).map_err(io::Error::other)?;
-        if selection.groups.contains(&test_lists::group(&test.id)) && selection.matches(&test.id) {
+        let group = test_lists::group(&test.id);
+        if !selection.groups.contains(&group) || !selection.matches(&test.id) {
+            continue;
+        }
+        let needs_optimized_pool =
+            group == Group::SlowTests && test.id.starts_with("crates/pool/integration ");
+        if needs_optimized_pool && profile() == "dev" {
+            slow_pool_tests.push(&test.name);
+        } else {
             jobs.push(test_job(test, build)?);
         }
+    }
+    if !slow_pool_tests.is_empty() {
+        let mut command = cargo(root, POOL_TESTS);
+        command.args(slow_pool_tests);
+        jobs.push(Job {
+            name: "crates/pool/integration: slow tests, optimized".to_owned(),
+            command,
+            kind: Kind::Suite,
+            load: Load::Cargo,
+            timeout: GROUP_TIMEOUT,
+        });
     }
     Ok(jobs)
 }
@@ -172,6 +204,7 @@ fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
     command
         .args(["--exact", &test.name, "--include-ignored", "--nocapture"])
         .current_dir(&test.package_directory)
+        .env("FERMATA_CARGO_PROFILE", profile())
         .env("FERMATA_BIN", build.binary("fermata")?);
     let load = test_lists::load(&test.id);
     let timeout = match load {
@@ -187,13 +220,16 @@ fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
     })
 }
 
-/// Runs `scripts/check-NAME` on the built binary, for each name.
-fn script_jobs(root: &Path, build: &Build, names: &[&str]) -> io::Result<Vec<Job>> {
-    let fermata = build.binary("fermata")?;
+/// Runs `scripts/check-NAME` on the built binaries, for each name. Arguments may follow a name.
+fn script_jobs(root: &Path, build: &Build, names: &[&str]) -> Vec<Job> {
+    let binaries = [("FERMATA_BIN", "fermata"), ("FERMATA_CHAOS_BIN", "chaos")]
+        .map(|(variable, name)| Some((variable, build.binary(name).ok()?)));
     let jobs = names.iter().map(|name| {
         let name = format!("scripts/check-{name}");
-        let mut command = environment::for_build_and_test(root.join(&name));
-        command.env("FERMATA_BIN", fermata).current_dir(root);
+        let words: Vec<_> = name.split(' ').collect();
+        let mut command = environment::for_build_and_test(root.join(words[0]));
+        command.args(&words[1..]).current_dir(root);
+        command.envs(binaries.into_iter().flatten());
         Job {
             name,
             command,
@@ -202,7 +238,7 @@ fn script_jobs(root: &Path, build: &Build, names: &[&str]) -> io::Result<Vec<Job
             timeout: GROUP_TIMEOUT,
         }
     });
-    Ok(jobs.collect())
+    jobs.collect()
 }
 
 fn seed_jobs(root: &Path) -> Vec<Job> {
@@ -222,10 +258,7 @@ fn seed_jobs(root: &Path) -> Vec<Job> {
 
 fn chaos_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
     let (driver, fermata) = (build.binary("chaos")?, build.binary("fermata")?);
-    let list = stdout_of(Command::new(driver).arg("--list"))?;
-    if list.is_empty() {
-        return Err(io::Error::other("the chaos driver lists no scenario"));
-    }
+    let list = fs::read_to_string(root.join("scripts/chaos/scenarios.tsv"))?;
     let scenarios = list.lines().filter_map(|line| line.split_once('\t'));
     let jobs = scenarios.map(|(scenario, details)| {
         let load = if details.ends_with("an idle machine") {
@@ -257,52 +290,4 @@ fn chaos_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
         timeout: TEST_TIMEOUT,
     };
     Ok(jobs.chain([vendor]).collect())
-}
-
-/// One job per format. The runner skips the cases that do not apply to it.
-fn case_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
-    let (runner, files) = (build.binary("run_cases")?, case_files(root)?);
-    let jobs = (1..=FORMAT_LATEST).map(|format| {
-        let mut command = environment::for_test(runner);
-        command
-            .args(["--format", &format.to_string()])
-            .args(&files)
-            .current_dir(root);
-        Job {
-            name: format!("cases on format {format}"),
-            command,
-            kind: Kind::Suite,
-            load: Load::Background,
-            timeout: GROUP_TIMEOUT,
-        }
-    });
-    Ok(jobs.collect())
-}
-
-fn case_files(root: &Path) -> io::Result<Vec<PathBuf>> {
-    let context = |error| io::Error::other(format!("{CASES_DIRECTORY}: {error}"));
-    let mut files = Vec::new();
-    for entry in fs::read_dir(root.join(CASES_DIRECTORY)).map_err(context)? {
-        let path = entry.map_err(context)?.path();
-        if path
-            .extension()
-            .is_some_and(|extension| extension == "json")
-        {
-            files.push(path);
-        }
-    }
-    files.sort();
-    Ok(files)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::FORMAT_LATEST;
-
-    #[test]
-    fn cases_run_up_to_the_latest_format() {
-        let path = crate::root().join("crates/pool/src/model/format/mod.rs");
-        let source = std::fs::read_to_string(path).unwrap();
-        assert!(source.contains(&format!("FORMAT_LATEST: u32 = {FORMAT_LATEST};")));
-    }
 }

@@ -75,6 +75,11 @@ pub(super) fn catch_interrupts() {
     }
 }
 
+pub(super) fn is_root() -> bool {
+    // SAFETY: the call takes no arguments and cannot fail.
+    unsafe { libc::geteuid() == 0 }
+}
+
 pub(super) fn is_interrupted() -> bool {
     INTERRUPTED.load(Ordering::Relaxed)
 }

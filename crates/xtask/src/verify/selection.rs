@@ -1,28 +1,38 @@
 //! The arguments of `verify`: which groups run, and which of their tests.
 
+use std::io;
+
 use super::groups::{Group, Tier};
-use super::test_lists;
+use super::{changes, process, test_lists};
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct Selection {
     pub(super) groups: Vec<Group>,
     /// If there are any, only tests whose id contains one of them run.
     pub(super) names: Vec<String>,
+    /// If there are any, only tests whose id starts with one of them run.
+    prefixes: Vec<String>,
 }
 
 impl Selection {
-    /// Parses `[NAME...] [--standard | --full | --only GROUP...]`.
+    /// Parses `--changed [REV]` or `[NAME...] [--standard | --full | --only GROUP...]`.
     pub(crate) fn parse(arguments: &[&str]) -> Result<Self, String> {
         let count = arguments.iter().take_while(|it| !it.starts_with('-'));
         let (names, options) = arguments.split_at(count.count());
         let mut groups = match options {
             [] if names.is_empty() => Group::up_to(Tier::Quick),
             [] | ["--standard"] => Group::up_to(Tier::Standard),
+            ["--changed", base @ ..] if names.is_empty() && base.len() <= 1 => {
+                let selection = Self::changed(base.first().copied());
+                return selection.map_err(|error| format!("--changed: {error}"));
+            }
             ["--full"] => Group::up_to(Tier::Full),
             ["--only", groups @ ..] if !groups.is_empty() => Group::named(groups)?,
             _ => {
                 let allowed = "--standard, --full and --only GROUP...";
-                return Err(format!("verify takes test names, then one of {allowed}"));
+                return Err(format!(
+                    "verify takes --changed [REV], or test names and then one of {allowed}"
+                ));
             }
         };
         if !names.is_empty() {
@@ -32,11 +42,35 @@ impl Selection {
             }
         }
         let names = names.iter().map(|&name| name.to_owned()).collect();
-        Ok(Self { groups, names })
+        Ok(Self {
+            groups,
+            names,
+            prefixes: Vec::new(),
+        })
+    }
+
+    fn changed(base: Option<&str>) -> io::Result<Self> {
+        let root = crate::root();
+        let affected = changes::affected_by(&root, &changes::changed_paths(&root, base)?)?;
+        let mut groups = Group::up_to(Tier::Ci);
+        groups.retain(|group| match group {
+            Group::Root if !process::is_root() => false,
+            _ if group.has_tests() => !affected.tests.is_empty(),
+            _ => affected.groups.contains(group),
+        });
+        let prefixes = affected.tests.into_iter().collect();
+        Ok(Self {
+            groups,
+            names: Vec::new(),
+            prefixes,
+        })
     }
 
     pub(super) fn matches(&self, id: &str) -> bool {
-        self.names.is_empty() || self.names.iter().any(|name| id.contains(name))
+        let selects_all = self.names.is_empty() && self.prefixes.is_empty();
+        selects_all
+            || self.names.iter().any(|name| id.contains(name))
+            || self.prefixes.iter().any(|prefix| id.starts_with(prefix))
     }
 
     /// Fails if a name selects no test, so that a misspelt name cannot pass.
