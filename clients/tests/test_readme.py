@@ -1,6 +1,13 @@
-"""Runs the README's example and commands, except those that build and test the checkout."""
+"""Runs the examples of the README and of docs/failover.md, with binaries that are already built."""
 
+import json
+import os
+import random
 import re
+import socket
+from contextlib import ExitStack, suppress
+
+import pytest
 
 from harness.installed import CLIENTS
 from harness.terminal import blocks
@@ -12,17 +19,48 @@ print(reply.choices[0].message.content)
 """
 
 
+def free_base_port():
+    """Stays below the ephemeral range, from which the other tests get their ports."""
+    for base in random.sample(range(10_000, 20_000, 100), 100):
+        with suppress(OSError), ExitStack() as sockets:
+            for offset in (0, 1, 10, 11, 20, 21):
+                sockets.enter_context(socket.create_server(("127.0.0.1", base + offset)))
+            return base
+    pytest.fail("no free ports")
+
+
+@pytest.fixture
+def run(terminal):
+    """Runs a block as in a checkout, with the cluster moved to free ports."""
+    base = free_base_port()
+    (terminal.directory / "scripts").symlink_to(CLIENTS.parent / "scripts")
+    terminal.env |= {name: os.environ[name] for name in ("FERMATA_BIN", "FERMATA_CHAOS_BIN")}
+    terminal.env["FERMATA_URL"] = f"http://127.0.0.1:{base}"
+
+    def run(block):
+        block = block.replace("cluster up\n", f"cluster up --base-port {base}\n")
+        return terminal.run(block.replace("127.0.0.1:74", f"127.0.0.1:{base // 100}"))
+
+    yield run
+    terminal.run("[ ! -d .cluster ] || scripts/cluster destroy")
+
+
+def test_readme_is_short():
+    assert len((CLIENTS.parent / "README.md").read_text(encoding="utf-8").split()) < 800
+
+
 def test_install_commands_name_the_packages():
-    install = blocks("README.md", "sh")[0]
+    install = blocks("docs/reference/install.md", "sh")[0]
     crate, package = re.findall(r"(?:--path|pip install) (\S+)", install)
     assert 'name = "fermata"' in (CLIENTS.parent / crate / "Cargo.toml").read_text()
     assert 'name = "fermata-client"' in (CLIENTS.parent / package / "pyproject.toml").read_text()
 
 
-def test_example_and_commands(terminal):
-    _, start, limit_command = blocks("README.md", "sh")
+def test_cluster_curl_and_sdk(terminal, run):
+    _, start, submit, _ = blocks("README.md", "sh")
     (example,) = blocks("README.md", "python")
-    terminal.start_node(start)
+    assert f"dashboard: {terminal.env['FERMATA_URL']}/" in run(start)
+    assert [json.loads(run(submit))["state"] for _ in range(6)] == ["active"] * 5 + ["queued"]
 
     (terminal.directory / "example.py").write_text(example + REQUEST)
     assert terminal.run("python example.py") == TEXT + "\n"
@@ -31,5 +69,29 @@ def test_example_and_commands(terminal):
     assert [rate["count"] for rate in quota["rates"]] == [500, 50_000_000]
     assert terminal.used("openai") == [1, INPUT_TOKENS + OUTPUT_TOKENS]
 
-    assert terminal.run(limit_command).endswith("\nhello\n")
-    assert terminal.used("crm") == [1]
+    run("fermata quota set cli --max 5 --rate 100/1m")
+    assert run("fermata exec --quota cli -- echo hello") == "hello\n"
+    assert terminal.used("cli") == [1]
+
+    assert "is running with" in run("! scripts/cluster up --base-port 9000 2>&1")
+    assert "expected 1 to 65514" in run("! scripts/cluster up --base-port x 2>&1")
+    assert "is in use" in run("exec 2>&1; ! FERMATA_CLUSTER=other scripts/cluster up\n")
+    assert not (terminal.directory / "other").exists()
+    assert "node 2 is paused" in run("scripts/cluster pause 2; scripts/cluster status")
+    assert "node 2: SIGCONT" in run("scripts/cluster up")
+    assert run("scripts/cluster down").count("stopped") == 3
+
+
+def test_chaos_script(run):
+    output = run(blocks("README.md", "sh")[-1])
+    (verdict,) = blocks("docs/failover.md", "text")
+    assert "result  kill-leader passed" in output
+    assert set(re.findall("^ok .*", verdict, re.MULTILINE)) < set(output.splitlines())
+
+
+def test_failover_by_hand(terminal, run):
+    start, fail, finish, _ = blocks("docs/failover.md", "sh")
+    run(start)
+    assert terminal.used("mail") == [1]
+    assert "429 Too Many Requests" in run(fail)
+    assert f"node 1 is listening on {terminal.env['FERMATA_URL']}" in run(finish)
