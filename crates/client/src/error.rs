@@ -261,8 +261,7 @@ pub enum Cause {
         /// The problem, as text.
         detail: String,
     },
-    /// The node is not in the cluster that this client first reached. Once that cluster has been
-    /// unreachable for a minute, requests fail with `wrong_cluster` instead.
+    /// The node is not in the cluster that the request is meant for.
     #[error("{url} belongs to another cluster")]
     OtherCluster {
         /// The node.

@@ -75,8 +75,8 @@
 //!
 //! # Caveats
 //!
-//! - A client is bound to the first cluster that responds. If that cluster is recreated, requests
-//!   fail with `wrong_cluster` and you need a new client.
+//! - If another cluster replaces the first at a configured URL, as after a restore, the client moves
+//!   to it within 5 s. Permits and workers do not, and writes with an unknown outcome are not retried.
 //! - Resets, membership changes and leadership transfers are not retried after an unknown outcome.
 //! - A retry after a lost response can conflict with its own first attempt. A conditional `PUT`
 //!   then returns `revision_conflict`; a delete returns `event_missing`, `unknown_category`,

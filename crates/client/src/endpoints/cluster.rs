@@ -2,8 +2,8 @@
 
 use fermata_api::audit::{AuditEntry, AuditRecord};
 use fermata_api::cluster::{
-    CertificateView, ClusterStatus, ClusterView, InvariantViolations, MemberBody, NetworkView,
-    SecurityWarning, TransferRequest,
+    CertificateView, ClusterProblem, ClusterStatus, ClusterView, InvariantViolations, MemberBody,
+    NetworkView, SecurityWarning, TransferRequest,
 };
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
@@ -60,6 +60,8 @@ impl Client {
             certificates: Vec<CertificateView>,
             #[serde(default)]
             security_warnings: Vec<SecurityWarning>,
+            #[serde(default)]
+            problems: Vec<ClusterProblem>,
             invariant_violations: Option<InvariantViolations>,
         }
 
@@ -70,11 +72,13 @@ impl Client {
             network,
             certificates,
             security_warnings,
+            problems,
             invariant_violations,
         } = response.value()?;
         let mut status = ClusterStatus::new(response.value()?, network);
         status.certificates = certificates;
         status.security_warnings = security_warnings;
+        status.problems = problems;
         status.invariant_violations = invariant_violations;
         Ok(status)
     }

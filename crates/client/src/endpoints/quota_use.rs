@@ -161,7 +161,9 @@ impl TakeBuilder {
         }
         let mut waiting = at_once.clone().long_poll(self.timeout);
         waiting.waits_for = Some(String::new());
-        let mut withdrawal = Withdrawal((!has_own_key).then(|| (client.clone(), at_once.clone())));
+        // Another cluster would read a withdrawal as a new take.
+        let pinned = client.pinned();
+        let mut withdrawal = Withdrawal((!has_own_key).then(|| (pinned.clone(), at_once.clone())));
         let waited = tokio::select! {
             biased;
             response = client.use_quota(&waiting) => Some(response),
@@ -169,7 +171,7 @@ impl TakeBuilder {
         };
         let response = match waited {
             Some(response) => response,
-            None => client.use_quota(&at_once).await.map_err(after_unanswered),
+            None => pinned.use_quota(&at_once).await.map_err(after_unanswered),
         };
         withdrawal.0 = None;
         TakeOutcome::of(response)

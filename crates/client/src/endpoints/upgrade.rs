@@ -1,7 +1,9 @@
-//! Format upgrades, and the requests that need format 2.
+//! Format upgrades, and the requests that need a newer format.
 
 use fermata_api::audit::{AuditEntry, AuditQuery};
-use fermata_api::cluster::{ClusterView, FormatView, NodeView, UpgradeRequest};
+use fermata_api::cluster::{
+    ClusterView, FormatView, NodeView, SetTimeRequest, TimeChange, UpgradeRequest,
+};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
@@ -36,6 +38,17 @@ impl Client {
             return Err(error);
         }
         Ok(view)
+    }
+
+    /// Sets cluster time to the clocks of a majority of the nodes. Safe to repeat.
+    ///
+    /// # Errors
+    /// `membership_conflict` if the clocks disagree, or before format 5.
+    pub async fn set_cluster_time(&self) -> Result<TimeChange, ClientError> {
+        let response = self
+            .post(routes::TIME.to_owned(), &SetTimeRequest::default())
+            .await;
+        self.explain_old_nodes(5, response).await
     }
 
     /// Like [`Client::audit`], with the before and after values of each change.

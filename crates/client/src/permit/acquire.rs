@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use fermata_api::jobs::Launch;
 
-use super::task::{PendingPermit, PermitTask};
+use super::pending::PendingPermit;
+use super::task::PermitTask;
 use super::{AcquireError, Permit};
 use crate::endpoints::submit::SubmitBuilder;
 use crate::transport::Client;

@@ -7,7 +7,8 @@ use fermata_api::jobs::{CompletionReport, Job, JobState};
 use fermata_api::quotas::Throttled;
 
 use super::completion::{cancel_next_attempt, completion, end, has_next_attempt, send};
-use super::task::{PendingPermit, PermitTask};
+use super::pending::PendingPermit;
+use super::task::PermitTask;
 use super::{AcquireError, CODE_WITHDRAWN, Permit};
 use crate::endpoints::report::Report;
 use crate::error::ClientError;

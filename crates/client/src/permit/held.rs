@@ -87,8 +87,8 @@ impl HeldPermit {
                     if !is_own_end(&problem) {
                         warn!(job = self.job.id, %problem, "permit lost");
                     }
-                    // The lease outlives a revoked key, which leaves time to stop gracefully.
-                    is_denied = problem.is_denial();
+                    // The lease outlives a revoked key or its cluster, which leaves time to stop.
+                    is_denied = problem.is_denial() || self.client.is_orphaned();
                     let why = if is_denied { PermitStop::Lapsing } else { PermitStop::Lost };
                     notify::raise(stop, Some(why));
                 }

@@ -59,6 +59,7 @@ mod completion;
 pub(crate) mod error;
 mod finish;
 mod held;
+mod pending;
 mod renewal;
 mod task;
 

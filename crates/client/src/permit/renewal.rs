@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use fermata_api::problem::ErrorCode;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::warn;
@@ -80,14 +79,7 @@ impl Renewal {
                         status.is_cancelled |= answer.cancel;
                     });
                 }
-                // Another cluster at the same address cannot revoke the lease.
-                Err(error)
-                    if error
-                        .code()
-                        .is_some_and(|code| code != ErrorCode::WrongCluster) =>
-                {
-                    return error;
-                }
+                Err(error) if error.code().is_some() => return error,
                 Err(error) if denials.record(&error) => return error,
                 Err(error) => {
                     // Warn only if the failure outlasts a normal failover.

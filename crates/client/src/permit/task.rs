@@ -11,7 +11,6 @@
 //!
 //! After a throttle, a new task takes the job over and begins at `wait`.
 
-use std::future::Future;
 use std::time::Duration;
 
 use fermata_api::bounds::{DURATION_S_MAX, LIMITS_MAX};
@@ -28,7 +27,7 @@ use uuid::Uuid;
 use super::completion::withdraw;
 use super::held::{Grant, HeldPermit};
 use super::renewal::Renewal;
-use super::{AcquireError, Permit, PermitOptions};
+use super::{AcquireError, PermitOptions};
 use crate::error::{Cause, ClientError};
 use crate::transport::Client;
 use crate::transport::request::seconds_rounded_up;
@@ -47,15 +46,9 @@ const LEASE_MAX: Duration = Duration::from_secs(DURATION_S_MAX);
 /// The stop margin is at most the lease divided by this.
 const STOP_SHARE: u32 = 3;
 
-/// The caller's end of a running [`PermitTask`]. Dropping it withdraws the job.
-#[derive(Debug)]
-pub(super) struct PendingPermit {
-    granted: oneshot::Receiver<Result<Permit, AcquireError>>,
-    give_up: oneshot::Sender<()>,
-}
-
 /// Acquires a permit.
 pub(super) struct PermitTask {
+    /// Pinned to the cluster that may have the job.
     client: Client,
     launch: Launch,
     /// A job to wait for instead of launching one, and when its last renewal was sent.
@@ -83,33 +76,6 @@ enum WaitOutcome {
     Ended(Job),
     /// The job no longer exists.
     Forgotten,
-}
-
-impl PendingPermit {
-    pub(super) fn spawn(task: PermitTask) -> Self {
-        let (grant, granted) = oneshot::channel();
-        let (give_up, told) = oneshot::channel();
-        tokio::spawn(task.run(grant, told));
-        Self { granted, give_up }
-    }
-
-    pub(super) async fn wait(
-        mut self,
-        given_up: impl Future<Output = ()>,
-    ) -> Result<Permit, AcquireError> {
-        let got = tokio::select! {
-            got = &mut self.granted => got,
-            () = given_up => {
-                // A permit that was just granted is still returned.
-                let _ = self.give_up.send(());
-                self.granted.await
-            }
-        };
-        let mut permit = got.unwrap_or(Err(AcquireError::ShutDown))?;
-        // The caller owns the permit now, so a drop does not mean that it never ran.
-        permit.ending = None;
-        Ok(permit)
-    }
 }
 
 impl PermitTask {
@@ -163,7 +129,7 @@ impl PermitTask {
         }
     }
 
-    async fn run(mut self, mut grant: Grant, given_up: oneshot::Receiver<()>) {
+    pub(super) async fn run(mut self, mut grant: Grant, given_up: oneshot::Receiver<()>) {
         let got = tokio::select! {
             got = self.get() => got,
             Ok(()) = given_up => Err(AcquireError::GivenUp),
@@ -225,16 +191,20 @@ impl PermitTask {
             };
             let renewal = Renewal::new(self.client.clone(), job.id.clone(), self.lease, sent);
             let waited = tokio::select! {
-                waited = self.confirmed(job, &renewal) => waited?,
+                waited = self.confirmed(job, &renewal) => waited,
                 error = renewal.run(None) => match error.into_problem() {
                     Ok(problem) => match problem.job {
-                        Some(job) => WaitOutcome::Ended(*job),
-                        None => WaitOutcome::Forgotten,
+                        Some(job) => Ok(WaitOutcome::Ended(*job)),
+                        None => Ok(WaitOutcome::Forgotten),
                     },
                     Err(denial) => return Err(AcquireError::Client(denial)),
                 },
             };
-            match waited {
+            if self.client.is_orphaned() {
+                self.relaunch()?;
+                continue;
+            }
+            match waited? {
                 WaitOutcome::Confirmed(job) => {
                     return Ok(HeldPermit {
                         client: self.client.clone(),
@@ -255,11 +225,17 @@ impl PermitTask {
     /// because retries do not renew the lease.
     async fn launched(&mut self) -> Result<(Job, Instant), AcquireError> {
         let new_id = || Uuid::now_v7().to_string();
-        let id = self.launch.id.get_or_insert_with(new_id).clone();
         let sent = Instant::now();
         let mut is_unknown = false;
         loop {
-            self.pending = Some(id.clone());
+            if is_unknown && self.client.is_orphaned() {
+                self.relaunch()?;
+                is_unknown = false;
+            }
+            if !is_unknown {
+                self.client = self.client.pinned();
+            }
+            self.pending = Some(self.launch.id.get_or_insert_with(new_id).clone());
             let launch = self.client.submit_launch(self.launch.clone());
             self.launching.spawn(launch.send());
             let Some(Ok(launched)) = self.launching.join_next().await else {
@@ -270,6 +246,9 @@ impl PermitTask {
                     self.on_response();
                     return Ok((job, sent));
                 }
+                Err(error)
+                    if error.code() == Some(ErrorCode::WrongCluster)
+                        && self.client.is_orphaned() => {}
                 Err(error) if self.drops_confirm(&error) => self.on_response(),
                 Err(error) => {
                     is_unknown |= matches!(error, ClientError::Unknown { .. });
@@ -405,7 +384,8 @@ impl PermitTask {
     }
 
     fn relaunch(&mut self) -> Result<(), AcquireError> {
-        let lost = self.pending.take().unwrap_or_default();
+        let lost = self.pending.take().or_else(|| self.launch.id.clone());
+        let lost = lost.unwrap_or_default();
         if self.has_own_id {
             let detail = format!("job \"{lost}\" not found");
             let problem = ProblemDetails::new(ErrorCode::UnknownJob, detail);

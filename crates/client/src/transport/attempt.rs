@@ -8,12 +8,13 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, timeout, timeout_at};
+use tracing::warn;
 
 use super::connect::{Handshake, classify};
 use super::download::{STALL_MAX, StreamedResponse};
-use super::nodes::{Origin, is_same_node};
 use super::request::{ApiRequest, RequestClass, request};
-use super::{ApiResponse, AttemptError, Client, Deadlines};
+use super::url::is_same_node;
+use super::{ApiResponse, AttemptError, Bounds, Client};
 use crate::error::Cause;
 use crate::response::{decode_problem, exact_code};
 
@@ -25,7 +26,7 @@ impl Client {
     pub(super) async fn lone_attempt(
         &self,
         call: &ApiRequest,
-        ends: Deadlines,
+        ends: Bounds,
     ) -> Result<ApiResponse, AttemptError> {
         let Ok(_slot) = timeout_at(ends.all, self.slot(call.class)).await else {
             return Err(AttemptError::BUSY);
@@ -45,30 +46,35 @@ impl Client {
         slots.acquire().await.ok()
     }
 
-    pub(super) async fn attempt_in_slot(
+    /// Waits for the response `until` then. `term` was the latest when `url` was chosen.
+    pub(super) async fn send_to(
         &self,
+        url: &str,
+        term: Option<u64>,
         call: &ApiRequest,
-        ends: Deadlines,
+        ends: Bounds,
+        until: Instant,
     ) -> Result<ApiResponse, AttemptError> {
         let shared = &*self.shared;
-        let term = shared.leader_watch.term();
-        // Choose the node after queueing, since another request may have found the leader.
-        let url = shared.nodes.target();
+        // Read before the epoch, so that an old request cannot get a new cluster's id.
+        let cluster = shared.nodes.cluster();
+        if shared.nodes.epoch() != ends.epoch {
+            return Err(other_cluster(url, false));
+        }
         let now = Instant::now();
-        // The response timeout is added to the remaining long-poll time.
         let hold = ends.held.saturating_duration_since(now);
         let left = ends.all.saturating_duration_since(now);
         let time = match call.is_streamed {
             true => left + STALL_MAX,
-            false => left.min(shared.options.answer_timeout + hold),
+            false => left.min(until.saturating_duration_since(now)),
         };
         let key = shared.api_key.header();
-        let mut request = request(call, &url, key.as_ref(), hold, time);
+        let mut request = request(call, url, key.as_ref(), hold, time);
         if let Some(value) = self.traceparent_of(call) {
             request.headers_mut().insert(TRACEPARENT, value.clone());
         }
         // Keep other clusters from applying the request.
-        if let Some(cluster) = shared.nodes.cluster() {
+        if let Some(cluster) = cluster {
             request.headers_mut().insert(names::CLUSTER, cluster);
         }
         let handshake = Handshake::watch(&mut request);
@@ -76,12 +82,12 @@ impl Client {
         let connected_by = now + time.min(2 * shared.options.connect_timeout);
         let result = tokio::select! {
             biased;
-            failure = handshake.timed_out(&url, connected_by) => Ok(Err(failure)),
-            result = timeout(time, self.exchange(request, &url, call.is_streamed)) => result,
-            leader = shared.leader_watch.new_leader(&url, term), if call.is_replayable() => {
-                shared.nodes.failed(&url);
-                shared.nodes.set_leader_hint(&leader);
-                let cause = Cause::LeaderChanged { url: url.clone() };
+            failure = handshake.timed_out(url, connected_by) => Ok(Err(failure)),
+            result = timeout(time, self.exchange(request, url, call.is_streamed)) => result,
+            leader = shared.leader_watch.while_slow(url, term, call.is_replayable()) => {
+                shared.nodes.failed(url);
+                shared.leader_watch.probe(shared.nodes.set_leader_hint(&leader));
+                let cause = Cause::LeaderChanged { url: url.to_owned() };
                 return Err(AttemptError { cause, is_unknown: true });
             }
         };
@@ -98,7 +104,7 @@ impl Client {
             Ok(result) => result,
             Err(_) => Err(AttemptError {
                 cause: Cause::Timeout {
-                    url: url.clone(),
+                    url: url.to_owned(),
                     timeout: time,
                 },
                 is_unknown: true,
@@ -108,16 +114,19 @@ impl Client {
         if let Err(failure) = &result
             && !matches!(failure.cause, Cause::Answered { .. })
         {
-            let is_unreachable = match failure.cause {
-                Cause::Connect { .. } | Cause::Tls { .. } | Cause::OtherCluster { .. } => true,
-                // The attempt may have timed out before the connect timeout.
-                Cause::Timeout { .. } => !shared.nodes.has_responded(&url),
-                _ => false,
-            };
-            if is_unreachable {
-                shared.nodes.unreachable(&url);
+            match failure.cause {
+                Cause::Connect { .. } | Cause::Tls { .. } | Cause::OtherCluster { .. } => {
+                    shared.nodes.unreachable(url);
+                }
+                _ => shared.nodes.doubt(url),
             }
-            shared.nodes.failed(&url);
+            shared.nodes.failed(url);
+        }
+        if result
+            .as_ref()
+            .map_or(true, ApiResponse::is_unauthenticated)
+        {
+            shared.leader_watch.probe(shared.nodes.due_probes());
         }
         result
     }
@@ -135,31 +144,19 @@ impl Client {
         let status = response.status();
         // Only a 421 shows that another cluster did not apply the request.
         let is_refused = status == StatusCode::MISDIRECTED_REQUEST;
-        let origin = shared
-            .nodes
-            .origin(url, response.headers().get(names::CLUSTER));
-        let leader = match origin {
-            Origin::Ours => {
-                shared.nodes.responded(url);
-                if let Some(members) = header(names::MEMBERS) {
-                    shared.nodes.set_members(members);
-                }
-                header(names::LEADER).map(str::to_owned)
+        let named = response.headers().get(names::CLUSTER);
+        if !shared.nodes.is_ours(url, named) || is_refused {
+            if named.is_some_and(|named| shared.nodes.adopt(url, named)) {
+                warn!(url, "the cluster was replaced; its permits are lost");
+                shared.leader_watch.reset();
             }
-            Origin::Replacement if is_refused => {
-                // Return the error, but try another node next time.
-                shared.nodes.failed(url);
-                None
-            }
-            Origin::Replacement | Origin::Other => {
-                return Err(AttemptError {
-                    cause: Cause::OtherCluster {
-                        url: url.to_owned(),
-                    },
-                    is_unknown: !is_refused,
-                });
-            }
-        };
+            return Err(other_cluster(url, !is_refused));
+        }
+        shared.nodes.responded(url);
+        if let Some(members) = header(names::MEMBERS) {
+            shared.nodes.set_members(members);
+        }
+        let leader = header(names::LEADER).map(str::to_owned);
         if is_streamed && status.is_success() {
             let stream: StreamedResponse = response.map(|body| body.map_err(Into::into).boxed());
             return Ok(ApiResponse {
@@ -167,6 +164,7 @@ impl Client {
                 status,
                 body: Bytes::new(),
                 stream: Some(Box::new(stream)),
+                is_copy_unknown: false,
             });
         }
         let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
@@ -185,6 +183,7 @@ impl Client {
             status,
             body,
             stream: None,
+            is_copy_unknown: false,
         };
         let failure = retryable_error(&answer);
         // Another node may accept the key, for example while the bootstrap key is being replaced.
@@ -195,12 +194,20 @@ impl Client {
         match leader {
             // Ignore a hint that points to the node that just failed.
             Some(leader) if !has_failed || !is_same_node(&leader, url) => {
-                shared.nodes.set_leader_hint(&leader);
+                shared
+                    .leader_watch
+                    .probe(shared.nodes.set_leader_hint(&leader));
             }
             _ => {}
         }
         failure.map_or(Ok(answer), Err)
     }
+}
+
+fn other_cluster(url: &str, is_unknown: bool) -> AttemptError {
+    let url = url.to_owned();
+    let cause = Cause::OtherCluster { url };
+    AttemptError { cause, is_unknown }
 }
 
 /// Returns an error if the request may succeed later or on another node.
@@ -216,14 +223,14 @@ pub(super) fn retryable_error(answer: &ApiResponse) -> Option<AttemptError> {
             | ErrorCode::NoLeader
             | ErrorCode::Overloaded
             | ErrorCode::StartActionPending,
-        ) => false,
+        ) => answer.is_copy_unknown,
         // An unknown or internal error may have occurred after the commit.
         Some(ErrorCode::UnknownOutcome | ErrorCode::Internal) | None => true,
         // A definite rejection, such as `no_server` or `cluster_full`.
         Some(_) => return None,
     };
     let cause = Cause::Answered {
-        url: answer.url.clone(),
+        url: answer.url.to_owned(),
         status: answer.status.as_u16(),
         code,
         detail: problem.map_or_else(String::new, |problem| problem.to_string()),

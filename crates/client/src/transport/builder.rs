@@ -110,7 +110,7 @@ impl ClientBuilder {
     /// or malformed.
     pub fn build(self) -> Result<Client, ClientError> {
         let options = self.options;
-        let nodes = Arc::new(Nodes::new(self.urls)?);
+        let nodes = Arc::new(Nodes::new(self.urls, options.deadline)?);
         let api_key = Arc::new(ApiKey::new(self.api_key)?);
         let mut connector = HttpConnector::new();
         connector.set_connect_timeout(Some(options.connect_timeout));
@@ -140,6 +140,7 @@ impl ClientBuilder {
                 renewal_slots: Semaphore::new(RENEWALS_MAX),
             }),
             traceparent: None,
+            pinned_epoch: None,
         })
     }
 }

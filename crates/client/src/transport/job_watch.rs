@@ -29,7 +29,7 @@ use uuid::Uuid;
 use super::backoff::{jitter, next_backoff};
 use super::request::ApiRequest;
 use super::support::Support;
-use super::{ApiResponse, AttemptError, Client, Deadlines};
+use super::{ApiResponse, AttemptError, Bounds, Client};
 use crate::error::{Cause, ClientError};
 use crate::response::decode;
 
@@ -294,7 +294,11 @@ impl Watcher {
         let call = call.long_poll(hold).unlimited();
         let (client, number) = (self.client.clone(), watch.sent);
         watch.requests.spawn(async move {
-            let ends = Deadlines::new(&call, client.options().answer_timeout);
+            let ends = Bounds::new(
+                &call,
+                client.options().answer_timeout,
+                client.shared.nodes.epoch(),
+            );
             (number, client.attempt(&call, ends).await)
         });
     }

@@ -5,6 +5,8 @@
 //! client with slow requests keeps one long poll on a follower, which responds after an election.
 //!
 //! The watch is only a hint. Without it, as with nodes that lack the route, requests time out.
+//!
+//! The same route serves to probe addresses that have not responded yet.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,8 +27,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::transport::api_key::ApiKey;
 use crate::transport::backoff::jitter;
-use crate::transport::nodes::{Nodes, Origin, is_same_node};
+use crate::transport::nodes::{Nodes, PROBE_TIMEOUT};
 use crate::transport::request::{ApiRequest, request};
+use crate::transport::url::is_same_node;
 
 /// Requests that finish sooner cause no extra traffic.
 const WATCH_AFTER: Duration = Duration::from_millis(250);
@@ -95,9 +98,27 @@ impl LeaderWatch {
         known.first_term.map(|_| known.leader.term)
     }
 
-    /// Waits for a leader that is newer than a request sent to `url` in `term`, and returns its URL.
-    pub(super) async fn new_leader(&self, url: &str, term: Option<u64>) -> String {
+    /// Forgets the terms of a cluster that was replaced.
+    pub(super) fn reset(&self) {
+        *self.task.lock().unwrap_or_else(PoisonError::into_inner) = JoinSet::new();
+        self.watcher.known.send_replace(Known::default());
+    }
+
+    /// Finds out in the background whether these addresses respond.
+    pub(super) fn probe(&self, urls: impl IntoIterator<Item = String>) {
+        for url in urls {
+            tokio::spawn(Arc::clone(&self.watcher).probe(url));
+        }
+    }
+
+    /// Looks for other nodes once a request sent to `url` in `term` is slow. If it may move, returns
+    /// the URL of a newer leader.
+    pub(super) async fn while_slow(&self, url: &str, term: Option<u64>, may_move: bool) -> String {
         sleep(WATCH_AFTER).await;
+        self.probe(self.watcher.nodes.due_probes());
+        if !may_move {
+            return std::future::pending().await;
+        }
         let mut known = self.watcher.known.subscribe();
         self.start(url);
         let is_newer = |known: &Known| {
@@ -121,6 +142,19 @@ impl LeaderWatch {
 }
 
 impl Watcher {
+    /// Any status will do, because an old node or a proxy may lack the route.
+    async fn probe(self: Arc<Self>, url: String) {
+        let call = ApiRequest::new(Method::GET, routes::LEADER);
+        let key = self.api_key.header();
+        let request = request(&call, &url, key.as_ref(), Duration::ZERO, PROBE_TIMEOUT);
+        let response = timeout(PROBE_TIMEOUT, self.http.request(request)).await;
+        let is_usable = response.ok().and_then(Result::ok).is_some_and(|response| {
+            let named = response.headers().get(headers::CLUSTER);
+            named.is_none() || self.nodes.cluster().is_none() || self.nodes.is_ours(&url, named)
+        });
+        self.nodes.probed(&url, is_usable);
+    }
+
     async fn run(self: Arc<Self>, first: String) {
         if self.known.borrow().first_term.is_none() {
             // This also discovers the other nodes if the client's first request is a long poll.
@@ -173,7 +207,7 @@ impl Watcher {
         }
         while let Some(result) = queries.join_next().await {
             if let Ok((Some(view), url)) = result {
-                self.record(&view);
+                self.record(&url, &view);
                 if !view.is_leader {
                     return Some(url);
                 }
@@ -188,7 +222,7 @@ impl Watcher {
             .query(url, Some(self.term()), WAIT + RESPONSE_TIMEOUT)
             .await
         {
-            self.record(&view);
+            self.record(url, &view);
             if view.is_leader || view.leader.is_none() {
                 return;
             }
@@ -197,10 +231,10 @@ impl Watcher {
         }
     }
 
-    fn record(&self, view: &LeaderView) {
+    fn record(&self, witness: &str, view: &LeaderView) {
         if let Some(leader) = view.leader.as_ref().filter(|it| it.term > self.term()) {
             // A request that reads the new term must also get the new target.
-            self.nodes.set_leader_hint(&leader.url);
+            self.nodes.elected(&leader.url, witness);
             self.known
                 .send_modify(|known| known.leader = leader.clone());
         }
@@ -228,9 +262,10 @@ impl Watcher {
                 self.lacks_route.store(true, Ordering::Relaxed);
             }
             let cluster = head.headers.get(headers::CLUSTER);
-            if !head.status.is_success() || self.nodes.origin(url, cluster) != Origin::Ours {
+            if !head.status.is_success() || !self.nodes.is_ours(url, cluster) {
                 return None;
             }
+            self.nodes.responded(url);
             let body = Limited::new(body, RESPONSE_BYTES_MAX)
                 .collect()
                 .await

@@ -8,6 +8,7 @@ pub(crate) mod combine;
 mod connect;
 pub(crate) mod denial;
 pub(crate) mod download;
+mod hedge;
 pub(crate) mod job_watch;
 mod leader_watch;
 mod nodes;
@@ -15,6 +16,7 @@ pub(crate) mod options;
 pub(crate) mod request;
 mod support;
 mod trace;
+mod url;
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -22,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fermata_api::problem::ProblemDetails;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_tls::Connector;
 use http::{HeaderValue, StatusCode};
 use http_body_util::Full;
@@ -54,6 +56,8 @@ pub(crate) const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 pub struct Client {
     shared: Arc<Shared>,
     traceparent: Option<HeaderValue>,
+    /// The only epoch in which this clone sends requests.
+    pinned_epoch: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -71,12 +75,15 @@ struct Shared {
     renewal_slots: Semaphore,
 }
 
+/// Until when, and to which cluster, a request may be sent.
 #[derive(Clone, Copy, Debug)]
-struct Deadlines {
+struct Bounds {
     /// The end of the long poll. A retry on another node waits only for the remainder.
     held: Instant,
     /// The end of all attempts.
     all: Instant,
+    /// See [`Nodes::epoch`].
+    epoch: u64,
 }
 
 /// A final response, successful or not.
@@ -87,6 +94,8 @@ pub(crate) struct ApiResponse {
     pub(crate) body: Bytes,
     /// Replaces `body` if a streamed request succeeded.
     stream: Option<Box<StreamedResponse>>,
+    /// Whether another copy of a hedged request may have been applied.
+    is_copy_unknown: bool,
 }
 
 /// A failed attempt that may be retried.
@@ -104,21 +113,18 @@ impl AttemptError {
     };
 }
 
-impl Deadlines {
-    fn new(call: &ApiRequest, deadline: Duration) -> Self {
+impl Bounds {
+    fn new(call: &ApiRequest, deadline: Duration, epoch: u64) -> Self {
         let held = Instant::now() + call.hold;
         Self {
             held,
             all: held + deadline.min(TIME_MAX),
+            epoch,
         }
     }
 }
 
 impl ApiResponse {
-    fn is_of_another_cluster(&self) -> bool {
-        self.status == StatusCode::MISDIRECTED_REQUEST
-    }
-
     fn is_unauthenticated(&self) -> bool {
         self.status == StatusCode::UNAUTHORIZED
     }
@@ -178,6 +184,29 @@ impl Client {
         self.shared.options
     }
 
+    /// Returns a clone that does not follow the client to a cluster that replaces the current one.
+    pub(crate) fn pinned(&self) -> Self {
+        Self {
+            pinned_epoch: Some(self.shared.nodes.epoch()),
+            ..self.clone()
+        }
+    }
+
+    /// Whether this clone is pinned to a cluster that was replaced.
+    pub(crate) fn is_orphaned(&self) -> bool {
+        self.epoch().is_err()
+    }
+
+    /// The epoch for a new request.
+    fn epoch(&self) -> Result<u64, ClientError> {
+        let epoch = self.shared.nodes.epoch();
+        if self.pinned_epoch.is_some_and(|pinned| pinned != epoch) {
+            let detail = "the cluster was replaced by another at the same address";
+            return Err(ProblemDetails::new(ErrorCode::WrongCluster, detail).into());
+        }
+        Ok(epoch)
+    }
+
     /// Whether all long-poll slots are in use.
     pub(crate) fn long_polls_saturated(&self) -> bool {
         self.shared.long_poll_slots.available_permits() == 0
@@ -196,7 +225,7 @@ impl Client {
     ) -> Result<ApiResponse, ClientError> {
         call.validate()?;
         let began = Instant::now();
-        let ends = Deadlines::new(call, deadline);
+        let mut ends = Bounds::new(call, deadline, self.epoch()?);
         let mut pause = BACKOFF_MIN;
         let mut is_unknown = false;
         let mut has_warned = !call.warns_on_failure;
@@ -204,15 +233,14 @@ impl Client {
         let mut untrusted = BTreeSet::new();
         loop {
             let failure = match self.attempt(call, ends).await {
-                // A rejection by another cluster does not resolve an unknown outcome in ours.
-                Ok(answer) if is_unknown && answer.is_of_another_cluster() => AttemptError {
-                    cause: Cause::OtherCluster { url: answer.url },
-                    is_unknown,
-                },
                 // The earlier attempt may have been applied while the key was still valid.
-                Ok(answer) if is_unknown && answer.is_unauthenticated() && !call.is_read => {
+                Ok(answer)
+                    if (is_unknown || answer.is_copy_unknown)
+                        && answer.is_unauthenticated()
+                        && !call.is_read =>
+                {
                     let cause = answer.into_cause();
-                    return Err(final_error(call, cause, is_unknown, began.elapsed()));
+                    return Err(final_error(call, cause, true, began.elapsed()));
                 }
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
@@ -221,7 +249,12 @@ impl Client {
             if let Cause::Tls { url, .. } = &failure.cause {
                 untrusted.insert(url.clone());
             }
+            // What the old cluster may have applied is never sent to its replacement.
+            if !is_unknown || call.is_read {
+                ends.epoch = self.epoch()?;
+            }
             let is_over = Instant::now() + pause >= ends.all
+                || ends.epoch != self.shared.nodes.epoch()
                 || (is_unknown && call.repeat == RetryPolicy::OnceOnly)
                 || self.shared.nodes.is_misconfigured(&untrusted);
             let cause = match before {
@@ -267,7 +300,7 @@ impl Client {
     ) -> Result<ApiResponse, ClientError> {
         call.validate()?;
         let began = Instant::now();
-        let ends = Deadlines::new(call, answer_timeout);
+        let ends = Bounds::new(call, answer_timeout, self.epoch()?);
         let attempt = self.attempt(call, ends).await;
         let answer = attempt.map_err(|failure| {
             final_error(call, failure.cause, failure.is_unknown, began.elapsed())
@@ -283,7 +316,7 @@ impl Client {
     fn attempt<'a>(
         &'a self,
         call: &'a ApiRequest,
-        ends: Deadlines,
+        ends: Bounds,
     ) -> Pin<Box<dyn Future<Output = Result<ApiResponse, AttemptError>> + Send + 'a>> {
         Box::pin(self.combined_attempt(call, ends))
     }

@@ -5,9 +5,11 @@
 //! of its only seed.
 //!
 //! Advertised URLs may be unreachable from the client or lead elsewhere, for example behind a port
-//! forward. Seeds are therefore never dropped and get every second attempt. The client stays bound
-//! to the first cluster that responds. If another cluster replaces it, the client eventually
-//! returns an error and leaves the decision to the application.
+//! forward. One therefore gets requests only after it has responded to a probe. Seeds are never
+//! dropped and get every second attempt.
+//!
+//! The client is bound to the first cluster that responds, until that is gone and a seed leads to
+//! another, as after a restore.
 //!
 //! Once the client has an `https://` seed or response, it reads advertised `http://` URLs as
 //! `https://`, so that no hint can expose its key. A node serves both on one port during a roll-out.
@@ -16,24 +18,21 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use http::{HeaderValue, Uri};
+use http::HeaderValue;
 use tokio::time::Instant;
 
+use super::url::{authority, base, is_https, is_same_node};
 use crate::error::ClientError;
 
-/// Maximum size of a node's URL. A host name has at most 253 bytes.
-pub(crate) const URL_BYTES_MAX: usize = 1_024;
 /// Maximum nodes learned from one response. A cluster has at most 15.
 const MEMBERS_MAX: usize = 64;
 /// How long to ignore leader hints that point to an unreachable node.
 const HINT_COOLDOWN: Duration = Duration::from_secs(10);
-/// How long to skip an unreachable learned node, since each attempt can cost a second. Kept short
-/// because the cluster may just be starting.
-const UNREACHABLE_COOLDOWN: Duration = Duration::from_secs(3);
-/// After failing for this long, our cluster counts as replaced if a seed belongs to another one.
-const REPLACED_AFTER: Duration = Duration::from_secs(60);
-/// A longer gap between failures means that the client was idle, and restarts the count.
-const FAILURE_GAP_MAX: Duration = Duration::from_secs(15);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The least time between probes of one node. It is short because the cluster may just be starting.
+const PROBE_PAUSE: Duration = Duration::from_millis(250);
+/// How long our cluster gets to respond once a seed has named another.
+const REPLACED_AFTER_MAX: Duration = Duration::from_secs(5);
 
 /// The known nodes and the presumed leader.
 #[derive(Debug)]
@@ -49,24 +48,18 @@ struct Selection {
     is_learned_turn: bool,
     /// The last hint, until that node fails.
     leader: Option<String>,
+    /// A hint that takes effect when its probe succeeds.
+    unproven_leader: Option<String>,
     /// The last members header, to skip unchanged lists.
     members: String,
     /// The cluster id, known after the first response.
     cluster: Option<HeaderValue>,
-    /// The first and last time of the current run of failures.
-    failure_span: Option<[Instant; 2]>,
+    epoch: u64,
+    /// When a seed first named another cluster, if ours has not responded since.
+    foreign_since: Option<Instant>,
+    replaced_after: Duration,
     /// Whether advertised URLs are only used with TLS.
     requires_tls: bool,
-}
-
-/// The cluster that a response came from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
-    Ours,
-    /// Another cluster or an unknown service.
-    Other,
-    /// Another cluster that has replaced ours.
-    Replacement,
 }
 
 /// A round-robin list of nodes.
@@ -83,6 +76,10 @@ struct Node {
     /// The time of the last connection failure; cleared by a response.
     unreached: Option<Instant>,
     has_responded: bool,
+    /// Whether its last request or probe got a response.
+    is_proven: bool,
+    /// A time and not a flag, because a probe ends silently with its runtime.
+    next_probe: Option<Instant>,
 }
 
 impl Node {
@@ -91,7 +88,19 @@ impl Node {
             url,
             unreached: None,
             has_responded: false,
+            is_proven: false,
+            next_probe: None,
         }
+    }
+
+    /// Returns the URL if the caller must probe it.
+    fn claim_probe(&mut self) -> Option<String> {
+        let now = Instant::now();
+        if self.is_proven || self.next_probe.is_some_and(|at| now < at) {
+            return None;
+        }
+        self.next_probe = Some(now + PROBE_TIMEOUT);
+        Some(self.url.clone())
     }
 
     /// Whether a connection failed within the last `time`.
@@ -101,11 +110,10 @@ impl Node {
 }
 
 impl Ring {
-    /// Returns the next node that is not in its cooldown.
-    fn next_reachable(&mut self) -> Option<&Node> {
+    fn next_proven(&mut self) -> Option<&Node> {
         let count = self.nodes.len();
         let mut round = (0..count).map(|step| (self.next + step) % count);
-        self.next = round.find(|at| !self.nodes[*at].unreachable_within(UNREACHABLE_COOLDOWN))?;
+        self.next = round.find(|at| self.nodes[*at].is_proven)?;
         self.nodes.get(self.next)
     }
 
@@ -132,6 +140,12 @@ impl Selection {
         })
     }
 
+    /// The nodes that may get requests.
+    fn usable(&self) -> impl Iterator<Item = &Node> {
+        let proven = self.learned.nodes.iter().filter(|node| node.is_proven);
+        self.seeds.nodes.iter().chain(proven)
+    }
+
     fn of(&mut self, url: &str) -> Option<&mut Node> {
         let all = self.seeds.nodes.iter_mut().chain(&mut self.learned.nodes);
         all.into_iter().find(|node| node.url == url)
@@ -139,7 +153,7 @@ impl Selection {
 }
 
 impl Nodes {
-    pub(crate) fn new<I, S>(urls: I) -> Result<Self, ClientError>
+    pub(crate) fn new<I, S>(urls: I, deadline: Duration) -> Result<Self, ClientError>
     where
         I: IntoIterator<Item = S>,
         S: AsRef<str>,
@@ -167,7 +181,11 @@ impl Nodes {
             leader: None,
             members: String::new(),
             cluster: None,
-            failure_span: None,
+            unproven_leader: None,
+            epoch: 0,
+            foreign_since: None,
+            // The request that finds the replacement has time left to use it.
+            replaced_after: REPLACED_AFTER_MAX.min(deadline / 2),
         })))
     }
 
@@ -176,9 +194,14 @@ impl Nodes {
         self.lock().cluster.clone()
     }
 
+    /// How many times the cluster was replaced.
+    pub(crate) fn epoch(&self) -> u64 {
+        self.lock().epoch
+    }
+
     /// Classifies a response by its cluster header. A seed is trusted without the header, which a
     /// proxy may have removed.
-    pub(crate) fn origin(&self, url: &str, named: Option<&HeaderValue>) -> Origin {
+    pub(crate) fn is_ours(&self, url: &str, named: Option<&HeaderValue>) -> bool {
         let mut selection = self.lock();
         let is_seed = selection.seeds.nodes.iter().any(|node| node.url == url);
         let is_ours = match (&selection.cluster, named) {
@@ -189,23 +212,36 @@ impl Nodes {
             (Some(_), None) => is_seed,
             (Some(ours), Some(named)) => ours == named,
         };
-        let failure_span = selection
-            .failure_span
-            .filter(|[_, last]| last.elapsed() < FAILURE_GAP_MAX);
-        let failure_span = failure_span.map(|[since, _]| since.elapsed());
-        if is_ours {
-            selection.failure_span = None;
-            if is_https(url) && !selection.requires_tls {
-                selection.requires_tls = true;
-                // Makes the next list replace the plain URLs, even if it is unchanged.
-                selection.members.clear();
-            }
-            Origin::Ours
-        } else if is_seed && failure_span.is_some_and(|time| time >= REPLACED_AFTER) {
-            Origin::Replacement
-        } else {
-            Origin::Other
+        if is_ours && named.is_some() {
+            selection.foreign_since = None;
         }
+        if is_ours && is_https(url) && !selection.requires_tls {
+            selection.requires_tls = true;
+            // Makes the next list replace the plain URLs, even if it is unchanged.
+            selection.members.clear();
+        }
+        is_ours
+    }
+
+    /// Records a response of another cluster. Returns true if that replaces ours.
+    pub(crate) fn adopt(&self, url: &str, named: &HeaderValue) -> bool {
+        let is_seed = self.is_seed(url);
+        let mut selection = self.lock();
+        if !is_seed || selection.cluster.as_ref() == Some(named) {
+            return false;
+        }
+        let since = *selection.foreign_since.get_or_insert_with(Instant::now);
+        if since.elapsed() < selection.replaced_after {
+            return false;
+        }
+        selection.epoch += 1;
+        selection.cluster = Some(named.clone());
+        selection.foreign_since = None;
+        selection.leader = None;
+        selection.unproven_leader = None;
+        selection.learned = Ring::default();
+        selection.members.clear();
+        true
     }
 
     pub(crate) fn is_seed(&self, url: &str) -> bool {
@@ -230,7 +266,7 @@ impl Nodes {
             return leader.clone();
         }
         if selection.is_learned_turn
-            && let Some(node) = selection.learned.next_reachable()
+            && let Some(node) = selection.learned.next_proven()
         {
             return node.url.clone();
         }
@@ -238,14 +274,35 @@ impl Nodes {
         selection.seeds.nodes[selection.seeds.next].url.clone()
     }
 
+    /// The usable node that follows `url`, which is `url` itself if there is no other.
+    pub(crate) fn after(&self, url: &str) -> String {
+        let selection = self.lock();
+        let later = selection
+            .usable()
+            .skip_while(|node| node.url != url)
+            .skip(1);
+        let next = later.chain(selection.usable()).next();
+        next.map_or(url, |node| &node.url).to_owned()
+    }
+
+    /// Whether the node is proven, or the only one.
+    pub(crate) fn is_best_known(&self, url: &str) -> bool {
+        let mut selection = self.lock();
+        selection.of(url).is_some_and(|node| node.is_proven) || selection.usable().count() == 1
+    }
+
+    /// Moves to the node that responded to the copy of a request before `slow` did.
+    pub(crate) fn overtaken(&self, slow: &str, faster: &str) {
+        if slow != faster {
+            self.unreachable(slow);
+            self.failed(slow);
+            self.lock().leader.get_or_insert_with(|| faster.to_owned());
+        }
+    }
+
     /// Moves on from a failed node, unless a concurrent request has already done so.
     pub(crate) fn failed(&self, url: &str) {
         let mut selection = self.lock();
-        let now = Instant::now();
-        selection.failure_span = match selection.failure_span {
-            Some([since, last]) if now - last < FAILURE_GAP_MAX => Some([since, now]),
-            _ => Some([now, now]),
-        };
         if selection.leader.as_deref() == Some(url) {
             selection.leader = None;
         }
@@ -259,36 +316,74 @@ impl Nodes {
     /// Records a connection failure.
     pub(crate) fn unreachable(&self, url: &str) {
         if let Some(node) = self.lock().of(url) {
-            node.unreached = Some(Instant::now());
+            (node.unreached, node.is_proven) = (Some(Instant::now()), false);
         }
     }
 
     /// Records a response of any status.
     pub(crate) fn responded(&self, url: &str) {
         if let Some(node) = self.lock().of(url) {
-            (node.unreached, node.has_responded) = (None, true);
+            (node.unreached, node.has_responded, node.is_proven) = (None, true, true);
         }
     }
 
-    pub(crate) fn has_responded(&self, url: &str) -> bool {
-        self.lock().of(url).is_some_and(|node| node.has_responded)
+    /// Records a request without a response.
+    pub(crate) fn doubt(&self, url: &str) {
+        if let Some(node) = self.lock().of(url) {
+            node.is_proven = false;
+        }
     }
 
-    /// Records a leader hint, unless its URL is invalid or recently unreachable.
-    pub(crate) fn set_leader_hint(&self, url: &str) {
+    /// The learned nodes that the caller must probe, because a request may need another node.
+    pub(crate) fn due_probes(&self) -> Vec<String> {
         let mut selection = self.lock();
-        let Some(leader) = selection.advertised(url) else {
-            return;
-        };
-        let has_room = selection.learned.nodes.len() < MEMBERS_MAX;
-        match selection.of(&leader) {
-            Some(node) if node.unreachable_within(HINT_COOLDOWN) => return,
-            None if has_room => {
-                selection.learned.nodes.push(Node::new(leader.clone()));
-            }
-            _ => {}
+        let learned = selection.learned.nodes.iter_mut();
+        learned.filter_map(Node::claim_probe).collect()
+    }
+
+    pub(crate) fn probed(&self, url: &str, is_usable: bool) {
+        if is_usable {
+            self.responded(url);
+        } else {
+            self.unreachable(url);
         }
-        selection.leader = Some(leader);
+        let mut selection = self.lock();
+        if let Some(node) = selection.of(url) {
+            node.next_probe = Some(Instant::now() + PROBE_PAUSE);
+        }
+        let hint = selection.unproven_leader.take_if(|hint| hint == url);
+        if is_usable && hint.is_some() {
+            selection.leader = hint;
+        }
+    }
+
+    /// Follows a leader hint if its URL is proven. Returns the URL if the caller must probe it.
+    pub(crate) fn set_leader_hint(&self, url: &str) -> Option<String> {
+        let mut selection = self.lock();
+        let leader = selection.advertised(url)?;
+        if selection.of(&leader).is_none() && selection.learned.nodes.len() < MEMBERS_MAX {
+            selection.learned.nodes.push(Node::new(leader.clone()));
+        }
+        selection.unproven_leader = None;
+        let node = selection.of(&leader)?;
+        if node.is_proven {
+            selection.leader = Some(leader);
+            return None;
+        }
+        if node.unreachable_within(HINT_COOLDOWN) {
+            return None;
+        }
+        let probe = node.claim_probe();
+        selection.unproven_leader = Some(leader);
+        probe
+    }
+
+    /// Moves to a new leader, or until that is proven to the node that reported it.
+    pub(crate) fn elected(&self, leader: &str, witness: &str) {
+        let mut selection = self.lock();
+        let leader = selection.advertised(leader);
+        let proven = leader.filter(|url| selection.of(url).is_some_and(|node| node.is_proven));
+        selection.leader = proven.or_else(|| Some(witness.to_owned()));
     }
 
     /// Replaces the learned nodes with a comma-separated list of URLs.
@@ -327,54 +422,4 @@ impl Nodes {
         // No update can panic halfway, so a poisoned lock is still consistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn is_https(url: &str) -> bool {
-    url.starts_with("https://")
-}
-
-fn authority(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, rest)| rest)
-}
-
-/// Whether two URLs differ at most in their scheme.
-pub(super) fn is_same_node(one: &str, other: &str) -> bool {
-    authority(one) == authority(other)
-}
-
-/// Validates a URL and normalizes it to `SCHEME://HOST:PORT[/PREFIX]`.
-fn base(url: &str) -> Result<String, ClientError> {
-    let invalid = |reason| ClientError::InvalidUrl {
-        // Someone may have put the key in the URL.
-        url: url
-            .rsplit_once('@')
-            .map_or_else(|| url.to_owned(), |(_, host)| format!("…@{host}")),
-        reason,
-    };
-    if url.len() > URL_BYTES_MAX {
-        return Err(invalid("it is too long"));
-    }
-    let uri: Uri = url.parse().map_err(|_| invalid("it cannot be parsed"))?;
-    let Some(scheme @ ("http" | "https")) = uri.scheme_str() else {
-        return Err(invalid("its scheme is not http or https"));
-    };
-    if uri.query().is_some() {
-        return Err(invalid("it has a query"));
-    }
-    let prefix = uri.path().trim_end_matches('/');
-    if prefix.ends_with("/v1") {
-        return Err(invalid("it ends with /v1, which the client adds"));
-    }
-    let authority = uri.authority().ok_or_else(|| invalid("it has no host"))?;
-    if authority.as_str().contains('@') {
-        return Err(invalid("it contains credentials"));
-    }
-    if authority.host().is_empty() {
-        return Err(invalid("it has no host"));
-    }
-    // hyper would silently connect to the scheme's default port.
-    if authority.port().is_none() && authority.as_str().trim_end_matches(':') != authority.host() {
-        return Err(invalid("its port is not a number up to 65535"));
-    }
-    Ok(format!("{scheme}://{authority}{prefix}"))
 }

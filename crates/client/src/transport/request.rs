@@ -9,8 +9,8 @@ use http_body_util::Full;
 use serde::Serialize;
 
 use crate::error::ClientError;
-use crate::transport::nodes::URL_BYTES_MAX;
 use crate::transport::options::TIME_MAX;
+use crate::transport::url::URL_BYTES_MAX;
 
 /// Maximum size of the path and query. With the node's URL, it must fit the `http` crate's limit of
 /// 65,534 bytes.
@@ -139,6 +139,13 @@ impl ApiRequest {
     /// attempt early. A repeated `PUT` can conflict with itself, and a `DELETE` finds nothing.
     pub(super) fn is_replayable(&self) -> bool {
         self.repeat == RetryPolicy::Idempotent && matches!(self.method, Method::GET | Method::POST)
+    }
+
+    /// Whether slow disks delay the response. A poll with its wait in the body does not count,
+    /// because a copy of it would wait all over again.
+    pub(super) fn awaits_commit(&self) -> bool {
+        let is_poll = !self.hold.is_zero() && self.waits_for.is_none();
+        !self.is_read && !is_poll && self.class != RequestClass::Renewal
     }
 
     /// Rejects an id or cursor that is too long for a URL.

@@ -185,7 +185,7 @@ impl Worker {
         info!(server, incarnation, "worker started");
         let phases = self.phase.subscribe();
         let mut worker = EventLoop::new(
-            self.client,
+            &self.client,
             self.options,
             self.recovery,
             execute,

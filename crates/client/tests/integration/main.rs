@@ -9,6 +9,7 @@ mod confirmed_permits;
 mod fake_node;
 mod named_quotas;
 mod newer_servers;
+mod partial_failures;
 mod permits;
 mod quotas;
 mod released_examples;

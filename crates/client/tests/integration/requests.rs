@@ -41,13 +41,13 @@ fn client<const N: usize>(urls: [&str; N], options: ClientOptions) -> Client {
     Client::connect_with(urls, options).expect("the URLs are well-formed")
 }
 
-fn job(id: &Value, state: &str) -> Value {
+pub(crate) fn job(id: &Value, state: &str) -> Value {
     json!({"id": id, "state": state, "pool": "event:e", "priority": 0, "executor": "server",
         "attempt": 1, "launched_at": "2026-03-02T12:00:00.000Z",
         "launch_number": 5, "added_later": true})
 }
 
-fn problem(code: &str, status: u16) -> Value {
+pub(crate) fn problem(code: &str, status: u16) -> Value {
     json!({"type": "urn", "title": "t", "status": status, "detail": "d", "code": code})
 }
 
@@ -171,29 +171,6 @@ async fn no_leader_returns_unavailable_at_deadline() {
 }
 
 #[tokio::test]
-async fn client_follows_leader_and_fails_over() {
-    let mut follower = FakeNode::start().await;
-    let mut leader = FakeNode::start().await;
-    // The client is configured with one node only.
-    let client = client([&follower.url], options());
-    let call = read_job(&client);
-    let request = follower.next_request().await;
-    request.respond_with_leader(200, &leader.url, &job(&json!("j"), "queued"));
-    call.await.expect("no panic");
-
-    let call = read_job(&client);
-    let request = leader.next_request().await;
-    request.respond_with_leader(200, &leader.url, &job(&json!("j"), "active"));
-    assert_eq!(call.await.expect("no panic").state, JobState::Active);
-
-    drop(leader);
-    let call = read_job(&client);
-    let request = follower.next_request().await;
-    request.respond(200, &job(&json!("j"), "complete"));
-    assert_eq!(call.await.expect("no panic").state, JobState::Complete);
-}
-
-#[tokio::test]
 async fn client_uses_discovered_nodes_after_seed_stops() {
     let mut seed = FakeNode::start().await;
     let mut others = [FakeNode::start().await, FakeNode::start().await];
@@ -215,101 +192,6 @@ async fn client_uses_discovered_nodes_after_seed_stops() {
         call.await.expect("no panic");
         *node = FakeNode::start().await;
     }
-}
-
-/// Behind a port-forward, the leader's address may belong to another cluster, which would apply the
-/// request.
-#[tokio::test]
-async fn client_is_bound_to_first_cluster() {
-    let mut seed = FakeNode::start().await;
-    let mut other = FakeNode::start().await;
-    let client = client([&seed.url], options());
-    let spawn_launch = || {
-        let client = client.clone();
-        tokio::spawn(async move { client.submit("e").send().await.expect("launched") })
-    };
-    let call = spawn_launch();
-    let request = seed.next_request().await;
-    assert_eq!(request.headers.get("fermata-cluster"), None);
-    let queued = job(&json!("j"), "queued");
-    request.respond_with_leader(201, &other.url, &queued);
-    call.await.expect("no panic");
-
-    let call = spawn_launch();
-    let request = other.next_request().await;
-    assert_eq!(
-        request.headers["fermata-cluster"], "here",
-        "the request names its cluster"
-    );
-    request.respond_as_other_cluster(421, &problem("wrong_cluster", 421));
-    let request = seed.next_request().await;
-    request.respond_with_leader(201, &other.url, &queued);
-    call.await.expect("no panic");
-    let call = spawn_launch();
-    seed.next_request().await.respond(201, &queued);
-    call.await.expect("no panic");
-
-    // A cluster recreated at the same address is not used either. The client reports that once its
-    // own has been unreachable for long enough.
-    drop(other);
-    let wrong_cluster = problem("wrong_cluster", 421);
-    let mut failed_launch = async || {
-        let client = client.clone();
-        let mut call = tokio::spawn(async move { client.submit("e").send().await });
-        loop {
-            tokio::select! {
-                result = &mut call => break result.expect("no panic").expect_err("a failure"),
-                request = seed.next_request() => request.respond_as_other_cluster(421, &wrong_cluster),
-            }
-            advance_clock(Duration::from_secs(5)).await;
-        }
-    };
-    assert_eq!(
-        failed_launch().await.code(),
-        None,
-        "the cluster may still recover"
-    );
-    advance_clock(Duration::from_secs(60)).await;
-    assert_eq!(
-        failed_launch().await.code(),
-        None,
-        "idle time does not count"
-    );
-    let mut actual = None;
-    for _ in 0..4 {
-        actual = actual.or(failed_launch().await.code());
-    }
-    assert_eq!(actual, Some(ErrorCode::WrongCluster));
-}
-
-/// Behind a port-forward, every response names a leader that the client cannot reach.
-#[tokio::test]
-async fn unreachable_leader_is_not_tried_on_every_request() {
-    let mut follower = FakeNode::start().await;
-    let leader_url = dead_url().await;
-    let client = client([&follower.url], long_timeouts());
-    let queued = job(&json!("j"), "queued");
-    // The first request gets the hint, and the second fails to connect.
-    for _ in 0..2 {
-        let call = read_job(&client);
-        let request = follower.next_request().await;
-        request.respond_with_leader(200, &leader_url, &queued);
-        call.await.expect("no panic");
-    }
-    // Another attempt would reach this node.
-    let mut leader = FakeNode::start_at(&leader_url).await;
-    let call = read_job(&client);
-    let request = follower.next_request().await;
-    request.respond_with_leader(200, &leader_url, &queued);
-    call.await.expect("no panic");
-    advance_clock(Duration::from_secs(10)).await;
-    let call = read_job(&client);
-    let request = follower.next_request().await;
-    request.respond_with_leader(200, &leader_url, &queued);
-    call.await.expect("no panic");
-    let call = read_job(&client);
-    leader.next_request().await.respond(200, &queued);
-    call.await.expect("no panic");
 }
 
 /// A restarted leader is followed immediately if it is one of the configured nodes.
@@ -846,21 +728,25 @@ async fn an_election_moves_only_requests_that_are_safe_to_repeat() {
     // The client has had no response yet, so only the watch can discover the follower.
     let first = old.next_request().await;
     first.respond_with_members(200, &follower.url, &view(true, 4, &old.url));
-    follower
-        .next_request()
-        .await
-        .respond(200, &view(false, 4, &old.url));
+    let mut next_watch = async || loop {
+        let request = follower.next_request().await;
+        if request.target.contains("after_term") {
+            break request;
+        }
+        request.respond(200, &view(false, 4, &old.url));
+    };
     // An outdated view moves nothing.
-    follower
-        .next_request()
-        .await
-        .respond(200, &view(false, 3, &new.url));
-    let watch = follower.next_request().await;
+    next_watch().await.respond(200, &view(false, 3, &new.url));
+    let watch = next_watch().await;
     assert_eq!(watch.target, "/v1/cluster/leader?after_term=4");
     assert!(old.is_idle() && new.is_idle());
 
     watch.respond(200, &view(false, 5, &new.url));
-    let repeated = new.next_request().await;
+    // The follower forwards until the new leader has responded to a probe.
+    let repeated = tokio::select! {
+        request = new.next_request() => request,
+        request = follower.next_matching("the launch", |it| it.method == "POST") => request,
+    };
     assert_eq!(repeated.body, frozen.body);
     repeated.respond(201, &job(&frozen.body["id"], "complete"));
     waiting.await.expect("no panic").expect("the job");

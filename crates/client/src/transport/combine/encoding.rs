@@ -6,6 +6,7 @@ use fermata_api::routes;
 use http::{HeaderValue, Method, StatusCode};
 
 use crate::transport::ApiResponse;
+use crate::transport::attempt::retryable_error;
 use crate::transport::request::ApiRequest;
 
 /// Larger requests are sent alone.
@@ -45,16 +46,24 @@ pub(super) fn join<'a>(
 
 /// Returns the response to each item, or `None` if the body is not that of a batch of `count`.
 pub(super) fn split(batch: &ApiResponse, count: usize) -> Option<Vec<ApiResponse>> {
+    items(batch).filter(|items| items.len() == count)
+}
+
+/// A batch has the status 200 even if all its items failed.
+pub(in crate::transport) fn has_retryable_item(call: &ApiRequest, answer: &ApiResponse) -> bool {
+    let is_retryable = |item: &ApiResponse| retryable_error(item).is_some();
+    call.target == routes::BATCH && items(answer).is_some_and(|all| all.iter().any(is_retryable))
+}
+
+fn items(batch: &ApiResponse) -> Option<Vec<ApiResponse>> {
     let Responses { responses, .. } = serde_json::from_slice(&batch.body).ok()?;
-    if responses.len() != count {
-        return None;
-    }
     let response = |item: ItemResponse<'_>| {
         Some(ApiResponse {
             url: batch.url.clone(),
             status: StatusCode::from_u16(item.status).ok()?,
             body: batch.body.slice_ref(item.body.get().as_bytes()),
             stream: None,
+            is_copy_unknown: batch.is_copy_unknown,
         })
     };
     responses.into_iter().map(response).collect()

@@ -7,7 +7,7 @@
 //! Invariant: a queued attempt never waits for another caller's future, which may not be polled.
 
 pub(crate) mod alignment;
-mod encoding;
+pub(super) mod encoding;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -19,20 +19,23 @@ use http::{HeaderValue, StatusCode};
 use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
 
 use self::alignment::Alignment;
 use super::attempt::retryable_error;
 use super::request::{ApiRequest, RequestClass};
 use super::support::Support;
-use super::{ApiResponse, AttemptError, Client, Deadlines};
+use super::{ApiResponse, AttemptError, Bounds, Client};
 use crate::error::Cause;
 
 /// Maximum attempts of a lane that are in flight on their own routes.
 const LONE_MAX: usize = 4;
 /// Maximum batches of a lane in flight. Several let the client, the leader and the disks overlap.
 const BATCHES_MAX: usize = 3;
+/// A batch stops counting after this share of the response timeout, so that a queued call has time
+/// for a slow commit of its own.
+const SLOW_SHARE: u32 = 3;
 /// Stays below 1 MiB, the default body limit of common proxies.
 const BATCH_BYTES_MAX: usize = 1_000_000;
 
@@ -57,6 +60,7 @@ struct LaneKey {
     class: RequestClass,
     /// A short lease cannot wait for a longer one's request to time out.
     timeout: Duration,
+    epoch: u64,
 }
 
 #[derive(Default)]
@@ -164,7 +168,7 @@ impl Client {
     pub(super) async fn combined_attempt(
         &self,
         call: &ApiRequest,
-        ends: Deadlines,
+        ends: Bounds,
     ) -> Result<ApiResponse, AttemptError> {
         let _turn = match self.admit(call, ends) {
             Some(Admission::Queued(ticket)) => match ticket.wait(ends.all).await {
@@ -178,7 +182,7 @@ impl Client {
     }
 
     /// Returns `None` if the attempt cannot be part of a batch.
-    fn admit(&self, call: &ApiRequest, ends: Deadlines) -> Option<Admission<'_>> {
+    fn admit(&self, call: &ApiRequest, ends: Bounds) -> Option<Admission<'_>> {
         let combiner = &self.shared.combiner;
         if !call.is_combinable || !combiner.support.is_likely() {
             return None;
@@ -194,6 +198,7 @@ impl Client {
             runtime: Handle::current().id(),
             class: call.class,
             timeout: timeout.min(deadline),
+            epoch: ends.epoch,
         };
         let mut lanes = combiner.lock();
         lanes.last_ticket += 1;
@@ -217,7 +222,7 @@ impl Client {
             // A runtime that is shutting down drops the sender at once, which takes the lock.
             drop(lanes);
             let client = self.clone();
-            tokio::spawn(Sender { client, key }.run());
+            Sender { client, key }.spawn();
         }
         Some(Admission::Queued(Ticket {
             client: self,
@@ -276,28 +281,43 @@ impl Drop for Ticket<'_> {
 
 impl Sender {
     async fn run(self) {
-        let combiner = &self.client.shared.combiner;
+        let (client, key) = (self.client.clone(), self.key);
+        let combiner = &client.shared.combiner;
         loop {
             // Lets the callers that are ready to run join this batch.
             yield_now().await;
             // Taken first, so that callers can withdraw until the batch leaves.
-            let _slot = self.client.slot(self.key.class).await;
-            let batch = combiner.update(self.key, Lane::take_batch);
-            match batch {
-                Some(batch) if !batch.is_empty() => self.send(batch).await,
-                _ => return,
+            let _slot = client.slot(key.class).await;
+            let batch = combiner.update(key, Lane::take_batch).unwrap_or_default();
+            if batch.is_empty() {
+                return;
+            }
+            let mut sending = std::pin::pin!(client.send_queued(key, batch));
+            if timeout(key.timeout / SLOW_SHARE, &mut sending)
+                .await
+                .is_err()
+            {
+                self.spawn();
+                return sending.await;
             }
         }
     }
 
-    async fn send(&self, batch: Vec<Queued>) {
-        let nodes = &self.client.shared.nodes;
-        match self.exchange(&batch).await {
+    fn spawn(self) {
+        tokio::spawn(self.run());
+    }
+}
+
+impl Client {
+    async fn send_queued(&self, key: LaneKey, batch: Vec<Queued>) {
+        let nodes = &self.shared.nodes;
+        match self.exchange_batch(key, &batch).await {
             Ok(Some(responses)) => {
                 for (queued, response) in batch.into_iter().zip(responses) {
                     let failure = retryable_error(&response);
                     if failure.is_some() {
                         nodes.failed(&response.url);
+                        self.shared.leader_watch.probe(nodes.due_probes());
                     }
                     // The response is for a take that already waits. Only its route withdraws it.
                     let is_waiting = response.status == StatusCode::ACCEPTED;
@@ -315,19 +335,24 @@ impl Sender {
     }
 
     /// Returns `None` if nothing was applied, and the requests must go alone.
-    async fn exchange(&self, batch: &[Queued]) -> Result<Option<Vec<ApiResponse>>, AttemptError> {
-        let support = &self.client.shared.combiner.support;
+    async fn exchange_batch(
+        &self,
+        key: LaneKey,
+        batch: &[Queued],
+    ) -> Result<Option<Vec<ApiResponse>>, AttemptError> {
+        let support = &self.shared.combiner.support;
         if !support.is_likely() {
             return Ok(None);
         }
         let calls = batch.iter().map(|it| (&it.call, it.traceparent.as_ref()));
-        let Some(call) = encoding::join(calls) else {
+        let Some(mut call) = encoding::join(calls) else {
             return Ok(None);
         };
-        let held = Instant::now();
+        call.class = key.class;
+        let (held, epoch) = (Instant::now(), key.epoch);
         // No caller's deadline ends the request for the others.
         let all = batch.iter().map(|it| it.ends).fold(held, Instant::max);
-        let attempt = self.client.attempt_in_slot(&call, Deadlines { held, all });
+        let attempt = self.attempt_in_slot(&call, Bounds { held, all, epoch });
         let response = attempt
             .await
             .inspect_err(|failure| support.record_failure(&failure.cause))?;
@@ -336,6 +361,10 @@ impl Sender {
             let status = response.status.as_u16();
             debug!(status, "a batch was rejected; sending requests separately");
             support.record_rejection();
+            if response.is_copy_unknown {
+                let (cause, is_unknown) = (response.into_cause(), true);
+                return Err(AttemptError { cause, is_unknown });
+            }
             return Ok(None);
         }
         let Some(responses) = encoding::split(&response, batch.len()) else {

@@ -99,7 +99,7 @@ where
     E: Future<Output = Ending> + Send + 'static,
 {
     pub(super) fn new(
-        client: Client,
+        client: &Client,
         options: WorkerOptions,
         recovery: Recovery,
         execute: F,
@@ -107,7 +107,8 @@ where
     ) -> Self {
         Self {
             answer_timeout: client.options().answer_timeout,
-            client,
+            // Its jobs and reports belong to this cluster.
+            client: client.pinned(),
             options,
             recovery,
             must_register: false,

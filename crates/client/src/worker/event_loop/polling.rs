@@ -85,7 +85,13 @@ where
     fn send_poll(&mut self, kind: PollKind, poll: WorkerPoll, pause: Duration) {
         let client = self.client.clone();
         let server = self.options.server.clone();
-        let answer_timeout = self.answer_timeout;
+        let options = client.options();
+        let has_short_lease = self.answer_timeout < options.answer_timeout;
+        let answer_timeout = match kind {
+            // Reports wait for a commit.
+            PollKind::Report if !has_short_lease => options.deadline.max(self.answer_timeout),
+            _ => self.answer_timeout,
+        };
         let registers = self.must_register && kind == PollKind::LongPoll;
         let registration = self
             .recovery
@@ -225,7 +231,7 @@ where
         match code {
             // Only this poll is affected, so running jobs continue.
             ErrorCode::BodyTooLarge => true,
-            // The worker's own cluster may return while the lease lasts.
+            // Running jobs may finish while the lease lasts.
             ErrorCode::WrongCluster => self.lease.is_some_and(|it| it.stage != Stage::Dropped),
             _ => false,
         }
