@@ -133,12 +133,12 @@ def test_known_outage_fails_open_at_once_until_a_probe_succeeds(node, monkeypatc
         quota.charge()
         with quota.permit() as permit:
             assert quota.try_take() and permit.fencing_token is None
-        assert {request.method for request, _ in node.requests} <= {"GET"}
+        assert all(request.content == _sender.PROBE_BODY for request, _ in node.requests)
         node.intercept = lambda *_: None
         wait_for(lambda: quota.try_take() and node.bodies("take"))
 
 
-def test_hint_is_followed_with_tls_and_dropped_if_unreachable(node):
+def test_hint_is_probed_with_tls_and_dropped_if_unreachable(node):
     def intercept(request, _):
         if request.url.host == "leader.invalid":
             raise ConnectError("refused")
@@ -164,10 +164,16 @@ def test_rotated_key_file_is_read_again(node, tmp_path):
     quota.take()
 
 
-def test_other_cluster_does_not_fail_open(node):
-    node.intercept_batch = lambda *_: httpx2.Response(421, json={"code": "wrong_cluster"})
-    with pytest.raises(ApiError, match="another cluster"):
-        Fermata(fail_open=True, unavailable_timeout=0.05).quota("q").take()
+def test_other_cluster_is_not_adopted_while_ours_responds(node):
+    def intercept(request, _):
+        assert request.headers.get("fermata-cluster", "ours") == "ours"
+        status, cluster = (200, "ours") if len(node.requests) % 2 else (421, "other")
+        return httpx2.Response(status, json={}, headers={"fermata-cluster": cluster})
+
+    node.intercept = intercept
+    quota, began = Fermata(unavailable_timeout=1).quota("q"), time.monotonic()
+    while time.monotonic() < began + 0.7:
+        quota.get()
 
 
 def test_unknown_submission_keeps_and_reports_its_id(node):

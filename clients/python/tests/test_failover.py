@@ -39,8 +39,8 @@ def test_batch_moves_to_the_successor_of_a_frozen_leader(node, monkeypatch, old_
     node.intercept, node.intercept_batch = intercept, intercept_batch
     with Fermata(MEMBERS) as fermata:
         assert fermata.quota("q").try_take()
-    assert targets[1:] == [max(set(URLS) - {targets[0]})]
-    terms = [request.url.params["after_term"] for request, _ in node.requests if request.method == "GET"]
+    assert len(targets) == len(set(targets)) == 2
+    terms = [request.url.params["after_term"] for request, _ in node.requests if request.url.params]
     assert terms == ["0", "1"][: old_views + 1]
 
 
@@ -57,7 +57,10 @@ def test_only_slow_batches_cause_questions_and_few(node):
 
 
 def test_stale_view_is_no_reason_to_move():
-    nodes = Nodes([A])
+    probed = []
+    nodes = Nodes([A], probed.append)
     assert not nodes.follow(A, B, 5, A)
     assert not nodes.follow(A, B, 4, C) and nodes.current == A
-    assert nodes.follow(A, B, 6, C) and nodes.current == C
+    assert nodes.follow(A, B, 6, C) and (nodes.current, probed) == (B, [C])
+    nodes.responded(C)
+    assert nodes.follow(A, B, 7, C) and nodes.current == C

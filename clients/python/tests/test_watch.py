@@ -64,7 +64,7 @@ def test_late_start_is_renewed_before_it_is_handed_over(node, quota, monkeypatch
 
     node.intercept = intercept
     with quota.permit(lease=600):
-        assert len(node.bodies("jobs")) == 2
+        assert node.bodies("heartbeat") == [{"attempt": 1}]
 
 
 def test_report_of_a_throttled_attempt_is_no_permit(node, quota):

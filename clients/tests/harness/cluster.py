@@ -131,6 +131,17 @@ class Cluster:
                 self._failed = None
                 self._wait_until_healthy()
 
+    def restore_from(self, other: "Cluster") -> None:
+        """Starts one node from a backup of another cluster, with the same keys and certificates."""
+        for file in [*other.directory.glob("*.pem"), other.directory / "bootstrap.key"]:
+            shutil.copy(file, self.directory)
+        self.keys, self._tls = other.keys, other._tls
+        backup = str(self.directory / "backup")
+        other.cli("backup", backup).check_returncode()
+        other.cli("restore", backup, "--data", str(self.directory / "n1")).check_returncode()
+        self._start_node(1)
+        self.leader()
+
     def _start_node(self, id: int) -> None:
         peers = ",".join(node.peer_address for node in self.nodes.values() if node.id != id)
         ready = self.directory / f"n{id}.ready"

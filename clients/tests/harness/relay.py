@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
 import httpx
 
@@ -16,6 +16,8 @@ from .server import Exchange, Server
 HOP_BY_HOP = {"host", "connection", "content-length", "transfer-encoding", "content-encoding"}
 BATCH = "/v1/batch"
 WATCHES = "/v1/watches/"
+
+Stall = Literal["held", "no_leader", "unknown_outcome"]
 
 
 @dataclass(frozen=True)
@@ -56,6 +58,17 @@ class Request:
         ]
 
     @property
+    def is_write(self) -> bool:
+        """Whether the response waits for a commit."""
+        is_renewal = all(call.route.endswith("/heartbeat") for call in self.calls)
+        return not (self.method == "GET" or self.path.startswith(WATCHES) or is_renewal)
+
+    @property
+    def timeout_s(self) -> float:
+        """When a node gives up on the request."""
+        return int(self.headers["fermata-timeout-ms"]) / 1000 - 0.1
+
+    @property
     def was_unavailable(self) -> bool:
         items = self.response["responses"] if (self.path, self.status) == (BATCH, 200) else []
         return self.status == 503 or any(item["status"] == 503 for item in items)
@@ -73,13 +86,17 @@ class Relay:
         self._withheld: str | None = None
         self._edit: Callable[[Any], Any] | None = None
         self._is_partitioned = False
+        self._write_delay_s = 0.0
+        self._stall: Stall | None = None
         self._resumed, self._closed = threading.Event(), threading.Event()
         self._resumed.set()
-        self._cluster, self._upstream = cluster, cluster.leader().url
+        self._cluster, self.upstream = cluster, cluster.leader().url
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(cluster.directory / "n1.pem", cluster.directory / "n1-key.pem")
         self._server = Server(self._forward, tls)
         self.url = self._server.url
+        # Replaces the URLs of all nodes, since a client would follow them around the relay.
+        self.advertised = self.url
 
     def take_requests(self) -> list[str]:
         """The routes of each request since the last call, unless an election forced its repeat."""
@@ -109,6 +126,19 @@ class Relay:
     def edit_responses(self, edit: Callable[[Any], Any]) -> None:
         self.unused_faults.add("edit")
         self._edit = edit
+
+    def delay_writes(self, seconds: float) -> None:
+        """The response to every write is late, as with slow disks. So is that to its repeat."""
+        self.unused_faults.add("delay")
+        self._write_delay_s = seconds
+
+    @contextmanager
+    def stalled(self, how: Stall) -> Iterator[None]:
+        """Writes reach no node, and get no response or a slow 503. All other requests work."""
+        self.unused_faults.add("stall")
+        self._stall = how
+        yield
+        self._stall = None
 
     @contextmanager
     def partitioned(self) -> Iterator[None]:
@@ -140,7 +170,12 @@ class Relay:
         self._resumed.wait()
         if self._is_partitioned:
             return self._stay_silent(exchange, "partition")
-        url = self._upstream + request.target
+        if (stall := self._stall) and request.is_write:
+            if stall == "held":
+                return self._stay_silent(exchange, "stall")
+            self.unused_faults.discard("stall")
+            return self._time_out(exchange, request, stall)
+        url = self.upstream + request.target
         try:
             response = self._cluster.http.request(
                 request.method, url, headers=headers, content=request.body
@@ -150,6 +185,11 @@ class Relay:
             return
         body = request.response = response.json() if response.content else None
         request.status = response.status_code
+        if self._write_delay_s and request.is_write:
+            self.unused_faults.discard("delay")
+            if request.timeout_s < self._write_delay_s:
+                return self._time_out(exchange, request, "unknown_outcome")
+            self._closed.wait(self._write_delay_s)
         if self._withheld and any(call.route == self._withheld for call in request.calls):
             self._withheld = None
             return self._stay_silent(exchange, "withhold")
@@ -158,14 +198,15 @@ class Relay:
             exchange.close_connection = True
             return
         headers = end_to_end(response.headers)
-        # A client would follow these hints around the relay.
         for hint in headers.keys() & {"fermata-leader", "fermata-members"}:
-            headers[hint] = self.url
+            headers[hint] = self.advertised
+        if self.advertised != self.url:
+            headers["fermata-leader"] = self.advertised
         if self._edit and body is not None:
             self.unused_faults.discard("edit")
             body = self._edit(body)
         if request.path == "/v1/cluster/leader" and body and "leader" in body:
-            body["leader"]["url"] = self.url
+            body["leader"]["url"] = self.advertised
         exchange.respond(response.status_code, body, headers)
 
     def _loses(self, request: Request) -> bool:
@@ -179,6 +220,20 @@ class Relay:
         self._seen |= new
         self.lost.extend(names[each] for each in new)
         return bool(new)
+
+    def _time_out(self, exchange: Exchange, request: Request, code: str) -> None:
+        self._closed.wait(request.timeout_s)
+        problem = {
+            "type": "about:blank",
+            "title": code,
+            "status": 503,
+            "code": code,
+            "detail": code,
+        }
+        if request.path == BATCH and code == "unknown_outcome":
+            items = [{"status": 503, "body": problem} for _ in request.calls]
+            return exchange.respond(200, {"responses": items})
+        exchange.respond(503, problem)
 
     def _stay_silent(self, exchange: Exchange, fault: str) -> None:
         self.unused_faults.discard(fault)

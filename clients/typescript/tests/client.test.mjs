@@ -91,9 +91,9 @@ test("requests follow the leader hint and name the cluster", async (t) => {
   const follower = await node(t, () => [200, {}, headers]);
   const quota = new Fermata(follower.url).quota("q");
   await quota.charge();
-  await quota.charge();
-  assert.equal(leader.bodies("/charge").length, 1);
-  assert.equal(leader.requests[0].headers["fermata-cluster"], "c1");
+  await eventually(() => quota.charge().then(() => leader.bodies("/charge").length));
+  assert.equal(leader.requests[0].path, "/v1/cluster/leader");
+  assert.equal(leader.requests.at(-1).headers["fermata-cluster"], "c1");
 });
 
 test("server errors are retried with the same key, unless they are final", async (t) => {
@@ -132,7 +132,7 @@ test("later calls fail open at once until a probe succeeds", async (t) => {
   const options = { url: cluster.url, unavailableTimeoutMs: 50, failOpen: true, logger: { warn } };
   const quota = new Fermata(options).quota("q");
   await quota.charge();
-  const writes = () => cluster.requests.filter(({ method }) => method === "POST").length;
+  const writes = () => cluster.requests.filter(({ isItem }) => isItem).length;
   const before = writes();
   await Promise.all([quota.take(), quota.charge(), quota.run(() => {})]);
   assert.deepEqual([writes(), warn.mock.callCount()], [before, 1]);

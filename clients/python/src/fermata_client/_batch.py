@@ -2,15 +2,17 @@
 
 import asyncio
 import copy
-from collections import Counter, deque
+from collections import defaultdict, deque
 
-from ._call import Call, Failure, Response, error_of, is_transient
-from ._errors import ApiError
+from ._call import REPLACED, Call, Failure, Response, error_of, is_transient
+from ._errors import ApiError, Unavailable
 from ._http import Http
 from ._runtime import loop, now, resolve, spawn
 
 # More than one, so that this process and the cluster work at the same time.
 IN_FLIGHT_MAX = 2
+# A batch then stops counting, so that a queued call has time for a slow commit of its own.
+SLOW_AFTER_S = 1
 # A larger group of calls is split for the same reason.
 SPLIT_ABOVE = 64
 ITEMS_MAX = 1000
@@ -29,7 +31,7 @@ class Batcher:
         self._http = http
         self._queue: deque[_Item] = deque()
         # By node, so that a frozen one does not hold up the requests to its successor.
-        self._in_flight: Counter[str] = Counter()
+        self._in_flight: dict[str, set[object]] = defaultdict(set)
         self._is_starting = False
 
     def add(self, call: Call) -> asyncio.Future[Outcome]:
@@ -53,11 +55,13 @@ class Batcher:
             spawn(self._run())
 
     def _room(self) -> int:
-        return IN_FLIGHT_MAX - self._in_flight[self._http.nodes.current]
+        return IN_FLIGHT_MAX - len(self._in_flight[self._http.nodes.current])
 
     async def _run(self) -> None:
         items, url = self._next_items(), self._http.nodes.current
-        self._in_flight[url] += 1
+        task = asyncio.current_task()
+        self._in_flight[url].add(task)
+        timer = loop().call_later(SLOW_AFTER_S, self._make_room, url, task)
         self._is_starting = False
         self._start()
         try:
@@ -67,8 +71,12 @@ class Batcher:
                 if not outcome.done():
                     outcome.set_exception(copy.copy(error))
         finally:
-            self._in_flight[url] -= 1
-            self._start()
+            timer.cancel()
+            self._make_room(url, task)
+
+    def _make_room(self, url: str, task: object) -> None:
+        self._in_flight[url].discard(task)
+        self._start()
 
     def _next_items(self) -> list[_Item]:
         share = max(SPLIT_ABOVE, len(self._queue) // max(1, self._room()))
@@ -81,6 +89,9 @@ class Batcher:
         return items
 
     async def _send(self, items: list[_Item]) -> None:
+        for call, _, future in items:
+            if self._http.is_orphan(call) and not future.done():
+                future.set_exception(Unavailable(REPLACED))
         items = [item for item in items if not item[2].done()]
         if not items:
             return
@@ -88,9 +99,9 @@ class Batcher:
         timeout = items[0][0].response_timeout
         batch = Call("POST", "/v1/batch", body, response_timeout=timeout, prefer="return=minimal")
         new = [call for call, _, _ in items if not call.may_be_applied]
-        task, sent_at = asyncio.current_task(), now()
+        task, sent_at, epoch = asyncio.current_task(), now(), self._http.nodes.epoch
         for call, _, _ in items:
-            call.batch, call.sent_at, call.may_be_applied = task, sent_at, True
+            call.batch, call.sent_at, call.may_be_applied, call.epoch = task, sent_at, True, epoch
         outcomes = await self._attempt(batch, [call for call, _, _ in items])
         if outcomes is None or not batch.may_be_applied:
             for call in new:
@@ -108,14 +119,14 @@ class Batcher:
     async def _attempt(self, batch: Call, calls: list[Call]) -> list[Outcome] | None:
         """Returns None if the batch is malformed or too large."""
         url, count = self._http.nodes.current, len(calls)
+        # A renewal needs no commit, and counts from when it was sent.
+        hedged_for = 0 if calls[0].is_renewal else self._http.config.unavailable_timeout
         try:
-            status, body = await self._http.attempt(batch, is_urgent=True)
+            status, body = await self._http.attempt(batch, hedged_for, is_urgent=True)
         except Failure as failure:
             # With no other node to try, the calls behind it must not each wait out a timeout of their own.
             while failure.is_silent and url == self._http.nodes.current and self._queue:
-                call, _, outcome = self._queue.popleft()
-                call.sent_at = batch.sent_at
-                resolve(outcome, failure)
+                resolve(self._queue.popleft()[2], failure)
             return [failure] * count
         if status in (400, 413):
             return None
@@ -125,10 +136,16 @@ class Batcher:
         if not isinstance(responses, list) or len(responses) != count:
             raise ApiError(status, {"detail": f"{url} did not respond like a fermata node"})
         outcomes: list[Outcome] = []
+        has_written = False
         for call, response in zip(calls, responses, strict=True):
             status, body, call.rate = response["status"], response["body"], response.get("rate")
             if is_transient(status, body):
-                outcomes.append(self._http.note_failure(Failure(url, str(error_of(status, body)))))
+                error = Failure(url, str(error_of(status, body)))
+                outcomes.append(self._http.note_failure(error, batch.sent_at, hedged_for))
             else:
                 outcomes.append((status, body))
+                # Other rejections can come from a leader that cannot commit.
+                has_written |= not call.is_renewal and (status < 300 or status == 429)
+        if has_written:
+            self._http.outage.end()
         return outcomes

@@ -15,6 +15,7 @@ Json = dict[str, Any]
 Response = tuple[int, Json]
 
 RESPONSE_TIMEOUT_S = 3.0
+REPLACED = "the cluster was replaced by another at the same address"
 
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
@@ -53,6 +54,7 @@ class Call:
     hold: float = 0
     """How long the node may delay its response on purpose."""
     response_timeout: float = RESPONSE_TIMEOUT_S
+    """When another node is tried."""
     unavailable_timeout: float | None = None
     prefer: str | None = None
 
@@ -60,10 +62,17 @@ class Call:
     sent_at: float = -math.inf
     batch: asyncio.Task[None] | None = None
     may_be_applied: bool = False
+    epoch: int = 0
+    """The value of `Nodes.epoch` in which it may have been applied."""
     status: int | None = None
     """Set by a batch, even after a cancellation."""
     rate: Json | None = None
     """The tightest rate after a take, which only a batch reports."""
+
+    def following(self, earlier: "Call") -> "Call":
+        """Binds this call to the cluster that got an earlier one."""
+        self.epoch, self.may_be_applied = earlier.epoch, True
+        return self
 
     def content(self) -> bytes:
         if isinstance(self.body, dict):
@@ -82,6 +91,8 @@ class Failure(Exception):
         self.is_silent = is_silent
         # Set for a misconfiguration, which must not pass for an outage and fail open.
         self.error = error
+        # How much of the attempt's time counts toward the unavailable timeout.
+        self.waited = 0.0
 
     def as_outage(self) -> str:
         return f"cannot reach the cluster; {self.url}: {self}"

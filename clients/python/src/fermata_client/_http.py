@@ -1,17 +1,21 @@
-"""Sends one HTTP request to the best known node, and notices if that node is frozen."""
+"""Sends one HTTP request to the best known node, and notices if that node is frozen.
+
+A slow commit looks like a lost request. Giving up on the attempt would restart the commit, and only waiting
+would never reach another node. So a request is hedged: it stays open while copies go to the nodes in turn.
+"""
 
 import asyncio
 import json
 import math
 import ssl
 
-from ._call import Call, Failure, Json, Response, error_of, is_transient
+from ._call import REPLACED, Call, Failure, Json, Response, error_of, is_transient
 from ._config import Config
 from ._connections import ConnectError, Connections, RawResponse, Request
-from ._errors import ApiError, FermataError
+from ._errors import ApiError, FermataError, Unavailable
 from ._nodes import Nodes
 from ._outage import Outage
-from ._runtime import Timeout, loop, now, spawn
+from ._runtime import Timeout, log, loop, now, spawn
 
 # A frozen node keeps its connections open, so a node with slow requests is checked. A request that
 # is only a little slow causes no extra traffic.
@@ -23,68 +27,130 @@ ASK_AFTER_S = 0.3
 ASK_INTERVAL_S = 0.25
 # Short, because the node that is asked may be the frozen one under another name.
 ASK_TIMEOUT_S = 0.5
+# Between the copies of a request, and between the probes of an address.
+PAUSE_S = 0.25
 
 
 class Http:
     def __init__(self, config: Config, outage: Outage) -> None:
         self.config = config
-        self.nodes = Nodes(config.urls)
+        self.nodes = Nodes(config.urls, self._start_probe)
         self.has_responded = False
         self.healthy_at = -math.inf
         self.outage = outage
         self._connections = Connections(config.tls)
         self._checks: dict[str, asyncio.Task[int | None]] = {}
+        self._probes: dict[str, asyncio.Task[None]] = {}
         self._exchanges: dict[asyncio.Task[RawResponse], str] = {}
         self._question: asyncio.Task[None] | None = None
         self._witness = 0
 
     def close(self) -> None:
-        for check in self._checks.values():
-            check.cancel()
+        for task in (*self._checks.values(), *self._probes.values(), *self._exchanges):
+            task.cancel()
         self._checks.clear()
         if self._question:
             self._question.cancel()
         self._connections.close()
 
-    def note_success(self) -> None:
-        self.healthy_at = now()
-        self.outage.end()
+    def patience(self, call: Call) -> float:
+        return call.unavailable_timeout or self.config.unavailable_timeout
 
-    def note_failure(self, failure: Failure) -> Failure:
+    def is_orphan(self, call: Call) -> bool:
+        """Whether a cluster that was replaced may have applied the call, which must then not be sent."""
+        return call.epoch != self.nodes.epoch and call.may_be_applied and call.method != "GET"
+
+    def note_failure(self, failure: Failure, sent_at: float, timeout: float) -> Failure:
+        """A `timeout` of 0 means that the attempt's time does not count."""
+        elapsed = now() - sent_at
+        # If the timeout is long past, this process was paused or starved, and gets another attempt.
+        failure.waited = min(elapsed, timeout) if elapsed < timeout + 1 else timeout / 2
         self.nodes.failed(failure.url, failure.is_silent)
+        self.nodes.probe_others()
         # A misconfiguration must not fail open.
         if failure.error and failure.url in self.nodes.seeds:
             self.outage.end()
         else:
-            self.outage.note_failure(failure.as_outage())
+            self.outage.note_failure(failure.as_outage(), failure.waited)
         return failure
 
-    async def attempt(self, call: Call, is_urgent: bool = False) -> Response:
+    async def attempt(self, call: Call, hedged_for: float = 0, is_urgent: bool = False) -> Response:
         """Sends a call on its own route. Raises `Failure` if another attempt may succeed."""
+        if self.is_orphan(call):
+            raise Unavailable(REPLACED)
         url, key, was_applied = self.nodes.current, self.config.key, call.may_be_applied
-        timeout = call.hold + min(call.response_timeout, self.config.unavailable_timeout)
+        timeout = hedged_for or call.hold + min(call.response_timeout, self.config.unavailable_timeout)
         request = self._request(call, url, timeout)
-        call.sent_at, call.may_be_applied = now(), True
+        call.sent_at, call.may_be_applied, call.epoch = now(), True, self.nodes.epoch
         exchange = spawn(self._connections.exchange(request))
         self._exchanges[exchange] = url
-        timer = loop().call_later(ASK_AFTER_S, self._ask_while_slow, exchange) if is_urgent else None
+        hedge: asyncio.Task[tuple[str, RawResponse]] | None = None
+        delay = min(call.response_timeout, timeout / 2)
+        late = Timeout(delay)
+
+        def start_hedge() -> None:
+            nonlocal hedge
+            if left := late.left():
+                return timers.append(loop().call_later(left, start_hedge))
+            hedge = spawn(self._hedge(request, delay))
+            hedge.add_done_callback(lambda _: exchange.cancel())
+
+        timers = [loop().call_later(ASK_AFTER_S, self._on_slow, exchange, is_urgent)]
+        if hedged_for:
+            timers.append(loop().call_later(delay, start_hedge))
         try:
             await self._supervise(exchange, url, timeout)
+            if hedge and hedge.done():
+                faster, response = hedge.result()
+                if faster != url:
+                    self.nodes.failed(url, is_silent=True)
+                    self.nodes.current = faster
+                return self._result(call.method, faster, response, key)
             if exchange.cancelled():
                 raise Failure(url, "the leader changed", is_silent=True)
+            if exchange.result().status == 421 and not hedge:
+                call.may_be_applied = was_applied
             return self._result(call.method, url, exchange.result(), key)
         except OSError as error:
-            if isinstance(error, ConnectError):
+            if isinstance(error, ConnectError) and not hedge:
                 call.may_be_applied = was_applied
-            raise self.note_failure(_connection_failure(url, error)) from error
+            raise self.note_failure(_connection_failure(url, error), call.sent_at, hedged_for) from error
         except Failure as failure:
-            self.note_failure(failure)
+            self.note_failure(failure, call.sent_at, hedged_for)
             raise
         finally:
-            exchange.cancel()
             del self._exchanges[exchange]
-            if timer:
-                timer.cancel()
+            for pending in filter(None, (exchange, hedge, *timers)):
+                pending.cancel()
+
+    async def _hedge(self, request: Request, seconds: float) -> tuple[str, RawResponse]:
+        """Returns the first response to a copy that makes the original needless."""
+        url = request.node
+        while True:
+            url = self.nodes.after(url)
+            response = await self._exchange(request._replace(node=url), seconds)
+            if response and self.nodes.is_ours(url, response.headers) and _is_conclusive(response):
+                return url, response
+            await asyncio.sleep(PAUSE_S)
+
+    def _start_probe(self, url: str) -> None:
+        if url not in self._probes:
+            self._probes[url] = spawn(self._probe(url))
+            self._probes[url].add_done_callback(lambda _: self._probes.pop(url))
+
+    async def _probe(self, url: str) -> None:
+        """Finds out whether an address leads to our cluster."""
+        response = await self._get(url, "/v1/cluster/leader", CHECK_TIMEOUT_S, CHECK_TIMEOUT_S)
+        if response and self.nodes.is_ours(url, response.headers):
+            self.nodes.responded(url)
+        else:
+            self.nodes.failed(url, is_silent=False)
+        await asyncio.sleep(PAUSE_S)
+
+    def _on_slow(self, exchange: asyncio.Task[RawResponse], is_urgent: bool) -> None:
+        self.nodes.probe_others()
+        if is_urgent:
+            self._ask_while_slow(exchange)
 
     def _request(self, call: Call, url: str, timeout: float) -> Request:
         content = call.content()
@@ -161,7 +227,10 @@ class Http:
         await asyncio.sleep(began + ASK_INTERVAL_S - now())
 
     async def _get(self, url: str, path: str, hold: float, seconds: float) -> RawResponse | None:
-        exchange = spawn(self._connections.exchange(self._request(Call("GET", path), url, hold)))
+        return await self._exchange(self._request(Call("GET", path), url, hold), seconds)
+
+    async def _exchange(self, request: Request, seconds: float) -> RawResponse | None:
+        exchange = spawn(self._connections.exchange(request))
         try:
             timeout = Timeout(seconds)
             while not exchange.done() and timeout.left():
@@ -173,8 +242,10 @@ class Http:
     def _result(self, method: str, url: str, response: RawResponse, key: str | None) -> Response:
         status, body = response.status, _decode(response)
         if status == 421 or not self.nodes.is_ours(url, response.headers):
-            problem = {"code": "wrong_cluster", "detail": f"{url} belongs to another cluster"}
-            raise Failure(url, "another cluster", is_silent=True, error=ApiError(421, problem))
+            named = response.headers.get("fermata-cluster")
+            if self.nodes.adopt(url, named, self.config.unavailable_timeout):
+                log.warning("%s; its permits are lost", REPLACED)
+            raise Failure(url, "it belongs to another cluster")
         self.has_responded = True
         self.nodes.learn(url, response.headers)
         if status == 204 and method == "DELETE":
@@ -190,6 +261,7 @@ class Http:
                 raise Failure(url, "the API key was replaced", error=error_of(status, problem))
             # Another node may accept the key, for example while a bootstrap key is being replaced.
             self.nodes.failed(url, is_silent=False)
+            self.nodes.probe_others()
         if not body and status not in (400, 413):
             raise ApiError(status, problem)
         return status, problem
@@ -201,6 +273,14 @@ def _decode(response: RawResponse) -> Json | None:
     except ValueError:
         return None
     return body if isinstance(body, dict) else None
+
+
+def _is_conclusive(response: RawResponse) -> bool:
+    body = _decode(response) or {}
+    if response.status in (401, 421) or is_transient(response.status, body):
+        return False
+    # A batch has the status 200 even if all its items failed.
+    return not any(is_transient(item["status"], item["body"]) for item in body.get("responses", []))
 
 
 def _connection_failure(url: str, error: Exception) -> Failure:

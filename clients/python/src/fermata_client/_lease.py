@@ -8,14 +8,15 @@ import os
 from dataclasses import replace
 
 from . import _costs, _declared, _definitions, _early_timeout, _long_waits
-from ._call import RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
+from ._call import REPLACED, RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
+from ._completion import ENDED_CODES, Completion
 from ._config import QuotaKey
-from ._costs import Amounts, PresetCost
+from ._costs import PresetCost
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._fencing import FencingToken
 from ._lending import Borrower, Lender, enclosing_tenant, is_refusal
-from ._options import DURATION_MAX_S, Options
+from ._options import Options
 from ._outcome import WITHDRAWN, Outcome
 from ._runtime import Blocked, Caller, is_on_loop, log, loop, now, resolve, spawn, wait_until
 from ._watch import Report
@@ -29,7 +30,6 @@ WITHDRAWAL_WAIT_S = 2
 RELAUNCH_PAUSE_S = 0.25
 
 _FINAL_STATES = ("complete", "aborted")
-_ENDED_CODES = ("final", "stale_attempt", "unknown_job")
 
 
 def _withdrawal_wait(error: BaseException) -> float:
@@ -121,11 +121,14 @@ class Lease:
             await wait_until(caller, now() + wait)
 
     def _reply_once_closed(self, caller: Caller) -> None:
-        if self._closing:
+        if self._closing and not self._is_failing_open():
             self._closing.add_done_callback(lambda _: loop().reply(caller))
         else:
-            # A borrower has outlived the block, and its end releases the permit.
+            # The release waits for the cluster, or for a borrower that has outlived the block.
             loop().reply(caller)
+
+    def _is_failing_open(self) -> bool:
+        return self.cluster.config.fail_open and self.cluster.sender.outage.is_confirmed()
 
     def acquire(self) -> None:
         """Waits for the permit. Calling it again reports `retry_after` and waits for another turn."""
@@ -293,9 +296,7 @@ class Lease:
                 continue
             if job["state"] != "active":
                 job = await self._await_start(call)
-            # After a late response, renew first, so that the work gets most of a lease.
-            is_fresh = now() < self._renewed_at + self.options.lease / 2 + 0.25
-            if is_fresh and job.get("state") == "active" and not job.get("cancel"):
+            if job.get("state") == "active" and not job.get("cancel") and await self._is_usable(job):
                 start = job["start_index"]
                 self.fencing_token = FencingToken(start["index"], start["ordinal"])
                 self._attempt, self._loss = job["attempt"], None
@@ -304,6 +305,17 @@ class Lease:
                 return
             if job.get("state") not in _FINAL_STATES:
                 await asyncio.sleep(call.sent_at + RELAUNCH_PAUSE_S - now())
+
+    async def _is_usable(self, job: Json) -> bool:
+        """After a late response, renews first, so that the work gets most of a lease."""
+        fresh_for = self.options.lease / 2 + 0.25
+        if now() >= self._renewed_at + fresh_for:
+            # A repeated launch would wait for a commit, and be as late again.
+            heartbeat = self._heartbeat(job["attempt"])
+            with contextlib.suppress(FermataError):
+                if not (await self.cluster.sender.send(heartbeat)).get("cancel"):
+                    self._renewed_at = heartbeat.sent_at
+        return now() < self._renewed_at + fresh_for and not self._is_orphan()
 
     async def _send_launch(self, may_queue: bool, reported_delay: float | None) -> tuple[Call, Json]:
         """Launches the job, or renews its lease by repeating that."""
@@ -372,12 +384,16 @@ class Lease:
             self._renewing.cancel()
             self._renewing = None
 
-    async def _renew(self) -> None:
-        """Renews once. This goes on after a local loss or a cancellation: the work still needs its slot."""
-        lease, body = self.options.lease, present(attempt=self._attempt)
+    def _heartbeat(self, attempt: int | None) -> Call:
+        lease, body = self.options.lease, present(attempt=attempt)
         call = Call("POST", path("jobs", self.id, "heartbeat"), body, is_batched=True, is_renewal=True)
         call.response_timeout = min(RESPONSE_TIMEOUT_S, max(0.5, lease / 6))
         call.unavailable_timeout = lease / 3
+        return call.following(self._launch) if self._launch else call
+
+    async def _renew(self) -> None:
+        """Renews once. This goes on after a local loss or a cancellation: the work still needs its slot."""
+        lease, call = self.options.lease, self._heartbeat(self._attempt)
         has_warned = False
         while True:
             try:
@@ -386,9 +402,11 @@ class Lease:
             except FermataError as error:
                 if self._report:
                     # The watch reports an outage. After another error, the waiter repeats its launch.
-                    if not isinstance(error, Unavailable):
+                    if not isinstance(error, Unavailable) or self._is_orphan():
                         return resolve(self._report)
-                elif isinstance(error, ApiError) and error.code in _ENDED_CODES:
+                elif self._is_orphan():
+                    return self._lose(REPLACED)
+                elif isinstance(error, ApiError) and error.code in ENDED_CODES:
                     return self._note_end(error)
                 elif isinstance(error, Unavailable) and self.cluster.config.fail_open:
                     if not has_warned:
@@ -414,8 +432,11 @@ class Lease:
             template = "permit %s expired during an outage, and its work goes on"
             self.cluster.warn_failing_open(self.options.quota, template, self.id)
         else:
-            self._loss = self._loss or error.detail or "its job has ended"
-            log.warning("permit %s was lost: %s", self.id, self._loss)
+            self._lose(error.detail or "its job has ended")
+
+    def _lose(self, reason: str) -> None:
+        self._loss = self._loss or reason
+        log.warning("permit %s was lost: %s", self.id, self._loss)
 
     def _close(self) -> asyncio.Task[None]:
         if not self._closing:
@@ -438,6 +459,7 @@ class Lease:
 
     async def _complete(self, patience: float) -> Json | None:
         """Completes the attempt that ran, and returns the job."""
+        assert self._launch
         quota = self.options.quota
         preset_cost = self.actual_cost or self._estimate or PresetCost(dict(self.settled))
         cost = preset_cost.units
@@ -448,49 +470,13 @@ class Lease:
         readings = None if self.outcome.is_tenant_account else self.outcome.readings
         if readings and await _definitions.follows_vendor(self.cluster, quota):
             report["vendor"] = readings
-        return await self._settle(self.id, report, cost, preset_cost, patience)
-
-    async def _settle(
-        self, job_id: str, report: Json, cost: Amounts, whole_cost: PresetCost, patience: float
-    ) -> Json | None:
-        """Sends a completion. If the quota rejects `cost`, it gets what it counts of `whole_cost`."""
-        while True:
-            try:
-                return await self._post(job_id, "completed", report | present(cost=cost or None), patience)
-            except ApiError as error:
-                if not (cost and _costs.is_rejection(error)):
-                    raise
-                if not self._estimate:
-                    log.warning("permit %s cannot settle all of %s: %s", job_id, cost, error)
-            counted = _costs.counted(whole_cost, await _definitions.load(self.cluster, self.options.quota))
-            cost = {} if counted == cost else counted
+        return await self._completion(self._launch, patience).settle(report, cost, preset_cost)
 
     async def _withdraw(self, launch: Call, patience: float | None = None) -> None:
-        """Ends a job whose current attempt no one executes, and returns its cost."""
-        if not (launch.may_be_applied and isinstance(launch.body, dict)):
-            return
-        body, patience = launch.body, patience or self.options.lease
-        job = await self._post(body["id"], "cancel", None, patience)
-        if job is None:
-            # The launch may still be on its way. A job that never starts takes its ID, or finds it taken.
-            blocker = {name: body[name] for name in ("id", "quota", "executor", "lease_s")}
-            blocker["delay_s"] = min(2 * self.options.lease, DURATION_MAX_S)
-            with contextlib.suppress(QuotaTimeout, ApiError):
-                await self.cluster.sender.send(Call("POST", "/v1/jobs", blocker, is_batched=True))
-            job = await self._post(body["id"], "cancel", None, patience)
-        if job and job["state"] == "active":
-            named = PresetCost(dict.fromkeys(["requests", *body.get("cost", {})], 0))
-            cost = await _definitions.adjusted(self.cluster, body["quota"], named, _costs.refunded)
-            report = {"attempt": job["attempt"], "code": 1, "description": WITHDRAWN}
-            await self._settle(body["id"], report, cost, PresetCost(cost), patience)
+        await self._completion(launch, patience or self.options.lease).withdraw()
 
-    async def _post(self, job_id: str, action: str, body: Json | None, patience: float) -> Json | None:
-        """Returns the job, also if its attempt had already ended, or None if the job is unknown."""
-        call = Call("POST", path("jobs", job_id, action), body, is_batched=True, unavailable_timeout=patience)
-        call.response_timeout = min(RESPONSE_TIMEOUT_S, max(1, self.options.lease / 3))
-        try:
-            return await self.cluster.sender.send(call)
-        except ApiError as error:
-            if error.code not in _ENDED_CODES:
-                raise
-            return error.problem.get("job")
+    def _completion(self, launch: Call, patience: float) -> Completion:
+        return Completion(self.cluster, launch, patience, is_preset=self._estimate is not None)
+
+    def _is_orphan(self) -> bool:
+        return self._launch is not None and self.cluster.sender.is_orphan(self._launch)

@@ -1,8 +1,11 @@
-"""Chooses the node for each request: the reported leader, or else the node that failed longest ago."""
+"""Chooses the node for each request: the reported leader, or else the node that failed longest ago.
+
+An advertised URL may be unreachable from here, so it gets requests only once it has responded to a probe.
+"""
 
 import math
 import random
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from ._config import complete_url
 from ._runtime import now
@@ -12,12 +15,19 @@ MEMBERS_MAX = 64
 HINT_COOLDOWN_S = 10
 # A silent node costs a timeout for each attempt, so the others get several turns first.
 SILENCE_PENALTY_S = 5
+# How long our cluster gets to respond once a seed has named another.
+REPLACED_AFTER_S = 5
 
 
 class Nodes:
-    def __init__(self, seeds: list[str]) -> None:
+    def __init__(self, seeds: list[str], probe: Callable[[str], None]) -> None:
         self.seeds = set(seeds)
         self.cluster_id: str | None = None
+        self.epoch = 0
+        """How many times the cluster was replaced."""
+        self._foreign_since = math.inf
+        self._probe = probe
+        self._proven: set[str] = set()
         self._failed_at = dict.fromkeys(random.sample(seeds, len(seeds)), -math.inf)
         self.current = next(iter(self._failed_at))
         self._members = ""
@@ -28,9 +38,39 @@ class Nodes:
     def failed(self, url: str, is_silent: bool) -> None:
         if url in self._failed_at:
             self._failed_at[url] = now() + SILENCE_PENALTY_S * is_silent
+        self._proven.discard(url)
         # A concurrent request may have moved on already.
         if url == self.current:
-            self.current = min(self._failed_at, key=self._failed_at.__getitem__)
+            self.current = min(self._usable(), key=self._failed_at.__getitem__)
+
+    def responded(self, url: str) -> None:
+        self._proven.add(url)
+
+    def probe_others(self) -> None:
+        """Prepares for a request that may need another node."""
+        for url in self._failed_at.keys() - self.seeds - self._proven:
+            self._probe(url)
+
+    def after(self, url: str) -> str:
+        """The usable node that follows `url`, which is `url` itself if there is no other."""
+        usable = self._usable()
+        return usable[(usable.index(url) + 1) % len(usable) if url in usable else 0]
+
+    def _usable(self) -> list[str]:
+        return [it for it in self._failed_at if it in self.seeds or it in self._proven]
+
+    def adopt(self, url: str, named: str | None, patience: float) -> bool:
+        """Records a response of another cluster. Returns true if that replaces ours."""
+        if url not in self.seeds or named in (None, self.cluster_id):
+            return False
+        self._foreign_since = min(self._foreign_since, now())
+        # The call that finds the replacement has time left to use it.
+        if now() < self._foreign_since + min(REPLACED_AFTER_S, patience / 2):
+            return False
+        self.cluster_id, self.current, self.epoch = named, url, self.epoch + 1
+        self.term, self._members, self._foreign_since = 0, "", math.inf
+        self._failed_at, self._proven = dict.fromkeys(self.seeds, -math.inf), set()
+        return True
 
     def is_ours(self, url: str, headers: Mapping[str, str]) -> bool:
         """Whether a response is from our cluster. A proxy in front of a seed may remove the header."""
@@ -39,6 +79,9 @@ class Nodes:
 
     def learn(self, url: str, headers: Mapping[str, str]) -> None:
         self.cluster_id = self.cluster_id or headers.get("fermata-cluster")
+        if "fermata-cluster" in headers:
+            self._foreign_since = math.inf
+        self._proven.add(url)
         members = headers.get("fermata-members", self._members)
         if members != self._members or (url.startswith("https:") and not self._requires_tls):
             self._members = members
@@ -47,6 +90,7 @@ class Nodes:
             seeds = [it for it in self._failed_at if it in self.seeds]
             advertised = filter(None, map(self._advertised, members.split(",")[:MEMBERS_MAX]))
             self._failed_at = {it: self._failed_at.get(it, -math.inf) for it in (*seeds, *advertised)}
+            self._proven &= self._failed_at.keys()
         self._prefer(self._advertised(headers.get("fermata-leader", "")))
 
     def others(self, url: str) -> list[str]:
@@ -66,7 +110,10 @@ class Nodes:
 
     def _prefer(self, leader: str | None) -> None:
         if leader and self._failed_at.setdefault(leader, -math.inf) < now() - HINT_COOLDOWN_S:
-            self.current = leader
+            if leader in self._proven:
+                self.current = leader
+            else:
+                self._probe(leader)
 
     def _advertised(self, url: str) -> str | None:
         try:

@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import math
 import random
 
 from ._call import Call, Failure
@@ -16,7 +17,7 @@ FAILOVER_S = 2.0
 class Retries:
     def __init__(self, http: Http) -> None:
         self._http = http
-        self._gives_up_at: float | None = None
+        self.gives_up_at = math.inf
         self._misconfigured: dict[str, FermataError] = {}
         self._pause = 0.01
 
@@ -26,13 +27,13 @@ class Retries:
         log.debug("%s %s%s failed: %s", call.method, url, call.path, failure)
         if failure.error and url in http.nodes.seeds:
             self._misconfigured[url] = failure.error
-        # An outage counts from the last sign of life, such as a long poll that went well for a while.
-        was_alive = http.healthy_at > call.sent_at and (failure.is_silent or now() > call.sent_at + 1)
-        if self._gives_up_at is None or (was_alive and now() < call.deadline):
-            patience = call.unavailable_timeout or http.config.unavailable_timeout
-            self._gives_up_at = min(now() + patience, max(now() + FAILOVER_S, call.deadline))
+        # A long poll that went well for a while starts the count again.
+        was_alive = call.hold and http.healthy_at > call.sent_at and now() > call.sent_at + 1
+        if self.gives_up_at == math.inf or was_alive:
+            left = http.patience(call) - failure.waited
+            self.gives_up_at = min(now() + left, max(now() + FAILOVER_S, call.deadline))
         is_futile = not http.has_responded and self._misconfigured.keys() == http.nodes.seeds
-        if is_futile or now() + self._pause >= self._gives_up_at:
+        if is_futile or now() + self._pause >= self.gives_up_at:
             outage = Unavailable(failure.as_outage())
             # The calls of a batch share their failure, but each caller needs its own traceback.
             raise copy.copy(next(iter(self._misconfigured.values()), outage))

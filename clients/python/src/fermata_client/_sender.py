@@ -1,6 +1,7 @@
 """Repeats each call until it gets a final response, and keeps track of an outage."""
 
 import asyncio
+import math
 from collections import defaultdict
 
 from ._batch import Batcher, Outcome
@@ -9,14 +10,17 @@ from ._config import Config
 from ._errors import FermataError, Unavailable
 from ._http import Http
 from ._outage import Outage
-from ._retries import Retries
-from ._runtime import spawn
+from ._retries import FAILOVER_S, Retries
+from ._runtime import loop, now, resolve, spawn
 from ._watch import Watch
 
 # Connections for the calls that cannot go in a batch.
 ALONE_MAX = 4
-# During an outage, a probe tries for this long, and then pauses for as long.
+ATTEMPT_MIN_S = 0.25
+# The pause between probes during an outage.
 PROBE_S = 0.5
+# No quota has this unit. The cluster finds that out only after it has committed the charge.
+PROBE_BODY = b'{"cost":{"fermata_probe":0}}'
 
 
 class Sender:
@@ -37,6 +41,9 @@ class Sender:
         self.watch.close()
         self._http.close()
 
+    def is_orphan(self, call: Call) -> bool:
+        return self._http.is_orphan(call)
+
     async def send(self, call: Call) -> Json:
         """Returns the body of a successful response."""
         status, body = await self.request(call)
@@ -48,41 +55,58 @@ class Sender:
         """Returns the final response, even a refusal. Raises `Unavailable` if no leader was found in time."""
         may_fail_open = call.fail_open_quota and self._http.config.fail_open
         if may_fail_open:
+            if self._probed_quota is None:
+                # No probe has followed up on earlier failures.
+                self.outage.end()
             self._probed_quota = call.fail_open_quota
-        retries = None
+        retries, ends, cause = None, math.inf, ""
+        if call.deadline < math.inf and call.status is None:
+            # Even a short timeout leaves time to give up on one node and ask another.
+            ends = max(call.deadline, now() + call.response_timeout + FAILOVER_S)
         while True:
             if may_fail_open and self.outage.is_confirmed():
                 raise Unavailable(self.outage.cause)
-            outcome: Outcome = None
-            if call.is_batched:
-                outcome = await self._batchers[call.is_renewal, call.response_timeout].add(call)
-            outcome = outcome or await self._attempt_alone(call)
+            outcome = await self._attempt_batched(call, ends, cause) if call.is_batched else None
+            outcome = outcome or await self._attempt_alone(call, ends)
             if not isinstance(outcome, Failure):
-                self.outage.end()
-                if outcome[0] < 300:
-                    self._http.note_success()
                 return outcome
             retries = retries or Retries(self._http)
             await retries.pause(call, outcome)
+            ends, cause = retries.gives_up_at, str(outcome)
 
-    async def _attempt_alone(self, call: Call) -> Response | Failure:
+    def _attempt_batched(self, call: Call, ends: float, cause: str) -> asyncio.Future[Outcome]:
+        """The batch goes on for its other calls if this one's time ends first."""
+        outcome = self._batchers[call.is_renewal, call.response_timeout].add(call)
+        if ends < math.inf and not call.is_renewal:
+            failure = Failure(self._http.nodes.current, cause or "no response within the timeout")
+            failure.waited = math.inf
+            timer = loop().call_later(ends - now(), resolve, outcome, failure)
+            outcome.add_done_callback(lambda _: timer.cancel())
+        return outcome
+
+    async def _attempt_alone(self, call: Call, ends: float) -> Response | Failure:
         async with self._alone:
             try:
-                return await self._http.attempt(call)
+                left = max(ATTEMPT_MIN_S, ends - now())
+                return await self._http.attempt(call, min(self._http.patience(call), left))
             except Failure as failure:
                 return failure
 
     def _start_probe(self) -> None:
         """Callers may give up or fail open, so only a probe is sure to notice a recovery."""
         if self._probed_quota and (self._probe is None or self._probe.done()):
-            self._probe = spawn(self._await_recovery(path("quotas", self._probed_quota)))
+            self._probe = spawn(self._await_recovery(path("quotas", self._probed_quota, "charge")))
 
     async def _await_recovery(self, probe_path: str) -> None:
         while self.outage.is_suspected():
             try:
-                await self.send(Call("GET", probe_path, unavailable_timeout=PROBE_S))
-            except Unavailable:
+                await self._http.attempt(
+                    Call("POST", probe_path, PROBE_BODY), self._http.config.unavailable_timeout
+                )
+            except Failure:
                 await asyncio.sleep(PROBE_S)
+                continue
             except FermataError:
-                # Callers must see a rejection or a misconfiguration.
-                self.outage.end()
+                # Callers must see a misconfiguration.
+                pass
+            self.outage.end()

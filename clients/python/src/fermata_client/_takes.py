@@ -131,7 +131,7 @@ async def _withdraw(cluster: Cluster, call: Call, url: str) -> None:
         return
     if call.status != 202:
         await asyncio.sleep(call.sent_at + WITHDRAW_AFTER_S - now())
-    repeat = Call("POST", url, call.body, call.idempotency_key, is_batched=True)
+    repeat = Call("POST", url, call.body, call.idempotency_key, is_batched=True).following(call)
     status, body = await cluster.sender.request(repeat)
     if status >= 300 and status != 429:
         raise error_of(status, body)

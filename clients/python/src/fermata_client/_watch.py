@@ -132,7 +132,7 @@ class Watch:
             raise error_of(status, body)
         if body.get("expired"):
             raise _Lost(call, Failure(url, "the leader does not know the watch"))
-        self._http.note_success()
+        self._http.healthy_at = now()
         self.is_failing = False
         delays = body.get("retry_after_ms", {})
         for job in body["jobs"]:

@@ -9,6 +9,8 @@ import { coalesced } from "./tasks";
 
 /** With several in flight, the client, the leader and the disks work at the same time. */
 const BATCHES_MAX = 2;
+/** A batch then stops counting, so that a queued call has time for a slow commit of its own. */
+const SLOW_AFTER_MS = 1000;
 const ITEMS_MAX = 1000;
 /** A request costs as much CPU as dozens of items, so a smaller batch is not worth splitting. */
 const SPLIT_ITEMS_MIN = 128;
@@ -30,6 +32,8 @@ export interface Delivery {
   wasSent: boolean;
   /** The batch that carries it at the moment, which goes on without the caller. */
   batch?: Promise<void>;
+  /** The epoch of the cluster that may have applied it. */
+  epoch?: number;
 }
 
 export interface PostOptions {
@@ -39,6 +43,8 @@ export interface PostOptions {
   /** The shortest time to keep trying, even if the cluster counts as unavailable. */
   persistMs?: number;
   delivery?: Delivery;
+  /** Binds the request to the cluster that got an earlier one. */
+  follows?: Delivery;
 }
 
 interface Item {
@@ -50,11 +56,14 @@ interface Item {
   retry: Retry | undefined;
   /** Set once a whole batch with this item was rejected. */
   isSuspect: boolean;
+  /** The epoch of the cluster that may have applied it. */
+  epoch?: number;
 }
 
 export class Batcher {
   readonly #cluster: Cluster;
-  readonly #responseMs: number;
+  /** Only renewals have it. They need no commit, and count from when they were sent. */
+  readonly #renewalMs: number | undefined;
   #waiting: Item[] = [];
   #batchesInFlight = 0;
   #itemsInFlight = 0;
@@ -62,9 +71,9 @@ export class Batcher {
   #failures = 0;
   #pause: NodeJS.Timeout | undefined;
 
-  constructor(cluster: Cluster, responseMs = RESPONSE_MS) {
+  constructor(cluster: Cluster, renewalMs?: number) {
     this.#cluster = cluster;
-    this.#responseMs = responseMs;
+    this.#renewalMs = renewalMs;
   }
 
   /** Repeats a request until it gets a final response. */
@@ -87,9 +96,10 @@ export class Batcher {
     this.#flush();
   }
 
-  #sendAlone(post: Post, { delivery, ...options }: PostOptions): Promise<Answer> {
+  #sendAlone(post: Post, { delivery, follows, ...options }: PostOptions): Promise<Answer> {
+    const epoch = (follows ?? delivery)?.epoch;
     const onSent = delivery && (() => (delivery.wasSent = true));
-    return this.#cluster.send({ ...post, method: "POST" }, { ...options, onSent });
+    return this.#cluster.send({ ...post, method: "POST" }, { ...options, onSent, epoch });
   }
 
   readonly #flush = coalesced(() => {
@@ -116,6 +126,7 @@ export class Batcher {
       taken++;
       if (options.signal?.reason) continue;
       try {
+        this.#cluster.throwIfReplaced(item.epoch ?? (options.follows ?? options.delivery)?.epoch);
         item.retry ??= this.#cluster.begin(item.began, options.persistMs, time);
         items.push(item);
         length += post.path.length + (post.body?.length ?? 0);
@@ -130,6 +141,22 @@ export class Batcher {
   async #run(items: Item[]): Promise<void> {
     this.#batchesInFlight++;
     this.#itemsInFlight += items.length;
+    let isCounted = true;
+    const makeRoom = () => {
+      if (!isCounted) return;
+      isCounted = false;
+      this.#batchesInFlight--;
+      this.#itemsInFlight -= items.length;
+      this.#flush();
+    };
+    const timers = [setTimeout(makeRoom, SLOW_AFTER_MS)];
+    const hedgedMs = this.#renewalMs ? undefined : this.#cluster.hedgedMs;
+    for (const { retry, reject } of items) {
+      // The batch goes on for its other items if the time of a retry ends first.
+      const leftMs = retry?.failures ? retry.limitMs - retry.failedMs : Infinity;
+      if (leftMs < (hedgedMs ?? 0))
+        timers.push(setTimeout(() => reject(this.#cluster.unavailable()), leftMs));
+    }
     const body = `{"requests":[${items.map(encode).join()}]}`;
     const onSent = () => {
       for (const { options } of items) if (options.delivery) options.delivery.wasSent = true;
@@ -138,17 +165,20 @@ export class Batcher {
       const outcome = await this.#cluster.attempt(
         { method: "POST", path: "/v1/batch", body, prefer: "return=minimal" },
         // A full batch gets one more second.
-        { responseMs: this.#responseMs + items.length, onSent, isBatch: true },
+        { responseMs: (this.#renewalMs ?? RESPONSE_MS) + items.length, onSent, hedgedMs },
       );
+      for (const item of items) {
+        item.epoch ??= outcome.epoch;
+        if (item.options.delivery) item.options.delivery.epoch ??= outcome.epoch;
+      }
       if (outcome instanceof Failure) this.#retryBatch(items, outcome);
       else this.#distribute(items, outcome, outcome.url);
     } catch (error) {
       for (const item of items) item.reject(error);
     }
     for (const { options } of items) if (options.delivery) options.delivery.batch = undefined;
-    this.#batchesInFlight--;
-    this.#itemsInFlight -= items.length;
-    this.#flush();
+    timers.forEach(clearTimeout);
+    makeRoom();
   }
 
   #distribute(items: Item[], answer: Answer, url: string): void {
@@ -156,21 +186,23 @@ export class Batcher {
     const { sentAt } = answer;
     const responses = pick(answer.body, "responses") as (Answer | null)[];
     if (!Array.isArray(responses) || responses.length !== items.length) {
-      this.#cluster.outage?.end();
       if (answer.status === 400 || answer.status === 413) return this.#isolate(items);
       // A success without the items' responses is none.
       const whole = answer.status < 300 ? { ...answer, body: undefined } : answer;
       return items.forEach((item) => item.resolve(whole));
     }
     const failed: Item[] = [];
+    let hasWritten = false;
     let cause: string | undefined;
     items.forEach((item, at) => {
       const { status = 502, body, rate } = responses[at] ?? {};
+      // Other rejections can come from a leader that cannot commit.
+      hasWritten ||= status < 300 || status === 429;
       if (isFinal(status, body)) return item.resolve({ status, body, sentAt, rate });
       cause ??= rejection(status, body).message;
       failed.push(item);
     });
-    if (failed.length < items.length) this.#cluster.outage?.end();
+    if (hasWritten && !this.#renewalMs) this.#cluster.outage?.end();
     if (cause === undefined) return;
     // Only these items pause, so that they delay no others.
     const again = this.#charge(failed, this.#cluster.failed(url, new Error(cause), sentAt));

@@ -8,14 +8,16 @@ import { Table } from "../table";
 import { now } from "../time";
 import { type Answer, isFinal, rejection } from "./answer";
 import { Batcher } from "./batcher";
+import { hedged } from "./hedge";
 import { HandshakeError, Http } from "./http";
 import { Line } from "./line";
 import { Nodes } from "./nodes";
 import { Outage, unavailable } from "./outage";
 import type { Schedule } from "./renewal";
-import { FAILOVER_MS, Failure, PAUSE_MS_MAX, pauseMs, RESPONSE_MS, type Retry } from "./retry";
+import { ATTEMPT_MS_MIN, FAILOVER_MS, Failure, PAUSE_MS_MAX, pauseMs } from "./retry";
+import { REPLACED, RESPONSE_MS, type Retry } from "./retry";
 import { Semaphore } from "./semaphore";
-import { Signal } from "./signal";
+import { ABORTED, Signal } from "./signal";
 import { TIMED_OUT } from "./tasks";
 import { Definitions } from "./units";
 import { Watch } from "./watch";
@@ -28,6 +30,8 @@ const PROBE_TIMEOUT_MS = 2000;
 const ASK_AFTER_MS = 300;
 const ASK_INTERVAL_MS = 250;
 const ASK_TIMEOUT_MS = 500;
+/** The unavailable timeout may be longer than a timer allows. */
+const HEDGED_MS_MAX = 3_600_000;
 /** The connections for requests that cannot be batched. */
 const LONE_REQUESTS_MAX = 64;
 
@@ -37,8 +41,8 @@ interface AttemptOptions {
   responseMs?: number;
   /** Called whenever the request may have reached a node. */
   onSent?: () => void;
-  /** A batch has the status 200 even if all its items failed, so only they can end an outage. */
-  isBatch?: boolean;
+  /** How long the request stays open, while copies are sent after `responseMs`. */
+  hedgedMs?: number;
 }
 
 interface SendOptions extends AttemptOptions {
@@ -46,6 +50,8 @@ interface SendOptions extends AttemptOptions {
   began?: number;
   /** The shortest time to keep trying, even if the cluster counts as unavailable. */
   persistMs?: number;
+  /** Binds the request to the cluster of this epoch. */
+  epoch?: number;
 }
 
 interface Attempt {
@@ -53,8 +59,6 @@ interface Attempt {
   sentAt: number;
   signal: Signal;
   isLongPoll: boolean;
-  /** When a probe last found its node working. */
-  probedAt?: number;
 }
 
 export class Cluster {
@@ -78,6 +82,7 @@ export class Cluster {
   #lastAttempt = 0;
   /** The nodes whose TLS handshake failed before any node had responded. */
   readonly #untrusted = new Set<string>();
+  readonly #addressProbes = new Set<string>();
   #apiKey: string | undefined;
   #isProbing = false;
   #isSeeking = false;
@@ -87,11 +92,25 @@ export class Cluster {
 
   constructor(connection: Connection) {
     this.#connection = connection;
-    this.#nodes = new Nodes(connection.urls);
+    this.#nodes = new Nodes(connection.urls, (url) => void this.#probeAddress(url));
     this.#http = new Http(connection.caCert);
     this.#apiKey = connection.apiKey;
-    const probe = (isLong: boolean) => this.#probeRecovery(isLong);
+    const probe = (request: ApiRequest) => this.#probeRecovery(request);
     if (connection.failsOpen) this.outage = new Outage(connection.unavailableTimeoutMs, probe);
+  }
+
+  /** The longest that a hedged request stays open. */
+  get hedgedMs(): number {
+    return Math.min(Math.max(this.#connection.unavailableTimeoutMs, ATTEMPT_MS_MIN), HEDGED_MS_MAX);
+  }
+
+  isReplaced(epoch: number | undefined): boolean {
+    return epoch !== undefined && epoch !== this.#nodes.epoch;
+  }
+
+  /** What one cluster may have applied is never sent to its replacement. */
+  throwIfReplaced(epoch: number | undefined): void {
+    if (this.isReplaced(epoch)) throw unavailable(REPLACED);
   }
 
   sharesUrl(other: Cluster): boolean {
@@ -124,9 +143,13 @@ export class Cluster {
     const { signal = new Signal(), persistMs, began = now() } = options;
     return this.#lone.run(signal, async () => {
       const retry = this.begin(began, persistMs, now());
-      for (;;) {
-        const outcome = await this.attempt(request, options);
+      for (let { epoch } = options; ;) {
+        this.throwIfReplaced(epoch);
+        const leftMs = Math.max(retry.limitMs - retry.failedMs, ATTEMPT_MS_MIN);
+        const hedgedMs = Math.min(leftMs, this.hedgedMs);
+        const outcome = await this.attempt(request, { ...options, hedgedMs });
         if (!(outcome instanceof Failure)) return outcome;
+        if (request.method !== "GET") epoch ??= outcome.epoch;
         const error = this.charge(retry, outcome);
         if (error) throw error;
         await sleep(pauseMs(retry.failures));
@@ -135,18 +158,18 @@ export class Cluster {
   }
 
   /** Runs a call that may fail open. */
-  unlessDown<T>(signal: Signal, call: () => Promise<T>): Promise<T> {
-    return this.outage ? this.outage.guard(signal, call) : call();
+  unlessDown<T>(quotaPath: string, signal: Signal, call: () => Promise<T>): Promise<T> {
+    return this.outage ? this.outage.guard(quotaPath, signal, call) : call();
   }
 
   /** The error for a wait that ran out. `isAnswered` is whether the withdrawal got a response. */
-  timeoutError(quota: string, isAnswered: boolean): FermataError {
-    const isSilent = !isAnswered && this.#respondedAt < now() - RESPONSE_MS;
-    if (this.#failure || isSilent) return this.#unavailable();
+  timeoutError(quota: string, isAnswered: boolean, wasQueued = true): FermataError {
+    const isSilent = !isAnswered && (!wasQueued || this.#respondedAt < now() - RESPONSE_MS);
+    if (this.#failure || isSilent) return this.unavailable();
     return new QuotaTimeout(`quota "${quota}" had no room before the timeout`);
   }
 
-  #unavailable(cause = this.#failure?.message ?? TIMED_OUT.message): Unavailable {
+  unavailable(cause = this.#failure?.message ?? TIMED_OUT.message): Unavailable {
     return unavailable(cause);
   }
 
@@ -155,31 +178,33 @@ export class Cluster {
     const limitMs = Math.max(persistMs, this.#connection.unavailableTimeoutMs);
     const outage = this.#failure;
     const failedMs = outage ? Math.max(0, outage.lastAt - Math.max(began, outage.firstAt)) : 0;
-    if (failedMs > limitMs) throw this.#unavailable();
+    if (failedMs > limitMs) throw this.unavailable();
     return { limitMs, failedMs, countedAt, failures: 0 };
   }
 
   /** Counts a failure against a call, and returns an error if the call must give up. */
   charge(retry: Retry, failure: Failure): Unavailable | undefined {
-    // Capped, so that a pause of this process does not count as an outage,
-    // and so that one slow node leaves time for another.
-    const mayTryAnother = retry.failedMs === 0 && this.#nodes.current !== failure.url;
-    const shareMs = mayTryAnother ? retry.limitMs / 2 : Infinity;
-    const time = now();
-    retry.failedMs += Math.min(time - retry.countedAt, RESPONSE_MS + PAUSE_MS_MAX, shareMs);
-    retry.countedAt = time;
+    retry.failedMs += this.#countedSince(retry.countedAt);
+    retry.countedAt = now();
     retry.failures++;
-    if (retry.failedMs < retry.limitMs) return undefined;
-    // The configured URLs may lead to a new cluster by now.
-    if (this.#respondedAt < time - retry.failedMs) this.#nodes.unbind();
-    return (failure.error ??= this.#unavailable(failure.message));
+    // A node responds a little before the timeout, which leaves no time for another attempt.
+    if (retry.failedMs < retry.limitMs - Math.min(PAUSE_MS_MAX, retry.limitMs / 8))
+      return undefined;
+    return (failure.error ??= this.unavailable(failure.message));
+  }
+
+  /** If every timeout is long past, this process was paused, and gets another attempt. */
+  #countedSince(time: number): number {
+    const elapsedMs = now() - time;
+    const wasPaused = elapsedMs > this.hedgedMs + ATTEMPT_MS_MIN;
+    return wasPaused ? this.#connection.unavailableTimeoutMs / 2 : elapsedMs;
   }
 
   /** Sends a request once, to the presumed leader. */
   async attempt(
     request: ApiRequest,
-    { signal, responseMs = RESPONSE_MS, onSent, isBatch }: AttemptOptions,
-  ): Promise<(Answer & { url: string }) | Failure> {
+    { signal, responseMs = RESPONSE_MS, onSent, hedgedMs }: AttemptOptions,
+  ): Promise<(Answer & { url: string; epoch: number }) | Failure> {
     const attempt: Attempt = {
       url: this.#nodes.current,
       sentAt: now(),
@@ -194,18 +219,50 @@ export class Cluster {
     this.#attempts.set(id, attempt);
     void this.#probeSlowNodes();
     if (!this.#isSeeking && !attempt.isLongPoll) void this.#seekSuccessor();
+    const { epoch } = this.#nodes;
+    let deliveries = 0;
+    const send = async (url: string, waitMs: number, signal: Signal) => {
+      this.throwIfReplaced(epoch);
+      const response = await this.#exchange(url, request, waitMs, signal, () => {
+        deliveries++;
+        onSent?.();
+      });
+      return { ...response, url, signal };
+    };
     try {
-      const response = await this.#exchange(url, request, responseMs, attempt.signal, onSent);
-      const { status, body } = response;
-      if (status !== 421) this.#nodes.learn(url, response.header);
+      let pending = send(url, hedgedMs ?? responseMs, attempt.signal);
+      if (hedgedMs) {
+        const delayMs = Math.min(responseMs, hedgedMs / 2);
+        let next = url;
+        pending = hedged(pending, delayMs, (it) =>
+          send((next = this.#nodes.after(next)), delayMs, it),
+        );
+      }
+      const response = await pending;
+      const { status, body, header } = response;
+      if (response.signal !== attempt.signal) attempt.signal.abort(ABORTED);
+      if (response.url !== url) {
+        this.#nodes.failed(url, true);
+        this.#nodes.current = response.url;
+      }
+      if (status === 421) {
+        deliveries--;
+        this.#nodes.adopt(url, header("fermata-cluster"), this.#connection.unavailableTimeoutMs);
+      } else this.#nodes.learn(response.url, header);
       if (!isFinal(status, body)) throw new Error(rejection(status, body).message);
       this.#responded();
-      if (!isBatch) this.outage?.end();
       if (status === 401 && this.#rereadKey() !== key) throw new Error("the API key was replaced");
-      return { status, body, sentAt, url };
+      return { status, body, sentAt, epoch, url: response.url };
     } catch (error) {
       signal?.throwIfAborted();
-      return this.failed(url, error, attempt.probedAt ?? sentAt);
+      const failure = this.failed(
+        url,
+        error,
+
+        hedgedMs ? sentAt : now(),
+      );
+      if (deliveries > 0) failure.epoch = epoch;
+      return failure;
     } finally {
       this.#attempts.take(id);
     }
@@ -223,7 +280,7 @@ export class Cluster {
       "content-type": body && "application/json",
       "idempotency-key": idempotencyKey,
       prefer,
-      "fermata-cluster": this.#nodes.clusterIdFor(url),
+      "fermata-cluster": this.#nodes.clusterId,
       // A little shorter, so that a follower of a frozen leader responds before we give up on it.
       "fermata-timeout-ms": String(Math.round(timeoutMs - 100)),
     };
@@ -240,10 +297,11 @@ export class Cluster {
     this.#failure = undefined;
   }
 
-  /** Records a failure and moves on to another node. */
-  failed(url: string, error: unknown, workedAt: number): Failure {
+  /** Records a failure and moves on to another node. An outage would count from `since`. */
+  failed(url: string, error: unknown, since: number): Failure {
     const message = `${url}: ${messageOf(error).trim()}`;
     this.#nodes.failed(url, error === TIMED_OUT);
+    this.#nodes.probeOthers();
     if (error instanceof HandshakeError && this.#respondedAt === -Infinity) {
       // A wrong CA is not an outage, so it must not fail open.
       this.#untrusted.add(url);
@@ -253,8 +311,8 @@ export class Cluster {
       }
     }
     this.#failure = { message, firstAt: this.#failure?.firstAt ?? now(), lastAt: now() };
-    this.outage?.requestFailed(message);
-    return new Failure(url, message, workedAt);
+    this.outage?.requestFailed(message, now() - this.#countedSince(since));
+    return new Failure(message);
   }
 
   #rereadKey(): string | undefined {
@@ -273,6 +331,7 @@ export class Cluster {
     while (this.#attempts.size > 0) {
       await sleep(PROBE_INTERVAL_MS);
       const slow = this.#attempts.values().filter((it) => it.sentAt <= now() - PROBE_AFTER_MS + 10);
+      if (slow.length > 0) this.#nodes.probeOthers();
       await Promise.all([...new Set(slow.map((it) => it.url))].map((url) => this.#probe(url)));
     }
     this.#isProbing = false;
@@ -290,6 +349,7 @@ export class Cluster {
         continue;
       }
       askedAt = now();
+      this.#nodes.probeOthers();
       const { url } = attempt;
       const other = this.#nodes.other(url);
       if (!other) continue;
@@ -297,7 +357,7 @@ export class Cluster {
       const path = `/v1/cluster/leader?after_term=${term}`;
       const asked = this.#exchange(other, { method: "GET", path }, ASK_TIMEOUT_MS);
       const leader = pick((await asked.catch(() => undefined))?.body, "leader");
-      if (this.#nodes.follow(url, pick(leader, "term"), pick(leader, "url"))) {
+      if (this.#nodes.follow(url, other, pick(leader, "term"), pick(leader, "url"))) {
         for (const it of this.#attempts.values()) if (it.url === url) it.signal.abort(TIMED_OUT);
       } else if (this.#nodes.term > term) {
         // With the current term, the next request waits for the election.
@@ -307,36 +367,41 @@ export class Cluster {
     this.#isSeeking = false;
   }
 
-  /** Returns whether an outage is over, and otherwise moves on to another node. */
-  async #probeRecovery(isLong: boolean): Promise<boolean> {
-    const url = this.#nodes.current;
-    const { status, isWorking } = await this.#probe(url);
-    // A rejected key must not fail open.
-    if (isWorking || (status >= 400 && status < 500 && status !== 421)) {
-      this.#responded();
-      return true;
-    }
-    this.#nodes.failed(url, false);
-    if (isLong) this.#nodes.unbind();
-    return false;
+  async #probeRecovery(request: ApiRequest): Promise<boolean> {
+    // Callers must see a misconfiguration, so it ends the outage too.
+    const outcome = await this.attempt(request, { hedgedMs: this.hedgedMs }).catch(() => undefined);
+    return !(outcome instanceof Failure);
   }
 
-  /** Restarts the requests of a node that is silent or knows no leader. The status may be 0. */
-  async #probe(url: string): Promise<{ status: number; isWorking: boolean }> {
+  /** Finds out whether an address leads to our cluster. */
+  async #probeAddress(url: string): Promise<void> {
+    if (this.#addressProbes.has(url)) return;
+    this.#addressProbes.add(url);
+    const response = await this.#askForLeader(url);
+    if (response && response.status !== 421) this.#nodes.responded(url);
+    else this.#nodes.failed(url, false);
+    await sleep(PAUSE_MS_MAX);
+    this.#addressProbes.delete(url);
+  }
+
+  #askForLeader(url: string) {
     const request = { method: "GET", path: "/v1/cluster/leader" } as const;
-    const response = await this.#exchange(url, request, PROBE_TIMEOUT_MS).catch(() => undefined);
+    return this.#exchange(url, request, PROBE_TIMEOUT_MS).catch(() => undefined);
+  }
+
+  /** Restarts the requests of a node that is silent or knows no leader. */
+  async #probe(url: string): Promise<void> {
+    const response = await this.#askForLeader(url);
     const isWorking = response?.status === 200 && Boolean(pick(response.body, "leader"));
     if (isWorking) {
       this.#nodes.learn(url, response.header);
       this.#responded();
     }
     // Another status says nothing about the node's other requests.
-    if (response && response.status !== 200) return { status: response.status, isWorking };
+    if (isWorking || (response && response.status !== 200)) return;
     for (const attempt of this.#attempts.values()) {
       if (attempt.url !== url) continue;
-      if (isWorking) attempt.probedAt = now();
-      else attempt.signal.abort(response ? new Error("the node knows no leader") : TIMED_OUT);
+      attempt.signal.abort(response ? new Error("the node knows no leader") : TIMED_OUT);
     }
-    return { status: response?.status ?? 0, isWorking };
   }
 }

@@ -2,6 +2,7 @@
 import { ApiError } from "../errors";
 import { type Cost, jobPath, type JobView, type Report } from "../protocol";
 import { bodyOf } from "./answer";
+import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { hasEnded } from "./renewal";
 import { counted, isCostError, refunded } from "./units";
@@ -19,6 +20,7 @@ export class Completion {
     private readonly id: string,
     private readonly quota: string,
     private readonly leaseS: number,
+    private readonly launch: Delivery,
   ) {}
 
   /** Completes the job's attempt. Returns whether the job goes on to another one. */
@@ -84,6 +86,7 @@ export class Completion {
 
   async #post(path: string, body?: object): Promise<JobView> {
     const post = { path, body: JSON.stringify(body) };
-    return bodyOf(await this.cluster.releases.send(post, { persistMs: this.leaseS * 1000 }));
+    const options = { persistMs: this.leaseS * 1000, follows: this.launch };
+    return bodyOf(await this.cluster.releases.send(post, options));
   }
 }

@@ -39,7 +39,9 @@ const PERMIT_FIELDS = JSON.stringify({
 }).slice(1, -1);
 
 /** One job. Every repeat of its launch must have the same body. */
-interface Launch extends Delivery {
+interface Launch {
+  delivery: Delivery;
+  wasQueued?: boolean;
   id: string;
   body: string;
   renewal: Renewal;
@@ -135,7 +137,8 @@ export class Lease {
         return messageOf(error);
       }
     };
-    return briefly(end(), "the cluster has not responded yet; retrying", RELEASE_WAIT_MS);
+    const waitMs = this.#cluster.outage?.isConfirmed ? 0 : RELEASE_WAIT_MS;
+    return briefly(end(), "the cluster has not responded yet; retrying", waitMs);
   }
 
   async #fitted(report: Report): Promise<Report> {
@@ -171,7 +174,7 @@ export class Lease {
         error.message = `quota "${this.#demand.quota}" granted no permit: ${error.message}`;
       }
       let isAnswered = !launch;
-      if ((launch?.wasSent || launch?.batch) && !isRefused) {
+      if ((launch?.delivery.wasSent || launch?.delivery.batch) && !isRefused) {
         const withdrawn = launch.completion.withdraw().then(
           () => true,
           () => false,
@@ -180,7 +183,11 @@ export class Lease {
         else isAnswered = await briefly(withdrawn, false, WITHDRAWAL_WAIT_MS);
       }
       throw error === TIMED_OUT
-        ? this.#cluster.timeoutError(this.#demand.quota, isAnswered)
+        ? this.#cluster.timeoutError(
+            this.#demand.quota,
+            isAnswered,
+            Boolean(launch?.wasQueued || launch?.job),
+          )
         : error;
     }
   }
@@ -238,12 +245,12 @@ export class Lease {
     const { waits } = this.#demand;
     const deadline = (launch.job ? undefined : launch.explainedBy) ?? this.#demand.deadline;
     for (let retryAfterMs: number | undefined; ;) {
-      if (waits && launch.wasSent && now() >= deadline) throw TIMED_OUT;
+      if (waits && launch.delivery.wasSent && now() >= deadline) throw TIMED_OUT;
       // A free quota grants a permit even if the timeout is too short to reach the leader.
-      const end = launch.wasSent ? deadline : Math.max(deadline, now() + FAILOVER_MS);
+      const end = launch.delivery.wasSent ? deadline : Math.max(deadline, now() + FAILOVER_MS);
       const post = { path: "/v1/jobs", body: launch.body };
       const answer = await until(waits ? end : Infinity, signal, (signal) =>
-        this.#cluster.calls.send(post, { signal, began, delivery: launch }),
+        this.#cluster.calls.send(post, { signal, began, delivery: launch.delivery }),
       );
       if (answer.status === 429 && retryAfterMs) {
         throw decodeError({ ...rejection(answer.status, answer.body), retryAfterMs });
@@ -251,9 +258,11 @@ export class Lease {
       const launched = bodyOf<JobView>(answer);
       launch.renewal.renewed(answer.sentAt);
       if (launched.state !== "queued" && launched.state !== "delayed") return launched;
+      launch.wasQueued = true;
       onQueued?.();
       const watched = until(deadline, signal, (signal) => this.#watch(launch, signal));
       const job = await this.#waiting.queued(launch.id, watched);
+      this.#cluster.throwIfReplaced(launch.delivery.epoch);
       // If a limit aborted the job, the repeat gets the error, but without the delay.
       if (job && (!job.reason || UNEXPLAINED_REASONS.includes(job.reason))) return job;
       retryAfterMs = job?.retryAfterMs;
@@ -291,8 +300,9 @@ export class Lease {
       queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
     });
     const body = `{"id":"${id}",${PERMIT_FIELDS},${fields.slice(1)}`;
-    const renewal = new Renewal(this.#cluster, id, leaseS * 1000);
-    const completion = new Completion(this.#cluster, id, quota, leaseS);
+    const delivery = { wasSent: false, batch: undefined, epoch: undefined };
+    const renewal = new Renewal(this.#cluster, id, leaseS * 1000, delivery);
+    const completion = new Completion(this.#cluster, id, quota, leaseS, delivery);
     const explainedBy = isExplained ? expiresAt + EXPLANATION_MS : undefined;
     return {
       id,
@@ -302,8 +312,7 @@ export class Lease {
       explainedBy,
       warnings,
       mayQueue,
-      wasSent: false,
-      batch: undefined,
+      delivery,
     };
   }
 }

@@ -1,7 +1,7 @@
 // The worker thread: runs the application's calls, and cleans up when the process ends.
 import { parentPort, workerData } from "node:worker_threads";
 import { FermataError } from "../errors";
-import { encodeError, jobPath } from "../protocol";
+import { encodeError, jobPath, quotaPath } from "../protocol";
 import type { Call, Connection, FromWorker, JobView, Report, ToWorker } from "../protocol";
 import { Table } from "../table";
 import { alignClock } from "../time";
@@ -32,6 +32,8 @@ function post(message: FromWorker): void {
 }
 
 const warn = (id: number, message: string) => post(["warning", id, message]);
+
+const parentOf = (path: string) => path.slice(0, path.lastIndexOf("/"));
 
 const heldCounter = (cluster: Cluster) => (quota: string) =>
   leases.values().filter((lease) => lease.covers(cluster, quota)).length;
@@ -87,17 +89,19 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
     case "wait":
       return waitForEnd(cluster, call[3], signal);
     case "charge":
-      return cluster.unlessDown(signal, () => charge(cluster, call[3], call[4]));
+      return cluster.unlessDown(parentOf(call[3]), signal, () => charge(cluster, call[3], call[4]));
     case "tryTake":
-      return cluster.unlessDown(signal, () =>
+      return cluster.unlessDown(parentOf(call[3]), signal, () =>
         tryTake(cluster, call[3], call[4], call[5], signal, settler(call[1])),
       );
     case "take":
-      return cluster.unlessDown(signal, () =>
+      return cluster.unlessDown(quotaPath(call[3].quota), signal, () =>
         take(cluster, call[3], signal, waits.add(call[1], call[3].quota)),
       );
     case "lendingQuotas":
-      return cluster.unlessDown(signal, () => lendingQuotas(cluster, call[3], signal));
+      return cluster.unlessDown(quotaPath(call[3].quota), signal, () =>
+        lendingQuotas(cluster, call[3], signal),
+      );
     case "release":
       return leases.take(call[3])?.release(call[4]);
     case "acquire": {
@@ -114,7 +118,7 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
         return grant;
       };
       // A held lease must be ended, even in an outage.
-      return held ? start() : cluster.unlessDown(signal, start);
+      return held ? start() : cluster.unlessDown(quotaPath(demand.quota), signal, start);
     }
   }
 }

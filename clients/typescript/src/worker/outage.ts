@@ -1,17 +1,22 @@
 // Decides when a client with `failOpen` stops asking the cluster, and when it asks again.
+// Only a write ends an outage: a cluster that cannot commit may still serve reads and heartbeats.
 import { setTimeout as sleep } from "node:timers/promises";
 import { Unavailable } from "../errors";
+import type { ApiRequest } from "../protocol";
 import { Table } from "../table";
 import { now } from "../time";
 import type { Signal } from "./signal";
 
 const PROBE_PAUSE_MS = 500;
-/** While requests fail at least this often, they say more than a probe would. */
-const QUIET_MS = 5000;
+/** No quota has this unit. The cluster finds that out only after it has committed the charge. */
+const PROBE_BODY = JSON.stringify({ cost: { fermata_probe: 0 } });
 
 export class Outage {
-  /** The failures since the last success, whichever calls had them. */
-  #failures: { firstAt: number; lastAt: number; cause: string } | undefined;
+  /** The first failure since the last successful write, whichever call had it. */
+  #failedAt: number | undefined;
+  #endedAt = -Infinity;
+  /** The route of a quota that a call has used, and that the key may therefore charge. */
+  #quotaPath: string | undefined;
   /** Why calls fail open at once. */
   #error: Unavailable | undefined;
   /** The calls in progress that may fail open. */
@@ -19,15 +24,20 @@ export class Outage {
   #lastCall = 0;
   #isWatching = false;
 
-  /** `probe` returns whether the cluster works. `isLong` is set once the limit has passed. */
+  /** `probe` returns whether the cluster gave a final response. */
   constructor(
     private readonly limitMs: number,
-    private readonly probe: (isLong: boolean) => Promise<boolean>,
+    private readonly probe: (request: ApiRequest) => Promise<boolean>,
   ) {}
 
+  get isConfirmed(): boolean {
+    return this.#error !== undefined;
+  }
+
   /** Runs a call that may fail open. After one has, the others fail at once until a success. */
-  async guard<T>(signal: Signal, call: () => Promise<T>): Promise<T> {
+  async guard<T>(quotaPath: string, signal: Signal, call: () => Promise<T>): Promise<T> {
     if (this.#error) throw this.#error;
+    this.#quotaPath = quotaPath;
     const key = ++this.#lastCall;
     this.#calls.set(key, signal);
     try {
@@ -46,40 +56,29 @@ export class Outage {
     void this.#watch();
   }
 
-  requestFailed(cause: string): void {
-    const lastAt = now();
-    const firstAt = this.#failures?.firstAt ?? lastAt;
-    this.#failures = { firstAt, lastAt, cause };
-    this.#checkDuration();
+  requestFailed(cause: string, sentAt: number): void {
+    if (!this.#quotaPath) return;
+    this.#failedAt ??= Math.max(sentAt, this.#endedAt);
     void this.#watch();
+    // Callers that give up early never reach the limit themselves.
+    if (this.#error || now() - this.#failedAt < this.limitMs) return;
+    const error = (this.#error = unavailable(cause));
+    for (const signal of this.#calls.values()) signal.abort(error);
   }
 
   end(): void {
-    this.#failures = this.#error = undefined;
-  }
-
-  /** Callers that give up early never reach the limit themselves. */
-  #checkDuration(): void {
-    const failures = this.#failures;
-    if (this.#error || !failures || now() - failures.firstAt < this.limitMs) return;
-    const error = (this.#error = unavailable(failures.cause));
-    for (const signal of this.#calls.values()) signal.abort(error);
+    this.#failedAt = this.#error = undefined;
+    this.#endedAt = now();
   }
 
   /** Probes even without calls, so that the first call after an outage is limited again. */
   async #watch(): Promise<void> {
     if (this.#isWatching) return;
     this.#isWatching = true;
-    const longAt = now() + this.limitMs;
-    while (this.#error || this.#failures) {
-      const isQuiet = now() - (this.#failures?.lastAt ?? 0) > QUIET_MS;
-      if (this.#error || isQuiet) {
-        if (!(await this.probe(now() > longAt))) this.#checkDuration();
-        else if (isQuiet) this.end();
-        // A node may know a leader and still fail requests, so the count goes on until one succeeds.
-        else this.#error = undefined;
-      }
-      await sleep(PROBE_PAUSE_MS);
+    while (this.#error || this.#failedAt !== undefined) {
+      const path = `${this.#quotaPath}/charge`;
+      if (await this.probe({ method: "POST", path, body: PROBE_BODY })) this.end();
+      else await sleep(PROBE_PAUSE_MS);
     }
     this.#isWatching = false;
   }

@@ -4,7 +4,7 @@ import { jobPath, type JobView, type SharedTime } from "../protocol";
 import { Table } from "../table";
 import { now } from "../time";
 import { bodyOf } from "./answer";
-import type { Batcher } from "./batcher";
+import type { Batcher, Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { RESPONSE_MS } from "./retry";
 import { ABORTED, Signal } from "./signal";
@@ -95,6 +95,7 @@ export class Schedule {
 export class Renewal {
   readonly #cluster: Cluster;
   readonly #id: string;
+  readonly #launch: Delivery;
   readonly #leaseMs: number;
   readonly #schedule: Schedule;
   readonly #key: number;
@@ -110,7 +111,8 @@ export class Renewal {
   /** Set while the work may run. */
   #holder: { validUntil: SharedTime; notify: Holder } | undefined;
 
-  constructor(cluster: Cluster, id: string, leaseMs: number) {
+  constructor(cluster: Cluster, id: string, leaseMs: number, launch: Delivery) {
+    this.#launch = launch;
     this.#cluster = cluster;
     this.#id = id;
     this.#leaseMs = leaseMs;
@@ -182,7 +184,7 @@ export class Renewal {
     if (this.#isRenewing) return;
     this.#isRenewing = true;
     const path = `${jobPath(this.#id)}/heartbeat`;
-    const options = { signal: this.#stopped, persistMs: this.#leaseMs };
+    const options = { signal: this.#stopped, persistMs: this.#leaseMs, follows: this.#launch };
     while (!this.#stopped.reason) {
       const attempt = this.#attempt;
       try {
@@ -192,6 +194,8 @@ export class Renewal {
         this.renewed(answer.sentAt);
         break;
       } catch (error) {
+        if (this.#cluster.isReplaced(this.#launch.epoch))
+          return this.lose("the cluster was replaced");
         // While the job waits, the watch finds out what happened.
         const isHeld = attempt !== undefined && attempt === this.#attempt;
         this.#isRejected = error instanceof ApiError;

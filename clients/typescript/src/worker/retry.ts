@@ -1,10 +1,13 @@
 // How long an attempt may take, and what a failed one leaves for the next.
 import type { Unavailable } from "../errors";
 
-/** How long a node has to respond, after the end of a long poll. */
+/** How long a node has to respond before another is tried, after the end of a long poll. */
 export const RESPONSE_MS = 3000;
 /** Long enough to give up on one silent node and ask another. */
 export const FAILOVER_MS = RESPONSE_MS + 2000;
+/** The least time for an attempt, however little its call has left. */
+export const ATTEMPT_MS_MIN = 1000;
+export const REPLACED = "it was replaced by another at the same address";
 const PAUSE_MS_MIN = 10;
 export const PAUSE_MS_MAX = 250;
 
@@ -16,13 +19,10 @@ export const pauseMs = (failures: number) =>
 export class Failure {
   /** The error of the calls that give up here. */
   error: Unavailable | undefined;
+  /** The epoch of the cluster that may have applied the request. */
+  epoch: number | undefined;
 
-  constructor(
-    readonly url: string,
-    readonly message: string,
-    /** When the attempt began, or its node was last known to work. */
-    readonly workedAt: number,
-  ) {}
+  constructor(readonly message: string) {}
 }
 
 /** How long one call has been looking for a leader. */

@@ -15,8 +15,6 @@ import { briefly, TIMED_OUT, track, until, WITHDRAWAL_WAIT_MS } from "./tasks";
 
 /** The longest wait that the cluster allows. */
 const WAIT_S_MAX = 3600;
-/** How long a withdrawal waits for the response to the take, so as not to overtake it. */
-const ARRIVAL_MS = 1000;
 
 const KEY_PREFIX = `${randomUUID()}-`;
 let keys = 0;
@@ -43,6 +41,7 @@ export async function take(
   const began = now();
   const delivery: Delivery = { wasSent: false };
   let hasEntered = false;
+  let wasQueued = false;
 
   const wait = async (signal: Signal, onQueued: (() => void) | undefined) => {
     hasEntered = true;
@@ -55,9 +54,11 @@ export async function take(
         // It returns to the line with nothing to withdraw.
         post = keyed(post.path, post.body);
         delivery.wasSent = false;
+        delivery.epoch = undefined;
       }
       const { id } = bodyOf<JobView>(answer);
       if (answer.status !== 202) return;
+      wasQueued = true;
       onQueued?.();
       const job = await waiting.queued(id, cluster.watch().wait(id, "end", signal));
       if (job?.state === "complete") return;
@@ -75,8 +76,9 @@ export async function take(
     );
   // A repeat without a timeout ends the wait. It succeeds if the take was granted.
   const withdraw = async () => {
-    if (delivery.batch) await briefly(delivery.batch, undefined, ARRIVAL_MS);
-    return failureOf(cluster.releases.send(post));
+    // It must not overtake the take, or a copy of it.
+    await delivery.batch;
+    return failureOf(cluster.releases.send(post, { follows: delivery }));
   };
 
   try {
@@ -98,6 +100,6 @@ export async function take(
       ? briefly(withdraw(), TIMED_OUT, FAILOVER_MS)
       : until(now() + FAILOVER_MS, signal, tryOnce));
     if (failure instanceof FermataError) throw failure;
-    if (failure) throw cluster.timeoutError(quota, false);
+    if (failure) throw cluster.timeoutError(quota, false, wasQueued);
   }
 }

@@ -26,7 +26,6 @@ type Reported = JobView & { retryAfterMs?: number };
 
 interface Waiter {
   until: "start" | "end";
-  began: number;
   resolve: (job: Reported | undefined) => void;
   reject: (error: unknown) => void;
   /** Set while the watch fails. */
@@ -74,7 +73,7 @@ export class Watch {
   /** Returns the job once it has got that far or has ended, or undefined if it is unknown. */
   wait(id: string, until: Waiter["until"], signal: Signal): Promise<Reported | undefined> {
     return new Promise((resolve, reject) => {
-      const waiter = { until, began: now(), resolve, reject };
+      const waiter = { until, resolve, reject };
       this.#waiters.set(id, (this.#waiters.get(id) ?? new Set<Waiter>()).add(waiter));
       this.#current.removed.delete(id);
       this.#current.added.add(id);
@@ -184,8 +183,7 @@ export class Watch {
   #recover(failure?: Failure): void {
     if (failure) {
       this.#dropIf((waiter) => {
-        const countedAt = Math.max(waiter.began, failure.workedAt);
-        waiter.retry ??= this.#cluster.begin(Infinity, 0, countedAt);
+        waiter.retry ??= this.#cluster.begin(Infinity, 0, now());
         return this.#cluster.charge(waiter.retry, failure);
       });
     }

@@ -1,0 +1,68 @@
+"""The requests that end a permit's job."""
+
+import contextlib
+
+from . import _costs, _definitions
+from ._call import Call, Json, path, present
+from ._cluster import Cluster
+from ._costs import Amounts, PresetCost
+from ._errors import ApiError, QuotaTimeout
+from ._options import DURATION_MAX_S
+from ._outcome import WITHDRAWN
+from ._runtime import log
+
+ENDED_CODES = ("final", "stale_attempt", "unknown_job")
+
+
+class Completion:
+    def __init__(self, cluster: Cluster, launch: Call, patience: float, is_preset: bool) -> None:
+        assert isinstance(launch.body, dict)
+        self._cluster = cluster
+        self._launch, self._spec = launch, launch.body
+        self._patience = patience
+        self._is_preset = is_preset
+
+    async def settle(self, report: Json, cost: Amounts, whole_cost: PresetCost) -> Json | None:
+        """Sends a completion. If the quota rejects `cost`, it gets what it counts of `whole_cost`."""
+        while True:
+            try:
+                return await self._post("completed", report | present(cost=cost or None))
+            except ApiError as error:
+                if not (cost and _costs.is_rejection(error)):
+                    raise
+                if not self._is_preset:
+                    log.warning("permit %s cannot settle all of %s: %s", self._spec["id"], cost, error)
+            counted = _costs.counted(whole_cost, await _definitions.load(self._cluster, self._spec["quota"]))
+            cost = {} if counted == cost else counted
+
+    async def withdraw(self) -> None:
+        """Ends a job whose current attempt no one executes, and returns its cost."""
+        if not self._launch.may_be_applied:
+            return
+        spec, job = self._spec, await self._post("cancel")
+        if job is None:
+            # The launch may still be on its way. A job that never starts takes its ID, or finds it taken.
+            blocker = {name: spec[name] for name in ("id", "quota", "executor", "lease_s")}
+            blocker["delay_s"] = min(2 * spec["lease_s"], DURATION_MAX_S)
+            with contextlib.suppress(QuotaTimeout, ApiError):
+                await self._send("/v1/jobs", blocker)
+            job = await self._post("cancel")
+        if job and job["state"] == "active":
+            named = PresetCost(dict.fromkeys(["requests", *spec.get("cost", {})], 0))
+            cost = await _definitions.adjusted(self._cluster, spec["quota"], named, _costs.refunded)
+            report = {"attempt": job["attempt"], "code": 1, "description": WITHDRAWN}
+            await self.settle(report, cost, PresetCost(cost))
+
+    async def _post(self, action: str, body: Json | None = None) -> Json | None:
+        """Returns the job, also if its attempt had already ended, or None if the job is unknown."""
+        try:
+            return await self._send(path("jobs", self._spec["id"], action), body)
+        except ApiError as error:
+            if error.code not in ENDED_CODES:
+                raise
+            return error.problem.get("job")
+
+    async def _send(self, url: str, body: Json | None) -> Json:
+        call = Call("POST", url, body, is_batched=True, unavailable_timeout=self._patience)
+        call.response_timeout = self._launch.response_timeout
+        return await self._cluster.sender.send(call.following(self._launch))
