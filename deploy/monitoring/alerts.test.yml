@@ -173,6 +173,48 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: fermata_disk_sync_wait_seconds{job="fermata",instance="a"}
+        values: 2x20 60+60x60
+    alert_rule_test:
+      - {alertname: FermataDiskStalled, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataDiskStalled
+        eval_time: 24m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "critical", instance: "a"}
+            exp_annotations:
+              summary: The disk of a completes no sync.
+              runbook: docs/on-call.md#a-disk-is-stalled
+
+  - interval: 1m
+    input_series:
+      - series: fermata_cluster_problems{job="fermata",instance="a",code="peer_unreachable"}
+        values: 0x20 1x60
+    alert_rule_test:
+      - {alertname: FermataPeerUnreachable, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataPeerUnreachable
+        eval_time: 24m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: A node cannot connect to another that is running.
+              runbook: docs/on-call.md#nodes-cannot-connect
+
+  - interval: 1m
+    input_series:
+      - series: fermata_cluster_problems{job="fermata",instance="a",code="wrong_time"}
+        values: 0x20 1x60
+    alert_rule_test:
+      - {alertname: FermataWrongTime, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataWrongTime
+        eval_time: 24m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: Cluster time differs from the clocks of the nodes.
+              runbook: docs/on-call.md#clock-skew
+
+  - interval: 1m
+    input_series:
       - series: fermata_peer_clock_offset_seconds{job="fermata",instance="a",peer="2"}
         values: 0.9x20 -2x60
     alert_rule_test:

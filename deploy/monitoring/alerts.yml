@@ -95,6 +95,33 @@ groups:
           summary: "The disk of {{ $labels.instance }} is almost full."
           runbook: docs/on-call.md#a-disk-is-full
 
+      - alert: FermataDiskStalled
+        expr: fermata_disk_sync_wait_seconds > 3
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} completes no sync."
+          runbook: docs/on-call.md#a-disk-is-stalled
+
+      - alert: FermataPeerUnreachable
+        expr: max by (job) (fermata_cluster_problems{code="peer_unreachable"}) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node cannot connect to another that is running."
+          runbook: docs/on-call.md#nodes-cannot-connect
+
+      - alert: FermataWrongTime
+        expr: max by (job) (fermata_cluster_problems{code="wrong_time"}) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Cluster time differs from the clocks of the nodes."
+          runbook: docs/on-call.md#clock-skew
+
       - alert: FermataClockSkew
         expr: max by (job, peer) (abs(fermata_peer_clock_offset_seconds)) > 1
         for: 5m

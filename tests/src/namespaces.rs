@@ -110,6 +110,19 @@ impl Network {
         ip(&["-n", &from, "neigh", "delete", &to, "dev", "eth0"]);
     }
 
+    /// Drops what a node sends from these TCP ports, or stops doing so. Connections to them then
+    /// hang, while the node's own still work.
+    pub(crate) fn silence_ports(&self, node: u8, ports: &[u16], is_silent: bool) {
+        let (namespace, verb) = (
+            self.namespace(node),
+            if is_silent { "add" } else { "delete" },
+        );
+        for port in ports {
+            let rule = format!("-n {namespace} rule {verb} ipproto tcp sport {port} blackhole");
+            ip(&Vec::from_iter(rule.split(' ')));
+        }
+    }
+
     fn bridge(&self) -> String {
         format!("{}-bridge", self.name)
     }

@@ -52,6 +52,9 @@ pub struct ClusterStatus {
     /// Present if the responding node has found its state inconsistent since it started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub invariant_violations: Option<InvariantViolations>,
+    /// The faults that degrade the cluster although its nodes respond.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<ClusterProblem>,
 }
 
 impl ClusterStatus {
@@ -64,8 +67,22 @@ impl ClusterStatus {
             certificates: Vec::new(),
             security_warnings: Vec::new(),
             invariant_violations: None,
+            problems: Vec::new(),
         }
     }
+}
+
+/// A fault of a disk, a connection or the time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ClusterProblem {
+    /// `disk_stalled`, `peer_unreachable` or `wrong_time`. More may be added.
+    pub code: String,
+    /// The affected node. Absent if it concerns the whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<u64>,
+    /// A human-readable message.
+    pub detail: String,
 }
 
 /// A certificate in use.
@@ -277,3 +294,27 @@ pub struct FormatBlocker {
 #[serde(deny_unknown_fields, expecting = "an object")]
 #[non_exhaustive]
 pub struct UpgradeRequest {}
+
+/// The optional body of `POST /v1/cluster/time`. It has no fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object")]
+#[non_exhaustive]
+pub struct SetTimeRequest {}
+
+/// The response to `POST /v1/cluster/time`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TimeChange {
+    /// Cluster time before the request.
+    pub before: Timestamp,
+    /// The time that was set. Equals `before` if that was within a second of the nodes' clocks.
+    pub after: Timestamp,
+}
+
+impl TimeChange {
+    /// Creates the response.
+    #[must_use]
+    pub fn new(before: Timestamp, after: Timestamp) -> Self {
+        Self { before, after }
+    }
+}

@@ -120,6 +120,8 @@ pub const TRANSFER: &str = "/v1/cluster/transfer";
 pub const FORMAT: &str = "/v1/cluster/format";
 /// `POST`: raises the cluster's format.
 pub const UPGRADE: &str = "/v1/cluster/upgrade";
+/// `POST`: sets cluster time to the nodes' clocks.
+pub const TIME: &str = "/v1/cluster/time";
 /// API keys: `GET` lists, `POST` creates one.
 pub const KEYS: &str = "/v1/keys";
 /// One API key: `DELETE` revokes it.

@@ -38,7 +38,7 @@ pub struct Settings {
     /// Maximum unfinished jobs (S47). Further ones get `cluster_full`.
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::JOBS_KEPT_MAX }>")]
     pub unfinished_max: u64,
-    /// The largest forward jump of the leader's clock, in seconds, that needs no majority to agree.
+    /// The largest forward jump of the clocks, in seconds, that cluster time follows at once.
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::DURATION_S_MAX }>")]
     pub max_clock_step_s: u64,
     /// Maximum bytes of a job's parameters (S11), up to 65,536.

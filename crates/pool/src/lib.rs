@@ -90,6 +90,7 @@ pub mod command {
     pub use crate::model::command::*;
     pub use crate::model::definitions::*;
     pub use crate::model::submission::Submission;
+    pub use crate::model::time_change::TimeChange;
 }
 
 /// Named quotas and their calendars.

@@ -45,6 +45,7 @@ pub use crate::platform::{environment, runtime};
 pub use crate::store::state_machine;
 
 pub use crate::cluster::membership::{ADDRESS_BYTES_MAX, MEMBERS_MAX};
+pub use crate::cluster::problems::{Problem, ProblemKind};
 pub use crate::cluster::upgrade::FormatBlocker;
 pub use crate::cluster::warnings::{CLOCK_SKEW_MS_MAX, Warning, WarningKind};
 pub use crate::core::leases::ServerLease;

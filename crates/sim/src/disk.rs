@@ -13,7 +13,7 @@ use fermata_replica::format::snapshot::{Arriving, Manifest};
 use fermata_replica::format::wire::SnapshotOutline;
 use fermata_replica::raft::{LogEntry, LogId, Vote};
 use fermata_replica::state_machine::StateMachine;
-use fermata_replica::store::{self, Generations, Owner, Recovery};
+use fermata_replica::store::{self, Generations, Owner, Recovery, SyncTracker};
 use openraft::EntryPayload;
 use openraft::storage::IOFlushed;
 use rand::rngs::StdRng;
@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 /// The longest sync of a healthy disk.
 const SYNC_US_MAX: u64 = 2_000;
+const HUNG_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One write.
 #[derive(Clone, Debug)]
@@ -103,8 +104,10 @@ struct State {
     /// The number of writes since the last crash, and how many of them are durable.
     written: u64,
     synced: u64,
-    /// When the last requested sync completes.
-    busy_until: Option<Instant>,
+    /// When the last requested sync begins and completes.
+    last_sync: Option<std::ops::Range<Instant>>,
+    syncs: SyncTracker,
+    is_hung: bool,
     sync_delay: Duration,
     has_failed: bool,
     generations: BTreeMap<u64, Generation>,
@@ -125,7 +128,9 @@ impl Disk {
             pending: VecDeque::new(),
             written: 0,
             synced: 0,
-            busy_until: None,
+            last_sync: None,
+            syncs: SyncTracker::default(),
+            is_hung: false,
             sync_delay: Duration::ZERO,
             has_failed: false,
             generations: BTreeMap::new(),
@@ -155,20 +160,27 @@ impl Disk {
 
     /// Starts a sync of all writes so far. The returned future waits for it.
     pub(crate) fn sync(&self) -> impl Future<Output = io::Result<()>> + Send + use<> {
-        let (upto, done_at) = {
-            let mut state = self.lock();
-            let latency = Duration::from_micros(state.random.random_range(50..SYNC_US_MAX));
-            let from = state
-                .busy_until
-                .map_or(Instant::now(), |at| at.max(Instant::now()));
-            let done_at = from + latency + state.sync_delay;
-            state.busy_until = Some(done_at);
-            (state.written, done_at)
+        let (mut state, now) = (self.lock(), Instant::now());
+        let latency = Duration::from_micros(state.random.random_range(50..SYNC_US_MAX));
+        let last = match state.last_sync.take().unwrap_or(now..now) {
+            // Requests that arrive during a sync share the next one.
+            queued if queued.start > now => queued,
+            last => last.end.max(now)..last.end.max(now) + latency + state.sync_delay,
         };
+        let (upto, done_at, pending) = (state.written, last.end, state.syncs.start());
+        state.last_sync = Some(last);
         let disk = self.clone();
         async move {
-            tokio::time::sleep_until(done_at).await;
+            disk.work_until(done_at).await;
+            drop(pending);
             disk.lock().complete_sync(upto)
+        }
+    }
+
+    async fn work_until(&self, done_at: Instant) {
+        tokio::time::sleep_until(done_at).await;
+        while self.lock().is_hung {
+            tokio::time::sleep(HUNG_POLL_INTERVAL).await;
         }
     }
 
@@ -191,7 +203,7 @@ impl Disk {
         state.live = state.durable.clone();
         state.written = 0;
         state.synced = 0;
-        state.busy_until = None;
+        state.last_sync = None;
         state.has_failed = false;
         let arriving = state.arriving.as_ref().map(|arriving| arriving.generation);
         state
@@ -202,6 +214,11 @@ impl Disk {
     /// Adds a delay to every sync.
     pub(crate) fn set_sync_delay(&self, sync_delay: Duration) {
         self.lock().sync_delay = sync_delay;
+    }
+
+    /// No sync completes while this is set.
+    pub(crate) fn set_hung(&self, is_hung: bool) {
+        self.lock().is_hung = is_hung;
     }
 
     /// Fails every sync until the next crash.
@@ -260,6 +277,7 @@ impl store::Disk for Disk {
     fn open(self, owner: Owner) -> Result<(Log, StateMachine), ReplicaError> {
         let newest = {
             let mut state = self.lock();
+            state.syncs = SyncTracker::default();
             state.cluster = Some(owner.cluster);
             let complete = state.generations.iter().filter_map(|(number, generation)| {
                 let manifest = generation.manifest.clone()?;
@@ -273,6 +291,21 @@ impl store::Disk for Disk {
             .map(|(number, manifest, stream)| (*number, manifest.clone(), stream.as_slice()));
         let machine = StateMachine::recover(recovery, newest)?;
         Ok((Log(self), machine))
+    }
+
+    fn syncs(log: &Log) -> SyncTracker {
+        log.0.lock().syncs.clone()
+    }
+
+    async fn probe(log: &Log) -> io::Result<()> {
+        let done_at = Instant::now() + log.0.lock().sync_delay;
+        log.0.work_until(done_at).await;
+        Ok(())
+    }
+
+    async fn write_vote(log: &mut Log, vote: &Vote) -> io::Result<()> {
+        log.0.write([Write::Vote(*vote)]);
+        Ok(())
     }
 
     async fn flush(log: &Log) -> io::Result<()> {

@@ -21,6 +21,7 @@ use turmoil::Sim;
 /// The largest skew of a healthy clock.
 pub(crate) const SKEW_US_MAX: i64 = 2_500_000;
 const JUMP_S_MAX: i64 = 86_400;
+pub(crate) const YEAR_S: i64 = 365 * 86_400;
 /// How long a fault lasts.
 const DURATION_MS: std::ops::Range<u64> = 200..5_000;
 /// The pause between faults.
@@ -65,6 +66,14 @@ pub(crate) enum Fault {
     Kill(usize),
     /// A worker is partitioned from every node.
     CutWorker(usize),
+    /// Every sync of every node takes this long.
+    SlowDisks(Duration),
+    /// A node's syncs do not complete.
+    HungDisk(u64),
+    /// No peer can connect to a node, but it can connect to them.
+    Unreachable(u64),
+    /// All clocks jump by this many seconds.
+    JumpAll(i64),
 }
 
 /// The parts of a run that faults can affect.
@@ -189,7 +198,7 @@ impl Faults {
             return Fault::LostTransfer(leader.unwrap_or(node));
         }
         let worker = self.random.random_range(0..crate::WORKERS as usize);
-        match self.random.random_range(0..27) {
+        match self.random.random_range(0..31) {
             0..=3 => Fault::Crash(node),
             4 => Fault::CrashAll,
             5 | 6 => Fault::Cut(node),
@@ -209,6 +218,10 @@ impl Faults {
             19 | 20 => Fault::Kill(worker),
             21..=23 => Fault::Upgrade(node),
             24 | 25 => Fault::LostTransfer(leader.unwrap_or(node)),
+            26 => Fault::SlowDisks(Duration::from_millis(self.random.random_range(100..=2_000))),
+            27 => Fault::HungDisk(node),
+            28 => Fault::Unreachable(leader.unwrap_or(node)),
+            29 => Fault::JumpAll(YEAR_S),
             _ => Fault::CutWorker(worker),
         }
     }
@@ -240,6 +253,10 @@ impl Faults {
                 let slow = Duration::from_millis(self.random.random_range(10..400));
                 disk(cluster, *node).set_sync_delay(slow);
             }
+            Fault::SlowDisks(_)
+            | Fault::HungDisk(_)
+            | Fault::Unreachable(_)
+            | Fault::JumpAll(_) => set_partial(cluster, &fault, true),
             Fault::BadDisk(node) => disk(cluster, *node).fail(),
             Fault::Jump(node, seconds) => {
                 let skew = cluster.skews[index_of(*node)];
@@ -297,6 +314,10 @@ impl Faults {
                 });
             }
             Fault::SlowDisk(node) => disk(cluster, *node).set_sync_delay(Duration::ZERO),
+            Fault::SlowDisks(_)
+            | Fault::HungDisk(_)
+            | Fault::Unreachable(_)
+            | Fault::JumpAll(_) => set_partial(cluster, fault, false),
             Fault::BadDisk(node) => {
                 crash(sim, cluster, *node);
                 sim.bounce(name(*node).as_str());
@@ -316,6 +337,25 @@ impl Faults {
     }
 }
 
+/// Injects or repairs a fault under which all nodes keep running and responding.
+pub(crate) fn set_partial(cluster: &Cluster, fault: &Fault, is_active: bool) {
+    match *fault {
+        Fault::SlowDisks(delay) => {
+            for disk in &cluster.disks {
+                disk.set_sync_delay(delay * u32::from(is_active));
+            }
+        }
+        Fault::HungDisk(node) => disk(cluster, node).set_hung(is_active),
+        Fault::Unreachable(node) => cluster.peers.set_unreachable(is_active.then_some(node)),
+        Fault::JumpAll(seconds) => {
+            for (clock, skew) in cluster.clocks.iter().zip(&cluster.skews) {
+                clock.set_ahead_us(skew + seconds * 1_000_000 * i64::from(is_active));
+            }
+        }
+        _ => unreachable!("{fault:?} is not partial"),
+    }
+}
+
 /// The node that a fault keeps from completing any request to or from a peer.
 fn isolated_node(fault: &Fault) -> Option<u64> {
     use Fault::{Crash, Cut, Deaf, LostTransfer, Mute, Upgrade};
@@ -327,12 +367,11 @@ fn isolated_node(fault: &Fault) -> Option<u64> {
     }
 }
 
-/// Whether two faults must not overlap: repairing one would repair the other, or a majority of
-/// clocks would be wrong.
+/// Whether two faults must not overlap, because repairing one would repair the other.
 fn conflict(one: &Fault, other: &Fault) -> bool {
     use Fault::{
-        BadDisk, Crash, CrashAll, Cut, CutWorker, Deaf, Jump, Kill, Lag, LostTransfer, Mute,
-        SlowDisk, Upgrade,
+        BadDisk, Crash, CrashAll, Cut, CutWorker, Deaf, HungDisk, Jump, JumpAll, Kill, Lag,
+        LostTransfer, Mute, SlowDisk, SlowDisks, Unreachable, Upgrade,
     };
     match (one, other) {
         (
@@ -343,10 +382,13 @@ fn conflict(one: &Fault, other: &Fault) -> bool {
             Cut(_) | Mute(_) | Deaf(_) | LostTransfer(_),
             Cut(_) | Mute(_) | Deaf(_) | LostTransfer(_),
         )
-        | (Jump(..), Jump(..))
+        | (Jump(..) | JumpAll(_), Jump(..) | JumpAll(_))
+        | (SlowDisks(_), SlowDisk(_) | SlowDisks(_))
+        | (SlowDisk(_), SlowDisks(_))
+        | (Unreachable(_), Unreachable(_))
         | (Lag(_), Lag(_))
         | (Kill(_) | CutWorker(_), Kill(_) | CutWorker(_)) => true,
-        (SlowDisk(one), SlowDisk(other)) => one == other,
+        (SlowDisk(one), SlowDisk(other)) | (HungDisk(one), HungDisk(other)) => one == other,
         _ => false,
     }
 }

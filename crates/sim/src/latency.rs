@@ -81,7 +81,7 @@ async fn write(network: &Network, observer: &Observer, node: u64) -> bool {
 }
 
 /// Runs a client next to the nodes, and returns how long it took.
-fn measure<F: Future<Output = ()> + 'static>(
+pub(crate) fn measure<F: Future<Output = ()> + 'static>(
     run: &mut Run<'_>,
     host: &str,
     client: impl FnOnce(Network, Observer) -> F,

@@ -27,6 +27,7 @@ mod log;
 mod network;
 mod node;
 mod parallel;
+mod partial_failures;
 mod peers;
 mod protocol;
 mod quotas;

@@ -47,8 +47,10 @@ pub(crate) struct Binary {
 
 impl Binary {
     /// Most seeds start on a released format, so that their upgrades cross a real format change.
-    pub(crate) fn for_seed(seed: u64) -> Binary {
+    pub(crate) fn for_seed(scenario: Scenario, seed: u64) -> Binary {
         let initial = match seed % 4 {
+            // Older binaries do not report their disks.
+            _ if scenario == Scenario::PartialFailures => FORMAT_LATEST,
             0 => 2,
             2 => 1,
             3 => 3,

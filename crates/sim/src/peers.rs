@@ -25,6 +25,8 @@ struct State {
     connections: Vec<Connection>,
     /// Hosts that are up while their node is not running.
     refusing: BTreeSet<String>,
+    /// A host that can connect to others, while connects to it hang.
+    unreachable: Option<String>,
 }
 
 #[derive(Debug)]
@@ -67,6 +69,21 @@ impl Peers {
         for connection in &self.lock().connections {
             if connection.hosts.contains(&name(node)) {
                 connection.relay.abort();
+            }
+        }
+    }
+
+    /// Lets connects to a node hang, and closes those connections to it that can be reset.
+    pub(crate) fn set_unreachable(&self, node: Option<u64>) {
+        let mut state = self.lock();
+        state.unreachable = node.map(name);
+        for Connection {
+            hosts: [_, to],
+            relay,
+        } in &state.connections
+        {
+            if Some(to) == state.unreachable.as_ref() {
+                relay.abort();
             }
         }
     }
@@ -117,6 +134,9 @@ impl Transport for PeerTransport {
             let (host, port) = address.split_once(':').ok_or(io::ErrorKind::InvalidInput)?;
             if self.peers.lock().refusing.contains(host) {
                 return Err(io::ErrorKind::ConnectionRefused.into());
+            }
+            if self.peers.lock().unreachable.as_deref() == Some(host) {
+                return std::future::pending().await;
             }
             let Some(connect_delay) = self.connect_delay else {
                 return self.network.connect(address).await;

@@ -29,6 +29,8 @@ pub(crate) const CLIENT_PORT: u16 = 7400;
 const FRAME_BYTES_MAX: u32 = 1 << 20;
 /// The timeout for one node.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The default deadline of the HTTP server.
+pub(crate) const SLOW_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before trying the next node.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -54,6 +56,8 @@ pub(crate) enum Request {
     Remove(u64),
     /// Reruns the first job under the second id.
     Retry(String, String),
+    /// Asks for the receiving node's view of the cluster's health.
+    Health,
 }
 
 impl Request {
@@ -85,6 +89,10 @@ pub(crate) enum Response {
     Unknown,
     /// Nothing was changed, and the client may retry.
     Later,
+    Health {
+        has_quorum: bool,
+        is_healthy: bool,
+    },
 }
 
 /// An attempt and the log position of its start.
@@ -175,7 +183,7 @@ pub(crate) async fn serve(replica: Replica, network: Network) -> io::Result<()> 
                 let response = handle(&replica, request).await;
                 write_frame(&mut stream, &response).await
             };
-            let _: Result<io::Result<()>, _> = timeout(RESPONSE_TIMEOUT * 2, exchange).await;
+            let _: Result<io::Result<()>, _> = timeout(SLOW_RESPONSE_TIMEOUT, exchange).await;
         });
     }
 }
@@ -188,6 +196,20 @@ async fn handle(replica: &Replica, request: Request) -> Response {
             put_quota(replica, *quota).await
         }
         Request::Retry(job, id) => retry(replica, &job, &id).await,
+        Request::Health => {
+            let all_respond = replica
+                .survey()
+                .await
+                .members
+                .iter()
+                .all(|it| it.report.is_some());
+            let has_quorum = replica.health().await.has_quorum();
+            let is_healthy = has_quorum && all_respond && replica.problems().is_empty();
+            Response::Health {
+                has_quorum,
+                is_healthy,
+            }
+        }
         Request::Poll(holder) => poll(replica, holder).await,
         Request::Heartbeat(job) => match replica.caller_heard(&job).await {
             Ok(()) => show(replica, &job),
@@ -319,6 +341,21 @@ fn show(replica: &Replica, job: &str) -> Response {
     }))
 }
 
+pub(crate) async fn exchange(
+    network: &Network,
+    node: u64,
+    request: &Request,
+    limit: Duration,
+) -> io::Result<Response> {
+    let exchange = async {
+        let address = format!("n{node}:{CLIENT_PORT}");
+        let mut stream = network.connect(&address).await?;
+        write_frame(&mut stream, request).await?;
+        read_frame(&mut stream).await
+    };
+    timeout(limit, exchange).await?
+}
+
 /// Sends a request to one node, and checks the response for staleness.
 pub(crate) async fn send_to_node(
     network: &Network,
@@ -327,15 +364,7 @@ pub(crate) async fn send_to_node(
     request: &Request,
 ) -> io::Result<Response> {
     let sent_us = true_us();
-    let exchange = async {
-        let address = format!("n{node}:{CLIENT_PORT}");
-        let mut stream = network.connect(&address).await?;
-        write_frame(&mut stream, request).await?;
-        read_frame(&mut stream).await
-    };
-    let response = timeout(RESPONSE_TIMEOUT, exchange)
-        .await
-        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
+    let response = exchange(network, node, request, RESPONSE_TIMEOUT).await?;
     observer.response(sent_us, request, &response);
     Ok(response)
 }

@@ -12,7 +12,7 @@ use crate::scenario::Scenario;
 use crate::trace::{EventKind, Trace};
 use crate::users::{self, User};
 use crate::worker::Worker;
-use crate::{availability, latency, linearizability, quotas};
+use crate::{availability, latency, linearizability, partial_failures, quotas};
 use fermata_audit::Record;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -62,6 +62,7 @@ pub(crate) fn run(scenario: Scenario, seed: u64, prints: bool, steps: &AtomicU64
             .inject_random_faults()
             .and_then(|()| availability::wait_for_cluster(&mut run).map(drop)),
         None if scenario == Scenario::Latency => latency::check(&mut run),
+        None if scenario == Scenario::PartialFailures => partial_failures::check(&mut run),
         None => run.inject_random_faults(),
     };
     if let Err(error) = result {
@@ -154,7 +155,7 @@ impl<'a> Run<'a> {
                 peers: self.cluster.peers.clone(),
                 scenario: self.scenario,
                 observer: self.cluster.observer.clone(),
-                binary: Binary::for_seed(self.seed),
+                binary: Binary::for_seed(self.scenario, self.seed),
             };
             let skew = self
                 .random
@@ -223,9 +224,11 @@ impl<'a> Run<'a> {
             // Elsewhere, launching every job would take far longer than the faults.
             last_launch: match self.scenario {
                 Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas => DEADLINE,
-                Scenario::Formation | Scenario::Standard | Scenario::Wan | Scenario::Latency => {
-                    faults_end
-                }
+                Scenario::Formation
+                | Scenario::Standard
+                | Scenario::Wan
+                | Scenario::Latency
+                | Scenario::PartialFailures => faults_end,
             },
         }
     }

@@ -20,6 +20,8 @@ pub(crate) enum Scenario {
     Wan,
     /// Overlapping entries at a 20 ms round trip, and the time to replace a silent leader.
     Latency,
+    /// Liveness and health with slow or hung disks, unreachable nodes and a wrong date.
+    PartialFailures,
 }
 
 impl Scenario {
@@ -32,6 +34,7 @@ impl Scenario {
             Scenario::Standard => "standard",
             Scenario::Wan => "wan",
             Scenario::Latency => "latency",
+            Scenario::PartialFailures => "partial-failures",
         }
     }
 
@@ -42,7 +45,7 @@ impl Scenario {
             | Scenario::Quotas
             | Scenario::Formation
             | Scenario::Latency => Timers::FAST,
-            Scenario::Standard => Timers::STANDARD,
+            Scenario::Standard | Scenario::PartialFailures => Timers::STANDARD,
             Scenario::Wan => Timers::WAN,
         }
     }
@@ -54,7 +57,8 @@ impl Scenario {
             | Scenario::StaleLeader
             | Scenario::Quotas
             | Scenario::Formation
-            | Scenario::Latency => None,
+            | Scenario::Latency
+            | Scenario::PartialFailures => None,
             Scenario::Standard => Some(Duration::from_millis(50)),
             Scenario::Wan => Some(Duration::from_millis(200)),
         }

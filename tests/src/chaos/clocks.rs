@@ -1,17 +1,18 @@
-//! Wall clocks that step by an hour or a day (S36, F18).
+//! Wall clocks that step by an hour, a day or a year (S36, F18).
 //!
-//! One wrong clock is a minority, so timestamps must stay close to real time whichever node leads.
+//! No step lasts, so timestamps must stay close to real time whichever node leads.
 
 use fermata_audit::Begin;
 use rand::seq::IndexedRandom;
 
+use super::budget;
 use super::processes::transfer_leadership;
 use super::testbed::Testbed;
 
 const STEPS_S: [i64; 2] = [3_600, 86_400];
-/// The allowed difference between a start's timestamp and its execution. It covers a busy machine,
-/// and cluster time running at half speed while a clock is behind. Following a step would far
-/// exceed it.
+const YEAR_S: i64 = 365 * 86_400;
+/// The allowed difference between a start's timestamp and its execution. It covers a busy machine.
+/// Following a step would far exceed it.
 const SKEW_MAX_US: i64 = 120_000_000;
 
 /// Steps one random node's clock forward, and then one backward.
@@ -37,6 +38,24 @@ async fn step_once(testbed: &mut Testbed, step_s: i64) {
     testbed.clocks[clock].set(0);
     testbed.count_fault("the clock was restored");
     testbed.wait_for_progress().await;
+}
+
+/// Sets all clocks a year ahead. Neither the leader nor its successor may follow them.
+pub(super) async fn wrong_date(testbed: &mut Testbed) {
+    let (nodes, used) = (testbed.node_ids(), budget::define(&testbed.cluster).await);
+    budget::take_everywhere(&testbed.cluster).await;
+    testbed.clocks.iter().for_each(|clock| clock.set(YEAR_S));
+    testbed.count_fault("all clocks were a year ahead");
+    testbed
+        .cluster
+        .wait_for_health(&nodes, "degraded", "cluster time")
+        .await;
+    let follower = testbed.cluster.follower().await;
+    transfer_leadership(testbed, follower).await;
+    testbed.wait_for_progress().await;
+    testbed.clocks.iter().for_each(|clock| clock.set(0));
+    testbed.cluster.wait_for_health(&nodes, "healthy", "").await;
+    assert_eq!(budget::take_everywhere(&testbed.cluster).await, used + 6);
 }
 
 /// Checks that timestamps are close to real time.

@@ -1,33 +1,83 @@
-//! Slow, full and replaced disks.
+//! Slow, hung, full and replaced disks.
 
 use std::time::Duration;
 
 use rand::RngExt;
+use rand::seq::IndexedRandom;
+use serde_json::json;
 
+use super::budget;
 use super::testbed::Testbed;
 use crate::disk::{DiskFault, FaultyDisk};
 use crate::wait::{DEADLINE, wait_for};
 
-/// Less than the election timeout, so that the leader can keep its term.
-const DELAY: Duration = Duration::from_millis(150);
+const SYNC_TIMES_MS: [u64; 3] = [500, 1_000, 2_000];
+/// The sync returns when the fault is removed.
+const HANG: Duration = Duration::from_secs(3_600);
+
+async fn delay_syncs(testbed: &Testbed, node: u64, delay: Duration) -> FaultyDisk {
+    let process = testbed.cluster.node(node).process().id();
+    FaultyDisk::attach(process, DiskFault::Slow(delay)).await
+}
 
 pub(super) async fn slow(testbed: &mut Testbed) {
     let leader = testbed.cluster.leader().await;
-    let is_leader: bool = testbed.random.random();
-    let node = if is_leader {
-        leader
-    } else {
-        testbed.cluster.follower().await
+    let sync_ms = *SYNC_TIMES_MS.choose(&mut testbed.random).expect("a time");
+    let (nodes, whose) = match testbed.random.random() {
+        true => (testbed.node_ids(), "all nodes"),
+        false => (testbed.others(leader), "both followers"),
     };
-    let process = testbed.cluster.node(node).process().id();
-    let disk = FaultyDisk::attach(process, DiskFault::Slow(DELAY)).await;
-    testbed.count_fault(if is_leader {
-        "the leader's disk was slow"
-    } else {
-        "a follower's disk was slow"
-    });
+    let used = budget::define(&testbed.cluster).await;
+    let api = testbed.cluster.api(leader);
+    let permit = json!({"executor": "caller", "confirm": true});
+    let permit = api.post("/v1/jobs", &permit).await.json;
+    let permit = permit["id"].as_str().expect("a permit");
+    let mut disks = Vec::new();
+    for node in nodes {
+        disks.push(delay_syncs(testbed, node, Duration::from_millis(sync_ms)).await);
+    }
+    testbed.count_fault(&format!("syncs took {sync_ms} ms on {whose}"));
+    for round in 1..=2 {
+        assert_eq!(
+            budget::take_everywhere(&testbed.cluster).await,
+            used + 3 * round
+        );
+        api.must_post_job(permit, "heartbeat", &json!({})).await;
+    }
+    testbed
+        .cluster
+        .wait_for_health(&testbed.node_ids(), "healthy", "")
+        .await;
+    for disk in disks {
+        disk.detach().await;
+    }
+    api.must_post_job(permit, "completed", &json!({"attempt": 1, "code": 0}))
+        .await;
+}
+
+pub(super) async fn hung(testbed: &mut Testbed) {
+    let leader = testbed.cluster.leader().await;
+    hang(testbed, leader, "the leader's disk hung").await;
+    let follower = testbed.cluster.follower().await;
+    hang(testbed, follower, "a follower's disk hung").await;
+}
+
+async fn hang(testbed: &mut Testbed, node: u64, what: &str) {
+    let disk = delay_syncs(testbed, node, HANG).await;
+    testbed.count_fault(what);
+    let (nodes, data) = (
+        testbed.node_ids(),
+        testbed.cluster.node(node).data.display(),
+    );
+    let problem = format!("the disk of node {node} ({data})");
+    testbed.cluster.wait_for_successor(node).await;
+    testbed
+        .cluster
+        .wait_for_health(&nodes, "degraded", &problem)
+        .await;
     testbed.wait_for_progress().await;
     disk.detach().await;
+    testbed.cluster.wait_for_health(&nodes, "healthy", "").await;
 }
 
 pub(super) async fn full(testbed: &mut Testbed) {

@@ -8,9 +8,11 @@
 //! repeats the random choices but not the timing.
 
 mod availability;
+mod budget;
 mod clocks;
 mod delayed_peers;
 mod disks;
+mod health;
 mod linearizability;
 mod load;
 mod network;
@@ -50,7 +52,7 @@ pub enum FaultScenario {
     CutOneWay,
     /// Step a node's wall clock by an hour or a day, then restore it.
     ClockSteps,
-    /// Delay every fsync on one node by 150 ms.
+    /// Delay every fsync by up to 2 s, on all nodes or both followers.
     SlowDisk,
     /// Fill a node's disk until it exits, then free space and restart it.
     FullDisk,
@@ -64,11 +66,17 @@ pub enum FaultScenario {
     CutWorker,
     /// Pause a worker (SIGSTOP) until its lease expires.
     PauseWorker,
+    /// Drop all connections to the leader, but not its own.
+    CutInbound,
+    /// Set all clocks a year ahead, change the leader, then restore them.
+    WrongDate,
+    /// Block every fsync on the leader, then on a follower.
+    HungDisk,
 }
 
 impl FaultScenario {
     /// Every scenario, in run order.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 18] = [
         Self::KillLeader,
         Self::KillFollower,
         Self::KillAll,
@@ -76,8 +84,11 @@ impl FaultScenario {
         Self::CutLeader,
         Self::CutFollower,
         Self::CutOneWay,
+        Self::CutInbound,
         Self::ClockSteps,
+        Self::WrongDate,
         Self::SlowDisk,
+        Self::HungDisk,
         Self::FullDisk,
         Self::ReplaceDisks,
         Self::RollingRestart,
@@ -105,6 +116,9 @@ impl FaultScenario {
             Self::MoveLeadership => "move-leadership",
             Self::CutWorker => "cut-worker",
             Self::PauseWorker => "pause-worker",
+            Self::CutInbound => "cut-inbound",
+            Self::WrongDate => "wrong-date",
+            Self::HungDisk => "hung-disk",
         }
     }
 
@@ -120,11 +134,13 @@ impl FaultScenario {
     #[must_use]
     pub const fn needs(self) -> &'static str {
         match self {
-            Self::CutLeader | Self::CutFollower | Self::CutOneWay | Self::CutWorker => {
-                "root and ip (iproute2)"
-            }
-            Self::ClockSteps => "libfaketime (faketime)",
-            Self::SlowDisk => "strace and ptrace permission",
+            Self::CutLeader
+            | Self::CutFollower
+            | Self::CutOneWay
+            | Self::CutInbound
+            | Self::CutWorker => "root and ip (iproute2)",
+            Self::ClockSteps | Self::WrongDate => "libfaketime (faketime)",
+            Self::SlowDisk | Self::HungDisk => "strace and ptrace permission",
             Self::FullDisk => "root and mount",
             Self::KillLeader
             | Self::KillFollower
@@ -154,6 +170,9 @@ impl FaultScenario {
             Self::ReplaceDisks => disks::replace_all(testbed).await,
             Self::CutWorker => workers::cut(testbed).await,
             Self::PauseWorker => workers::pause(testbed).await,
+            Self::CutInbound => network::cut_inbound(testbed).await,
+            Self::WrongDate => clocks::wrong_date(testbed).await,
+            Self::HungDisk => disks::hung(testbed).await,
         }
     }
 }

@@ -49,6 +49,22 @@ pub(super) async fn cut_one_way(testbed: &mut Testbed) {
     }
 }
 
+/// The leader's heartbeats still arrive, so only the leader itself can end its term.
+pub(super) async fn cut_inbound(testbed: &mut Testbed) {
+    let leader = testbed.cluster.leader().await;
+    let node = testbed.cluster.node(leader);
+    let ports = [node.peer.port(), node.client.port()];
+    testbed
+        .network()
+        .silence_ports(host_number(leader), &ports, true);
+    testbed.count_fault("nobody could connect to the leader");
+    testbed.cluster.wait_for_successor(leader).await;
+    testbed.wait_for_progress().await;
+    testbed
+        .network()
+        .silence_ports(host_number(leader), &ports, false);
+}
+
 pub(super) fn host_number(node: u64) -> u8 {
     u8::try_from(node).expect("a small id")
 }

@@ -49,6 +49,7 @@ pub(super) async fn rolling_restart(testbed: &mut Testbed) {
     for node in 1..=3 {
         let exit = testbed.cluster.stop(node).await;
         assert!(exit.status.success(), "{}: {}", exit.status, exit.output);
+        assert!(!exit.output.contains("ERROR"), "{}", exit.output);
         testbed.count_fault("a node was restarted");
         testbed.wait_for_progress().await;
         testbed.cluster.start_node(node).await;

@@ -29,6 +29,8 @@ const MAX_JOBS: u64 = 8;
 /// Request and worker timeout. Short, because some nodes will never respond, but long enough for
 /// a worker to outlast an election.
 const TIMEOUT_S: u64 = 2;
+/// Longer than a write that waits for two syncs of 2 s.
+const SLOW_DISK_TIMEOUT_S: u64 = 10;
 /// Successful launches between rounds.
 const RECOVERY_LAUNCHES: u32 = 6;
 /// Enough for two log segments and the snapshots.
@@ -63,6 +65,7 @@ impl Testbed {
             FaultScenario::CutLeader
                 | FaultScenario::CutFollower
                 | FaultScenario::CutOneWay
+                | FaultScenario::CutInbound
                 | FaultScenario::CutWorker
         )
         .then(|| Network::new(NODES));
@@ -71,7 +74,7 @@ impl Testbed {
             _ => Vec::new(),
         };
         let clocks: Vec<WallClock> = match scenario {
-            FaultScenario::ClockSteps => (1..=NODES)
+            FaultScenario::ClockSteps | FaultScenario::WrongDate => (1..=NODES)
                 .map(|node| WallClock::new(directory.path(), &format!("node-{node}")))
                 .collect(),
             _ => Vec::new(),
@@ -84,10 +87,6 @@ impl Testbed {
             let shared = Host::loopback();
             options.hosts = vec![shared; NODES.into()];
         }
-        if scenario == FaultScenario::SlowDisk {
-            // The delay must last several heartbeats.
-            options.flags = ["--profile", "fast"].map(str::to_owned).to_vec();
-        }
         for (host, clock) in options.hosts.iter_mut().zip(&clocks) {
             host.environment = clock.environment();
         }
@@ -95,9 +94,13 @@ impl Testbed {
         if scenario == FaultScenario::ReplaceDisks {
             cluster.share_join_list().await;
         }
+        let timeout_s = match scenario {
+            FaultScenario::SlowDisk => SLOW_DISK_TIMEOUT_S,
+            _ => TIMEOUT_S,
+        };
         let testbed = Self::start(
             cluster,
-            TIMEOUT_S,
+            timeout_s,
             scenario == FaultScenario::CutWorker,
             seed,
         )

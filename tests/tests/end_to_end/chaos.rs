@@ -52,10 +52,16 @@ scenarios! {
     cut_follower: CutFollower,
     #[ignore = "needs root and ip"]
     cut_one_way: CutOneWay,
+    #[ignore = "needs root and ip"]
+    cut_inbound: CutInbound,
     #[ignore = "needs faketime"]
     clock_steps: ClockSteps,
+    #[ignore = "needs faketime"]
+    wrong_date: WrongDate,
     #[ignore = "needs root and strace"]
     slow_disk: SlowDisk,
+    #[ignore = "needs root and strace"]
+    hung_disk: HungDisk,
     #[ignore = "needs root and mount"]
     full_disk: FullDisk,
     replace_disks: ReplaceDisks,

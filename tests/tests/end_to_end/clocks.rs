@@ -134,7 +134,7 @@ async fn end(api: &Api, job: &str) {
 ///
 /// The leader's clock steps back an hour, ahead a day and back, and then a node that is 90 s behind
 /// takes over. The long window stays exhausted, and one-second windows keep expiring. When all
-/// clocks step ahead a day and back, the cluster warns of the skew and suggests a reset.
+/// clocks step ahead a day and back, the cluster is degraded until its time is set.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs faketime"]
 async fn f18_clock_steps_neither_double_nor_freeze_limits() {
@@ -199,26 +199,78 @@ async fn f18_clock_steps_neither_double_nor_freeze_limits() {
     assert_eq!(shown.len(), 1, "{shown:?}");
     set(next, 0);
 
-    // The cluster follows a step that a majority makes.
+    // Only an operator makes the cluster follow a day's step at once.
+    let client = cluster.client();
     (1..=3).for_each(|node| set(node, DAY_S));
-    wait_for("the next day's quota is available", DEADLINE, async || {
-        let id = format!("tomorrow-{}", now_us());
-        (run(&api, &id, "quota").await == 201).then_some(())
-    })
-    .await;
-    for job in ["t-2", "t-3"] {
+    cluster
+        .wait_for_health(&[1, 2, 3], "degraded", "set-time")
+        .await;
+    assert_limits_hold(&api, "all clocks are a day ahead").await;
+    client.set_cluster_time().await.expect("the time is set");
+    for job in ["t-1", "t-2", "t-3"] {
         assert_eq!(run(&api, job, "quota").await, 201);
     }
     (1..=3).for_each(|node| set(node, 0));
-    let refused = run(&api, "t-4", "quota").await;
-    assert_eq!(refused, 429, "stepping back must not grant a second quota");
-    let shown = skews(next).await;
-    assert!(
-        shown.iter().any(|it| it.contains("can be reset")),
-        "{shown:?}"
-    );
-    api.must_delete("/v1/windows/event:quota").await;
-    assert_eq!(run(&api, "t-5", "quota").await, 201);
+    cluster
+        .wait_for_health(&[1, 2, 3], "degraded", "set-time")
+        .await;
+    assert_limits_hold(&api, "cluster time is a day ahead").await;
+    client.set_cluster_time().await.expect("the time is set");
+    make_leader(&cluster, leader).await;
+    assert_limits_hold(&api, "cluster time was set back").await;
+    cluster.wait_for_health(&[1, 2, 3], "healthy", "").await;
+}
+
+/// A year's gap is ignored. Three months pass as downtime, so the time must be set back.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime"]
+async fn lone_node_recovers_from_booting_with_a_wrong_date() {
+    const QUOTA: &str = "/v1/quotas/vendor";
+    let today: Timestamp =
+        serde_json::from_value(json!("2026-03-10T12:10:00Z")).expect("a timestamp");
+    let right_s = (today.unix_us() - now_us()) / 1_000_000;
+    let (mut cluster, clocks) = start_in_zones(&["UTC"], &[right_s]).await;
+    let (api, rates) = (cluster.api(1), json!([{"count": 100, "period": "month"}]));
+    api.must_put(
+        QUOTA,
+        &json!({"rates": rates, "per_tenant": {"rates": rates}}),
+    )
+    .await;
+    let take = async || {
+        let taken = api
+            .post(&format!("{QUOTA}/take"), &json!({"tenant": "a"}))
+            .await;
+        assert_eq!(taken.status, 200, "{}", taken.json);
+    };
+    take().await;
+    for (wrong_s, needs_setting, expected) in [(365 * DAY_S, false, 3), (90 * DAY_S, true, 2)] {
+        for ahead_s in [wrong_s, 0] {
+            cluster.stop(1).await;
+            clocks[0].set(right_s + ahead_s);
+            cluster.start_node(1).await;
+            take().await;
+        }
+        if needs_setting {
+            cluster
+                .wait_for_health(&[1], "degraded", "cluster time is 2026-06-08")
+                .await;
+            cluster
+                .client()
+                .set_cluster_time()
+                .await
+                .expect("the time is set");
+        }
+        cluster.wait_for_health(&[1], "healthy", "").await;
+        let quota = api.get(QUOTA).await.json;
+        let tenant = api.get(&format!("{QUOTA}/tenants")).await.json;
+        for rate in [&quota["usage"]["rates"][0], &tenant["items"][0]["rates"][0]] {
+            assert_eq!(rate["used"], expected, "{quota} {tenant}");
+            assert_eq!(rate["resets_at"], "2026-04-01T00:00:00.000Z");
+        }
+        let history = api.get("/v1/usage/cap:vendor?by=tenant").await.json;
+        assert_eq!(history["tenants"][0]["starts"], expected, "{history}");
+        assert_eq!(history["total"]["starts"], expected, "{history}");
+    }
 }
 
 /// The time, the leader's zone, the window length and the expected end.

@@ -371,7 +371,7 @@ async fn f23_torn_tail_is_repaired_and_corrupt_node_does_not_vote() {
 /// F24: a leader with a full or hung disk kept leading and did nothing.
 ///
 /// Launches continue through the other nodes. With a full disk the node exits, and restarts once
-/// there is space. With a hung disk it resumes when the sync returns.
+/// there is space. With a hung disk it hands over, and resumes when the sync returns.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, mount and strace"]
 async fn f24_leader_with_full_or_hung_disk_is_replaced() {
@@ -424,6 +424,7 @@ async fn f24_leader_with_full_or_hung_disk_is_replaced() {
         "after {:?}",
         started_at.elapsed()
     );
+    cluster.wait_for_successor(leader).await;
     // The sync blocks until strace detaches.
     disk.detach().await;
     assert_jobs_exist(&cluster, "hung", 10).await;

@@ -14,6 +14,7 @@ mod contender;
 mod etcd;
 mod fermata;
 mod load;
+mod slow_disks;
 mod switching;
 
 use std::time::{Duration, Instant};
@@ -149,6 +150,8 @@ async fn main() {
     print_row("fermata leadership transfer", &transfer_times);
     println!("load after: {}\n", load_average());
     check_targets(&fermata.kills, &bare.kills, &transfer_times);
+    drop((fermata, bare, etcd));
+    slow_disks::compare().await;
 }
 
 fn print_row(name: &str, times: &Times) {

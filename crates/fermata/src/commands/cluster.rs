@@ -28,9 +28,9 @@ Reports the view of the first node that responds; pass a single --url to check a
 
 Exit codes:
   0  the cluster has a quorum
-  1  with --strict: it has a quorum, but a member is unreachable or not yet a voter, a certificate
-     has expired or is rejected, or a node has run with --auth optional for 15 minutes while
-     the cluster requires keys
+  1  with --strict: it has a quorum, but a member is unreachable or not yet a voter, a disk is
+     stalled, cluster time is wrong, a certificate has expired or is rejected, or a node has run
+     with --auth optional for 15 minutes while the cluster requires keys
   5  there is no quorum, or no node responds")]
     Health {
         /// Also fail if the cluster is degraded
@@ -69,6 +69,11 @@ Needed only if a node runs with `fermata serve --hold-format`; otherwise the for
 automatically. Every node must be reachable and run the new binary. This cannot be undone: older
 binaries no longer start afterwards.")]
     Upgrade,
+    /// Set cluster time to the nodes' clocks, after a clock was wrong
+    #[command(after_help = "\
+Check first that the nodes' clocks are right. Going forward ends the windows and budgets in between,
+and cannot be undone. Going back keeps all counts, and pauses requests while the state is rewritten.")]
+    SetTime,
 }
 
 pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandError> {
@@ -99,6 +104,14 @@ pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandErr
                 client.cluster().await?
             }
             ClusterAction::Transfer { to } => client.transfer(*to).await?,
+            ClusterAction::SetTime => {
+                let change = client.set_cluster_time().await?;
+                let (before, after) = (change.before, change.after);
+                return printer.show(&change, |_| match before == after {
+                    true => format!("Cluster time already matches the clocks: {after}.\n"),
+                    false => format!("Cluster time was {before}, and is now {after}.\n"),
+                });
+            }
             ClusterAction::Upgrade => {
                 let view = client.upgrade_cluster().await?;
                 return printer.show(&view, |_| {
@@ -122,6 +135,7 @@ fn health(report: &ClusterStatus, strict: bool, printer: Printer) -> Result<(), 
         Some(format!("node {} at {} {what}", node.id, node.peer_address))
     };
     let mut problems: Vec<String> = view.nodes.iter().filter_map(problem).collect();
+    problems.extend(report.problems.iter().map(|it| it.detail.clone()));
     problems.extend(certificates.iter().filter_map(|it| it.problem.clone()));
     let open_nodes = |overdue| {
         report
@@ -218,6 +232,7 @@ fn details(status: &ClusterStatus, printer: Printer) -> String {
         .warnings
         .iter()
         .map(|warning| &warning.detail)
+        .chain(status.problems.iter().map(|it| &it.detail))
         .chain(status.security_warnings.iter().map(|it| &it.detail))
         .chain(status.invariant_violations.iter().map(|it| &it.detail))
         .chain(peers.iter().filter_map(|peer| peer.warning.as_ref()))

@@ -240,6 +240,7 @@ impl Node {
 
     async fn shutdown(self) -> Result<(), CommandError> {
         let limit = TRANSFER_TIMEOUT_MIN.max(self.replica.timers().election_timeout() * 2);
+        let limit = limit + self.replica.write_time() * 2;
         match timeout(limit, self.replica.transfer(None)).await {
             Ok(Ok(leader)) => info!(leader, "leadership transferred"),
             // Expected on a follower or in a single-node cluster.

@@ -121,6 +121,12 @@ where
         self.rows.get(key).map(|slot| &slot.row)
     }
 
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(&K, &V)) {
+        for (key, slot) in self.rows.scan((Bound::Unbounded, Bound::Unbounded)) {
+            visit(key.borrow(), &slot.row);
+        }
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.rows.len()
     }

@@ -221,6 +221,7 @@ impl Pool {
             } => self.put_quota(quota, *if_revision, calendars, attributes),
             Command::DeleteQuota { quota, if_revision } => self.delete_quota(quota, *if_revision),
             Command::SetCalendar(calendar) => self.set_calendar(calendar),
+            Command::SetTime(change) => self.set_time(change, context),
             Command::PutSettings {
                 settings,
                 if_revision,

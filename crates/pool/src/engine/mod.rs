@@ -12,6 +12,7 @@ mod quotas;
 pub(super) mod restore;
 pub(super) mod snapshot;
 mod takeover;
+mod time_change;
 mod timers;
 mod usage;
 mod windows;

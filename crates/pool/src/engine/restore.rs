@@ -75,7 +75,7 @@ impl Restore {
         if self.digest != Some(self.pool.digest()) {
             return Err(RestoreError::Digest);
         }
-        self.rebuild_indexes();
+        self.pool.rebuild_indexes();
         if self.pool.jobs.interner().has_unused() {
             return Err(RestoreError::Inconsistent("a job spec is unused"));
         }
@@ -85,21 +85,23 @@ impl Restore {
 
     /// Finishes a partial copy for a dry run, without verification.
     pub(crate) fn finish_partial(mut self) -> Pool {
-        self.rebuild_indexes();
+        self.pool.rebuild_indexes();
         self.pool.is_partial = true;
         self.pool
     }
+}
 
-    fn rebuild_indexes(&mut self) {
-        let pool = &mut self.pool;
-        pool.access.rebuild_indexes();
-        pool.definitions.rebuild_indexes();
-        pool.fleet.rebuild_indexes();
-        pool.jobs.rebuild_indexes();
-        pool.usage.rebuild_indexes();
-        pool.windows.rebuild_indexes();
-        pool.receipts.rebuild_indexes();
-        pool.share_budget();
-        pool.scheduler().rebuild_indexes();
+impl Pool {
+    /// Derives the indexes of a state whose rows have just been loaded.
+    pub(super) fn rebuild_indexes(&mut self) {
+        self.access.rebuild_indexes();
+        self.definitions.rebuild_indexes();
+        self.fleet.rebuild_indexes();
+        self.jobs.rebuild_indexes();
+        self.usage.rebuild_indexes();
+        self.windows.rebuild_indexes();
+        self.receipts.rebuild_indexes();
+        self.share_budget();
+        self.scheduler().rebuild_indexes();
     }
 }

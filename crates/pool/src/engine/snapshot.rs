@@ -29,6 +29,8 @@ pub(crate) struct WalkState {
     header: Option<(Box<Header>, u64)>,
     /// The table being scanned.
     table: usize,
+    /// The state that the scan began on, if it has been replaced since.
+    replaced: Option<Box<Pool>>,
 }
 
 impl Pool {
@@ -41,7 +43,11 @@ impl Pool {
             return Err(WalkUnderWay);
         }
         let header = Some((Box::new(self.header.clone()), self.digest()));
-        self.walk = Some(WalkState { header, table: 0 });
+        self.walk = Some(WalkState {
+            header,
+            table: 0,
+            replaced: None,
+        });
         self.parts_mut().into_iter().for_each(Tables::begin_walk);
         let rows: usize = self.parts().map(Tables::row_count).iter().sum();
         let header = 1;
@@ -56,6 +62,11 @@ impl Pool {
             let Some(walk) = &mut self.walk else {
                 return false;
             };
+            if let Some(replaced) = &mut walk.replaced {
+                let continues = replaced.walk(left, emit);
+                self.walk.take_if(|_| !continues);
+                return continues;
+            }
             if let Some((header, digest)) = walk.header.take() {
                 emit(&Row::Header(header, digest));
                 left -= 1;
@@ -77,6 +88,16 @@ impl Pool {
             left -= given;
         }
         true
+    }
+
+    /// Replaces the state. A scan in progress finishes on the old one.
+    pub(super) fn replace_with(&mut self, new: Pool) {
+        let old = core::mem::replace(self, new);
+        self.walk = old.walk.is_some().then(|| WalkState {
+            header: None,
+            table: 0,
+            replaced: Some(Box::new(old)),
+        });
     }
 
     #[cfg(test)]

@@ -71,6 +71,7 @@ pub enum Action {
     CancelJobs,
     DismissJobs,
     AssignPlan,
+    SetTime,
 }
 
 /// The before and after values of the [`AuditRecord`] with the same number. Since format 2.
@@ -163,6 +164,7 @@ pub enum Field {
     Plans,
     FollowVendor,
     Plan,
+    Time,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

@@ -23,6 +23,7 @@ use crate::model::quota::{LaunchOptions, Report, Take};
 use crate::model::quota_controls::{QuotaOverride, QuotaReset};
 use crate::model::rerun::BulkStep;
 use crate::model::time::{Instant, Stamp};
+use crate::model::time_change::TimeChange;
 use crate::model::trace::TraceContext;
 
 /// The term of the leader that proposed an entry (S39).
@@ -351,6 +352,8 @@ pub enum Command {
     Dismiss(JobNumber),
     /// Gives a tenant a plan, or ends its assignment (S132). Since format 4.
     AssignPlan(Box<Assignment>),
+    /// Sets the cluster's time, forward or back (S139). Since format 5.
+    SetTime(Box<TimeChange>),
 }
 
 /// A change of membership or leadership.

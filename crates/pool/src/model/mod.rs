@@ -40,6 +40,7 @@ pub(crate) mod stats;
 pub(crate) mod submission;
 pub(crate) mod tenant;
 pub mod time;
+pub(crate) mod time_change;
 pub mod trace;
 pub(crate) mod validation;
 pub(crate) mod vendor;

@@ -10,6 +10,7 @@ use super::rate::Rate;
 use super::time::{Instant, SECOND_US};
 use crate::model::id::check_unit;
 use crate::model::limits::{COUNT_MAX, InvalidField, WINDOW_S_MAX, within};
+use crate::model::time_change::Rewind;
 
 /// For how many steps a reading, and a repeated refusal, have an effect.
 const READING_STEPS: i64 = 5;
@@ -182,5 +183,15 @@ impl Vendor {
             self.guessed_at = call.now;
         }
         self.refused_at = call.now;
+    }
+
+    pub(crate) fn rewind(&mut self, rewind: Rewind) {
+        let limits = self.reported.iter_mut().chain(&mut self.guessed);
+        rewind.shift(limits.map(|limit| &mut limit.until));
+        rewind.shift([
+            &mut self.read_at,
+            &mut self.refused_at,
+            &mut self.guessed_at,
+        ]);
     }
 }

@@ -13,7 +13,7 @@ use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
     FORMAT_FIRST, MEMORY_BUDGET, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS,
-    SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, USAGE_HISTORY, WORKER_CHURN,
+    SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, Job, JobNumber, Params, PastAttempts, ScopeNumber, ServerNumber, SpecNumber,
@@ -194,4 +194,6 @@ rows! {
     Pace(ScopeNumber, Pace) since QUOTA_OPTIONS;
     /// Until when a quota's rates count as scarcer than its slots (S136).
     ScarceRates(ScopeNumber, Instant) since QUOTA_OPTIONS;
+    /// How often the cluster's time was set (S139).
+    TimeChanges(u64) since TIME_CHANGES;
 }

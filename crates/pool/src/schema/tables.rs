@@ -21,6 +21,9 @@ pub(crate) trait Tables {
 
     fn end_walk(&mut self);
 
+    /// Passes every current row, whether or not a scan is in progress.
+    fn for_each(&self, emit: &mut dyn FnMut(Row<'_>));
+
     /// Stores a snapshot row. The part rebuilds its indexes once all rows are there.
     fn load(&mut self, row: Row<'_>);
 }
@@ -92,6 +95,12 @@ macro_rules! tables {
 
                 fn end_walk(&mut self) {
                     $(self.tables.$table$(.$nested)?.end_walk();)*
+                }
+
+                fn for_each(&self, emit: &mut dyn FnMut(Row<'_>)) {
+                    $(self.tables.$table$(.$nested)?.for_each(|$key, $value| {
+                        emit(Row::$variant($($written),+));
+                    });)*
                 }
 
                 fn load(&mut self, row: Row<'_>) {

@@ -1,8 +1,8 @@
 //! Starts an election as soon as a follower has lost its leader. openraft would first wait for the
 //! leader lease and then for an election timeout.
 //!
-//! - **A silent leader** is lost when its lease expires. Time in which the follower was paused, or
-//!   kept the leader waiting for a response, does not count.
+//! - **A silent leader** is lost when its lease expires. Time in which the follower was paused
+//!   does not count.
 //! - **A dead leader** is lost when its heartbeat connection closes and its peer port then refuses
 //!   connections. The follower waives the lease, which lets it request and grant pre-votes at once.
 //!
@@ -23,7 +23,6 @@ use crate::peer::connection::PeerError;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use std::io::ErrorKind;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -38,6 +37,9 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut metrics = core.raft.server_metrics();
     loop {
         let vote = metrics.borrow_watched().vote;
+        if vote.committed {
+            core.record_leader(vote);
+        }
         let follows = vote.committed && vote.leader_id.voted_for != core.node;
         let vote_changed = async {
             while metrics.borrow_watched().vote == vote {
@@ -70,11 +72,7 @@ pub(crate) fn is_lease_restored(core: &Core, vote: Vote) -> bool {
 /// Campaigns once whenever the leader falls silent. Runs until cancelled.
 async fn watch_silence(core: &Core, vote: Vote) {
     let (node, leader) = (core.node, vote.leader_id.voted_for);
-    let silence = || match core.appends_in_progress.load(Ordering::Relaxed) {
-        0 => core.leader_silence(),
-        // The leader sends the next heartbeat only after the response, which waits for the disk.
-        _ => Duration::ZERO,
-    };
+    let silence = || core.leader_silence();
     loop {
         wait_for_silence(core.timers, silence).await;
         if core.members().voter_ids().any(|voter| voter == node) {
@@ -174,12 +172,9 @@ async fn campaign(core: &Core, vote: Vote) {
     let ahead = voters.filter(|&id| id > core.node && id != leader).count();
     sleep(step(core) * (ahead as u32 + 1)).await;
     // The metrics do not show a new vote until it is on disk.
-    let is_current = || {
-        core.raft
-            .with_raft_state(move |state| *state.vote_ref() == vote)
-    };
+    let is_current = || core.raft_state(move |state| *state.vote_ref() == vote);
     while Instant::now() < until
-        && matches!(is_current().await, Ok(true))
+        && is_current().await == Some(true)
         && core.raft.trigger().elect(true).await.is_ok()
     {
         sleep(core.timers.heartbeat()).await;

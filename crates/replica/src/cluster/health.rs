@@ -10,6 +10,7 @@ use crate::format::raft::NodeId;
 use crate::format::wire::Answer;
 use crate::model::config::Member;
 use crate::model::status::{Health, Leadership};
+use crate::peer::elections::is_quorum;
 use fermata_pool::Pool;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{sleep, timeout};
@@ -32,6 +33,9 @@ pub(crate) async fn check(core: &Core) -> Health {
     let Ok(Some(index)) = timeout(limit * 2, confirmed).await else {
         return Health::NoQuorum;
     };
+    if core.network.disks.own.is_stalled() {
+        return Health::DiskStalled;
+    }
     let mut applied = core.state.applied();
     let reached = timeout(limit, applied.wait_for(|applied| *applied >= index));
     if !matches!(reached.await, Ok(Ok(_))) {
@@ -78,17 +82,16 @@ pub(crate) async fn handle_quorum(core: &Core) -> Answer {
     Answer::Quorum(confirm(core).await)
 }
 
-/// Leader only: the last log index, once a live quorum has it. A voter that answers heartbeats
-/// while it is far behind cannot acknowledge a write.
+/// Leader only: the commit index, once a live quorum has it. A voter that answers heartbeats while it
+/// is far behind, or while its disk is stalled, cannot acknowledge a write.
 async fn confirm(core: &Core) -> Option<u64> {
-    let leads = || matches!(*core.leadership.borrow(), Leadership::Leader { .. });
-    if !leads() {
+    if !core.is_serving() {
         return None;
     }
-    let last = core.raft.data_metrics().borrow_watched().last_log?.index;
     let confirmed = async {
         core.read_index.confirm().await.ok()?;
-        while leads() {
+        let last = core.state.applied_index();
+        while core.is_serving() {
             if is_on_live_quorum(core, last) {
                 return Some(last);
             }
@@ -101,7 +104,7 @@ async fn confirm(core: &Core) -> Option<u64> {
         .ok()?
 }
 
-/// Whether `index` is applied, and on a responsive majority of each half of a joint configuration.
+/// Whether `index` is on a responsive quorum.
 fn is_on_live_quorum(core: &Core, index: u64) -> bool {
     let mut holders = responsive_within(core, core.timers.lease());
     let replication = core
@@ -112,8 +115,5 @@ fn is_on_live_quorum(core: &Core, index: u64) -> bool {
         .clone();
     let matched = |node: &NodeId| replication.as_ref()?.get(node).copied()?;
     holders.retain(|node| *node == core.node || matched(node).is_some_and(|id| id.index >= index));
-    let members = core.members();
-    let mut configs = members.get_joint_config().iter();
-    *core.state.applied().borrow() >= index
-        && configs.all(|voters| 2 * voters.intersection(&holders).count() > voters.len())
+    is_quorum(core.members().membership(), &holders)
 }

@@ -4,11 +4,11 @@
 //! consensus; if the leader fails between the two steps, its successor completes the change
 //! ([`finish_changes`]).
 
+use super::vitals::ClusterVitals;
 use crate::core::{Core, TransferRequest};
 use crate::format::raft::{Membership, NodeId, TypeConfig};
 use crate::model::config::Member;
 use crate::model::request_error::MembershipError;
-use crate::model::status::Leadership;
 use fermata_pool::audit::Action;
 use openraft::async_runtime::WatchReceiver;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -250,13 +250,15 @@ async fn ensure_quorum_without(core: &Core, node: NodeId) -> Result<(), Membersh
     }
 }
 
-/// Leader only: this node and the peers that responded within `time`.
+/// Leader only: this node and the peers that responded within `time`, unless their disks are stalled.
 pub(super) fn responsive_within(core: &Core, time: Duration) -> BTreeSet<NodeId> {
+    let vitals = ClusterVitals::of(core);
     let metrics = core.raft.data_metrics();
     let metrics = metrics.borrow_watched();
     let heard = metrics.heartbeat.iter().flatten();
     let heard = heard.filter(|(_, at)| at.is_some_and(|at| at.elapsed() < time));
-    heard.map(|(node, _)| *node).chain([core.node]).collect()
+    let nodes = heard.map(|(node, _)| *node).chain([core.node]);
+    nodes.filter(|node| !vitals.is_stalled(*node)).collect()
 }
 
 /// Completes changes left in joint consensus by a failover or timeout. An active change finishes
@@ -283,17 +285,20 @@ pub(crate) async fn finish_changes(core: &Core) {
 pub(crate) async fn transfer(core: &Core, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
     // Fail fast before the takeover or without a quorum, so that the last node to shut down does
     // not wait for the others.
-    if !matches!(*core.leadership.borrow(), Leadership::Leader { .. }) {
+    if !core.is_serving() {
         return Err(not_leader(core));
     }
     let to = match to {
-        None => least_behind(core).ok_or(MembershipError::NoSuccessor)?,
+        None => best_successor(core).ok_or(MembershipError::NoSuccessor)?,
         Some(node) if core.members().voter_ids().all(|voter| voter != node) => {
             return Err(MembershipError::UnknownMember { node });
         }
         Some(node) if node == core.node => return Ok(node),
         Some(node) => node,
     };
+    if ClusterVitals::of(core).is_stalled(to) {
+        return Err(MembershipError::NoSuccessor);
+    }
     let (tried, answer) = oneshot::channel();
     if core
         .transfers
@@ -303,7 +308,7 @@ pub(crate) async fn transfer(core: &Core, to: Option<NodeId>) -> Result<NodeId, 
     {
         return Err(MembershipError::Unknown);
     }
-    match timeout(CHANGE_TIMEOUT, answer).await {
+    match timeout(CHANGE_TIMEOUT + core.network.disks.write_time(), answer).await {
         Ok(Ok(true)) => Ok(to),
         Ok(_) => Err(MembershipError::NoSuccessor),
         Err(_) => Err(MembershipError::Unknown),
@@ -312,15 +317,16 @@ pub(crate) async fn transfer(core: &Core, to: Option<NodeId>) -> Result<NodeId, 
 
 /// The most up-to-date other voter. Responsive nodes come first, because in an idle cluster a dead
 /// node has the full log too.
-fn least_behind(core: &Core) -> Option<NodeId> {
+pub(crate) fn best_successor(core: &Core) -> Option<NodeId> {
     let heard = responsive_within(core, core.timers.lease());
+    let vitals = ClusterVitals::of(core);
     let metrics = core.raft.data_metrics();
     let replication = metrics.borrow_watched().replication.clone()?;
     let others = core.members();
     let others = others.voter_ids().filter(|&node| node != core.node);
     others.max_by_key(|node| {
         let matched = replication.get(node).copied().flatten();
-        (heard.contains(node), matched)
+        (heard.contains(node), vitals.can_lead(*node), matched)
     })
 }
 

@@ -7,13 +7,14 @@
 
 use super::membership::committed_voters;
 use super::warnings::Warning;
-use super::{divergence, upgrade};
+use super::{divergence, problems, upgrade};
 use crate::core::Core;
 use crate::format::raft::NodeId;
 use crate::format::wire::PeerStatus;
 use crate::model::config::Member;
 use crate::model::status::{MemberStatus, Report, Role, RoundTrip, Status};
 use crate::platform::time::to_us;
+use futures_util::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use std::collections::BTreeSet;
@@ -52,7 +53,7 @@ pub(crate) async fn poll_all(core: &Arc<Core>) {
 /// Samples peer clocks before a new leader's first timestamp; see [`crate::core::clock`]. Returns
 /// as soon as a quorum agrees.
 pub(crate) async fn sample_clocks(core: &Arc<Core>) {
-    let is_agreed = || core.with_readings(|readings| readings.is_agreed());
+    let is_agreed = || core.with_readings(|readings| readings.agreed_us().is_some());
     for _ in 0..CLOCK_ROUNDS_MAX {
         if is_agreed() {
             return;
@@ -64,8 +65,16 @@ pub(crate) async fn sample_clocks(core: &Arc<Core>) {
     }
     tracing::warn!(
         node = core.node,
-        "no quorum reported its clocks; resuming from the last entry's timestamp"
+        "no quorum reported its clocks; continuing from the last known time"
     );
+}
+
+/// Replaces the samples of all peers' clocks, which an operator may have corrected a moment ago.
+pub(crate) async fn resample_clocks(core: &Arc<Core>) {
+    core.forget_clocks();
+    let members = core.members();
+    let peers = members.voter_ids().filter(|node| *node != core.node);
+    join_all(peers.map(|node| poll(Arc::clone(core), node))).await;
 }
 
 /// Polls the peers, returning early once `is_enough` holds.
@@ -110,7 +119,9 @@ pub(crate) async fn poll_periodically(core: &Arc<Core>) {
         let warnings = warnings.map(|Warning { kind, node, detail }| (kind.word(), node, detail));
         let slow = round_trips(core).into_iter();
         let slow = slow.filter_map(|peer| Some(("slow_network", peer.node, peer.warning?)));
-        for (warning, node, detail) in warnings.chain(slow) {
+        let problems = problems::find(core).into_iter();
+        let problems = problems.map(|it| (it.kind.word(), it.node.unwrap_or(core.node), it.detail));
+        for (warning, node, detail) in warnings.chain(slow).chain(problems) {
             now.insert((warning, node));
             if !logged.contains(&(warning, node)) {
                 tracing::warn!(node, warning, "{detail}");
@@ -147,7 +158,16 @@ pub(crate) fn round_trips(core: &Core) -> Vec<RoundTrip> {
 
 impl Status {
     pub(crate) fn of(core: &Core) -> Status {
-        let metrics = core.raft.metrics().borrow_watched().clone();
+        let mut metrics = core.raft.metrics().borrow_watched().clone();
+        if let Some(vote) = core
+            .unstored_leader()
+            .filter(|it| it.leader_id.voted_for != core.node)
+        {
+            metrics.current_term = metrics.current_term.max(vote.leader_id.term);
+            if matches!(metrics.state, ServerState::Leader | ServerState::Candidate) {
+                metrics.state = ServerState::Follower;
+            }
+        }
         let membership = metrics.membership_config.membership();
         let committed = metrics.committed_membership_config.membership();
         let voters = committed_voters(membership, committed);

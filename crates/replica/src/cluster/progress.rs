@@ -5,6 +5,7 @@ use crate::core::Core;
 use crate::format::raft::NodeId;
 use crate::format::wire::Answer;
 use crate::model::status::Status;
+use crate::peer::elections::is_quorum;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
@@ -108,10 +109,7 @@ pub(super) async fn quorum_last_index(core: &Core) -> Option<u64> {
         };
         responded.insert(node);
         last = last.max(standing.last_log).max(standing.applied);
-        let mut configs = members.get_joint_config().iter();
-        if responded.contains(&leader)
-            && configs.all(|voters| 2 * voters.intersection(&responded).count() > voters.len())
-        {
+        if responded.contains(&leader) && is_quorum(members.membership(), &responded) {
             return last;
         }
     }

@@ -1,6 +1,6 @@
 //! Operator warnings derived from the cluster status (S24, S36).
 
-use crate::core::clock::{Readings, Reference};
+use crate::core::clock::Readings;
 use crate::format::raft::NodeId;
 use crate::model::status::Status;
 
@@ -107,8 +107,7 @@ impl Status {
         warnings
     }
 
-    /// Warns if cluster time is ahead of the leader's reference clock. Windows last twice as long
-    /// until it catches up (S36).
+    /// Warns if cluster time is ahead of the leader's reference clock.
     fn stamps_ahead(&self) -> Option<Warning> {
         let voters = self.members.iter().filter(|it| it.voter);
         let clocks = voters.clone().filter_map(|it| {
@@ -123,12 +122,12 @@ impl Status {
             wall_us: own_us,
             monotonic_us: 0,
             last_stamp_us: self.stamp_ahead_us,
+            time_changes: 0,
             step_us_max: self.clock_step_us_max,
             others_us: &others_us,
             voters: voters.count(),
         };
-        let (Reference::Trusted(time_us) | Reference::Unconfirmed(time_us)) =
-            readings.reference(self.stamp_ahead_us);
+        let time_us = readings.agreed_us().unwrap_or(own_us);
         let ahead_ms = self.stamp_ahead_us.saturating_sub(time_us) / 1_000;
         let whose = match time_us == own_us {
             true => format!("the leader's clock (node {node})"),
@@ -137,10 +136,7 @@ impl Status {
         (ahead_ms > CLOCK_SKEW_MS_MAX).then(|| Warning {
             kind: WarningKind::ClockSkew,
             node,
-            detail: format!(
-                "cluster time is {ahead_ms} ms ahead of {whose} and runs at half speed until they \
-                 match; a window that must not stay blocked that long can be reset"
-            ),
+            detail: format!("cluster time is {ahead_ms} ms ahead of {whose}"),
         })
     }
 }
@@ -267,10 +263,7 @@ mod tests {
             assert_eq!(kinds(&status), expected, "{stamp_ahead_ms} ms");
         }
         let detail = &status.warnings()[0].detail;
-        assert!(
-            detail.contains("1001 ms") && detail.contains("reset"),
-            "{detail}"
-        );
+        assert!(detail.contains("1001 ms"), "{detail}");
         status.leader = None;
         assert_eq!(kinds(&status), []);
     }

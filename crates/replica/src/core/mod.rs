@@ -9,13 +9,16 @@ pub(crate) mod leases;
 pub(crate) mod proposal_queue;
 pub(crate) mod read_index;
 pub(crate) mod staleness;
+mod tasks;
+mod timekeeping;
 
-use self::clock::{Clock, Readings};
 use self::leases::Leases;
 use self::proposal_queue::Queue;
 use self::read_index::ReadIndexQueue;
 use self::staleness::Staleness;
-use crate::format::raft::{NodeId, StoredMembership, TypeConfig, Vote};
+use self::timekeeping::ClockState;
+use crate::format::raft::{LogId, NodeId, StoredMembership, TypeConfig, Vote};
+use crate::format::wire::Vitals;
 use crate::model::config::{Member, UpgradePolicy};
 use crate::model::status::{Health, Leadership, Report};
 use crate::model::timers::Timers;
@@ -26,13 +29,12 @@ use crate::platform::time::{Clocks, from_us, to_us};
 use crate::store::snapshot::Recovery;
 use crate::store::state_machine::{Shared, StateMachine};
 use fermata_calendar::Zone;
-use fermata_pool::time::{Instant, Stamp};
-use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::SerdeInstant;
 use openraft::type_config::alias::InstantOf;
+use openraft::{Instant as _, RaftState};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -42,8 +44,6 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 /// An instant of openraft's monotonic clock, which stops during suspend.
 pub(crate) type RaftInstant = InstantOf<TypeConfig>;
 
-/// How long a sample of a peer's clock stays valid.
-const OTHERS_CLOCK_AGE_US_MAX: i64 = 10_000_000;
 /// How long a peer's status report stays valid.
 const REPORT_AGE_US_MAX: i64 = 5_000_000;
 
@@ -53,6 +53,8 @@ pub(crate) struct Core {
     pub(crate) cluster: u128,
     /// This node's advertised addresses.
     pub(crate) own: Member,
+    /// For messages.
+    pub(crate) data_dir: String,
     pub(crate) zone: Zone,
     /// The zones of quotas.
     pub(crate) zones: calendars::Zones,
@@ -87,15 +89,19 @@ pub(crate) struct Core {
     /// Notified when the next lease deadline may have changed.
     pub(crate) leases_changed: Notify,
     pub(crate) stopping: AtomicBool,
+    pub(crate) tasks: tasks::TaskGroup,
     /// What this node reports in [`Answer::Auth`](crate::format::wire::Answer::Auth).
     pub(crate) optional_auth_s: watch::Sender<Option<u64>>,
     /// Notified when a peer's digest differs from the local one.
     pub(crate) digest_mismatch: Notify,
     /// Monotonic time of the last message from a leader.
     leader_contact_us: AtomicI64,
-    /// Appends and heartbeats that this node has read but not answered.
-    pub(crate) appends_in_progress: AtomicU32,
-    /// Notified when a leader makes contact after a timeout.
+    /// The vote of the latest leader that this node has heard of. It does not wait for the disk.
+    pub(crate) newest_leader: watch::Sender<Option<Vote>>,
+    /// Set while the disk hangs. The node then refuses Raft's requests.
+    pub(crate) is_withdrawn: watch::Sender<bool>,
+    probes: Mutex<BTreeMap<NodeId, Probe>>,
+    /// Notified when a new leader makes contact, or the old one after a timeout.
     pub(crate) leader_is_back: Notify,
     /// The last vote whose leader this node considered dead.
     pub(crate) waived_lease: Mutex<Option<Vote>>,
@@ -107,18 +113,21 @@ pub(crate) struct Core {
 /// Leader leases without contact after which the leader counts as unknown.
 const LEADER_SILENT_LEASES_MAX: u32 = 2;
 
-/// The local clock and samples of the peers' clocks.
+/// The results of probing a peer.
 #[derive(Default)]
-struct ClockState {
-    own: Clock,
-    /// Each peer's offset from local monotonic time, and when it was sampled.
-    others: BTreeMap<NodeId, (i64, i64)>,
+pub(crate) struct Probe {
+    /// Connection attempts since the last that succeeded.
+    pub(crate) unanswered: u32,
+    /// The latest report, and when it arrived.
+    pub(crate) vitals: Option<(tokio::time::Instant, Vitals)>,
 }
 
 /// Arguments of [`Core::new`].
 pub(crate) struct Parts {
     pub(crate) cluster: u128,
     pub(crate) own: Member,
+    pub(crate) data_dir: String,
+    pub(crate) newest_leader: watch::Sender<Option<Vote>>,
     pub(crate) zone: Zone,
     pub(crate) timers: Timers,
     pub(crate) format_max: u32,
@@ -143,6 +152,7 @@ impl Core {
             node: parts.own.node,
             cluster: parts.cluster,
             own: parts.own,
+            data_dir: parts.data_dir,
             zone: parts.zone,
             zones: calendars::Zones::default(),
             timers: parts.timers,
@@ -168,10 +178,13 @@ impl Core {
             leases: Mutex::new(None),
             leases_changed: Notify::new(),
             stopping: AtomicBool::new(false),
+            tasks: tasks::TaskGroup::default(),
             optional_auth_s: watch::Sender::new(None),
             digest_mismatch: Notify::new(),
             leader_contact_us: AtomicI64::new(i64::MIN),
-            appends_in_progress: AtomicU32::new(0),
+            newest_leader: parts.newest_leader,
+            is_withdrawn: watch::Sender::new(false),
+            probes: Mutex::default(),
             leader_is_back: Notify::new(),
             waived_lease: Mutex::new(None),
             staleness: Staleness::default(),
@@ -192,23 +205,75 @@ impl Core {
             .map(|at| Member::at(node, at))
     }
 
+    /// Whether this node is the leader and accepts requests.
+    pub(crate) fn is_serving(&self) -> bool {
+        matches!(*self.leadership.borrow(), Leadership::Leader { .. })
+    }
+
     /// The known leader, which may be this node.
     pub(crate) fn leader(&self) -> Option<Member> {
         let metrics = self.raft.server_metrics();
         let leader = metrics.borrow_watched().current_leader;
-        self.member(leader?)
+        self.member(
+            self.unstored_leader()
+                .map(|it| it.leader_id.voted_for)
+                .or(leader)?,
+        )
     }
 
-    /// Records an accepted append, sent no earlier than `sent_us`, and its commit index.
-    pub(crate) fn record_leader_contact(&self, committed: u64, sent_us: i64) {
+    /// The vote of a leader that has made contact, while Raft still waits to store it.
+    pub(crate) fn unstored_leader(&self) -> Option<Vote> {
+        let stored = self.raft.server_metrics().borrow_watched().vote;
+        self.newest_leader
+            .borrow()
+            .filter(|newest| *newest > stored)
+    }
+
+    /// Records that `vote` has won. Returns false if a later leader is known.
+    pub(crate) fn record_leader(&self, vote: Vote) -> bool {
+        let is_new = self.newest_leader.send_if_modified(|newest| {
+            let is_new = Some(vote) > *newest;
+            if is_new {
+                *newest = Some(vote);
+            }
+            is_new
+        });
+        is_new || *self.newest_leader.borrow() == Some(vote)
+    }
+
+    /// Records the arrival of an append or heartbeat.
+    pub(crate) fn record_leader_contact(&self, vote: Vote) {
+        let was_known = *self.newest_leader.borrow() == Some(vote);
+        if !was_known && !self.record_leader(vote) {
+            return;
+        }
         let now_us = self.time.monotonic_us();
-        let applied = self.state.applied_index();
-        self.staleness.record_append(sent_us, committed, applied);
         let before_us = self.leader_contact_us.swap(now_us, Ordering::Relaxed);
-        // The driver may have seen the new vote first and published an unknown leader.
-        if self.is_leader_timed_out(from_us(now_us.saturating_sub(before_us))) {
+        // The driver may have published another leader, or an unknown one.
+        if !was_known || self.is_leader_timed_out(from_us(now_us.saturating_sub(before_us))) {
             self.leader_is_back.notify_one();
         }
+    }
+
+    /// Records the commit index of an accepted append, which was sent no earlier than `sent_us`.
+    pub(crate) fn record_commit_index(&self, committed: Option<LogId>, sent_us: i64) {
+        let committed = committed.map_or(0, |id| id.index);
+        self.staleness
+            .record_append(sent_us, committed, self.state.applied_index());
+    }
+
+    /// Reads Raft's state in memory; `None` if it has stopped. openraft's own method logs an error when
+    /// it is cancelled.
+    pub(crate) async fn raft_state<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&RaftState<TypeConfig>) -> R + Send + 'static,
+    ) -> Option<R> {
+        let (sender, result) = oneshot::channel();
+        let request = self
+            .raft
+            .external_request(|state| drop(sender.send(read(state))));
+        request.await.ok()?;
+        result.await.ok()
     }
 
     /// Time since the last quorum-acknowledged request was sent; `None` if there is none or this
@@ -281,60 +346,8 @@ impl Core {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn clock_state(&self) -> MutexGuard<'_, ClockState> {
-        self.clock_state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Reads the timestamp clock, in Unix microseconds.
-    pub(crate) fn clock_us(&self) -> i64 {
-        self.with_clock(|clock, readings| clock.read(readings))
-    }
-
-    /// See [`Clock::resume`].
-    pub(crate) fn resume_clock(&self) {
-        self.with_clock(|clock, readings| clock.resume(readings));
-    }
-
-    pub(crate) fn with_readings<R>(&self, read: impl FnOnce(&Readings<'_>) -> R) -> R {
-        self.with_clock(|_, readings| read(readings))
-    }
-
-    fn with_clock<R>(&self, act: impl FnOnce(&mut Clock, &Readings<'_>) -> R) -> R {
-        // `voter_ids` would build a set, and most requests read the clock.
-        let members = self.members();
-        let is_voter = |node: &NodeId| {
-            members
-                .get_joint_config()
-                .iter()
-                .any(|it| it.contains(node))
-        };
-        let summary = self.state.summary();
-        let mut clock_state = self.clock_state();
-        let monotonic_us = self.time.monotonic_us();
-        clock_state.others.retain(|node, (_, asked_us)| {
-            is_voter(node) && monotonic_us - *asked_us <= OTHERS_CLOCK_AGE_US_MAX
-        });
-        let ahead = clock_state.others.values().map(|(ahead_us, _)| *ahead_us);
-        let others_us: Vec<i64> = ahead.map(|us| us.saturating_add(monotonic_us)).collect();
-        let readings = Readings {
-            wall_us: self.time.wall_us(),
-            monotonic_us,
-            last_stamp_us: summary.stamp.us(),
-            step_us_max: i64::from(summary.clock_step_s_max) * 1_000_000,
-            others_us: &others_us,
-            voters: members.nodes().filter(|(node, _)| is_voter(node)).count(),
-        };
-        act(&mut clock_state.own, &readings)
-    }
-
-    /// Records a peer's wall clock as sampled at the local `monotonic_us`.
-    pub(crate) fn record_clock(&self, node: NodeId, wall_us: i64, monotonic_us: i64) {
-        let ahead_us = wall_us.saturating_sub(monotonic_us);
-        self.clock_state()
-            .others
-            .insert(node, (ahead_us, monotonic_us));
+    pub(crate) fn probes(&self) -> MutexGuard<'_, BTreeMap<NodeId, Probe>> {
+        self.probes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a peer's status as received at the local `monotonic_us`.
@@ -357,21 +370,6 @@ impl Core {
         let reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
         let said = reports.get(&node);
         said.is_some_and(|(_, at_us)| self.time.monotonic_us() - at_us <= age_us_max)
-    }
-
-    /// The timestamp for a new entry.
-    pub(crate) fn stamp(&self) -> Stamp {
-        clock::stamp(&self.zone, self.clock_us())
-    }
-
-    /// The current time for reads: the timestamp clock on the leader, the wall clock elsewhere.
-    /// Never earlier than the last applied entry.
-    pub(crate) fn now(&self) -> Instant {
-        if matches!(*self.leadership.borrow(), Leadership::Leader { .. }) {
-            return Instant::from_us(self.clock_us());
-        }
-        let wall = Instant::from_us(self.time.wall_us());
-        self.state.summary().stamp.max(wall)
     }
 }
 

@@ -183,6 +183,35 @@ pub enum Request {
     Quorum,
     /// Asks whether the peer serves clients without an API key. Since format 3.
     Auth,
+    /// Requests the state of the peer's disk, clocks and connections. Since format 5.
+    Vitals,
+}
+
+/// What a node knows about its ability to work. Times are in microseconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Vitals {
+    pub(crate) uptime_us: i64,
+    pub(crate) wall_us: i64,
+    pub(crate) cluster_time: Option<ClusterTime>,
+    pub(crate) data_dir: String,
+    /// How long a sync takes.
+    pub(crate) sync_us: i64,
+    /// For how long syncs have been pending without one completing.
+    pub(crate) disk_wait_us: i64,
+    /// The members that it cannot connect to.
+    pub(crate) unreachable: Vec<u64>,
+}
+
+/// A reading of cluster time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClusterTime {
+    /// Unix microseconds.
+    pub(crate) us: i64,
+    /// How often the time had been set. A reading from before a change is useless after it.
+    pub(crate) changes: u64,
+    /// Whether it has matched a majority's clocks. Until then, it may lack the cluster's downtime.
+    pub(crate) is_confirmed: bool,
 }
 
 /// The formats that a node supports, and whether it allows an automatic upgrade.
@@ -270,7 +299,7 @@ pub enum Answer {
         /// The responder's last entry.
         last: Option<LogId>,
     },
-    /// All appended entries are durable.
+    /// All appended entries are durable, or the heartbeat was accepted.
     Appended,
     /// Entries up to this one are durable.
     AppendedUpTo(Option<LogId>),
@@ -352,7 +381,7 @@ pub enum Answer {
     },
     /// The response to [`Request::Lag`]: node ids and their lag in entries.
     Lag(Vec<(u64, u64)>),
-    /// The response to [`Request::Quorum`]: the leader's last log index, if a live quorum has it.
+    /// The response to [`Request::Quorum`]: the leader's commit index, if a live quorum has it.
     Quorum(Option<u64>),
     /// The response to [`Request::Seek`] from a restored node that has not started. Since format 3.
     Restored {
@@ -365,6 +394,8 @@ pub enum Answer {
         /// how many seconds it has done so while the cluster requires keys.
         optional_s: Option<u64>,
     },
+    /// The response to [`Request::Vitals`].
+    Vitals(Vitals),
 }
 
 impl Request {

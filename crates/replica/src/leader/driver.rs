@@ -16,7 +16,7 @@
 
 use super::lease_expiry::{self, Renewals};
 use super::pipeline::{InFlight, NextEntry, Pipeline, Written};
-use super::{calendars, quorum_loss, sweep};
+use super::{calendars, handover, quorum_loss, sweep};
 use crate::cluster::{membership, peer_status, upgrade};
 use crate::core::proposal_queue::{Batcher, Pending, Proposed};
 use crate::core::{Core, TransferRequest};
@@ -35,6 +35,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
+
+/// Heartbeats do not wait for disks, so only a commit proves that a quorum can write.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Driver {
     core: Arc<Core>,
@@ -60,8 +63,15 @@ impl Driver {
         }
     }
 
-    /// Runs until Raft stops.
+    /// Runs until the node or Raft stops.
     pub(crate) async fn run(mut self) {
+        let core = Arc::clone(&self.core);
+        core.tasks.run(self.lead_or_follow()).await;
+        self.publish(Leadership::Unknown);
+        self.reject_queued();
+    }
+
+    async fn lead_or_follow(&mut self) {
         while !self.stopped {
             match self.elected() {
                 Some(term) => {
@@ -75,8 +85,6 @@ impl Driver {
                 None => self.follow().await,
             }
         }
-        self.publish(Leadership::Unknown);
-        self.reject_queued();
     }
 
     async fn follow(&mut self) {
@@ -101,7 +109,8 @@ impl Driver {
         let vote = &metrics.vote;
         let leads = metrics.state == ServerState::Leader
             && vote.committed
-            && vote.leader_id.voted_for == self.core.node;
+            && vote.leader_id.voted_for == self.core.node
+            && *self.core.newest_leader.borrow() <= Some(*vote);
         leads.then_some(vote.leader_id.term)
     }
 
@@ -141,8 +150,14 @@ impl Driver {
     /// Runs one term, from the takeover until the claim is lost.
     async fn lead(&mut self, term: u64) {
         let claim = Claim(term);
-        if !self.take_over(claim).await {
-            return;
+        let mut newest = self.core.newest_leader.subscribe();
+        tokio::select! {
+            biased;
+            // With a hung disk, Raft would never fail the takeover.
+            _ = newest.wait_for(|it| it.is_some_and(|vote| vote.leader_id.term > term)) => return,
+            has_taken_over = self.take_over(claim) => if !has_taken_over {
+                return;
+            },
         }
         tracing::info!(node = self.core.node, term, "became leader");
         self.publish(Leadership::Leader { claim });
@@ -160,6 +175,7 @@ impl Driver {
             () = peer_status::poll_periodically(&core) => {}
             () = membership::finish_changes(&core) => {}
             () = calendars::keep_fresh(&core) => {}
+            () = handover::when_unfit(&core) => {}
         }
         self.publish_other_leader();
         state.abandon();
@@ -178,7 +194,6 @@ impl Driver {
             let confirmed = self.core.raft.ensure_linearizable(ReadPolicy::ReadIndex);
             if confirmed.await.is_ok() {
                 peer_status::sample_clocks(&self.core).await;
-                self.core.resume_clock();
                 let mut takeover = vec![Command::Takeover];
                 takeover.extend(upgrade::raise_at_takeover(&self.core));
                 if let Some(written) = self.write(claim, takeover).await
@@ -287,12 +302,14 @@ impl Driver {
         }
         let proposed_at = Instant::now();
         let renewals = Renewals::among(&commands, self.core.time.monotonic_us());
+        let sets_time = commands.iter().any(sets_time);
         match self.write(state.claim, commands).await {
             Some(written) => state.pipeline.push(InFlight {
                 written,
                 waiting,
                 renewals,
                 proposed_at,
+                sets_time,
             }),
             None => reject(waiting, &ProposeError::Unknown),
         }
@@ -336,7 +353,8 @@ impl Driver {
             self.core.record_quorum_ack(silent);
         }
         // openraft rejects writes once the leader lease has expired.
-        let gone = silent.is_none_or(|silent| silent >= self.core.timers.lease());
+        let gone = silent.is_none_or(|silent| silent >= self.core.timers.lease())
+            || state.pipeline.oldest_age() >= COMMIT_TIMEOUT;
         if gone == state.quorum_lost {
             return;
         }
@@ -354,7 +372,7 @@ impl Driver {
 
     /// Requires that no entry is in flight. Returns true once this node has stepped down.
     async fn transfer_leadership(&mut self, claim: Claim, to: NodeId) -> bool {
-        let wait = self.core.timers.lease() * 2;
+        let wait = self.core.timers.lease() * 2 + self.core.network.disks.write_time();
         if tokio::time::timeout(wait, self.wait_until_caught_up(to))
             .await
             .is_err()
@@ -366,8 +384,11 @@ impl Driver {
         }
         let gone = async {
             while self.elected() == Some(claim.0) {
-                if self.metrics.changed().await.is_err() {
-                    return;
+                tokio::select! {
+                    () = self.core.leader_is_back.notified() => {}
+                    changed = self.metrics.changed() => if changed.is_err() {
+                        return;
+                    },
                 }
             }
         };
@@ -416,6 +437,13 @@ impl TermState {
     /// Tells in-flight proposers that their outcome is unknown.
     fn abandon(&mut self) {
         reject(self.pipeline.take_waiting(), &ProposeError::Unknown);
+    }
+}
+
+fn sets_time(command: &Command) -> bool {
+    match command {
+        Command::By { command, .. } => sets_time(command),
+        other => matches!(other, Command::SetTime(_)),
     }
 }
 

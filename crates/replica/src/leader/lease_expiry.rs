@@ -3,7 +3,6 @@
 use crate::core::Core;
 use crate::core::leases::{Due, ExpiryResult, Leases, ServerLease};
 use crate::core::proposal_queue::{ProposeResult, Proposed};
-use crate::model::status::Leadership;
 use crate::platform::time::from_us;
 use fermata_pool::Pool;
 use fermata_pool::command::{Command, Holder};
@@ -172,7 +171,7 @@ pub(super) async fn expire_leases(core: &Arc<Core>) {
     let mut grace = OutageGrace::new(core.time.monotonic_us());
     loop {
         let now_us = core.time.monotonic_us();
-        let is_available = matches!(*core.leadership.borrow(), Leadership::Leader { .. });
+        let is_available = core.is_serving();
         let may_expire = grace.may_expire(now_us, is_available);
         let (proposed, next_us) = match core.leases().as_mut().filter(|_| may_expire) {
             Some(leases) => {

@@ -2,6 +2,7 @@
 
 mod calendars;
 pub(crate) mod driver;
+mod handover;
 mod lease_expiry;
 mod pipeline;
 mod quorum_loss;

@@ -29,6 +29,8 @@ pub(super) struct InFlight {
     /// Recorded on apply, even if the proposers are gone.
     pub(super) renewals: Renewals,
     pub(super) proposed_at: Instant,
+    /// An entry behind one that sets the time would carry the old time, and restore it.
+    pub(super) sets_time: bool,
 }
 
 pub(super) struct Pipeline {
@@ -84,6 +86,13 @@ impl Pipeline {
         self.entries.push_back(entry);
     }
 
+    /// How long the oldest entry has been in flight.
+    pub(super) fn oldest_age(&self) -> Duration {
+        self.entries
+            .front()
+            .map_or(Duration::ZERO, |oldest| oldest.proposed_at.elapsed())
+    }
+
     pub(super) fn newest(&mut self) -> Option<&mut InFlight> {
         self.entries.back_mut()
     }
@@ -92,7 +101,7 @@ impl Pipeline {
         let Some(newest) = self.entries.back() else {
             return NextEntry::Now;
         };
-        if self.entries.len() >= ENTRIES_IN_FLIGHT_MAX as usize {
+        if newest.sets_time || self.entries.len() >= ENTRIES_IN_FLIGHT_MAX as usize {
             return NextEntry::Later;
         }
         NextEntry::WhenLarge(self.slow_round_trip.map(|round_trip| {

@@ -41,6 +41,8 @@ pub enum Health {
     },
     /// This node is a committed voter that has caught up.
     Ready,
+    /// This node's syncs do not complete.
+    DiskStalled,
 }
 
 impl Health {

@@ -1,12 +1,15 @@
-//! Supplies the calendars of a quota that is about to be stored (S83).
+//! Supplies the calendars that a command carries (S83).
 
 use fermata_calendar::CalendarError;
 use fermata_pool::Pool;
+use fermata_pool::command::TimeChange;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::{Period, Quota, ZoneCalendar, split_calendar_name};
 use fermata_pool::time::Instant;
 
 use super::replica::Replica;
+use crate::cluster::peer_status;
+use crate::core::clock;
 
 impl Replica {
     /// The calendars for a command that stores `quota`, one for each of its zones and periods. The
@@ -58,6 +61,20 @@ impl Replica {
             }
         }
         Ok(calendars)
+    }
+
+    /// The change that sets cluster time to the clocks of a majority. `None` if no majority agrees.
+    pub async fn time_change(&self) -> Option<TimeChange> {
+        let core = &self.inner.core;
+        peer_status::resample_clocks(core).await;
+        let to = clock::stamp(&core.zone, core.with_readings(|it| it.agreed_us())?);
+        let stored = self.read(|pool| Vec::from_iter(pool.calendars().cloned()));
+        let calendars = stored.iter().filter_map(|it| {
+            core.zones
+                .calendar((&it.time_zone, it.period), to.at, to.at)
+                .ok()
+        });
+        Some(TimeChange::new(to, calendars.collect()))
     }
 
     /// The boundaries of a period from the last 40 days on. Empty if the zone cannot be opened.

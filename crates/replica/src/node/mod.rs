@@ -2,9 +2,11 @@
 
 pub(crate) mod backup;
 mod calendars;
+mod disk_watch;
 mod monitoring;
 mod open;
 pub(crate) mod renewals;
 pub(crate) mod replica;
+mod shutdown;
 mod snapshots;
 mod threads;

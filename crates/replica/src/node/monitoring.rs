@@ -1,11 +1,13 @@
 //! Health checks, storage measurements and client URLs, for probes, metrics and headers.
 
 use super::replica::Replica;
+use crate::cluster::problems::{self, Problem};
 use crate::cluster::{health, optional_auth};
 use crate::format::raft::NodeId;
 use crate::model::status::Health;
 use crate::store::DiskMonitor;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 
 impl Replica {
@@ -38,6 +40,31 @@ impl Replica {
             health
         });
         checking.await.unwrap_or(Health::NoQuorum)
+    }
+
+    /// The faults of nodes that respond, as of the latest probes.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        problems::find(&self.inner.core)
+    }
+
+    /// For how long this node's syncs have been pending without one completing.
+    #[must_use]
+    pub fn disk_wait(&self) -> Duration {
+        self.inner.core.network.disks.own.waiting()
+    }
+
+    /// How long a write may currently wait for the voters' disks.
+    #[must_use]
+    pub fn write_time(&self) -> Duration {
+        self.inner.core.network.disks.write_time()
+    }
+
+    /// Whether this node's copy of the state stands still because its disk hangs.
+    /// [`Replica::leadership`] signals a change.
+    #[must_use]
+    pub fn is_withdrawn(&self) -> bool {
+        *self.inner.core.is_withdrawn.borrow() && !self.inner.core.is_serving()
     }
 
     /// Reports to peers that this node accepts requests without an API key, and for how many

@@ -1,8 +1,8 @@
 //! Node startup: binds the peer address, opens the store and spawns the tasks.
 
-use super::snapshots;
+use super::{disk_watch, snapshots};
 use crate::cluster::formation::{self, Formation};
-use crate::cluster::{announce, divergence, failover, join, membership, restored};
+use crate::cluster::{announce, divergence, failover, join, membership, restored, vitals};
 use crate::core::proposal_queue::{Batcher, Queue};
 use crate::core::read_index::{ReadIndexQueue, ReadIndexRounds};
 use crate::core::{Core, Parts, Raft, TransferRequest};
@@ -12,6 +12,7 @@ use crate::leader::read_index;
 use crate::model::config::{Config, Member, Options, Start};
 use crate::model::error::ReplicaError;
 use crate::peer::connection::{Dialer, Identity};
+use crate::peer::elections::ElectionLog;
 use crate::peer::forward::Forwards;
 use crate::peer::network::Network;
 use crate::platform::environment::{Accept, Environment};
@@ -22,14 +23,13 @@ use crate::store::data_dir::Owner;
 use crate::store::state_machine::StateMachine;
 use crate::store::{Disk, DiskMonitor, Folder};
 use openraft::async_runtime::WatchReceiver;
-use openraft::storage::RaftLogStorage;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::runtime;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 /// Maximum queued leadership transfers.
@@ -138,18 +138,21 @@ pub(crate) async fn open<D: Disk>(
         cluster,
         time: Clocks::new(environment.wall),
     };
-    let (core, tasks) = assemble(&config, options, own, context, log, machine).await?;
+    let (core, tasks) = assemble::<D>(&config, options, own, context, log, machine).await?;
     core.raft.run();
     if bootstraps && !core.raft.is_initialized().await.map_err(core_error)? {
         formation::initialize(&core).await;
     }
     tasks.spawn(&core, listener, peers, config.data);
+    core.tasks.spawn(disk_watch::probe::<D>(kept.clone()));
     let measured = kept.clone();
     let log_bytes = move || D::log_bytes(&measured);
-    tokio::spawn(snapshots::run(Arc::clone(&core), log_bytes));
+    core.tasks
+        .spawn(snapshots::run(Arc::clone(&core), log_bytes));
     if let Some(formation) = formation.filter(|_| found.is_some()) {
-        let core = Arc::clone(&core);
-        tokio::spawn(async move { formation.resume(&core).await });
+        let own = Arc::clone(&core);
+        core.tasks
+            .spawn(async move { formation.resume(&own).await });
     }
     Ok(Opened {
         core,
@@ -217,12 +220,12 @@ struct Tasks {
     barrier_rounds: ReadIndexRounds,
 }
 
-async fn assemble(
+async fn assemble<D: Disk>(
     config: &Config,
     options: Options,
     own: Member,
     context: Context,
-    log: impl RaftLogStorage<TypeConfig>,
+    log: D::Log,
     machine: StateMachine,
 ) -> Result<(Arc<Core>, Tasks), ReplicaError> {
     let Context {
@@ -230,7 +233,11 @@ async fn assemble(
         cluster,
         time,
     } = context;
-    let network = Network::new(dialer.clone());
+    let network = Network::new(dialer.clone(), D::syncs(&log));
+    let log = ElectionLog::<D> {
+        log,
+        network: network.clone(),
+    };
     let (state, recovery) = (machine.shared(), machine.recovery());
     state.set_format_max(config.format_max)?;
     let raft_config = Arc::new(dialer.timers.raft_config(cluster));
@@ -242,9 +249,10 @@ async fn assemble(
         cause.unwrap_or_else(|| core_error(error))
     })?;
     network.metrics.get_or_init(|| raft.data_metrics());
+    let newest_leader = watch::Sender::new(None);
     let forwards = Forwards::new(
         dialer.clone(),
-        raft.server_metrics(),
+        newest_leader.subscribe(),
         runtime::Handle::current(),
     );
     let (queue, batcher) = Queue::new();
@@ -254,6 +262,8 @@ async fn assemble(
     let core = Core::new(Parts {
         cluster,
         own,
+        data_dir: config.data.display().to_string(),
+        newest_leader,
         zone: config.time_zone.clone(),
         timers: dialer.timers,
         format_max: config.format_max,
@@ -283,24 +293,29 @@ async fn assemble(
 impl Tasks {
     /// Spawns the tasks on the current runtime; they end with it.
     fn spawn(self, core: &Arc<Core>, listener: Box<dyn Accept>, peers: Vec<String>, data: PathBuf) {
-        tokio::spawn(listener::listen(Arc::clone(core), listener));
+        core.tasks
+            .spawn(listener::listen(Arc::clone(core), listener));
         tokio::spawn(Driver::new(Arc::clone(core), self.batcher, self.transfer_requests).run());
-        tokio::spawn(read_index::serve_reads(Arc::clone(core), self.rounds));
-        tokio::spawn(read_index::serve_barriers(
+        core.tasks
+            .spawn(read_index::serve_reads(Arc::clone(core), self.rounds));
+        core.tasks.spawn(read_index::serve_barriers(
             Arc::clone(core),
             self.barrier_rounds,
         ));
-        tokio::spawn(update_members(Arc::clone(core)));
-        tokio::spawn(failover::run(Arc::clone(core)));
-        tokio::spawn(divergence::watch(Arc::clone(core)));
+        core.tasks.spawn(update_members(Arc::clone(core)));
+        core.tasks.spawn(failover::run(Arc::clone(core)));
+        core.tasks.spawn(vitals::probe_peers(Arc::clone(core)));
+        core.tasks
+            .spawn(disk_watch::withdraw_while_hung(Arc::clone(core)));
+        core.tasks.spawn(divergence::watch(Arc::clone(core)));
         if !peers.is_empty() {
-            let (core, peers) = (Arc::clone(core), peers.clone());
-            tokio::spawn(async move { restored::stop_if_split(&core, &peers, &data).await });
+            let (own, peers) = (Arc::clone(core), peers.clone());
+            core.tasks
+                .spawn(async move { restored::stop_if_split(&own, &peers, &data).await });
         }
-        let core = Arc::clone(core);
-        tokio::spawn(async move {
-            announce::run(&core, &peers).await;
-        });
+        let own = Arc::clone(core);
+        core.tasks
+            .spawn(async move { announce::run(&own, &peers).await });
     }
 }
 

@@ -59,7 +59,7 @@ pub(super) struct Inner {
     pub(super) core: Arc<Core>,
     peer_address: SocketAddr,
     pub(super) disk_monitor: Option<DiskMonitor>,
-    flush: Flush,
+    pub(super) flush: Flush,
     pub(super) runtime: runtime::Handle,
     pub(super) backups: Arc<Semaphore>,
     /// `None` when running on the caller's runtime.
@@ -420,65 +420,6 @@ impl Replica {
     pub async fn remove_member(&self, node: NodeId) -> Result<(), MembershipError> {
         self.on_own_threads(async move |core| membership::remove(&core, node).await)
             .await
-    }
-
-    /// Transfers leadership if necessary, stops Raft and syncs the log (S43).
-    ///
-    /// # Errors
-    /// The log could not be synced.
-    pub async fn shutdown(&self) -> Result<(), ReplicaError> {
-        let core = Arc::clone(&self.inner.core);
-        core.stopping.store(true, Ordering::Relaxed);
-        if core.members().voter_ids().nth(1).is_some()
-            && let Err(error) = self.transfer(None).await
-        {
-            tracing::debug!(%error, "leadership transfer failed");
-        }
-        let flushed = (self.inner.flush)();
-        let stopping = self.inner.runtime.spawn(async move {
-            // Raft has stopped either way.
-            let _ = core.raft.shutdown().await;
-            flushed.await
-        });
-        let flushed = stopping.await;
-        // The handler usually holds a clone of this replica, which would keep its threads alive.
-        let handler = self.inner.core.forwarded().take();
-        drop(handler);
-        let flushed = flushed.map_err(|_| ReplicaError::Stopped)?;
-        flushed.map_err(|cause| ReplicaError::Flush {
-            cause: Arc::new(cause),
-        })
-    }
-
-    /// Resolves with the cause if the node fails. Never resolves after a clean shutdown.
-    pub async fn failed(&self) -> ReplicaError {
-        let core = &self.inner.core;
-        // The full metrics hold the cause but change on every heartbeat. Wait on the server metrics
-        // instead, which close when Raft stops.
-        let (running, mut changes) = (core.raft.metrics(), core.raft.server_metrics());
-        let mut halted = core.state.halted();
-        let mut has_ended = false;
-        loop {
-            // Prefer our own error to openraft's wrapper around it.
-            if let Some(cause) = halted.borrow_and_update().clone() {
-                return cause;
-            }
-            if core.stopping.load(Ordering::Relaxed) {
-                return std::future::pending().await;
-            }
-            if let Err(cause) = running.borrow_watched().running_state.clone() {
-                return ReplicaError::Core {
-                    cause: Box::new(cause),
-                };
-            }
-            if has_ended {
-                return ReplicaError::Stopped;
-            }
-            has_ended = tokio::select! {
-                halted = halted.changed() => halted.is_err(),
-                changed = changes.changed() => changed.is_err(),
-            };
-        }
     }
 
     pub(super) fn not_leader(&self) -> ProposeError {

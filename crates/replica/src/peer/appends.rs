@@ -6,14 +6,13 @@ use super::connection::PeerError;
 use super::network::{PeerClient, to_rpc, unexpected};
 use crate::format::raft::{LogId, TypeConfig, Vote};
 use crate::format::wire::{Answer, Purpose, Request};
+use crate::store::sync_tracker::STALL_TIME;
 use openraft::async_runtime::WatchReceiver;
 use openraft::error::{NetworkError, RPCError};
 use openraft::network::RPCTypes;
 use openraft::raft::AppendEntriesResponse;
 use std::time::Duration;
 
-/// Base timeout for a durable append, before adding the round trip and transfer time.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// The slowest supported link: 1 MiB per second.
 const BYTES_PER_MS_MIN: u64 = 1_049;
 
@@ -31,7 +30,7 @@ impl Follower for PeerClient {
             timers.heartbeat()
         } else {
             let transfer = Duration::from_millis(tail.len() as u64 / BYTES_PER_MS_MIN);
-            APPEND_TIMEOUT + timers.request_timeout() + transfer
+            STALL_TIME + timers.request_timeout() + transfer
         };
         let (vote, previous) = (append.vote, append.prev_log_id);
         let last = append.entries.last().map(|it| it.log_id).or(previous);

@@ -10,11 +10,10 @@
 //! the others after a request timeout of silence.
 
 use super::connection::{Connection, Dialer, PeerError, Writer};
-use crate::format::raft::{NodeId, ServerMetrics};
+use crate::format::raft::{NodeId, Vote};
 use crate::format::wire::{ACCEPTS_PARTS, Answer, FORWARDED_BYTES_MAX, Purpose, Request};
 use crate::model::config::Member;
 use crate::model::request_error::ForwardError;
-use openraft::async_runtime::WatchReceiver;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
@@ -22,7 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 /// Per connection, on both sides. Exceeds the HTTP server's long poll limit, so that long polls
@@ -32,6 +31,7 @@ const REPLACED: &str = "it is no longer the leader";
 /// Far above the largest batch or page; guards against a faulty leader.
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
+type NewestLeader = watch::Receiver<Option<Vote>>;
 type ForwardResult = Result<Vec<u8>, ForwardError>;
 
 struct Pending {
@@ -52,7 +52,7 @@ impl Drop for PendingGuard<'_> {
 /// The forwarding client.
 pub(crate) struct Forwards {
     dialer: Dialer,
-    metrics: ServerMetrics,
+    newest: NewestLeader,
     runtime: tokio::runtime::Handle,
     /// A single connection, since all requests go to the leader.
     link: Mutex<Option<Handle>>,
@@ -84,12 +84,12 @@ struct Outgoing {
 impl Forwards {
     pub(crate) fn new(
         dialer: Dialer,
-        metrics: ServerMetrics,
+        newest: NewestLeader,
         runtime: tokio::runtime::Handle,
     ) -> Forwards {
         Forwards {
             dialer,
-            metrics,
+            newest,
             runtime,
             link: Mutex::new(None),
         }
@@ -157,9 +157,9 @@ impl Forwards {
             silent_since: Mutex::default(),
             closed: AtomicBool::new(false),
         });
-        let (dialer, metrics) = (self.dialer.clone(), self.metrics.clone());
+        let (dialer, newest) = (self.dialer.clone(), self.newest.clone());
         self.runtime
-            .spawn(run_link(dialer, metrics, Arc::clone(&link), requests));
+            .spawn(run_link(dialer, newest, Arc::clone(&link), requests));
         let handle = Handle { link, outgoing };
         *slot = Some(handle.clone());
         handle
@@ -241,14 +241,14 @@ impl Link {
 /// Connects and relays requests until the connection fails or all handles are dropped.
 async fn run_link(
     dialer: Dialer,
-    mut metrics: ServerMetrics,
+    mut newest: NewestLeader,
     link: Arc<Link>,
     mut requests: mpsc::Receiver<Outgoing>,
 ) {
     let to = &link.to;
     let opened = tokio::select! {
         biased;
-        () = replaced(&mut metrics, to.node) => return link.close(requests, REPLACED),
+        () = replaced(&mut newest, to.node) => return link.close(requests, REPLACED),
         opened = dialer.open(&to.peer, Some(to.node), Purpose::Forwards) => opened,
     };
     let Connection { mut reader, writer } = match opened {
@@ -258,10 +258,10 @@ async fn run_link(
     let has_responded = AtomicBool::new(false);
     let vanished = async {
         loop {
-            replaced(&mut metrics, to.node).await;
+            replaced(&mut newest, to.node).await;
             has_responded.store(false, Ordering::Relaxed);
             tokio::time::sleep(dialer.timers.request_timeout()).await;
-            if !has_responded.load(Ordering::Relaxed) && is_replaced(&metrics, to.node) {
+            if !has_responded.load(Ordering::Relaxed) && is_replaced(&newest, to.node) {
                 return;
             }
         }
@@ -300,15 +300,16 @@ async fn run_link(
     link.close(requests, &why);
 }
 
-fn is_replaced(metrics: &ServerMetrics, leader: NodeId) -> bool {
-    let current = metrics.borrow_watched().current_leader;
-    current.is_some_and(|current| current != leader)
+fn is_replaced(newest: &NewestLeader, leader: NodeId) -> bool {
+    newest
+        .borrow()
+        .is_some_and(|vote| vote.leader_id.voted_for != leader)
 }
 
 /// Resolves when another node is known to lead.
-async fn replaced(metrics: &mut ServerMetrics, leader: NodeId) {
-    while !is_replaced(metrics, leader) {
-        if metrics.changed().await.is_err() {
+async fn replaced(newest: &mut NewestLeader, leader: NodeId) {
+    while !is_replaced(newest, leader) {
+        if newest.changed().await.is_err() {
             return std::future::pending().await;
         }
     }

@@ -16,6 +16,8 @@ mod appends;
 mod channel;
 mod commit_delay;
 pub(crate) mod connection;
+mod disks;
+pub(crate) mod elections;
 pub(crate) mod forward;
 pub(crate) mod network;
 pub(crate) mod pre_vote;

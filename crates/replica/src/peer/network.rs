@@ -5,6 +5,7 @@ use super::addresses::Addresses;
 use super::append_stream::{Follower, Rpc, stream_appends};
 use super::channel::{Channel, Endpoint, Reply};
 use super::connection::{Dialer, PeerError};
+use super::disks::Disks;
 use super::pre_vote::PreVoteTieBreaker;
 use super::presence::Presence;
 use crate::format::log::MembershipRecord;
@@ -12,6 +13,7 @@ use crate::format::raft::{DataMetrics, Membership, Node, NodeId, TypeConfig, Vot
 use crate::format::wire::{
     Answer, Candidacy, PeerStatus, Purpose, Request, SNAPSHOT_PART_BYTES_MAX, SnapshotOutline,
 };
+use crate::store::SyncTracker;
 use crate::store::snapshot::SnapshotReader;
 use crate::store::state_machine::Snapshot;
 use futures_util::Stream;
@@ -28,9 +30,10 @@ use openraft::type_config::TypeConfigExt;
 use openraft::{OptionalSend, StorageError};
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Minimum leadership transfer timeout, however short the heartbeat interval.
@@ -57,10 +60,14 @@ pub(crate) struct Network {
     pub(crate) metrics: Arc<OnceLock<DataMetrics>>,
     pub(crate) tie_breaker: PreVoteTieBreaker,
     pub(crate) presence: Presence,
+    pub(crate) disks: Disks,
+    pub(super) membership: watch::Sender<Membership>,
+    /// The last term for which a leader told this node to campaign.
+    pub(crate) transfer_term: Arc<AtomicU64>,
 }
 
 impl Network {
-    pub(crate) fn new(dialer: Dialer) -> Network {
+    pub(crate) fn new(dialer: Dialer, syncs: SyncTracker) -> Network {
         Network {
             tie_breaker: PreVoteTieBreaker::new(dialer.own.node, dialer.timers.heartbeat()),
             dialer,
@@ -70,6 +77,9 @@ impl Network {
             acknowledged: Acknowledged::default(),
             metrics: Arc::default(),
             presence: Presence::default(),
+            disks: Disks::new(syncs),
+            membership: watch::Sender::default(),
+            transfer_term: Arc::default(),
         }
     }
 
@@ -77,6 +87,7 @@ impl Network {
     pub(crate) fn update_members(&self, membership: &Membership) {
         let is_member = |node: NodeId| membership.get_node(&node).is_some();
         self.addresses.update(membership);
+        self.membership.send_replace(membership.clone());
         self.channels().retain(|(node, _), _| is_member(*node));
         self.acknowledged.retain(is_member);
         let own = self.dialer.own.node;
@@ -111,7 +122,7 @@ impl Network {
         self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn channel(&self, to: NodeId, node: &Node, purpose: Purpose) -> Arc<Channel> {
+    pub(super) fn channel(&self, to: NodeId, node: &Node, purpose: Purpose) -> Arc<Channel> {
         let open = || {
             Arc::new(Channel::open(Endpoint {
                 dialer: self.dialer.clone(),
@@ -409,8 +420,10 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let last = rpc.last_log_id.map(Into::into);
-        if !self.network.tie_breaker.may_campaign(last, Instant::now()) {
-            let why = std::io::Error::other("pre-vote already granted to another candidate");
+        if self.network.disks.own.is_stalled()
+            || !self.network.tie_breaker.may_campaign(last, Instant::now())
+        {
+            let why = std::io::Error::other("this node leaves the election to another candidate");
             return Err(RPCError::Network(NetworkError::new(&why)));
         }
         self.candidacy(rpc, Request::PreVote, &option).await

@@ -29,6 +29,7 @@ struct State {
     own: Option<(Instant, Option<LogId>)>,
     /// When it last granted a pre-vote.
     promised: Option<Instant>,
+    abstains_until: Option<Instant>,
 }
 
 impl PreVoteTieBreaker {
@@ -40,10 +41,17 @@ impl PreVoteTieBreaker {
         }
     }
 
+    /// Neither campaigns nor grants a pre-vote before this time.
+    pub(crate) fn abstain_until(&self, until: Option<Instant>) {
+        self.lock().abstains_until = until;
+    }
+
     /// Whether this node may campaign; if so, records the campaign.
     pub(crate) fn may_campaign(&self, last: Option<LogId>, now: Instant) -> bool {
         let mut state = self.lock();
-        if state.promised.is_some_and(|at| self.is_recent(at, now)) {
+        if Some(now) < state.abstains_until
+            || state.promised.is_some_and(|at| self.is_recent(at, now))
+        {
             return false;
         }
         state.own = Some((now, last));
@@ -54,7 +62,9 @@ impl PreVoteTieBreaker {
     pub(crate) fn may_grant(&self, other: NodeId, last: Option<LogId>, now: Instant) -> bool {
         let mut state = self.lock();
         let own = state.own.filter(|(at, _)| self.is_recent(*at, now));
-        if own.is_some_and(|(_, own_last)| (own_last, self.node) > (last, other)) {
+        if Some(now) < state.abstains_until
+            || own.is_some_and(|(_, own_last)| (own_last, self.node) > (last, other))
+        {
             return false;
         }
         state.promised = Some(now);

@@ -18,7 +18,7 @@ impl Network {
         }
     }
 
-    /// The last log index of the leader `to`, if a live quorum has it.
+    /// The commit index of the leader `to`, if a live quorum has it.
     pub(crate) async fn quorum(&self, to: NodeId, node: &Node) -> Result<Option<u64>, PeerError> {
         match self.query(to, node, Request::Quorum).await?.answer {
             Answer::Quorum(index) => Ok(index),

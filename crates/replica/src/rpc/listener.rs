@@ -3,25 +3,19 @@
 //! An IO or protocol error closes the connection, and the peer reconnects.
 
 use super::snapshot::receive_snapshots;
-use super::{forward, rollback};
+use super::{forward, raft, rollback};
 use crate::cluster::{
-    divergence, failover, health, join, optional_auth, peer_status, progress, upgrade,
+    divergence, health, join, optional_auth, peer_status, progress, upgrade, vitals,
 };
 use crate::core::Core;
-use crate::format::raft::{NodeId, TypeConfig};
-use crate::format::wire::{self, Answer, Candidacy, Greeting, Hello, Purpose, Request};
-use crate::peer::connection::{Connection, PeerError, stopped};
+use crate::format::wire::{self, Answer, Greeting, Hello, Purpose, Request};
+use crate::peer::connection::{Connection, PeerError};
 use crate::platform::environment::{Accept, Stream};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 /// Several per peer, with room for dead connections that are not detected yet.
 const CONNECTIONS_MAX: usize = 256;
@@ -49,8 +43,8 @@ pub(crate) async fn listen(core: Arc<Core>, listener: Box<dyn Accept>) {
             },
             Some(_) = connections.join_next() => continue,
         };
-        let core = Arc::clone(&core);
-        connections.spawn(async move {
+        let (tasks, core) = (&core.tasks, Arc::clone(&core));
+        connections.spawn(tasks.run(async move {
             if let Err(error) = serve(&core, stream).await {
                 match error {
                     PeerError::Broken(_) => tracing::debug!(%error, "peer disconnected"),
@@ -58,7 +52,7 @@ pub(crate) async fn listen(core: Arc<Core>, listener: Box<dyn Accept>) {
                 }
             }
             drop(permit);
-        });
+        }));
     }
 }
 
@@ -90,10 +84,10 @@ async fn serve(core: &Arc<Core>, stream: Stream) -> Result<(), PeerError> {
         Purpose::Snapshots => receive_snapshots(core, connection).await,
         Purpose::Heartbeats => {
             let _connected = core.network.presence.register(hello.from);
-            serve_sequentially(core, connection, hello.from, begun_us).await
+            serve_sequentially(core, connection, &hello, begun_us).await
         }
         Purpose::Votes | Purpose::Appends | Purpose::Membership => {
-            serve_sequentially(core, connection, hello.from, begun_us).await
+            serve_sequentially(core, connection, &hello, begun_us).await
         }
     }
 }
@@ -123,7 +117,7 @@ fn check(core: &Core, hello: &Hello) -> Result<(), String> {
 async fn serve_sequentially(
     core: &Arc<Core>,
     mut connection: Connection,
-    from: NodeId,
+    hello: &Hello,
     begun_us: i64,
 ) -> Result<(), PeerError> {
     // If this node was paused, a request may be much older than the time it is read. The previous
@@ -131,7 +125,7 @@ async fn serve_sequentially(
     let mut asked_after_us = begun_us;
     loop {
         let (request, tail) = connection.reader.next::<Request>().await?;
-        let answer = dispatch(core, from, request, &tail, asked_after_us).await?;
+        let answer = dispatch(core, hello, request, &tail, asked_after_us).await?;
         asked_after_us = core.time.monotonic_us();
         connection.writer.send(&answer, &[]).await?;
     }
@@ -139,40 +133,18 @@ async fn serve_sequentially(
 
 async fn dispatch(
     core: &Arc<Core>,
-    from: NodeId,
+    hello: &Hello,
     request: Request,
     tail: &[u8],
     asked_after_us: i64,
 ) -> Result<Answer, PeerError> {
+    let from = hello.from;
     match request {
-        Request::Vote(candidacy) => {
-            let response = core.raft.vote(vote_request(&candidacy)).await;
-            Ok(voted(&response.map_err(stopped)?))
-        }
-        Request::PreVote(candidacy) => {
-            let response = core.raft.pre_vote(vote_request(&candidacy)).await;
-            let mut response = response.map_err(stopped)?;
-            if response.vote_granted {
-                let tie_breaker = &core.network.tie_breaker;
-                response.vote_granted = !failover::is_lease_restored(core, response.vote)
-                    && tie_breaker.may_grant(from, candidacy.last, Instant::now());
-            }
-            Ok(voted(&response))
-        }
+        Request::Vote(candidacy) => raft::vote(core, &candidacy).await,
+        Request::PreVote(candidacy) => raft::pre_vote(core, from, &candidacy).await,
         Request::Transfer { from, to, last } => {
             let request = TransferLeaderRequest::new(from.into(), to, last.map(Into::into));
-            let response = core.raft.handle_transfer_leader(request).await;
-            Ok(match response.map_err(stopped)? {
-                Ok(()) => Answer::Transferring,
-                Err(TransferLeaderError::VoteChanged { actual, .. }) => {
-                    Answer::TransferVoteChanged {
-                        vote: (&actual).into(),
-                    }
-                }
-                Err(TransferLeaderError::LogNotFlushed { actual, .. }) => Answer::TransferBehind {
-                    last: actual.map(Into::into),
-                },
-            })
+            raft::transfer(core, request).await
         }
         Request::Append {
             vote,
@@ -186,15 +158,13 @@ async fn dispatch(
                 entries: wire::entries(&entries, tail)?,
                 leader_commit: committed.map(Into::into),
             };
-            core.appends_in_progress.fetch_add(1, Ordering::Relaxed);
-            let response = core.raft.append_entries(request).await;
-            core.appends_in_progress.fetch_sub(1, Ordering::Relaxed);
-            let response = response.map_err(stopped)?;
-            if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                core.record_leader_contact(committed.map_or(0, |id| id.index), asked_after_us);
+            if hello.purpose == Purpose::Heartbeats && request.entries.is_empty() {
+                raft::heartbeat(core, request, asked_after_us).await
+            } else {
+                raft::append(core, request, asked_after_us).await
             }
-            Ok(appended(&response))
         }
+        Request::Vitals => Ok(Answer::Vitals(vitals::own(core))),
         Request::Standing => Ok(Answer::Stands(peer_status::local_status(core))),
         Request::Format => Ok(Answer::Format(upgrade::own_support(core))),
         Request::Seek { format_max } => Ok(join::handle_seek(core, from, format_max).await),
@@ -219,28 +189,5 @@ async fn dispatch(
         | Request::Forward { .. } => Ok(Answer::Refused {
             why: "request not allowed on this connection type".to_owned(),
         }),
-    }
-}
-
-fn vote_request(candidacy: &Candidacy) -> VoteRequest<TypeConfig> {
-    let mut request = VoteRequest::new(candidacy.vote.into(), candidacy.last.map(Into::into));
-    request.leadership_transfer = candidacy.transfer;
-    request
-}
-
-fn voted(response: &VoteResponse<TypeConfig>) -> Answer {
-    Answer::Voted {
-        vote: (&response.vote).into(),
-        last: response.last_log_id.map(Into::into),
-        granted: response.vote_granted,
-    }
-}
-
-fn appended(response: &AppendEntriesResponse<TypeConfig>) -> Answer {
-    match response {
-        AppendEntriesResponse::Success => Answer::Appended,
-        AppendEntriesResponse::PartialSuccess(last) => Answer::AppendedUpTo(last.map(Into::into)),
-        AppendEntriesResponse::Conflict => Answer::AppendConflict,
-        AppendEntriesResponse::HigherVote(vote) => Answer::AppendHigherVote(vote.into()),
     }
 }

@@ -2,5 +2,6 @@
 
 mod forward;
 pub(crate) mod listener;
+mod raft;
 mod rollback;
 mod snapshot;

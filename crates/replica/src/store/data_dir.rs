@@ -11,6 +11,7 @@ use crate::platform::runtime::random;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -90,6 +91,12 @@ impl DirectoryLock {
             .map_err(ReplicaError::io("opening", &path))?;
         file.try_lock().map_err(lock_error(folder))?;
         Ok(DirectoryLock { file })
+    }
+
+    /// Probes the disk. A sync with nothing to write may not reach the device.
+    pub(super) fn write_and_sync(&self) -> io::Result<()> {
+        self.file.write_all_at(b"\n", 0)?;
+        self.file.sync_data()
     }
 }
 

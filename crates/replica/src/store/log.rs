@@ -17,6 +17,8 @@
 
 use super::data_dir::DirectoryLock;
 use super::monitor::{DiskMonitor, SyncTimer};
+use super::sync_tracker::{PendingSync, SyncTracker};
+use super::write_behind::WriteBehind;
 use crate::format::log::{LogId, StoredPayload, Vote, payload_bytes};
 use crate::format::raft::{self, LogEntry, TypeConfig};
 use crate::model::error::ReplicaError;
@@ -33,7 +35,8 @@ use std::fs::File;
 use std::io::{self, BufReader};
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
-use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// Size of a log file. Small, because space is reclaimed one file at a time.
@@ -51,6 +54,8 @@ pub const READ_BYTES_MAX: u64 = 1 << 20;
 const ENTRY_OVERHEAD_BYTES: u64 = 32;
 /// Read buffer size at startup.
 const REPLAY_BUFFER_BYTES: usize = 1 << 20;
+/// From this sync time on, handing writes to another thread costs nothing in comparison.
+const SLOW_SYNC_MIN: Duration = Duration::from_millis(20);
 
 /// The type configuration of the write-ahead log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,7 +79,7 @@ impl raft_log::Types for LogTypes {
 
 /// A flush callback that fires exactly once; with an error if the writer thread dies first.
 #[derive(Default)]
-pub struct Flushed(Option<Waiting>);
+pub struct Flushed(Option<(Waiting, PendingSync)>);
 
 enum Waiting {
     Raft(IOFlushed<TypeConfig>, Option<SyncTimer>),
@@ -83,7 +88,7 @@ enum Waiting {
 
 impl Flushed {
     fn respond(&mut self, result: io::Result<()>) {
-        match self.0.take() {
+        match self.0.take().map(|(waiting, _)| waiting) {
             Some(Waiting::Raft(callback, timer)) => {
                 if let Some(timer) = timer {
                     timer.finish();
@@ -116,9 +121,10 @@ fn stopped() -> io::Error {
 /// A shared handle to the Raft log.
 #[derive(Clone, Debug)]
 pub struct LogStore {
-    log: Arc<RwLock<RaftLog<LogTypes>>>,
+    log: Arc<WriteBehind<RaftLog<LogTypes>>>,
     pub(super) monitor: DiskMonitor,
-    _lock: Arc<DirectoryLock>,
+    pub(super) syncs: SyncTracker,
+    pub(super) lock: Arc<DirectoryLock>,
 }
 
 fn wal_config(folder: &Path) -> raft_log::Config {
@@ -130,7 +136,7 @@ fn wal_config(folder: &Path) -> raft_log::Config {
             chunk_max_size: Some(CHUNK_BYTES),
             truncate_incomplete_record: Some(true),
             // The leader already batches, so waiting would only add latency.
-            flush_batch_wait: Some(std::time::Duration::ZERO),
+            flush_batch_wait: Some(Duration::ZERO),
             flush_batch_max_items: None,
             flush_queue_max_bytes: Some(QUEUE_BYTES_MAX),
         },
@@ -153,22 +159,28 @@ impl LogStore {
             .and_then(|()| log.wait_worker_idle())
             .map_err(ReplicaError::io("syncing", folder))?;
         Ok(LogStore {
-            log: Arc::new(RwLock::new(log)),
+            log: WriteBehind::new(log),
             monitor: DiskMonitor::new(folder),
-            _lock: Arc::clone(lock),
+            syncs: SyncTracker::default(),
+            lock: Arc::clone(lock),
         })
     }
 
     /// Total size of the log files.
     #[must_use]
     pub fn bytes_on_disk(&self) -> u64 {
-        self.read().on_disk_size()
+        self.log.read_blocking().on_disk_size()
     }
 
     /// The last purged entry.
     #[must_use]
     pub fn purged(&self) -> Option<raft::LogId> {
-        self.read().log_state().purged().copied().map(Into::into)
+        self.log
+            .read_blocking()
+            .log_state()
+            .purged()
+            .copied()
+            .map(Into::into)
     }
 
     /// Waits until all writes are durable, for a clean shutdown.
@@ -177,25 +189,31 @@ impl LogStore {
     /// The disk failed.
     pub async fn flush(&self) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
-        self.write()
-            .flush(true, Some(Flushed(Some(Waiting::Call(sender)))))?;
+        let flushed = self.callback(Waiting::Call(sender));
+        self.write(|log| log.flush(true, Some(flushed)))?;
         receiver.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    #[expect(
-        clippy::expect_used,
-        reason = "a panic leaves the log inconsistent, so it must not be used"
-    )]
-    fn read(&self) -> RwLockReadGuard<'_, RaftLog<LogTypes>> {
-        self.log.read().expect("log lock poisoned")
+    pub(super) fn bytes_unless_busy(&self) -> Option<u64> {
+        Some(self.log.try_read()?.on_disk_size())
     }
 
-    #[expect(
-        clippy::expect_used,
-        reason = "a panic leaves the log inconsistent, so it must not be used"
-    )]
-    fn write(&self) -> RwLockWriteGuard<'_, RaftLog<LogTypes>> {
-        self.log.write().expect("log lock poisoned")
+    /// The vote becomes durable with the next sync.
+    pub(super) fn write_vote(&self, vote: &raft::Vote) -> io::Result<()> {
+        let vote = vote.into();
+        self.write(move |log| log.save_vote(vote).map(drop))
+    }
+
+    fn callback(&self, waiting: Waiting) -> Flushed {
+        Flushed(Some((waiting, self.syncs.start())))
+    }
+
+    fn write(
+        &self,
+        write: impl FnOnce(&mut RaftLog<LogTypes>) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        self.log
+            .write(self.syncs.sync_time() >= SLOW_SYNC_MIN, write)
     }
 }
 
@@ -272,8 +290,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if from >= to {
             return Ok(Vec::new());
         }
-        let log = self.read();
-        log.read(from, to).map(|read| read.map(entry)).collect()
+        self.log
+            .read(|log| log.read(from, to).map(|read| read.map(entry)).collect())
+            .await
     }
 
     /// Reads in pieces. The default loads all entries to apply at once, however far behind the
@@ -296,25 +315,28 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<raft::Vote>> {
-        Ok(self.read().log_state().vote().copied().map(Into::into))
+        let vote = self.log.read(|log| log.log_state().vote().copied());
+        Ok(vote.await.map(Into::into))
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
         if start >= end {
             return Ok(Vec::new());
         }
-        let log = self.read();
-        let mut entries = Vec::new();
-        let mut bytes = 0;
-        for read in log.read(start, end) {
-            let (id, payload) = read?;
-            bytes += payload_bytes(&payload.0) + ENTRY_OVERHEAD_BYTES;
-            if bytes > READ_BYTES_MAX && !entries.is_empty() {
-                break;
+        let entries = self.log.read(|log| {
+            let mut entries = Vec::new();
+            let mut bytes = 0;
+            for read in log.read(start, end) {
+                let (id, payload) = read?;
+                bytes += payload_bytes(&payload.0) + ENTRY_OVERHEAD_BYTES;
+                if bytes > READ_BYTES_MAX && !entries.is_empty() {
+                    break;
+                }
+                entries.push(entry((id, payload)));
             }
-            entries.push(entry((id, payload)));
-        }
-        Ok(entries)
+            Ok(entries)
+        });
+        entries.await
     }
 }
 
@@ -322,12 +344,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogStore;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
-        let log = self.read();
-        let state = log.log_state();
-        Ok(LogState {
-            last_purged_log_id: state.purged().copied().map(Into::into),
-            last_log_id: state.last().copied().map(Into::into),
-        })
+        let state = self.log.read(|log| LogState {
+            last_purged_log_id: log.log_state().purged().copied().map(Into::into),
+            last_log_id: log.log_state().last().copied().map(Into::into),
+        });
+        Ok(state.await)
     }
 
     async fn get_log_reader(&mut self) -> LogStore {
@@ -335,13 +356,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &alias::VoteOf<TypeConfig>) -> io::Result<()> {
-        let (sender, receiver) = oneshot::channel();
-        {
-            let mut log = self.write();
-            log.save_vote(vote.into())?;
-            log.flush(true, Some(Flushed(Some(Waiting::Call(sender)))))?;
-        }
-        receiver.await.unwrap_or_else(|_| Err(stopped()))
+        self.write_vote(vote)?;
+        self.flush().await
     }
 
     /// Lets a restart replay committed entries before serving. An index beyond the log is skipped
@@ -350,16 +366,18 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let Some(committed) = committed.map(LogId::from) else {
             return Ok(());
         };
-        let mut log = self.write();
-        let state = log.log_state();
-        if Some(&committed) <= state.last() && Some(&committed) > state.committed() {
-            log.commit(committed)?;
-        }
-        Ok(())
+        self.write(move |log| {
+            let state = log.log_state();
+            if Some(&committed) <= state.last() && Some(&committed) > state.committed() {
+                log.commit(committed)?;
+            }
+            Ok(())
+        })
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<raft::LogId>> {
-        Ok(self.read().log_state().committed().copied().map(Into::into))
+        let committed = self.log.read(|log| log.log_state().committed().copied());
+        Ok(committed.await.map(Into::into))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
@@ -367,34 +385,29 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let flushed = Flushed(Some(Waiting::Raft(callback, self.monitor.start_sync())));
-        let mut log = self.write();
-        log.append(
-            entries
-                .into_iter()
-                .map(|entry| (entry.log_id.into(), StoredPayload(entry.payload))),
-        )?;
-        log.flush(true, Some(flushed))
+        let flushed = self.callback(Waiting::Raft(callback, self.monitor.start_sync()));
+        let stored = |entry: LogEntry| (entry.log_id.into(), StoredPayload(entry.payload));
+        let entries = Vec::from_iter(entries.into_iter().map(stored));
+        self.write(|log| {
+            log.append(entries)?;
+            log.flush(true, Some(flushed))
+        })
     }
 
     async fn truncate_after(&mut self, last: Option<raft::LogId>) -> io::Result<()> {
         let first_gone = last.map_or(0, |last| last.index + 1);
-        let (sender, receiver) = oneshot::channel();
-        {
-            let mut log = self.write();
-            let last = log.log_state().last().map(|last| last.index);
-            if last.is_none_or(|last| last < first_gone) {
-                return Ok(());
-            }
-            log.truncate(first_gone)?;
-            log.flush(true, Some(Flushed(Some(Waiting::Call(sender)))))?;
+        let last = self.get_log_state().await?.last_log_id;
+        if last.is_none_or(|last| last.index < first_gone) {
+            return Ok(());
         }
-        receiver.await.unwrap_or_else(|_| Err(stopped()))
+        self.write(move |log| log.truncate(first_gone).map(drop))?;
+        self.flush().await
     }
 
     async fn purge(&mut self, upto: raft::LogId) -> io::Result<()> {
-        let mut log = self.write();
-        log.purge(upto.into())?;
-        log.flush(true, None)
+        self.write(move |log| {
+            log.purge(upto.into())?;
+            log.flush(true, None)
+        })
     }
 }

@@ -1,7 +1,7 @@
 //! A node's log, snapshots and state machine.
 //!
 //! ```text
-//! DIR/LOCK            locked by the running process
+//! DIR/LOCK            locked by the running process, which also writes it to probe the disk
 //! DIR/log/IDENTITY    cluster, node and store ids
 //! DIR/log/r-*.wal     vote, entries, committed, purged: one ordered write-ahead log
 //! DIR/state/          sled: a copy of the identity, complete and partial snapshots
@@ -28,20 +28,24 @@ mod monitor;
 mod partial_snapshot;
 pub(crate) mod rebuild;
 mod restore;
+pub(crate) mod sync_tracker;
+mod write_behind;
 
 pub use data_dir::{Owner, Store};
 pub use inspection::{Inspection, LogFound, SnapshotFound, StateFound, inspect, inspect_with};
 pub use log::LogStore;
 pub use monitor::{DiskMonitor, DiskUsage};
 pub use snapshot::{Generations, Recovery, SnapshotReader, SnapshotWriter};
+pub use sync_tracker::{PendingSync, SyncTracker};
 
 use self::state_machine::StateMachine;
-use crate::format::raft::TypeConfig;
+use crate::format::raft::{TypeConfig, Vote};
 use crate::model::error::ReplicaError;
 use openraft::storage::RaftLogStorage;
 use std::future::Future;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Storage for the log and snapshots: a [`Folder`] or a simulated disk.
 pub trait Disk: Send + 'static {
@@ -65,9 +69,24 @@ pub trait Disk: Send + 'static {
         None
     }
 
-    /// The size of the log's files, or 0 if it has none. Must not block.
+    /// The size of the log's files, or 0 if it is unknown. Must not block.
     fn log_bytes(_log: &Self::Log) -> u64 {
         0
+    }
+
+    /// Times the log's syncs. By default, the disk always counts as fast.
+    fn syncs(_log: &Self::Log) -> SyncTracker {
+        SyncTracker::default()
+    }
+
+    /// Writes and syncs something, without delaying the log.
+    fn probe(_log: &Self::Log) -> impl Future<Output = io::Result<()>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Stores a vote that need not be durable before the next append is.
+    fn write_vote(log: &mut Self::Log, vote: &Vote) -> impl Future<Output = io::Result<()>> + Send {
+        log.save_vote(vote)
     }
 
     /// Waits until all log writes are durable.
@@ -96,7 +115,20 @@ impl Disk for Folder {
     }
 
     fn log_bytes(log: &LogStore) -> u64 {
-        log.bytes_on_disk()
+        log.bytes_unless_busy().unwrap_or(0)
+    }
+
+    fn syncs(log: &LogStore) -> SyncTracker {
+        log.syncs.clone()
+    }
+
+    async fn probe(log: &LogStore) -> io::Result<()> {
+        let lock = Arc::clone(&log.lock);
+        tokio::task::spawn_blocking(move || lock.write_and_sync()).await?
+    }
+
+    async fn write_vote(log: &mut LogStore, vote: &Vote) -> io::Result<()> {
+        log.write_vote(vote)
     }
 
     fn flush(log: &LogStore) -> impl Future<Output = io::Result<()>> + Send {

@@ -52,6 +52,7 @@ pub(crate) fn record(
             | Action::DeleteQuota
             | Action::RetryJobs
             | Action::AssignPlan
+            | Action::SetTime
             | Action::DismissJobs
             | Action::CancelJobs => AuditAction::PutSettings,
             Action::ClearBackoff => AuditAction::DeleteOverride,
@@ -92,6 +93,7 @@ pub(crate) fn operation(action: Action) -> Option<String> {
         Action::RetryJobs => Some("retry_jobs".to_owned()),
         Action::DismissJobs => Some("dismiss_jobs".to_owned()),
         Action::AssignPlan => Some("assign_plan".to_owned()),
+        Action::SetTime => Some("set_time".to_owned()),
         Action::CancelJobs => Some("cancel_jobs".to_owned()),
         Action::PutQuota => Some("put_quota".to_owned()),
         Action::DeleteQuota => Some("delete_quota".to_owned()),
@@ -141,6 +143,9 @@ fn summary(action: Action, values: &AuditValues) -> Option<String> {
         (Action::Reset | Action::ResetAll, Some(_)) => reset_summary(values)?,
         (Action::AssignPlan, Some((old, new))) => {
             format!("plan from {} to {}", json(old)?, json(new)?)
+        }
+        (Action::SetTime, Some((Value::Instant(old), Value::Instant(new)))) => {
+            format!("cluster time from {old} to {new}")
         }
         (Action::DeleteQuota, _) => "quota deleted".to_owned(),
         (Action::RevokeKey, _) => "key revoked".to_owned(),
@@ -286,6 +291,7 @@ fn name(field: Field) -> &'static str {
         Field::Plans => "plans",
         Field::FollowVendor => "follow_vendor",
         Field::Plan => "plan",
+        Field::Time => "time",
         Field::Title => "title",
         Field::FailedRetention => "failed_retention_s",
         Field::Filter => "filter",

@@ -6,8 +6,8 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::cluster::{
-    ClusterStatus, ClusterView, MemberBody, NetworkView, NodeView, PeerRoundTrip, Role,
-    SecurityWarning, TransferRequest, Warning, WarningCode,
+    ClusterProblem, ClusterStatus, ClusterView, MemberBody, NetworkView, NodeView, PeerRoundTrip,
+    Role, SecurityWarning, TransferRequest, Warning, WarningCode,
 };
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
@@ -197,6 +197,7 @@ impl AppState {
         };
         let mut response = ClusterStatus::new(cluster, Some(network(&self.replica)));
         response.certificates = certificates;
+        response.problems = self.replica.problems().into_iter().map(problem).collect();
         response.invariant_violations = violations::summary(status.node);
         if self.replica.read(Pool::requires_keys) {
             let nodes = self.replica.nodes_with_optional_auth().await;
@@ -204,6 +205,14 @@ impl AppState {
         }
         response
     }
+}
+
+fn problem(found: replica::Problem) -> ClusterProblem {
+    let mut problem = ClusterProblem::default();
+    problem.code = found.kind.word().into();
+    problem.node = found.node;
+    problem.detail = found.detail;
+    problem
 }
 
 fn optional_auth((node, seconds): (NodeId, u64)) -> SecurityWarning {

@@ -42,7 +42,7 @@ pub(crate) async fn get(
     // This node will see no further election, so the client must watch another.
     if app.is_detached() {
         return Err(ApiError::no_leader(
-            "this node is stopping or is not a member",
+            "this node is stopping, is not a member or has a hung disk",
         ));
     }
     let mut response = response::json(StatusCode::OK, &view(&app));

@@ -36,6 +36,7 @@ pub(crate) mod retention;
 pub(crate) mod retry;
 pub(crate) mod servers;
 pub(crate) mod take;
+pub(crate) mod time;
 pub(crate) mod upgrade;
 pub(crate) mod usage;
 pub(crate) mod watch;

@@ -97,7 +97,10 @@ fn owner(parts: &Parts) -> Option<&Arc<str>> {
 }
 
 async fn admitted(app: &AppState, parts: &mut Parts, body: &mut Body) -> Result<Bytes, ApiError> {
-    let deadline = Deadline::of(&parts.headers, Instant::now())?;
+    let mut deadline = Deadline::of(&parts.headers, Instant::now())?;
+    if !deadline.is_given {
+        deadline.at += app.disk_allowance();
+    }
     let is_forwarded = parts.extensions.get::<Forwarded>().is_some();
     let slot = app.capacity.admit(owner(parts), is_forwarded)?;
     let announced = parts.headers.get(CONTENT_LENGTH);

@@ -68,7 +68,7 @@ pub(crate) async fn long_poll(
     let may_wait = parts.uri.query().is_some()
         && parts.extensions.get::<Forwarded>().is_none()
         && parts.method != Method::HEAD;
-    let hold = match may_wait.then(|| requested_wait(parts)) {
+    let hold = match may_wait.then(|| requested_wait(app, parts)) {
         Some(Ok(hold)) => hold,
         Some(Err(problem)) => return ApiError::from(problem).into_response(),
         None => None,
@@ -140,7 +140,7 @@ pub(super) fn keep_cluster_headers(leaders: &HeaderMap, response: &mut Response)
 }
 
 /// Parses the requested wait and limits the request's deadline to it.
-fn requested_wait(request: &mut Parts) -> Result<Option<JobWait>, ProblemDetails> {
+fn requested_wait(app: &AppState, request: &mut Parts) -> Result<Option<JobWait>, ProblemDetails> {
     let (wait, timeout_s) = if request.method == Method::GET {
         let query: JobQuery = extract::query(&request.uri)?;
         (query.wait, query.timeout_s)
@@ -159,7 +159,7 @@ fn requested_wait(request: &mut Parts) -> Result<Option<JobWait>, ProblemDetails
             until = until.min(deadline.at);
         }
         // The request needs time to run even with `timeout_s=0`.
-        let settled = now + Duration::from_secs(timeout_s.max(1));
+        let settled = now + Duration::from_secs(timeout_s.max(1)) + app.disk_allowance();
         deadline.at = deadline.at.min(settled);
     }
     Ok(Some(JobWait { wait, until }))

@@ -85,7 +85,9 @@ async fn wait(
         deadline,
         abandoned: None,
     };
-    let at = deadline.at.min(begun + timeout.max(COMMIT_TIMEOUT));
+    let at = deadline
+        .at
+        .min(begun + timeout.max(COMMIT_TIMEOUT) + app.disk_allowance());
     parts.extensions.insert(Deadline { at, ..deadline });
     if !parts.headers.contains_key(IDEMPOTENCY_KEY) {
         // The client may disconnect before the leader responds, so this node picks the id.
@@ -139,7 +141,7 @@ impl Waiter {
             .app
             .watch_and_renew(self.hold(until), &self.principal, headers, take)
             .await;
-        let hold = self.hold(Instant::now() + COMMIT_TIMEOUT);
+        let hold = self.hold(Instant::now() + COMMIT_TIMEOUT + self.app.disk_allowance());
         if let WaitOutcome::TimedOut(take) = &outcome
             && Instant::now() < hold.until
             && !self.app.is_detached()

@@ -1,13 +1,13 @@
 //! Routes of membership, formats, backups and the audit log.
 
 use fermata_api::audit::{AuditEntry, AuditQuery};
-use fermata_api::cluster::{ClusterStatus, FormatView, MemberBody, TransferRequest};
+use fermata_api::cluster::{ClusterStatus, FormatView, MemberBody, TimeChange, TransferRequest};
 use fermata_api::leader::{LeaderQuery, LeaderView};
 use fermata_api::routes;
-use fermata_pool::format::FORMAT_LATEST;
+use fermata_pool::format::{FORMAT_LATEST, TIME_CHANGES};
 
 use super::route::{Route, delete, get, post};
-use crate::handlers::{audit, backup, cluster, leader, upgrade};
+use crate::handlers::{audit, backup, cluster, leader, time, upgrade};
 use crate::middleware::auth::policy::Access::{Admin, Viewer};
 use crate::openapi::schemas::{inline, of, page};
 
@@ -60,6 +60,11 @@ pub(super) fn routes() -> Vec<Route> {
             .needs_format(FORMAT_LATEST)
             .describe("upgrade", "Raise the state format", |it| {
                 it.ok(&[of::<FormatView>])
+            }),
+        post(routes::TIME, Admin, time::set)
+            .needs_format(TIME_CHANGES)
+            .describe("set_time", "Set cluster time to the nodes' clocks", |it| {
+                it.ok(&[of::<TimeChange>])
             }),
         get(routes::BACKUP, Admin, backup::get).local().describe(
             "get_backup",

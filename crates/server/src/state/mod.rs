@@ -112,9 +112,16 @@ impl AppState {
         view.ok_or_else(|| unknown_job(id))
     }
 
-    /// Whether this node gets no more updates, because it is shutting down or was removed.
+    /// Whether this node gets no more updates, because it is shutting down, was removed or has a
+    /// hung disk.
     pub(crate) fn is_detached(&self) -> bool {
-        *self.closing.borrow() || self.replica.kept_out().is_some()
+        *self.closing.borrow() || self.replica.kept_out().is_some() || self.replica.is_withdrawn()
+    }
+
+    /// What slow disks add to a request of two commits. The server's own deadlines grow by it, so that
+    /// they do not fail a write that is about to succeed.
+    pub(crate) fn disk_allowance(&self) -> Duration {
+        self.replica.write_time() * 2
     }
 
     /// Waits until [`Self::is_detached`] is true.

@@ -1,4 +1,4 @@
-//! Finds the nodes that are down or behind, for the `status` event.
+//! Finds what degrades the cluster, for the `status` event.
 
 use std::time::Duration;
 
@@ -13,12 +13,14 @@ const LAG_ENTRIES_MAX: u64 = 1_000;
 /// Never returns. A survey can take seconds, so it runs beside the publisher.
 pub(super) async fn watch(replica: &Replica, found: &watch::Sender<Vec<String>>) {
     loop {
-        found.send_replace(problems(&replica.survey().await));
+        let mut problems = absent_nodes(&replica.survey().await);
+        problems.extend(replica.problems().into_iter().map(|it| it.detail));
+        found.send_replace(problems);
         sleep(SURVEY_EVERY).await;
     }
 }
 
-fn problems(status: &Status) -> Vec<String> {
+fn absent_nodes(status: &Status) -> Vec<String> {
     let problems = status.members.iter().filter_map(|seen| {
         let node = seen.member.node;
         if seen.report.is_none() && node != status.node {

@@ -72,9 +72,10 @@ impl History {
             yield_now().await;
         }
         let at = replica.now();
-        let oldest_s = second(at) - HISTORY_S;
+        // Cluster time may have been set back.
+        let recent = second(at) - HISTORY_S + 1..second(at) + HISTORY_S;
         self.0
-            .retain(|_, it| it.watched_at_s.max(it.started_at_s) > oldest_s);
+            .retain(|_, it| recent.contains(&it.watched_at_s.max(it.started_at_s)));
         replica.read(|pool| {
             for (id, series) in &mut self.0 {
                 let view = pool.scope_view(id, at);

@@ -74,7 +74,7 @@ pub(crate) async fn open(
     let (reader, mut events) = Reader::new(topics, visibility);
     if app.is_detached() {
         return Err(ApiError::no_leader(
-            "this node is stopping or is not a member",
+            "this node is stopping, is not a member or has a hung disk",
         ));
     }
     let owner = principal.key.as_ref().map(|key| &key.owner);

@@ -60,7 +60,7 @@ struct Publisher<'a> {
     /// Read at most once per refresh, however many streams open in between.
     table: OnceCell<Table>,
     next_refresh: Instant,
-    /// The nodes that are down or behind.
+    /// What degrades the cluster.
     problems: watch::Receiver<Vec<String>>,
 }
 

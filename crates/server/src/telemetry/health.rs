@@ -39,6 +39,7 @@ pub(crate) async fn readyz(State(app): State<AppState>) -> Response {
     let detail = match app.replica.health().await {
         Health::Ready => return "ready\n".into_response(),
         Health::Behind => "this node is catching up with the leader".to_owned(),
+        Health::DiskStalled => "this node's disk is stalled".to_owned(),
         Health::Learner => "this node is not a voter yet".to_owned(),
         Health::Replaces { node } => format!(
             "node {node} had this node's address and still counts as a voter: run \

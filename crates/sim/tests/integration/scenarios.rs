@@ -38,6 +38,11 @@ fn costs_settlements_backoffs_and_turns_survive_failovers() {
 }
 
 #[test]
+fn half_dead_nodes_neither_stop_writes_nor_pass_as_healthy() {
+    assert_passes("partial-failures", 1);
+}
+
+#[test]
 fn empty_nodes_form_one_cluster_despite_faults() {
     assert_passes("formation", 1);
 }

@@ -50,12 +50,13 @@ const SEEDS: &[&str] = &[
     "--",
     "--twice=1",
 ];
-const SEED_RANGES: [(&str, &str); 5] = [
+const SEED_RANGES: [(&str, &str); 6] = [
     ("faults", "8..208"),
     ("quotas", "1..51"),
     ("formation", "1..51"),
     ("standard", "1..51"),
     ("wan", "1..51"),
+    ("partial-failures", "1..51"),
 ];
 const CHAOS_SECONDS: &str = "20";
 

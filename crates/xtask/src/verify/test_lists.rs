@@ -18,6 +18,7 @@ const REQUIREMENTS: &[(Group, &[&str])] = &[
             // faketime
             "tests/end_to_end clocks::",
             "tests/end_to_end chaos::clock_steps",
+            "tests/end_to_end chaos::wrong_date",
             // openssl, curl
             "crates/fermata/integration certificates::running_node_",
             "crates/fermata/integration certificates::certificates_are",
@@ -42,6 +43,7 @@ const REQUIREMENTS: &[(Group, &[&str])] = &[
             "tests/end_to_end store::f24_",
             // strace attached to a running process, which many distributions reserve for root
             "tests/end_to_end chaos::slow_disk",
+            "tests/end_to_end chaos::hung_disk",
             "tests/end_to_end store::failed_sync",
             "tests/end_to_end store::launch_is_acknowledged_only_after",
         ],
@@ -111,6 +113,7 @@ const SLOW: &[&str] = &[
     "crates/sim/integration scenarios::costs_",
     "crates/sim/integration scenarios::empty_nodes",
     "crates/sim/integration scenarios::f27_",
+    "crates/sim/integration scenarios::half_dead",
     "crates/sim/integration scenarios::the_",
 ];
 

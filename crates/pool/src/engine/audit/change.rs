@@ -39,6 +39,7 @@ pub(super) enum Change<'a> {
     ),
     /// The end of the backoff that is cleared, if there is one.
     ClearBackoff(Option<Instant>),
+    Time(Instant, Instant),
     Drain(&'a ServerDefinition),
     Members(&'a MemberChange),
     /// A reset of windows, from format 4.

@@ -75,6 +75,10 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
             until.and_then(|until| one(Field::ExpiresAt, Value::Instant(until))),
             None,
         ),
+        Change::Time(old, new) => (
+            one(Field::Time, Value::Instant(old)),
+            one(Field::Time, Value::Instant(new)),
+        ),
         Change::Setting(field, old, new) => (one(field, number(old)), one(field, number(new))),
         Change::Key(old, new) => (old.map(api_key), new.map(api_key)),
         Change::KeysRequired(old, new) => (

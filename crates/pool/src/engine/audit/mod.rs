@@ -21,6 +21,7 @@ use crate::model::command::{Command, MemberChange};
 use crate::model::id::QuotaWindow;
 use crate::model::legacy::commands::legacy_command;
 use crate::model::named_quota::{Assignment, Quota, pool_of};
+use crate::model::time_change::TimeChange;
 use crate::parts::access::AuditDraft;
 
 /// The action, target and change of an audited command.
@@ -124,6 +125,14 @@ impl Pool {
         (Action::ClearBackoff, scope.into(), change)
     }
 
+    fn time_change(&self, change: &TimeChange) -> Audited<'_> {
+        (
+            Action::SetTime,
+            "time".into(),
+            Change::Time(self.now(), change.to.at),
+        )
+    }
+
     fn change_of<'a>(
         &'a self,
         command: &'a Command,
@@ -187,6 +196,7 @@ impl Pool {
             Command::Reset { .. } | Command::ResetAll | Command::ResetQuota(_) => {
                 self.reset_change(command)?
             }
+            Command::SetTime(change) => self.time_change(change),
             Command::ResetStats => (Action::ResetStats, "".into(), Change::Reset),
             Command::CreateKey(_) | Command::RevokeKey { .. } | Command::RequireKeys(_) => {
                 self.access_change(command, attributes)?

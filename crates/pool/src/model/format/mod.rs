@@ -22,7 +22,7 @@ pub use features::Features;
 pub const FORMAT_FIRST: u32 = 1;
 
 /// The newest format that this binary supports.
-pub const FORMAT_LATEST: u32 = 4;
+pub const FORMAT_LATEST: u32 = 5;
 
 /// From this format on, audit records hold before and after values instead of text.
 pub const AUDIT_VALUES: u32 = 2;
@@ -109,6 +109,9 @@ pub const QUOTA_CONTROLS: u32 = 4;
 /// slots and queues more evenly (S131–S138).
 pub const QUOTA_OPTIONS: u32 = 4;
 
+/// From this format on, the cluster's time can be set (S139).
+pub const TIME_CHANGES: u32 = 5;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -175,6 +178,7 @@ impl Command {
                 QUOTA_CONTROLS
             }
             Command::AssignPlan(_) => QUOTA_OPTIONS,
+            Command::SetTime(_) => TIME_CHANGES,
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
             Command::EndSession { .. } => SEPARATE_SENDERS,
             Command::LaunchWith { .. }

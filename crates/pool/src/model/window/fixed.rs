@@ -7,6 +7,7 @@ use super::Opening;
 use crate::model::limits::Align;
 use crate::model::rate::Rate;
 use crate::model::time::{Instant, Stamp, next_multiple};
+use crate::model::time_change::Rewind;
 use serde::{Deserialize, Serialize};
 
 /// The counter of a fixed window.
@@ -58,6 +59,15 @@ impl FixedCounter {
     pub(super) fn reconfigure(&mut self, before: &Rate, after: &Rate, stamp: &Stamp) {
         if before.window_s != after.window_s {
             self.ends_at = boundary(after, stamp);
+        }
+    }
+
+    /// An open window keeps its count until the first boundary after the new time.
+    pub(super) fn rewind(&mut self, rewind: Rewind, effective: &Rate, stamp: &Stamp) {
+        if self.ends_at > rewind.from {
+            self.ends_at = boundary(effective, stamp);
+        } else {
+            rewind.shift([&mut self.ends_at]);
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::model::limits::Style;
 use crate::model::quota::HISTORY_RUNS_MAX;
 use crate::model::rate::{Rate, RateOverride};
 use crate::model::time::{Instant, Stamp};
+use crate::model::time_change::Rewind;
 use serde::{Deserialize, Serialize};
 
 /// A [`Window`](super::Window) with 64-bit numbers.
@@ -288,5 +289,19 @@ impl Meter {
             max: effective.capacity(),
             expires_at,
         })
+    }
+
+    /// Follows the cluster's time back to `stamp`. The caller moves the history.
+    pub(crate) fn rewind(&mut self, rewind: Rewind, sizes: RateOverride, stamp: &Stamp) {
+        rewind.shift(
+            self.retention
+                .as_mut()
+                .map(|retention| &mut retention.until),
+        );
+        match &mut self.counter {
+            Counter::Fixed(fixed) => fixed.rewind(rewind, &self.settings.under(sizes), stamp),
+            Counter::Sliding(sliding) => sliding.rewind(rewind),
+            Counter::TokenBucket(bucket) => bucket.rewind(rewind),
+        }
     }
 }

@@ -15,6 +15,7 @@ use super::history::{END, History};
 use crate::model::limits::SLIDING_RATE_MAX;
 use crate::model::rate::Rate;
 use crate::model::time::Instant;
+use crate::model::time_change::Rewind;
 use serde::{Deserialize, Serialize};
 
 /// A window that counts many units rounds times up to this fraction of its length (S63).
@@ -228,5 +229,9 @@ impl SlidingCounter {
     pub(super) fn recount(&mut self, window: u64, after: &Rate, now: Instant, history: &History) {
         self.horizon = now.plus_us(-after.length_us()).max(self.forgotten);
         self.counted = sum(history.between(window, self.horizon, END));
+    }
+
+    pub(super) fn rewind(&mut self, rewind: Rewind) {
+        rewind.shift([&mut self.horizon, &mut self.forgotten]);
     }
 }

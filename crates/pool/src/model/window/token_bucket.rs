@@ -11,6 +11,7 @@ use super::Opening;
 use crate::model::limits::COUNT_MAX;
 use crate::model::rate::Rate;
 use crate::model::time::Instant;
+use crate::model::time_change::Rewind;
 use serde::{Deserialize, Serialize};
 
 /// The contents of a token bucket.
@@ -149,6 +150,10 @@ impl TokenCounter {
             units: rescaled.min(capacity(after)),
             at: now,
         };
+    }
+
+    pub(super) fn rewind(&mut self, rewind: Rewind) {
+        rewind.shift([&mut self.at]);
     }
 }
 

@@ -13,6 +13,14 @@ impl Definitions {
         self.tables.calendars.iter().map(|(_, calendar)| calendar)
     }
 
+    pub(crate) fn time_changes(&self) -> u64 {
+        self.tables.time_changes.get(&()).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn count_time_change(&mut self) {
+        self.tables.time_changes.insert((), self.time_changes() + 1);
+    }
+
     pub(crate) fn has_calendar(&self, calendar: &ZoneCalendar) -> bool {
         self.tables.calendars.get(&calendar.key()).is_some()
     }

@@ -45,4 +45,7 @@ tables! {
     assignments: Table<(ScopeNumber, Arc<str>), Box<str>> as Assignment(key, plan),
         write |key, plan| (key.clone(), plan.clone()),
         read (key, plan);
+    time_changes: Table<(), u64> as TimeChanges(count),
+        write |(), count| (*count),
+        read ((), count);
 }

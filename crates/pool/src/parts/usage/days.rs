@@ -24,6 +24,16 @@ pub(super) struct DayIndex {
     dropped: BTreeSet<u64>,
 }
 
+/// Days are whole hours of the history, so that both give the same sums.
+pub(super) fn rest_of_day(
+    at: Instant,
+    midnight_after: impl FnOnce(Instant) -> Instant,
+) -> (Instant, Instant) {
+    let start = Step::Hour.start_of(at);
+    let end = Step::Hour.start_of(midnight_after(start.plus_s(3_600).plus_us(-1)));
+    (start, end)
+}
+
 impl Usage {
     pub(crate) fn days_of(
         &self,
@@ -93,9 +103,7 @@ impl Usage {
         at: Instant,
         midnight_after: impl FnOnce(Instant) -> Instant,
     ) -> u64 {
-        // Days are whole hours of the history, so that both give the same sums.
-        let start = Step::Hour.start_of(at);
-        let end = Step::Hour.start_of(midnight_after(start.plus_s(3_600).plus_us(-1)));
+        let (start, end) = rest_of_day(at, midnight_after);
         let number = self
             .tables
             .days

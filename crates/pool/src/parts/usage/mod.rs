@@ -10,6 +10,7 @@ mod days;
 mod index;
 mod periods;
 mod reader;
+mod rewind;
 mod tables;
 mod tenants;
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl Usage {
         });
     }
 
-    fn close_point(&mut self, number: SeriesNumber, step: Step) {
+    pub(super) fn close_point(&mut self, number: SeriesNumber, step: Step) {
         let taken = self.change_series(number, |series| {
             let key = PointKey {
                 step,

@@ -42,6 +42,7 @@ mod quotas;
 mod receipts;
 mod reservations;
 mod retention;
+mod rewind;
 mod run;
 mod scenarios;
 mod strategies;
@@ -51,7 +52,7 @@ mod workers;
 
 use coverage::Coverage;
 use fermata_pool::command::Command;
-use fermata_pool::format::FORMAT_LATEST;
+use fermata_pool::format::{FORMAT_LATEST, TIME_CHANGES};
 use proposer::Proposer;
 use proptest::strategy::Strategy;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
@@ -135,6 +136,9 @@ fn run_scenario(
         run.check_predictions(check_interval, &|at| proposer.stamp(at).boundaries)?;
     }
     coverage.add(&run.model);
+    if run.pool.format() >= TIME_CHANGES {
+        rewind::check(&mut run.pool);
+    }
     run.end()
 }
 

@@ -10,6 +10,7 @@ use fermata_pool::time::Instant;
 pub(crate) struct Summary {
     /// The last applied timestamp.
     pub(crate) stamp: Instant,
+    pub(crate) time_changes: u64,
     pub(crate) clock_step_s_max: u32,
     pub(crate) format: u32,
     pub(crate) has_caller_leases: bool,
@@ -19,6 +20,7 @@ impl Summary {
     pub(super) fn of(pool: &Pool) -> Summary {
         Summary {
             stamp: pool.stamp().at,
+            time_changes: pool.time_changes(),
             clock_step_s_max: pool.settings().max_clock_step_s,
             format: pool.format(),
             has_caller_leases: pool.leases().next().is_some(),

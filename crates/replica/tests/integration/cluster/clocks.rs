@@ -1,6 +1,6 @@
 //! How a new leader picks its time from the nodes' wall clocks (S36).
 
-use crate::cluster::harness::{Cluster, launch, node_id, propose};
+use crate::cluster::harness::{Cluster, launch, propose};
 use fermata_replica::environment::{Environment, WallClock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -18,10 +18,10 @@ impl WallClock for OffsetClock {
     }
 }
 
-/// After an idle period the last timestamp is old. A takeover at that time would open windows that
+/// After a downtime the last timestamp is old. A takeover at that time would open windows that
 /// expire as soon as the clock catches up, and would expire renewed leases.
 #[tokio::test(flavor = "multi_thread")]
-async fn takeover_after_idle_period_uses_current_time() {
+async fn takeover_after_downtime_uses_current_time() {
     assert_takeover_uses_current_time(false).await;
 }
 
@@ -30,7 +30,7 @@ async fn leader_with_slow_clock_uses_majority_time() {
     assert_takeover_uses_current_time(true).await;
 }
 
-/// With `is_slow`, the successor's clock misses the idle period.
+/// With `is_slow`, the successor's clock misses the downtime.
 async fn assert_takeover_uses_current_time(is_slow: bool) {
     const IDLE_US: i64 = 3_600_000_000;
     let machine = Environment::machine();
@@ -51,16 +51,21 @@ async fn assert_takeover_uses_current_time(is_slow: bool) {
     cluster.grow(3).await;
     propose(&cluster, &launch("j")).await;
 
-    let leader = cluster.leader().await;
-    let successor = node_id(&cluster.follower().await);
-    for (_, wall) in walls
-        .iter()
-        .filter(|(node, _)| !is_slow || *node != successor)
-    {
-        wall.ahead_us.store(IDLE_US, Ordering::Relaxed);
+    for (node, wall) in &walls {
+        cluster.shut_down(*node).await;
+        wall.ahead_us.store(
+            if is_slow && *node == 3 { 0 } else { IDLE_US },
+            Ordering::Relaxed,
+        );
     }
     let idle_until = machine.wall.now_us() + IDLE_US;
-    assert_eq!(leader.transfer(Some(successor)).await, Ok(successor));
+    for node in [1, 2] {
+        cluster.restart(node).await;
+    }
+    assert!(cluster.leader().await.read(|pool| pool.stamp().at).us() >= idle_until);
+    cluster.restart(3).await;
+    cluster.wait_for_same_state().await;
+    assert_eq!(cluster.leader().await.transfer(Some(3)).await, Ok(3));
     let timestamp = cluster.leader().await.read(|pool| pool.stamp().at);
     assert!(timestamp.us() >= idle_until, "{timestamp}, an hour ago");
 }

@@ -81,6 +81,18 @@ impl Nodes {
         matches!(propose(&self.cluster, &command).await, Outcome::Done)
     }
 
+    /// Stops three nodes until this time, and returns the new leader.
+    async fn restart_at(&mut self, time: Instant) -> Replica {
+        for node in 1..=3 {
+            self.cluster.shut_down(node).await;
+        }
+        self.set_clock(time);
+        for node in 1..=3 {
+            self.cluster.restart(node).await;
+        }
+        self.cluster.leader().await
+    }
+
     /// Returns the new leader.
     async fn change_leader(&self) -> Replica {
         let successor = self.cluster.follower().await;
@@ -100,24 +112,27 @@ async fn wait_for_reset_at(node: &Replica, expected: Instant) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn period_holds_across_failovers_and_an_exhausted_calendar() {
-    let nodes = Nodes::start(3).await;
-    let leader = nodes.cluster.leader().await;
-    let calendars = leader.calendars_for(&daily_quota()).unwrap();
+    let mut nodes = Nodes::start(3).await;
+    let calendars = nodes
+        .cluster
+        .leader()
+        .await
+        .calendars_for(&daily_quota())
+        .unwrap();
     nodes.put(calendars.clone()).await;
     assert!(nodes.take().await);
 
     // This day has 23 hours.
     let next_midnight = MIDNIGHT.plus_s(23 * HOUR_S);
-    nodes.set_clock(MIDNIGHT.plus_s(22 * HOUR_S));
-    let leader = nodes.change_leader().await;
+    let leader = nodes.restart_at(MIDNIGHT.plus_s(22 * HOUR_S)).await;
     assert!(!nodes.take().await);
     wait_for_reset_at(&leader, next_midnight).await;
     assert!(leader.read(|pool| pool.calendars().eq(&calendars)));
+    drop(leader);
 
     // No leader has run for longer than the calendar reaches.
-    let much_later = next_midnight.plus_s(200 * DAY_S);
-    nodes.set_clock(much_later.plus_s(HOUR_S));
-    let leader = nodes.change_leader().await;
+    let much_later = next_midnight.plus_s(150 * DAY_S);
+    let leader = nodes.restart_at(much_later.plus_s(HOUR_S)).await;
     assert!(nodes.take().await);
     wait_for_reset_at(&leader, much_later.plus_s(DAY_S)).await;
     assert!(!nodes.take().await);
@@ -149,4 +164,30 @@ async fn unknown_zone_names_its_field() {
         let error = leader.calendars_for(&quota).unwrap_err();
         assert_eq!(error.field, "per_tenant.rates[1].time_zone", "{zone}");
     }
+}
+
+/// Large batches are normally proposed while the entry before them is still in flight.
+#[tokio::test(flavor = "multi_thread")]
+async fn time_that_is_set_back_under_load_stays_back() {
+    let nodes = Nodes::start(3).await;
+    let leader = nodes.cluster.leader().await;
+    nodes
+        .put(leader.calendars_for(&daily_quota()).unwrap())
+        .await;
+    assert!(nodes.take().await);
+
+    let midnight = MIDNIGHT.plus_us(-30 * 86_400_000_000);
+    nodes.set_clock(midnight.plus_s(HOUR_S));
+    let mut commands = vec![
+        Command::Cancel {
+            job: "absent".into()
+        };
+        2_000
+    ];
+    commands[0] = Command::SetTime(Box::new(leader.time_change().await.unwrap()));
+    leader.propose_all(commands).await.unwrap();
+    let leader = nodes.change_leader().await;
+    assert!(!nodes.take().await);
+    wait_for_reset_at(&leader, midnight.plus_s(DAY_S)).await;
+    nodes.cluster.wait_for_same_state().await;
 }

@@ -188,6 +188,7 @@ fn ordinal(command: &Command) -> usize {
         Command::ResetQuota(_) => 52,
         Command::Dismiss(_) => 53,
         Command::AssignPlan(_) => 54,
+        Command::SetTime(_) => 55,
     }
 }
 

@@ -18,6 +18,7 @@ mod format_3_takes;
 mod format_3_usage;
 mod format_3_workers;
 mod format_4;
+mod format_5;
 mod frozen_fixtures;
 mod fsync;
 mod full_disk;

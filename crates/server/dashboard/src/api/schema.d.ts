@@ -372,6 +372,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/cluster/time": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Set cluster time to the nodes' clocks
+         * @description Role: admin.
+         */
+        post: operations["set_time"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/cluster/transfer": {
         parameters: {
             query?: never;
@@ -1713,12 +1733,26 @@ export interface components {
             /** @description A human-readable message, if it expires within 30 days. */
             warning?: string | null;
         };
+        /** @description A fault of a disk, a connection or the time. */
+        ClusterProblem: {
+            /** @description `disk_stalled`, `peer_unreachable` or `wrong_time`. More may be added. */
+            code: string;
+            /** @description A human-readable message. */
+            detail: string;
+            /**
+             * Format: int64
+             * @description The affected node. Absent if it concerns the whole cluster.
+             */
+            node?: number | null;
+        };
         /** @description The full response to `GET /v1/cluster`. */
         ClusterStatus: components["schemas"]["ClusterView"] & {
             /** @description The responding node's certificate and CA, and the certificates that its peers present. */
             certificates?: components["schemas"]["CertificateView"][];
             invariant_violations?: components["schemas"]["InvariantViolations"] | null;
             network?: components["schemas"]["NetworkView"] | null;
+            /** @description The faults that degrade the cluster although its nodes respond. */
+            problems?: components["schemas"]["ClusterProblem"][];
             /** @description The nodes that run with `--auth optional` although the cluster requires keys. */
             security_warnings?: components["schemas"]["SecurityWarning"][];
         };
@@ -3926,7 +3960,7 @@ export interface components {
             lease_s?: number;
             /**
              * Format: int64
-             * @description The largest forward jump of the leader's clock, in seconds, that needs no majority to agree.
+             * @description The largest forward jump of the clocks, in seconds, that cluster time follows at once.
              * @default 5
              */
             max_clock_step_s?: number;
@@ -4245,6 +4279,13 @@ export interface components {
             resets_in_ms?: number | null;
             /** @description What the rate counts. */
             unit: string;
+        };
+        /** @description The response to `POST /v1/cluster/time`. */
+        TimeChange: {
+            /** @description The time that was set. Equals `before` if that was within a second of the nodes' clocks. */
+            after: components["schemas"]["Timestamp"];
+            /** @description Cluster time before the request. */
+            before: components["schemas"]["Timestamp"];
         };
         /** @description The `time` limit (S50). */
         TimeLimit: {
@@ -5614,6 +5655,40 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    set_time: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TimeChange"];
+                };
             };
             307: components["responses"]["Status307"];
             400: components["responses"]["Status400"];

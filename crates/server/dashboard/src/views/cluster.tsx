@@ -103,13 +103,13 @@ const SERVER_ACTIONS: Column<Server> = {
 };
 
 function Summary({ cluster }: { cluster: Cluster }) {
-  const { nodes, leader } = cluster;
+  const { nodes, leader, problems = [] } = cluster;
   const reachable = nodes.filter((node) => node.role !== "unreachable").length;
   const warnings = [
-    ...cluster.warnings.map(({ detail }) => detail),
+    ...[...problems, ...cluster.warnings].map(({ detail }) => detail),
     ...(cluster.network?.peers.flatMap(({ warning }) => warning ?? []) ?? []),
   ];
-  const health = reachable === nodes.length ? "Healthy" : "Degraded";
+  const health = reachable === nodes.length && problems.length === 0 ? "Healthy" : "Degraded";
   return (
     <>
       {warnings.map((text) => (

@@ -2,7 +2,7 @@
 
 use fermata_pool::{Pool, violations};
 use fermata_replica::store::DiskUsage;
-use fermata_replica::{Health, Role, Status};
+use fermata_replica::{Health, ProblemKind, Replica, Role, Status};
 use fermata_tls::Identity;
 
 use super::scrape::Scrape;
@@ -57,6 +57,7 @@ pub(super) fn collect(app: &AppState, health: Health, scrape: &Scrape) {
     scrape.gauges("build_info", "The binary's version.", "version", version);
     let node = [(status.node.to_string(), 1.0)];
     scrape.gauges("node_info", "This node's id.", "node_id", node);
+    problems(&app.replica, scrape);
     if status.role == Role::Leader {
         peers(&status, scrape);
     }
@@ -66,6 +67,22 @@ pub(super) fn collect(app: &AppState, health: Health, scrape: &Scrape) {
     if let Some(identity) = &app.options.tls {
         certificates(identity, scrape);
     }
+}
+
+fn problems(replica: &Replica, scrape: &Scrape) {
+    scrape.gauge(
+        "disk_sync_wait_seconds",
+        "For how long this node's syncs have been pending without one completing.",
+        replica.disk_wait().as_secs_f64(),
+    );
+    let found = replica.problems();
+    let count = |kind| found.iter().filter(|it| it.kind == kind).count() as f64;
+    scrape.gauges(
+        "cluster_problems",
+        "Faults in the cluster that this node knows of: `disk_stalled`, `peer_unreachable` or `wrong_time`.",
+        "code",
+        ProblemKind::ALL.iter().map(|kind| (kind.word(), count(*kind))),
+    );
 }
 
 fn peers(status: &Status, scrape: &Scrape) {

@@ -159,6 +159,13 @@ impl Windows {
         }
     }
 
+    /// Brings every row up to date at once.
+    pub(crate) fn refresh_all_tenants(&mut self, now: Instant) {
+        for row in Vec::from_iter(self.tables.tenants.iter().map(|(number, _)| number)) {
+            self.refresh_row(row, now);
+        }
+    }
+
     fn continue_pass(&mut self, number: u64, rows_max: usize, now: Instant) -> Option<()> {
         let set = self.tables.tenant_sets.get(&number)?;
         let (after, version) = set.pass.clone().unwrap_or((Arc::default(), set.version));

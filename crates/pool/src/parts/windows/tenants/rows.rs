@@ -141,6 +141,14 @@ impl Windows {
             .cloned()
     }
 
+    pub(crate) fn rate_in_set(&self, set: u64, window: &PackedWindow) -> Option<&QuotaRate> {
+        self.tables
+            .tenant_sets
+            .get(&set)?
+            .rate_of(window)
+            .required()
+    }
+
     pub(super) fn change_set(&mut self, number: u64, change: impl FnOnce(&mut TenantSet)) {
         let changed = self.tables.tenant_sets.change(&number, |set| {
             self.tenants.remove_set(number, set);

@@ -1,0 +1,77 @@
+//! The faults that degrade a cluster although its nodes respond (S140).
+
+use super::vitals::ClusterVitals;
+use crate::core::Core;
+use crate::format::raft::NodeId;
+use fermata_pool::time::Instant;
+
+/// A fault that an operator should repair before stopping a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Problem {
+    /// The type of fault.
+    pub kind: ProblemKind,
+    /// The affected node, unless it concerns the whole cluster.
+    pub node: Option<NodeId>,
+    /// A readable description.
+    pub detail: String,
+}
+
+/// The type of a [`Problem`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ProblemKind {
+    /// The node's syncs do not complete.
+    DiskStalled,
+    /// The node is running, but another voter cannot connect to it.
+    PeerUnreachable,
+    /// Cluster time differs from the clocks of a majority.
+    WrongTime,
+}
+
+impl ProblemKind {
+    /// Every type.
+    pub const ALL: &[ProblemKind] = &[Self::DiskStalled, Self::PeerUnreachable, Self::WrongTime];
+
+    /// The name used in the API, metrics and logs.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::DiskStalled => "disk_stalled",
+            Self::PeerUnreachable => "peer_unreachable",
+            Self::WrongTime => "wrong_time",
+        }
+    }
+}
+
+pub(crate) fn find(core: &Core) -> Vec<Problem> {
+    let vitals = ClusterVitals::of(core);
+    let mut problems = Vec::new();
+    let mut add = |kind, node, detail| problems.push(Problem { kind, node, detail });
+    for (&node, own) in &vitals.nodes {
+        if vitals.is_stalled(node) {
+            let (path, seconds) = (&own.data_dir, own.disk_wait_us / 1_000_000);
+            let detail =
+                format!("the disk of node {node} ({path}) has completed no sync for {seconds} s");
+            add(ProblemKind::DiskStalled, Some(node), detail);
+        }
+        for (from, _) in vitals
+            .voters()
+            .filter(|(from, _)| vitals.cannot_connect(*from, node))
+        {
+            let detail = format!("node {from} cannot connect to the peer address of node {node}");
+            add(ProblemKind::PeerUnreachable, Some(node), detail);
+        }
+    }
+    let time_us = core.now().us();
+    let differing = core.with_readings(|it| it.agreed_us().filter(|us| !it.agree(*us, time_us)));
+    if let Some(clocks_us) = differing {
+        let [time, clocks] = [time_us, clocks_us].map(Instant::from_us);
+        let detail = format!(
+            "cluster time is {time}, but the nodes' clocks show {clocks}: correct the clocks or, if \
+             they are right, run `fermata cluster set-time`"
+        );
+        add(ProblemKind::WrongTime, None, detail);
+    }
+    problems
+}
