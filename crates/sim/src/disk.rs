@@ -179,6 +179,11 @@ impl Disk {
 
     async fn work_until(&self, done_at: Instant) {
         tokio::time::sleep_until(done_at).await;
+        self.responds().await;
+    }
+
+    /// Waits while the disk hangs.
+    pub(crate) async fn responds(&self) {
         while self.lock().is_hung {
             tokio::time::sleep(HUNG_POLL_INTERVAL).await;
         }
@@ -216,7 +221,7 @@ impl Disk {
         self.lock().sync_delay = sync_delay;
     }
 
-    /// No sync completes while this is set.
+    /// No sync or read of entries completes while this is set.
     pub(crate) fn set_hung(&self, is_hung: bool) {
         self.lock().is_hung = is_hung;
     }

@@ -81,7 +81,10 @@ fn degrade(run: &mut Run<'_>, leader: u64, fault: &Fault) -> turmoil::Result {
         _ => (None, None),
     };
     set_partial(&run.cluster, fault, true);
-    run.advance(DETECTION)?;
+    let detected = run.sim.elapsed() + DETECTION;
+    // This write may fail. On a hung disk it stays in flight, which blocks a leadership transfer.
+    ask(run, vec![(leader, write())])?;
+    run.advance(detected.saturating_sub(run.sim.elapsed()))?;
     let mut candidates = (1..=NODES).filter(|node| (*node == leader) != (victim == Some(leader)));
     let serving = candidates.find(|node| serves_reads(run, *node));
     let serving =
@@ -102,12 +105,16 @@ fn serves_reads(run: &mut Run<'_>, node: u64) -> bool {
     responses.is_ok_and(|responses| responses == [Some(Response::Job(None))])
 }
 
+/// Commits without changing anything.
+fn write() -> Request {
+    Request::Propose(Command::Cancel {
+        job: "absent".into(),
+    })
+}
+
 /// None is retried.
 fn expect_writes(run: &mut Run<'_>, leader: u64, during: &str) -> turmoil::Result {
-    let write = Request::Propose(Command::Cancel {
-        job: "absent".into(),
-    });
-    let responses = ask(run, vec![(leader, write); 2])?;
+    let responses = ask(run, vec![(leader, write()); 2])?;
     if responses
         .iter()
         .all(|it| matches!(it, Some(Response::Refused(_))))

@@ -10,6 +10,9 @@ use crate::output::table::{Cell, cell, maybe, table};
 use crate::process::runtime::block_on;
 use crate::text::{json_name, printable};
 
+/// A healthy follower trails a busy leader by a few entries.
+const LAG_ENTRIES_MAX: u64 = 1_000;
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClusterArgs {
     #[command(flatten)]
@@ -28,9 +31,9 @@ Reports the view of the first node that responds; pass a single --url to check a
 
 Exit codes:
   0  the cluster has a quorum
-  1  with --strict: it has a quorum, but a member is unreachable or not yet a voter, a disk is
-     stalled, cluster time is wrong, a certificate has expired or is rejected, or a node has run
-     with --auth optional for 15 minutes while the cluster requires keys
+  1  with --strict: it has a quorum, but a member is unreachable, far behind or not yet a voter, a
+     disk is stalled, cluster time is wrong, a certificate has expired or is rejected, or a node has
+     run with --auth optional for 15 minutes while the cluster requires keys
   5  there is no quorum, or no node responds")]
     Health {
         /// Also fail if the cluster is degraded
@@ -130,6 +133,7 @@ fn health(report: &ClusterStatus, strict: bool, printer: Printer) -> Result<(), 
         let what = match node.role {
             Role::Unreachable => "is unreachable",
             _ if !node.voter => "is not yet a voter",
+            _ if node.lag > Some(LAG_ENTRIES_MAX) => "is far behind the leader",
             _ => return None,
         };
         Some(format!("node {} at {} {what}", node.id, node.peer_address))

@@ -40,7 +40,7 @@ pub(super) async fn change<T, F>(
 where
     F: Future<Output = Changed<T>>,
 {
-    let until = Instant::now() + CHANGE_TIMEOUT;
+    let until = Instant::now() + CHANGE_TIMEOUT + core.network.disks.write_time() * 2;
     loop {
         let Ok(changed) = timeout_at(until, change()).await else {
             return Err(MembershipError::Unknown);

@@ -4,6 +4,7 @@
 use crate::cluster::membership;
 use crate::cluster::vitals::ClusterVitals;
 use crate::core::Core;
+use crate::format::raft::NodeId;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -11,18 +12,24 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Each attempt holds back writes for a moment.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
+/// A voter that can lead, if this node cannot.
+pub(super) fn needed_successor(core: &Core) -> Option<NodeId> {
+    let vitals = ClusterVitals::of(core);
+    if vitals.can_lead(core.node) {
+        return None;
+    }
+    membership::best_successor(core).filter(|to| vitals.can_lead(*to))
+}
+
 /// Runs until cancelled at the end of the term.
 pub(super) async fn when_unfit(core: &Core) {
     loop {
         sleep(CHECK_INTERVAL).await;
-        let (node, vitals) = (core.node, ClusterVitals::of(core));
-        if vitals.can_lead(node) || !core.is_serving() {
-            continue;
-        }
-        let Some(to) = membership::best_successor(core).filter(|to| vitals.can_lead(*to)) else {
+        let Some(to) = needed_successor(core).filter(|_| core.is_serving()) else {
             continue;
         };
-        let reason = match vitals.is_stalled(node) {
+        let node = core.node;
+        let reason = match core.network.disks.own.is_stalled() {
             true => "its disk is stalled",
             false => "too few nodes can connect to it",
         };

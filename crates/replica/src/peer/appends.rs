@@ -24,7 +24,7 @@ impl Follower for PeerClient {
         // Appends get more than the heartbeat interval, or a slow disk would cause endless resends.
         let timeout = if self.purpose == Purpose::Heartbeats {
             if self.network.are_heartbeats_paused() {
-                let why = std::io::Error::other("heartbeats are paused without a quorum");
+                let why = std::io::Error::other("heartbeats are paused to allow an election");
                 return Err(RPCError::Network(NetworkError::new(&why)));
             }
             timers.heartbeat()

@@ -56,7 +56,7 @@ impl Node {
     fn learn_from(&mut self, other: &mut Node, is_leader: bool) {
         let time = other.with(&[0], |clock, readings| clock.estimate(readings));
         self.with(&[0], |clock, readings| {
-            clock.learn(readings, time.unwrap(), is_leader)
+            clock.learn(readings, time.unwrap(), is_leader);
         });
     }
 }
