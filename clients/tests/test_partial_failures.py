@@ -11,7 +11,7 @@ import pytest
 
 from harness.cluster import Cluster
 from harness.driver import client_environment
-from harness.relay import Relay, Stall
+from harness.relay import Relay, Request, Stall
 from harness.scenario import SHORT_LEASE_S, Case, Each
 from harness.wait import TIMEOUT_S, keep_checking, wait_for
 
@@ -130,6 +130,51 @@ def test_write_without_a_response_is_hedged(each: Each, cluster: Cluster) -> Non
         relay.withhold_response(f"POST /v1/quotas/{quota}/take")
         assert driver.call("try_take", quota=quota)["ok"]
         assert cluster.used(quota) == {"requests": 1}
+
+
+@pytest.mark.parametrize(("denied", "takes"), [("original", 1), ("original", 8), ("copy", 8)])
+def test_hedged_takes_are_charged_as_reported(
+    each: Each, cluster: Cluster, denied: str, takes: int
+) -> None:
+    @each
+    def _(case: Case) -> None:
+        (driver, relay), quota = case.relayed_driver(), case.full_quota()
+        # Leaves some takes of a batch denied both times.
+        raised = {"rates": [{"count": 6, "per_seconds": 3600}]}
+
+        @contextmanager
+        def open_room_after_denial(request: Request) -> Iterator[None]:
+            def twins() -> list[Request]:
+                return [other for other in list(relay.requests) if other.body == request.body]
+
+            wait_for(lambda: len(twins()) > 1, "the copy")
+            earlier = twins()[0 if denied == "original" else 1]
+            if request is not earlier:
+                wait_for(lambda: earlier.status, "the denial")
+                cluster.api("PUT", f"/v1/quotas/{quota}", raised)
+            yield
+
+        relay.wrap_writes(open_room_after_denial)
+        driver.call("spawn", calls=[{"op": "try_take", "quota": quota}] * takes)
+        granted = sum(reply["ok"] for reply in driver.join())
+        wait_for(lambda: all(request.status for request in relay.requests), "every response")
+        assert granted == cluster.used(quota)["requests"] - 1 == min(takes, 5)
+
+
+def test_slow_denial_is_no_outage(each: Each) -> None:
+    @each
+    def _(case: Case) -> None:
+        (driver, relay), quota = case.relayed_driver(fail_open=True), case.full_quota()
+        relay.delay_writes(3.5)
+        assert not driver.call("try_take", quota=quota)["ok"]
+
+
+def test_lost_denial_is_recovered(each: Each) -> None:
+    @each
+    def _(case: Case) -> None:
+        (driver, relay), quota = case.relayed_driver(), case.full_quota()
+        relay.withhold_response(f"POST /v1/quotas/{quota}/take")
+        assert not driver.call("try_take", quota=quota)["ok"]
 
 
 def test_silent_advertised_url_delays_no_call(each: Each, silent_url: str) -> None:

@@ -4,7 +4,7 @@ import json
 import ssl
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -85,6 +85,7 @@ class Relay:
         self._seen: set[object] | None = None
         self._withheld: str | None = None
         self._edit: Callable[[Any], Any] | None = None
+        self._around_write: Callable[[Request], AbstractContextManager[None]] | None = None
         self._is_partitioned = False
         self._write_delay_s = 0.0
         self._stall: Stall | None = None
@@ -126,6 +127,11 @@ class Relay:
     def edit_responses(self, edit: Callable[[Any], Any]) -> None:
         self.unused_faults.add("edit")
         self._edit = edit
+
+    def wrap_writes(self, around: Callable[[Request], AbstractContextManager[None]]) -> None:
+        """Each write goes to the node inside this context, and gets its response afterwards."""
+        self.unused_faults.add("wrap")
+        self._around_write = around
 
     def delay_writes(self, seconds: float) -> None:
         """The response to every write is late, as with slow disks. So is that to its repeat."""
@@ -177,9 +183,10 @@ class Relay:
             return self._time_out(exchange, request, stall)
         url = self.upstream + request.target
         try:
-            response = self._cluster.http.request(
-                request.method, url, headers=headers, content=request.body
-            )
+            with self._context(request):
+                response = self._cluster.http.request(
+                    request.method, url, headers=headers, content=request.body
+                )
         except httpx.TransportError:
             exchange.close_connection = True
             return
@@ -208,6 +215,12 @@ class Relay:
         if request.path == "/v1/cluster/leader" and body and "leader" in body:
             body["leader"]["url"] = self.advertised
         exchange.respond(response.status_code, body, headers)
+
+    def _context(self, request: Request) -> AbstractContextManager[None]:
+        if not (self._around_write and request.is_write):
+            return nullcontext()
+        self.unused_faults.discard("wrap")
+        return self._around_write(request)
 
     def _loses(self, request: Request) -> bool:
         if self._seen is None:

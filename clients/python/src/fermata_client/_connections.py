@@ -5,8 +5,9 @@ They use h11 directly, because the layers that httpx2 puts on it cost several ti
 
 import asyncio
 import functools
+import json
 import ssl
-from typing import NamedTuple, cast
+from typing import Any, NamedTuple, cast
 
 import h11
 import httpx2
@@ -34,6 +35,13 @@ class RawResponse(NamedTuple):
     status: int
     headers: dict[str, str]
     content: bytes
+
+    def json(self) -> dict[str, Any] | None:
+        try:
+            body = json.loads(self.content)
+        except ValueError:
+            return None
+        return body if isinstance(body, dict) else None
 
 
 class ConnectError(OSError):

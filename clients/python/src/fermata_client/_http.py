@@ -1,18 +1,14 @@
-"""Sends one HTTP request to the best known node, and notices if that node is frozen.
-
-A slow commit looks like a lost request. Giving up on the attempt would restart the commit, and only waiting
-would never reach another node. So a request is hedged: it stays open while copies go to the nodes in turn.
-"""
+"""Sends one HTTP request to the best known node, and notices if that node is frozen."""
 
 import asyncio
-import json
 import math
 import ssl
 
-from ._call import REPLACED, Call, Failure, Json, Response, error_of, is_transient
+from ._call import REPLACED, Call, Failure, Response, error_of, is_transient
 from ._config import Config
 from ._connections import ConnectError, Connections, RawResponse, Request
 from ._errors import ApiError, FermataError, Unavailable
+from ._hedge import response_of, send_copies, wait_for_any
 from ._nodes import Nodes
 from ._outage import Outage
 from ._runtime import Timeout, log, loop, now, spawn
@@ -27,7 +23,7 @@ ASK_AFTER_S = 0.3
 ASK_INTERVAL_S = 0.25
 # Short, because the node that is asked may be the frozen one under another name.
 ASK_TIMEOUT_S = 0.5
-# Between the copies of a request, and between the probes of an address.
+# Between the probes of an address.
 PAUSE_S = 0.25
 
 
@@ -84,7 +80,7 @@ class Http:
         call.sent_at, call.may_be_applied, call.epoch = now(), True, self.nodes.epoch
         exchange = spawn(self._connections.exchange(request))
         self._exchanges[exchange] = url
-        hedge: asyncio.Task[tuple[str, RawResponse]] | None = None
+        hedge: asyncio.Task[tuple[str, RawResponse] | None] | None = None
         delay = min(call.response_timeout, timeout / 2)
         late = Timeout(delay)
 
@@ -92,7 +88,8 @@ class Http:
             nonlocal hedge
             if left := late.left():
                 return timers.append(loop().call_later(left, start_hedge))
-            hedge = spawn(self._hedge(request, delay))
+            ends = call.sent_at + timeout
+            hedge = spawn(send_copies(self._connections, self.nodes, request, exchange, delay, ends))
             hedge.add_done_callback(lambda _: exchange.cancel())
 
         timers = [loop().call_later(ASK_AFTER_S, self._on_slow, exchange, is_urgent)]
@@ -100,8 +97,8 @@ class Http:
             timers.append(loop().call_later(delay, start_hedge))
         try:
             await self._supervise(exchange, url, timeout)
-            if hedge and hedge.done():
-                faster, response = hedge.result()
+            if hedge and (hedged := await hedge):
+                faster, response = hedged
                 if faster != url:
                     self.nodes.failed(url, is_silent=True)
                     self.nodes.current = faster
@@ -122,16 +119,6 @@ class Http:
             del self._exchanges[exchange]
             for pending in filter(None, (exchange, hedge, *timers)):
                 pending.cancel()
-
-    async def _hedge(self, request: Request, seconds: float) -> tuple[str, RawResponse]:
-        """Returns the first response to a copy that makes the original needless."""
-        url = request.node
-        while True:
-            url = self.nodes.after(url)
-            response = await self._exchange(request._replace(node=url), seconds)
-            if response and self.nodes.is_ours(url, response.headers) and _is_conclusive(response):
-                return url, response
-            await asyncio.sleep(PAUSE_S)
 
     def _start_probe(self, url: str) -> None:
         if url not in self._probes:
@@ -191,7 +178,7 @@ class Http:
         response = await self._get(url, "/v1/cluster/leader", CHECK_TIMEOUT_S, CHECK_TIMEOUT_S)
         if response is None:
             return None
-        view = _decode(response) or {}
+        view = response.json() or {}
         if "is_leader" in view and not view.get("leader"):
             return None
         self.healthy_at = now()
@@ -217,7 +204,7 @@ class Http:
             witness, f"/v1/cluster/leader?after_term={term}", ASK_INTERVAL_S, ASK_TIMEOUT_S
         )
         if response and response.status == 200 and self.nodes.is_ours(witness, response.headers):
-            leader = (_decode(response) or {}).get("leader") or {}
+            leader = (response.json() or {}).get("leader") or {}
             if self.nodes.follow(slow, witness, leader.get("term", 0), leader.get("url", "")):
                 for exchange, url in self._exchanges.items():
                     if url == slow:
@@ -232,15 +219,13 @@ class Http:
     async def _exchange(self, request: Request, seconds: float) -> RawResponse | None:
         exchange = spawn(self._connections.exchange(request))
         try:
-            timeout = Timeout(seconds)
-            while not exchange.done() and timeout.left():
-                await asyncio.wait([exchange], timeout=timeout.left())
-            return exchange.result() if exchange.done() and not exchange.exception() else None
+            await wait_for_any(seconds, exchange)
+            return response_of(exchange)
         finally:
             exchange.cancel()
 
     def _result(self, method: str, url: str, response: RawResponse, key: str | None) -> Response:
-        status, body = response.status, _decode(response)
+        status, body = response.status, response.json()
         if status == 421 or not self.nodes.is_ours(url, response.headers):
             named = response.headers.get("fermata-cluster")
             if self.nodes.adopt(url, named, self.config.unavailable_timeout):
@@ -265,22 +250,6 @@ class Http:
         if not body and status not in (400, 413):
             raise ApiError(status, problem)
         return status, problem
-
-
-def _decode(response: RawResponse) -> Json | None:
-    try:
-        body = json.loads(response.content)
-    except ValueError:
-        return None
-    return body if isinstance(body, dict) else None
-
-
-def _is_conclusive(response: RawResponse) -> bool:
-    body = _decode(response) or {}
-    if response.status in (401, 421) or is_transient(response.status, body):
-        return False
-    # A batch has the status 200 even if all its items failed.
-    return not any(is_transient(item["status"], item["body"]) for item in body.get("responses", []))
 
 
 def _connection_failure(url: str, error: Exception) -> Failure:

@@ -234,8 +234,9 @@ export class Cluster {
       if (hedgedMs) {
         const delayMs = Math.min(responseMs, hedgedMs / 2);
         let next = url;
-        pending = hedged(pending, delayMs, (it) =>
-          send((next = this.#nodes.after(next)), delayMs, it),
+        const options = { delayMs, endsAt: sentAt + hedgedMs, isRead: request.method === "GET" };
+        pending = hedged(pending, options, (it) =>
+          send((next = this.#nodes.after(next)), hedgedMs, it),
         );
       }
       const response = await pending;
@@ -255,12 +256,7 @@ export class Cluster {
       return { status, body, sentAt, epoch, url: response.url };
     } catch (error) {
       signal?.throwIfAborted();
-      const failure = this.failed(
-        url,
-        error,
-
-        hedgedMs ? sentAt : now(),
-      );
+      const failure = this.failed(url, error, hedgedMs ? sentAt : now());
       if (deliveries > 0) failure.epoch = epoch;
       return failure;
     } finally {

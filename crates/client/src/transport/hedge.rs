@@ -3,18 +3,30 @@
 //! A slow commit looks like a lost request. Giving up on the attempt would restart the commit, and
 //! only waiting would never reach another node. So the first request stays open until the deadline,
 //! while copies go to the nodes in turn.
+//!
+//! A rejection stores nothing, so the other open request may still be applied. Its response then
+//! decides.
 
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use bytes::Bytes;
+use fermata_api::batch::Responses;
+use fermata_api::routes;
+use http::{Method, StatusCode};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::combine::encoding::has_retryable_item;
+use super::attempt::retryable_error;
+use super::combine::encoding::{batch_items, split};
 use super::request::{ApiRequest, RetryPolicy};
 use super::{ApiResponse, AttemptError, Bounds, Client};
+use crate::error::Cause;
 
 /// The pause between copies, and the least time that one gets.
 const PAUSE: Duration = Duration::from_millis(250);
+/// Replaces a rejection that the other request did not confirm.
+const UNKNOWN: &str = r#"{"type":"about:blank","title":"Unknown outcome","status":503,
+"code":"unknown_outcome","detail":"a copy of the rejected request may have been applied"}"#;
 
 type Outcome = Result<ApiResponse, AttemptError>;
 
@@ -27,8 +39,16 @@ impl Client {
         let now = Instant::now();
         let late_at = ends.held.max(now) + options.answer_timeout;
         let may_copy = call.repeat == RetryPolicy::Idempotent;
-        // Without copies, a node that is cut off must leave time for another.
-        let stays_open = call.awaits_commit() && (may_copy || nodes.is_best_known(&url));
+        let stays_open = call.awaits_commit();
+        // Without copies, a node that is cut off would use up the deadline.
+        if stays_open && !may_copy && !nodes.is_best_known(&url) {
+            let probe = ApiRequest::new(Method::GET, routes::LEADER);
+            let probed = Box::pin(self.send_to(&url, term, &probe, ends, late_at)).await;
+            probed.map_err(|failure| AttemptError {
+                is_unknown: false,
+                ..failure
+            })?;
+        }
         let until = if stays_open { ends.all } else { late_at };
         let mut first = pin!(self.send_to(&url, term, call, ends, until));
         if !(stays_open && may_copy) {
@@ -53,32 +73,36 @@ impl Client {
         let mut is_copy_unknown = false;
         let outcome = loop {
             if Instant::now() + PAUSE >= ends.all || shared.nodes.epoch() != ends.epoch {
-                break first.await;
+                break without_open_copy(call, first.await, is_copy_unknown);
             }
             let term = shared.leader_watch.term();
             url = shared.nodes.after(&url);
             let until = Instant::now() + shared.options.answer_timeout;
-            let mut copy = pin!(self.send_to(&url, term, call, ends, until));
+            // The node gets all the time, because a rejection extends the wait.
+            let mut copy = Box::pin(self.send_to(&url, term, call, ends, ends.all));
             tokio::select! {
                 biased;
                 outcome = &mut first => {
                     if !may_be_applied(&outcome) {
                         // Only the copy can tell whether nothing was done.
-                        break copy.await;
+                        let outcome = timeout_at(until, copy).await;
+                        break outcome.unwrap_or_else(|_| Err(self.abandon_copy(&url)));
                     }
                     is_copy_unknown = true;
-                    break outcome;
+                    break self.settle(call, ends, outcome, copy).await;
                 }
                 outcome = &mut copy => {
                     is_copy_unknown |= may_be_applied(&outcome);
                     if outcome.as_ref().is_ok_and(|answer| is_conclusive(call, answer)) {
                         shared.nodes.overtaken(slow, &url);
-                        break outcome;
+                        break self.settle(call, ends, outcome, first).await;
                     }
                 }
+                () = sleep_until(until) => is_copy_unknown |= self.abandon_copy(&url).is_unknown,
             }
+            drop(copy);
             if let Ok(outcome) = timeout(PAUSE, &mut first).await {
-                break outcome;
+                break without_open_copy(call, outcome, is_copy_unknown);
             }
         };
         match outcome {
@@ -92,6 +116,100 @@ impl Client {
             }),
         }
     }
+
+    fn abandon_copy(&self, url: &str) -> AttemptError {
+        self.shared.nodes.doubt(url);
+        self.shared.nodes.failed(url);
+        let (url, timeout) = (url.to_owned(), self.shared.options.answer_timeout);
+        AttemptError {
+            cause: Cause::Timeout { url, timeout },
+            is_unknown: true,
+        }
+    }
+
+    /// Lets the other open request decide whatever `outcome` rejects.
+    async fn settle(
+        &self,
+        call: &ApiRequest,
+        ends: Bounds,
+        outcome: Outcome,
+        other: impl Future<Output = Outcome>,
+    ) -> Outcome {
+        let response = outcome?;
+        if !any_result(call, &response, is_rejection) {
+            return Ok(response);
+        }
+        // Outlasts a copy that is as slow as the original, and leaves time for a retry.
+        let left = ends.all - Instant::now();
+        let wait = 2 * self.shared.options.answer_timeout.min(left / 3);
+        let other = timeout(wait, other).await.ok().and_then(Result::ok);
+        replace_rejections(
+            call,
+            response,
+            other.filter(|other| !other.is_unauthenticated()),
+        )
+    }
+}
+
+fn without_open_copy(call: &ApiRequest, outcome: Outcome, is_copy_unknown: bool) -> Outcome {
+    let response = outcome?;
+    if is_copy_unknown && any_result(call, &response, is_rejection) {
+        return replace_rejections(call, response, None);
+    }
+    Ok(response)
+}
+
+fn replace_rejections(
+    call: &ApiRequest,
+    mut response: ApiResponse,
+    other: Option<ApiResponse>,
+) -> Outcome {
+    if let Some(body) = merge_batches(call, &response, other.as_ref()) {
+        return Ok(ApiResponse { body, ..response });
+    }
+    other.ok_or_else(|| {
+        response.status = StatusCode::SERVICE_UNAVAILABLE;
+        response.body = UNKNOWN.into();
+        AttemptError {
+            cause: response.into_cause(),
+            is_unknown: true,
+        }
+    })
+}
+
+/// Returns `None` if `response` is not that of a batch.
+fn merge_batches(
+    call: &ApiRequest,
+    response: &ApiResponse,
+    other: Option<&ApiResponse>,
+) -> Option<Bytes> {
+    let items = batch_items(call, response)?;
+    let others = other
+        .and_then(|other| split(other, items.len()))
+        .unwrap_or_default();
+    let mut merged: Responses<'_> = serde_json::from_slice(&response.body).ok()?;
+    for (at, item) in merged.responses.iter_mut().enumerate() {
+        if is_rejection(&items[at]) {
+            let (status, body) = match others.get(at) {
+                Some(other) => (other.status, &other.body[..]),
+                None => (StatusCode::SERVICE_UNAVAILABLE, UNKNOWN.as_bytes()),
+            };
+            item.status = status.as_u16();
+            item.body = serde_json::from_slice(body).ok()?;
+            item.rate = None;
+        }
+    }
+    serde_json::to_vec(&merged).ok().map(Bytes::from)
+}
+
+/// A 400 does not count, because the copy is just as invalid.
+fn is_rejection(result: &ApiResponse) -> bool {
+    result.status > StatusCode::UNAUTHORIZED && retryable_error(result).is_none()
+}
+
+/// A batch has the status 200 even if all its items failed.
+fn any_result(call: &ApiRequest, response: &ApiResponse, test: fn(&ApiResponse) -> bool) -> bool {
+    batch_items(call, response).map_or_else(|| test(response), |items| items.iter().any(test))
 }
 
 fn may_be_applied(outcome: &Outcome) -> bool {
@@ -101,7 +219,8 @@ fn may_be_applied(outcome: &Outcome) -> bool {
     }
 }
 
-/// Whether the response to a copy makes that to the first request needless.
+/// Whether the response to a copy makes further copies needless.
 fn is_conclusive(call: &ApiRequest, answer: &ApiResponse) -> bool {
-    !answer.is_unauthenticated() && !has_retryable_item(call, answer)
+    !answer.is_unauthenticated()
+        && !any_result(call, answer, |result| retryable_error(result).is_some())
 }

@@ -20,13 +20,17 @@ type Submission = JoinHandle<Result<Job, ClientError>>;
 
 async fn connect() -> (FakeNode, Client) {
     let node = FakeNode::start().await;
+    let client = client_of(&[&node.url]);
+    (node, client)
+}
+
+fn client_of(urls: &[&str]) -> Client {
     let options = ClientOptions {
         deadline: 10 * UNIT,
         answer_timeout: 3 * UNIT,
         ..ClientOptions::default()
     };
-    let client = Client::connect_with([&node.url], options).expect("a URL");
-    (node, client)
+    Client::connect_with(urls, options).expect("a URL")
 }
 
 fn submit(client: &Client) -> Submission {
@@ -89,6 +93,85 @@ async fn copy_completes_a_lost_write() {
     advance_clock(3 * UNIT).await;
     node.next_request().await.respond(201, &queued());
     outcome(call).await.expect("submitted");
+}
+
+#[tokio::test]
+async fn rejection_yields_to_the_request_that_was_applied() {
+    for is_copy_rejected in [false, true] {
+        let (mut node, client) = connect().await;
+        let call = submit(&client);
+        let mut rejected = node.next_request().await;
+        advance_clock(3 * UNIT).await;
+        let mut applied = node.next_request().await;
+        if is_copy_rejected {
+            std::mem::swap(&mut rejected, &mut applied);
+        }
+        rejected.respond(429, &problem("rate_limited", 429));
+        // A round trip lets the client read the rejection first.
+        submit_through(&client, &mut node, "").await;
+        applied.respond(201, &queued());
+        outcome(call).await.expect("submitted");
+    }
+}
+
+#[tokio::test]
+async fn rejection_is_retried_if_the_copy_stays_silent() {
+    let (mut node, client) = connect().await;
+    let call = submit(&client);
+    let first = node.next_request().await;
+    advance_clock(3 * UNIT).await;
+    let _silent = node.next_request().await;
+    first.respond(429, &problem("rate_limited", 429));
+    submit_through(&client, &mut node, "").await;
+    advance_clock(5 * UNIT).await;
+    assert!(!call.is_finished());
+    node.next_request().await.respond(201, &queued());
+    outcome(call).await.expect("submitted");
+}
+
+#[tokio::test]
+async fn hedged_batch_rejects_only_items_that_both_responses_reject() {
+    let (mut node, client) = connect().await;
+    let mut lone = Vec::new();
+    for _ in 0..4 {
+        lone.push((submit(&client), node.next_request().await));
+    }
+    let calls = [(); 3].map(|()| submit(&client));
+    let first = node.next_request().await;
+    advance_clock(3 * UNIT).await;
+    let is_batch = |request: &Request| request.target == routes::BATCH;
+    let copy = node.next_matching("the copy", is_batch).await;
+    let yes = json!({"status": 201, "body": queued()});
+    let no = json!({"status": 429, "body": problem("rate_limited", 429)});
+    first.respond(200, &json!({"responses": [yes, no, no]}));
+    copy.respond(200, &json!({"responses": [no, yes, no]}));
+    let mut errors = Vec::new();
+    for call in calls {
+        errors.push(outcome(call).await.err().map(|error| error.code()));
+    }
+    assert_eq!(errors, [None, None, Some(Some(ErrorCode::RateLimited))]);
+}
+
+#[tokio::test]
+async fn write_that_must_not_repeat_finds_a_working_node_first() {
+    let mut one = FakeNode::start_watchable().await;
+    let mut two = FakeNode::start_watchable().await;
+    let client = client_of(&[&one.url, &two.url]);
+    let call = tokio::spawn(async move { client.reset_stats().await });
+    let (silent, working) = tokio::select! {
+        request = one.next_request() => (request, &mut two),
+        request = two.next_request() => (request, &mut one),
+    };
+    assert_eq!(silent.target, routes::LEADER);
+    advance_clock(3 * UNIT).await;
+    let mut request = working.next_request().await;
+    while request.method == "GET" {
+        request.respond(200, &json!({"is_leader": true}));
+        request = working.next_request().await;
+    }
+    advance_clock(6 * UNIT).await;
+    request.respond_text(204, "");
+    call.await.expect("no panic").expect("reset");
 }
 
 #[tokio::test]

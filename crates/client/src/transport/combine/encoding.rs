@@ -6,7 +6,6 @@ use fermata_api::routes;
 use http::{HeaderValue, Method, StatusCode};
 
 use crate::transport::ApiResponse;
-use crate::transport::attempt::retryable_error;
 use crate::transport::request::ApiRequest;
 
 /// Larger requests are sent alone.
@@ -45,14 +44,16 @@ pub(super) fn join<'a>(
 }
 
 /// Returns the response to each item, or `None` if the body is not that of a batch of `count`.
-pub(super) fn split(batch: &ApiResponse, count: usize) -> Option<Vec<ApiResponse>> {
+pub(in crate::transport) fn split(batch: &ApiResponse, count: usize) -> Option<Vec<ApiResponse>> {
     items(batch).filter(|items| items.len() == count)
 }
 
-/// A batch has the status 200 even if all its items failed.
-pub(in crate::transport) fn has_retryable_item(call: &ApiRequest, answer: &ApiResponse) -> bool {
-    let is_retryable = |item: &ApiResponse| retryable_error(item).is_some();
-    call.target == routes::BATCH && items(answer).is_some_and(|all| all.iter().any(is_retryable))
+/// Returns the response to each item, if `call` is a batch that was accepted.
+pub(in crate::transport) fn batch_items(
+    call: &ApiRequest,
+    response: &ApiResponse,
+) -> Option<Vec<ApiResponse>> {
+    (call.target == routes::BATCH).then(|| items(response))?
 }
 
 fn items(batch: &ApiResponse) -> Option<Vec<ApiResponse>> {
