@@ -77,10 +77,14 @@ fn degrade(run: &mut Run<'_>, leader: u64, fault: &Fault) -> turmoil::Result {
     let during = &format!("during {fault:?}");
     let (victim, cut_off) = match *fault {
         Fault::HungDisk(node) => (Some(node), None),
-        Fault::Unreachable(node) => (Some(node), Some(node)),
+        Fault::Unreachable(node) => (Some(node), run.random.random_bool(0.5).then_some(node)),
         _ => (None, None),
     };
     set_partial(&run.cluster, fault, true);
+    // Some firewalls keep established connections.
+    if let Some(node) = cut_off {
+        run.cluster.peers.reset(node);
+    }
     let detected = run.sim.elapsed() + DETECTION;
     // This write may fail. On a hung disk it stays in flight, which blocks a leadership transfer.
     ask(run, vec![(leader, write())])?;

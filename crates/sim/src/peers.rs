@@ -73,19 +73,9 @@ impl Peers {
         }
     }
 
-    /// Lets connects to a node hang, and closes those connections to it that can be reset.
+    /// Lets new connections to a node hang.
     pub(crate) fn set_unreachable(&self, node: Option<u64>) {
-        let mut state = self.lock();
-        state.unreachable = node.map(name);
-        for Connection {
-            hosts: [_, to],
-            relay,
-        } in &state.connections
-        {
-            if Some(to) == state.unreachable.as_ref() {
-                relay.abort();
-            }
-        }
+        self.lock().unreachable = node.map(name);
     }
 
     /// Refuses connects to a node until its next start. Those to a crashed host would hang.

@@ -221,7 +221,8 @@ async fn f18_clock_steps_neither_double_nor_freeze_limits() {
     cluster.wait_for_health(&[1, 2, 3], "healthy", "").await;
 }
 
-/// A year's gap is ignored. Three months pass as downtime, so the time must be set back.
+/// A year's gap is ignored. Shorter ones pass as downtime, so the time must be set back. The month is
+/// then recounted, unless its history has expired too.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs faketime"]
 async fn lone_node_recovers_from_booting_with_a_wrong_date() {
@@ -243,7 +244,11 @@ async fn lone_node_recovers_from_booting_with_a_wrong_date() {
         assert_eq!(taken.status, 200, "{}", taken.json);
     };
     take().await;
-    for (wrong_s, needs_setting, expected) in [(365 * DAY_S, false, 3), (90 * DAY_S, true, 2)] {
+    for (wrong_s, needs_setting, expected) in [
+        (365 * DAY_S, false, 3),
+        (25 * DAY_S, true, 5),
+        (90 * DAY_S, true, 2),
+    ] {
         for ahead_s in [wrong_s, 0] {
             cluster.stop(1).await;
             clocks[0].set(right_s + ahead_s);
@@ -252,7 +257,7 @@ async fn lone_node_recovers_from_booting_with_a_wrong_date() {
         }
         if needs_setting {
             cluster
-                .wait_for_health(&[1], "degraded", "cluster time is 2026-06-08")
+                .wait_for_health(&[1], "degraded", "cluster time is 2026-0")
                 .await;
             cluster
                 .client()

@@ -104,7 +104,8 @@ class Http:
                     self.nodes.current = faster
                 return self._result(call.method, faster, response, key)
             if exchange.cancelled():
-                raise Failure(url, "the leader changed", is_silent=True)
+                cause = f"no response in {now() - call.sent_at:.1f} s" if hedge else "the leader changed"
+                raise Failure(url, cause, is_silent=True)
             if exchange.result().status == 421 and not hedge:
                 call.may_be_applied = was_applied
             return self._result(call.method, url, exchange.result(), key)

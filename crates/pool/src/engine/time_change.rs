@@ -78,6 +78,7 @@ impl Pool {
         }
         copy.rebuild_indexes();
         self.replace_with(copy);
+        self.recount_resumed_periods(rewind.from);
     }
 
     fn rewind_row(&self, row: &mut Row<'_>, rewind: Rewind, to: Stamp) {

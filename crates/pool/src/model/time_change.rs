@@ -13,7 +13,7 @@ use crate::model::time::{Instant, Stamp};
 pub struct TimeChange {
     /// The new time.
     pub to: Stamp,
-    /// The stored calendars, from the new time on.
+    /// The stored calendars, from the start of the periods that contain the new time.
     pub calendars: Vec<ZoneCalendar>,
 }
 

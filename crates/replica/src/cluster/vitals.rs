@@ -4,7 +4,7 @@
 //! The peer reports its disk, its clocks and the nodes that its own probes fail to reach.
 
 use crate::core::Core;
-use crate::format::raft::NodeId;
+use crate::format::raft::{Node, NodeId};
 use crate::format::wire::{Answer, Purpose, Request, Vitals};
 use crate::peer::connection::PeerError;
 use crate::peer::elections::is_quorum;
@@ -30,11 +30,12 @@ pub(crate) async fn probe_peers(core: Arc<Core>) {
         core.probes().retain(|node, _| is_member(node));
         for (&node, at) in members.nodes().filter(|(node, _)| **node != core.node) {
             core.probes().entry(node).or_default().unanswered += 1;
-            let (core, address) = (Arc::clone(&core), at.peer.clone());
+            let (core, at) = (Arc::clone(&core), at.clone());
             probes.spawn(async move {
                 let limit = core.timers.connect_timeout() + PROBE_INTERVAL * 2;
                 // A failure shows as an unanswered probe.
-                let _ = timeout(limit, probe(&core, node, &address)).await;
+                let probed = timeout(limit, probe(&core, node, &at.peer));
+                let _ = tokio::join!(probed, ask_on_old_connection(&core, node, &at));
             });
         }
         update_slowest_peer(&core);
@@ -57,21 +58,43 @@ async fn probe(core: &Core, node: NodeId, address: &str) -> Result<(), PeerError
     }
     for _ in 0..REQUESTS_PER_PROBE {
         let sent = Instant::now();
-        if let Answer::Vitals(vitals) = connection.ask(&Request::Vitals, &[]).await?
-            // A late response has outdated clocks.
-            && sent.elapsed() <= core.timers.request_timeout()
-        {
-            let sampled_us = core.time.monotonic_us() - to_us(sent.elapsed()) / 2;
-            core.record_clock(node, vitals.wall_us, sampled_us);
-            if let Some(time) = vitals.cluster_time {
-                core.record_cluster_time(node, time);
-            }
-            core.probes().entry(node).or_default().vitals = Some((Instant::now(), vitals));
-            update_slowest_peer(core);
-        }
+        record(
+            core,
+            node,
+            sent,
+            connection.ask(&Request::Vitals, &[]).await?,
+        );
         sleep(PROBE_INTERVAL / REQUESTS_PER_PROBE).await;
     }
     Ok(())
+}
+
+/// A firewall may block only new connections. A response on an old one shows that the peer is running.
+async fn ask_on_old_connection(core: &Core, node: NodeId, at: &Node) {
+    let sent = Instant::now();
+    let is_failing = core.probes().get(&node).is_some_and(|it| it.unanswered > 1);
+    if is_failing
+        && core.network.presence.is_connected(node)
+        && core.state.summary().format >= VITALS_REQUEST_SINCE
+        && let Ok(answer) = core.network.vitals(node, at).await
+    {
+        record(core, node, sent, answer);
+    }
+}
+
+fn record(core: &Core, node: NodeId, sent: Instant, answer: Answer) {
+    // A late response has outdated clocks.
+    if let Answer::Vitals(vitals) = answer
+        && sent.elapsed() <= core.timers.request_timeout()
+    {
+        let sampled_us = core.time.monotonic_us() - to_us(sent.elapsed()) / 2;
+        core.record_clock(node, vitals.wall_us, sampled_us);
+        if let Some(time) = vitals.cluster_time {
+            core.record_cluster_time(node, time);
+        }
+        core.probes().entry(node).or_default().vitals = Some((Instant::now(), vitals));
+        update_slowest_peer(core);
+    }
 }
 
 /// For how long probes must fail. It also bounds the age of a report.

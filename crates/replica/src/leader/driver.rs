@@ -169,6 +169,7 @@ impl Driver {
             quorum_lost: false,
             backing_off: false,
         };
+        state.pipeline.begin_gap(core.network.disks.write_time());
         tokio::select! {
             () = self.drive(&mut state) => {}
             () = lease_expiry::expire_leases(&core) => {}
@@ -243,6 +244,7 @@ impl Driver {
             // An in-flight entry already advances time, and a tick needs a quorum.
             let may_tick = is_idle && !state.quorum_lost && !state.backing_off;
             let due = may_tick.then(|| self.due_in()).flatten();
+            let due = due.map(|due| due.max(state.pipeline.gap_left()));
             let next_entry = state.next_entry();
             tokio::select! {
                 changed = self.metrics.changed() => self.stopped = changed.is_err(),
@@ -322,6 +324,9 @@ impl Driver {
         entry: InFlight,
         written: Option<ClientWriteResult<TypeConfig>>,
     ) {
+        state
+            .pipeline
+            .begin_gap(self.core.network.disks.write_time());
         match written {
             Some(Ok(response)) => match response.data {
                 Response(Some(applied)) => self.applied(&applied, entry),

@@ -7,6 +7,9 @@
 //! - The link is slow. Entries are then spread over the round trip, but never closer together than
 //!   the time that the nodes need for one.
 //!
+//! On slow disks, an entry also waits briefly after its predecessor. Otherwise the first client to react
+//! would get an entry of its own, and all others would wait for two syncs.
+//!
 //! Results are taken in the order of proposal, even if openraft rejects a later entry first.
 
 use super::lease_expiry::Renewals;
@@ -19,6 +22,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 const ENTRIES_IN_FLIGHT_MAX: u32 = 4;
+/// That wait is a tenth of a sync, and is skipped if clients could not react within it.
+const GAPS_PER_WRITE_TIME: u32 = 20;
+const GAP_MIN: Duration = Duration::from_millis(10);
 
 pub(super) type Written = OneshotReceiverOf<TypeConfig, ClientWriteResult<TypeConfig>>;
 
@@ -40,6 +46,8 @@ pub(super) struct Pipeline {
     latency: Duration,
     /// The round trip to a quorum, if the link is slow.
     pub(super) slow_round_trip: Option<Duration>,
+    /// The earliest time for an entry while none is in flight.
+    gap_ends: Option<Instant>,
 }
 
 /// When the next entry may be proposed, if commands are waiting.
@@ -75,7 +83,20 @@ impl Pipeline {
             entries: VecDeque::new(),
             latency: Duration::ZERO,
             slow_round_trip: None,
+            gap_ends: None,
         }
+    }
+
+    /// Call when clients get their responses. `write_time` is how long a write may wait for the disks.
+    pub(super) fn begin_gap(&mut self, write_time: Duration) {
+        let gap = write_time / GAPS_PER_WRITE_TIME;
+        self.gap_ends = (gap >= GAP_MIN).then(|| Instant::now() + gap);
+    }
+
+    pub(super) fn gap_left(&self) -> Duration {
+        self.gap_ends.map_or(Duration::ZERO, |at| {
+            at.saturating_duration_since(Instant::now())
+        })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -99,7 +120,9 @@ impl Pipeline {
 
     pub(super) fn next_entry(&self) -> NextEntry {
         let Some(newest) = self.entries.back() else {
-            return NextEntry::Now;
+            return self
+                .gap_ends
+                .map_or(NextEntry::Now, |at| NextEntry::WhenLarge(Some(at)));
         };
         if newest.sets_time || self.entries.len() >= ENTRIES_IN_FLIGHT_MAX as usize {
             return NextEntry::Later;

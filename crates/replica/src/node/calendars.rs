@@ -11,6 +11,9 @@ use super::replica::Replica;
 use crate::cluster::peer_status;
 use crate::core::clock;
 
+/// Reaches back to the start of any current period.
+const RECENT_US: i64 = 40 * 86_400 * 1_000_000;
+
 impl Replica {
     /// The calendars for a command that stores `quota`, one for each of its zones and periods. The
     /// first use of a zone reads its file.
@@ -68,10 +71,11 @@ impl Replica {
         let core = &self.inner.core;
         peer_status::resample_clocks(core).await;
         let to = clock::stamp(&core.zone, core.with_readings(|it| it.agreed_us())?);
+        let from = to.at.plus_us(-RECENT_US);
         let stored = self.read(|pool| Vec::from_iter(pool.calendars().cloned()));
         let calendars = stored.iter().filter_map(|it| {
             core.zones
-                .calendar((&it.time_zone, it.period), to.at, to.at)
+                .calendar((&it.time_zone, it.period), from, from)
                 .ok()
         });
         Some(TimeChange::new(to, calendars.collect()))
@@ -80,7 +84,7 @@ impl Replica {
     /// The boundaries of a period from the last 40 days on. Empty if the zone cannot be opened.
     #[must_use]
     pub fn recent_boundaries(&self, period: (&str, Period)) -> Vec<Instant> {
-        let from = self.now().plus_us(-40 * 86_400 * 1_000_000);
+        let from = self.now().plus_us(-RECENT_US);
         self.inner
             .core
             .zones

@@ -26,6 +26,10 @@ impl Network {
         }
     }
 
+    pub(crate) async fn vitals(&self, to: NodeId, node: &Node) -> Result<Answer, PeerError> {
+        Ok(self.query(to, node, Request::Vitals).await?.answer)
+    }
+
     /// See [`Answer::Auth`].
     pub(crate) async fn optional_auth(
         &self,

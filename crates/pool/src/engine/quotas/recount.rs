@@ -1,4 +1,4 @@
-//! Starts a changed period with what was used in it, which only the usage history knows (S129).
+//! Starts a changed or resumed period with what was used in it, which only the usage history knows (S129, S139).
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -70,6 +70,35 @@ impl Pool {
                 self.recount_tenants((pool, quota), (plan, only), rate, since);
             }
         }
+    }
+
+    /// After time was set back `from` a later period, recounts the budgets that had ended too early.
+    pub(crate) fn recount_resumed_periods(&mut self, from: Instant) {
+        let quotas = self.definitions.quotas_by_pool();
+        for (pool, quota) in
+            Vec::from_iter(quotas.map(|(pool, stored)| (pool, stored.quota.clone())))
+        {
+            for rate in &quota.rates {
+                if let Some(since) = self.start_of_resumed_period(rate, from) {
+                    self.recount_shared(pool, &quota, rate, since);
+                }
+            }
+            for (plan, limits) in quota.tenant_limits() {
+                for rate in &limits.rates {
+                    if let Some(since) = self.start_of_resumed_period(rate, from) {
+                        self.recount_tenants((pool, &quota), (plan, None), rate, since);
+                    }
+                }
+            }
+        }
+    }
+
+    fn start_of_resumed_period(&self, rate: &QuotaRate, from: Instant) -> Option<Instant> {
+        let (now, period) = (self.now(), rate.period()?);
+        let mut calendars = self.definitions.calendars();
+        let calendar = calendars.find(|it| (&*it.time_zone, it.period) == period)?;
+        let start = calendar.boundaries.iter().rfind(|at| **at <= now)?;
+        (*calendar.after(now).first()? <= from).then_some(*start)
     }
 
     fn start_of_window(

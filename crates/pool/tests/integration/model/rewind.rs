@@ -59,12 +59,12 @@ fn set_back(pool: &mut Pool) {
         hour,
         day,
     };
-    let current = pool.calendars().filter(|it| !it.after(stamp.at).is_empty());
-    let calendars = current.map(|it| {
+    // Without the starts of their periods, budgets are not recounted.
+    let calendars = pool.calendars().map(|it| {
         ZoneCalendar::new(
             &it.time_zone,
             it.period,
-            it.boundaries.iter().copied().map(earlier).collect(),
+            it.after(stamp.at).iter().copied().map(earlier).collect(),
         )
     });
     let change = TimeChange::new(Stamp { at, boundaries }, calendars.collect());
