@@ -149,7 +149,7 @@ impl Driver {
 
     /// Runs one term, from the takeover until the claim is lost.
     async fn lead(&mut self, term: u64) {
-        let claim = Claim(term);
+        let (claim, elected_at) = (Claim(term), Instant::now());
         let mut newest = self.core.newest_leader.subscribe();
         tokio::select! {
             biased;
@@ -169,7 +169,9 @@ impl Driver {
             quorum_lost: false,
             backing_off: false,
         };
-        state.pipeline.begin_gap(core.network.disks.write_time());
+        state
+            .pipeline
+            .begin_gap(elected_at.elapsed(), core.network.disks.write_time());
         tokio::select! {
             () = self.drive(&mut state) => {}
             () = lease_expiry::expire_leases(&core) => {}
@@ -324,9 +326,10 @@ impl Driver {
         entry: InFlight,
         written: Option<ClientWriteResult<TypeConfig>>,
     ) {
-        state
-            .pipeline
-            .begin_gap(self.core.network.disks.write_time());
+        state.pipeline.begin_gap(
+            entry.proposed_at.elapsed(),
+            self.core.network.disks.write_time(),
+        );
         match written {
             Some(Ok(response)) => match response.data {
                 Response(Some(applied)) => self.applied(&applied, entry),

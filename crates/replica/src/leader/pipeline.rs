@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep_until};
 
 const ENTRIES_IN_FLIGHT_MAX: u32 = 4;
 /// That wait is a tenth of a sync, and is skipped if clients could not react within it.
-const GAPS_PER_WRITE_TIME: u32 = 20;
+const GAPS_PER_SYNC: u32 = 10;
 const GAP_MIN: Duration = Duration::from_millis(10);
 
 pub(super) type Written = OneshotReceiverOf<TypeConfig, ClientWriteResult<TypeConfig>>;
@@ -87,9 +87,10 @@ impl Pipeline {
         }
     }
 
-    /// Call when clients get their responses. `write_time` is how long a write may wait for the disks.
-    pub(super) fn begin_gap(&mut self, write_time: Duration) {
-        let gap = write_time / GAPS_PER_WRITE_TIME;
+    /// Call when clients get the responses to an entry that `took` this long. The disks' `write_time`
+    /// is not enough to go by, because a slow minority delays no commit.
+    pub(super) fn begin_gap(&mut self, took: Duration, write_time: Duration) {
+        let gap = took.min(write_time / 2) / GAPS_PER_SYNC;
         self.gap_ends = (gap >= GAP_MIN).then(|| Instant::now() + gap);
     }
 
@@ -151,5 +152,21 @@ impl Pipeline {
     pub(super) fn take_waiting(&mut self) -> Vec<Pending> {
         let entries = self.entries.iter_mut();
         Vec::from_iter(entries.flat_map(|entry| std::mem::take(&mut entry.waiting)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn entries_wait_only_when_disks_delay_commits() {
+        // Slow disks, one slow follower, and a slow network.
+        for times_ms in [[2_000, 4_000, 200], [1, 4_000, 0], [200, 2, 0]] {
+            let [took, write_time, gap] = times_ms.map(Duration::from_millis);
+            let mut pipeline = Pipeline::new();
+            pipeline.begin_gap(took, write_time);
+            assert_eq!(pipeline.gap_left(), gap);
+        }
     }
 }
