@@ -320,9 +320,8 @@ fn killed_watchdog_is_replaced() {
     assert_suspended_worker_loses_its_job(|worker| {
         let watchdog = worker.oldest_child("watch-commands");
         kill("-KILL", &watchdog);
-        wait_for("another watchdog", || {
-            (worker.oldest_child("watch-commands") != watchdog).then_some(())
-        });
+        // The new process appears before the worker has sent it the deadline.
+        worker.wait_for_log("watchdog restarted");
     });
 }
 

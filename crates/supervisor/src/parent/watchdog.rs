@@ -141,9 +141,7 @@ impl Watchdog {
         match spawn(&self.children, &connection.sent) {
             Ok(process) => {
                 connection.process = process;
-                if !had_one {
-                    info!("watchdog restarted");
-                }
+                info!("watchdog restarted");
             }
             Err(error) if had_one => {
                 error!(%error, "cannot restart the watchdog; will keep retrying");
