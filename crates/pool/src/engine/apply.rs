@@ -40,6 +40,7 @@ impl Pool {
             }
             let outcomes = self.execute_all(&entry.commands, &mut context);
             self.pack_tenants();
+            self.consume_changes();
             self.evict();
             self.finish_history();
             if !self.is_partial && !self.totals_agree() {
@@ -179,9 +180,12 @@ impl Pool {
                 attempt,
                 description,
             } => self.start_action_failed(job, *attempt, description, context),
-            Command::PutOverride { scope, sizes } => {
+            Command::PutOverride {
+                scope,
+                sizes: r#override,
+            } => {
                 let count = find_attribute!(attributes, Count).copied();
-                self.put_override(scope, sizes, count, actor)
+                self.put_override(scope, r#override, count, actor)
                     .map(PendingOutcome::Plain)
             }
             other => self

@@ -161,15 +161,15 @@ impl Pool {
     }
 
     fn rewind_scope(&self, number: ScopeNumber, scope: &mut Scope, rewind: Rewind, to: Stamp) {
-        let sizes = self.windows.rate_override(number, scope);
+        let r#override = self.windows.rate_override(number, scope);
         if let Some(window) = &mut scope.window {
             let mut meter = Meter::from(&*window);
-            let stamp = self.definitions.stamp_for(&scope.name, sizes, to);
-            meter.rewind(rewind, sizes, &stamp);
+            let stamp = self.definitions.stamp_for(&scope.name, r#override, to);
+            meter.rewind(rewind, r#override, &stamp);
             *window = meter.into();
         }
-        if let Some(sizes) = &mut scope.sizes {
-            rewind.shift(&mut sizes.expires_at);
+        if let Some(r#override) = &mut scope.sizes {
+            rewind.shift(&mut r#override.expires_at);
         }
     }
 

@@ -69,7 +69,8 @@ impl Pool {
         if self.features().avoids_server_after_missed_start()
             && let Some(server) = self.jobs.get(number).and_then(|job| job.current()?.server)
         {
-            self.change_server(server, ServerChange::Offline);
+            self.fleet
+                .apply(server, ServerChange::Offline, &self.header);
         }
     }
 

@@ -139,8 +139,8 @@ impl Pool {
         }
         let mut from = at;
         for pool in self.paused_pools(head) {
-            let sizes = self.windows.scope(pool)?.sizes.as_ref()?;
-            from = from.max(sizes.expires_at?);
+            let r#override = self.windows.scope(pool)?.sizes.as_ref()?;
+            from = from.max(r#override.expires_at?);
         }
         for (blocked, opens) in self.forecast(head, 0, at, calendar).gates {
             if matches!(blocked.gate, Gate::Rate(_)) {

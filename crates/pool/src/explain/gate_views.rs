@@ -82,7 +82,7 @@ impl Pool {
                 mode: None,
                 window: None,
                 max: 0,
-                sizes: None,
+                r#override: None,
                 ahead: Vec::new(),
             };
             gates.push(over_time(own, rate));
@@ -131,28 +131,30 @@ impl Pool {
             .flat_map(|pool| self.jobs.states().running_in(pool))
             .take(SHOWN_MAX);
         let holders = holders.filter_map(|number| self.jobs.get(number));
-        let sizes = scope.and_then(|scope| scope.sizes.as_ref());
+        let r#override = scope.and_then(|scope| scope.sizes.as_ref());
         What::Slot {
             running: self.gates().running_in(pool),
             amount: scope.map_or(own, |scope| scope.amount_in_force(own_amount)),
             holders: holders.map(|job| &*job.id).collect(),
-            sizes: sizes.filter(|sizes| sizes.amount.is_some()),
+            r#override: r#override.filter(|r#override| r#override.amount.is_some()),
         }
     }
 
     fn rate_of(&self, name: &str, mode: Option<Mode>, own_rate: u32, at: Instant) -> What<'_> {
         let window = self.window(name, at);
-        let sizes = self.windows.override_of(name);
+        let r#override = self.windows.override_of(name);
         let max = match &window {
             Some(window) => window.max,
-            None => sizes.and_then(|sizes| sizes.count).unwrap_or(own_rate),
+            None => r#override
+                .and_then(|r#override| r#override.count)
+                .unwrap_or(own_rate),
         };
         What::Rate {
             name: name.into(),
             mode,
             window: window.map(Box::new),
             max,
-            sizes: sizes.filter(|_| self.windows.named_rate_override(name).is_set()),
+            r#override: r#override.filter(|_| self.windows.named_rate_override(name).is_set()),
             ahead: Vec::new(),
         }
     }

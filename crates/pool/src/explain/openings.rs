@@ -208,9 +208,9 @@ impl Pool {
         let name = &*self.windows.scope(number)?.name;
         let (_, settings) = job.interned.buckets().find(|(bucket, _)| *bucket == name)?;
         let (_, old) = self.windows.window_of_takes(name, &self.header)?;
-        let sizes = self.windows.named_rate_override(name);
-        if old.is_expired(sizes, at, self.windows.history())
-            || sizes.count.is_some_and(|it| it < cost)
+        let r#override = self.windows.named_rate_override(name);
+        if old.is_expired(r#override, at, self.windows.history())
+            || r#override.count.is_some_and(|it| it < cost)
         {
             return None;
         }
@@ -218,19 +218,25 @@ impl Pool {
             at,
             boundaries: calendar(at),
         };
-        let opening = match old.continued(settings, (sizes, sizes), &stamp, self.windows.history())
-        {
-            Some(window) => window.opening(cost, sizes, at, self.windows.history()),
+        let opening = match old.continued(
+            settings,
+            (r#override, r#override),
+            &stamp,
+            self.windows.history(),
+        ) {
+            Some(window) => window.opening(cost, r#override, at, self.windows.history()),
             None => {
                 let used = Charge {
                     job: None,
                     settings,
-                    cost: old.used(sizes, at, self.windows.history()),
+                    cost: old.used(r#override, at, self.windows.history()),
                 };
-                let (mut window, mut history) =
-                    (Meter::open(0, &used, sizes, &stamp), History::default());
-                window.charge(&used, sizes, (&stamp, self.features()), &mut history);
-                window.opening(cost, sizes, at, &history)
+                let (mut window, mut history) = (
+                    Meter::open(0, &used, r#override, &stamp),
+                    History::default(),
+                );
+                window.charge(&used, r#override, (&stamp, self.features()), &mut history);
+                window.opening(cost, r#override, at, &history)
             }
         };
         Some(OpenIntervals::always(
@@ -282,7 +288,10 @@ impl Pool {
             job.slots(pool, overridden, job.priority())
                 .is_none_or(|slots| running < slots)
         };
-        let ends = scope.sizes.as_ref().and_then(|sizes| sizes.expires_at);
+        let ends = scope
+            .sizes
+            .as_ref()
+            .and_then(|r#override| r#override.expires_at);
         let ends = ends.map(|ends| ends.max(at));
         OpenIntervals {
             first: has_room(scope.sizes.as_ref().and_then(|it| it.amount)).then_some(at),
@@ -319,8 +328,8 @@ impl Pool {
 
     /// When the scope's override expires, no earlier than `at`.
     pub(super) fn override_ends(&self, scope: &Scope, at: Instant) -> Option<Instant> {
-        let sizes = scope.sizes.as_ref()?;
-        Some(sizes.expires_at?.max(at))
+        let r#override = scope.sizes.as_ref()?;
+        Some(r#override.expires_at?.max(at))
     }
 
     /// The window just after its override expires, or `None` if it has expired too (S33, S36).

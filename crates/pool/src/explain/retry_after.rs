@@ -112,14 +112,15 @@ impl Pool {
             return self.windows.read_named(name, at)?.replenished_at();
         };
         let scope = self.windows.scope(number)?;
-        let sizes = self.windows.rate_override(number, scope);
-        let closed = sizes.count == Some(0);
+        let r#override = self.windows.rate_override(number, scope);
+        let closed = r#override.count == Some(0);
         let window = self.windows.live_window(number, scope, at);
         if window.is_none() && !closed {
             return None;
         }
         let whole = window.filter(|_| !closed);
-        let whole = whole.and_then(|window| window.replenished_at(sizes, self.windows.history()));
+        let whole =
+            whole.and_then(|window| window.replenished_at(r#override, self.windows.history()));
         let Some(ends) = self.override_ends(scope, at) else {
             return whole;
         };

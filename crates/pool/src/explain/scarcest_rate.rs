@@ -52,13 +52,13 @@ impl Pool {
         let take = self.applicant_of_use(request).ok()?;
         let backoff = |need: &Need<'_>| self.windows.backoff_of(need.scope?, at);
         let levels = gates.needs_of(&take).map(|need| {
-            let (sizes, window) = (gates.override_of(&need), gates.read(&need, at));
-            let limit = need.rate.settings().under(sizes).capacity();
+            let (r#override, window) = (gates.override_of(&need), gates.read(&need, at));
+            let limit = need.rate.settings().under(r#override).capacity();
             let used = window.as_ref().map_or(0, |window| window.used(at));
             Level {
                 limit,
                 remaining: backoff(&need).map_or(limit.saturating_sub(used), |_| 0),
-                reserve: need.reserve(sizes),
+                reserve: need.reserve(r#override),
                 replenished_at: window.and_then(|window| window.replenished_at()),
                 need,
             }

@@ -112,9 +112,10 @@ impl Pool {
     fn suspension(&self, number: ScopeNumber, at: Instant) -> Option<Stall> {
         let scope = self.windows.scope(number)?;
         let name = &*scope.name;
-        let is_paused = scope.sizes.as_ref().is_some_and(|sizes| {
+        let is_paused = scope.sizes.as_ref().is_some_and(|r#override| {
             let has_rate = || is_bucket_name(name) || self.pool_rate(name).is_some();
-            sizes.amount == Some(0) || (self.windows.override_count(name) == Some(0) && has_rate())
+            r#override.amount == Some(0)
+                || (self.windows.override_count(name) == Some(0) && has_rate())
         });
         if is_paused {
             Some(Stall::Paused { by: name.into() })

@@ -18,7 +18,7 @@ pub(super) struct Supply<'a> {
     window: &'a JobWindow,
     calendar: Calendar<'a>,
     from: Instant,
-    sizes: RateOverride,
+    r#override: RateOverride,
     meter: Option<Meter>,
     /// Set if the window is in a tenant's row.
     of_tenant: Option<OpenWindow<'a>>,
@@ -49,7 +49,7 @@ impl<'a> Supply<'a> {
             window,
             calendar,
             from,
-            sizes: RateOverride::default(),
+            r#override: RateOverride::default(),
             meter: None,
             of_tenant: None,
             rate: window.rate,
@@ -62,17 +62,17 @@ impl<'a> Supply<'a> {
             supply.meter = supply.of_tenant.as_ref().map(|window| window.meter);
             return supply;
         };
-        let sizes = pool.windows.rate_override(number, scope);
+        let r#override = pool.windows.rate_override(number, scope);
         let ends = scope.sizes.as_ref().and_then(|it| it.expires_at);
-        let ends = ends.filter(|_| sizes.is_set());
+        let ends = ends.filter(|_| r#override.is_set());
         if let Some(ends) = ends.filter(|ends| *ends <= from) {
             let meter = pool.window_without_override(number, ends.max(pool.now()), calendar);
             supply.meter =
-                meter.filter(|it| !it.is_expired(supply.sizes, from, pool.windows.history()));
+                meter.filter(|it| !it.is_expired(supply.r#override, from, pool.windows.history()));
         } else {
             supply.meter = pool.windows.live_window(number, scope, from);
-            (supply.sizes, supply.override_ends) = (sizes, ends);
-            supply.rate = window.rate.under(sizes);
+            (supply.r#override, supply.override_ends) = (r#override, ends);
+            supply.rate = window.rate.under(r#override);
         }
         supply
     }
@@ -151,7 +151,7 @@ impl<'a> Supply<'a> {
     fn opening(&self, units: u64) -> Option<Instant> {
         let history = self.history();
         self.meter.map_or(Some(self.from), |meter| {
-            let opening = meter.opening(units, self.sizes, self.from, history);
+            let opening = meter.opening(units, self.r#override, self.from, history);
             opening.time(self.from)
         })
     }
@@ -171,17 +171,17 @@ impl<'a> Supply<'a> {
         unused: Unused,
         length_percent: u64,
     ) -> Option<Instant> {
-        let (sizes, history) = (self.sizes, self.history());
+        let (r#override, history) = (self.r#override, self.history());
         let used = self
             .meter
-            .map_or(0, |it| it.used(sizes, self.from, history));
+            .map_or(0, |it| it.used(r#override, self.from, history));
         if units.saturating_add(used + unused.reserve) <= self.rate.count {
             return Some(self.from);
         }
         let missing = units.saturating_sub(usable.saturating_sub(used));
         let further = missing.saturating_sub(1) / usable;
         let mut boundary = match self.meter {
-            Some(meter) => meter.expires_at(sizes, history)?,
+            Some(meter) => meter.expires_at(r#override, history)?,
             None => self.boundary_after(self.from)?,
         };
         let known = further.min(BOUNDARIES_MAX);
@@ -199,12 +199,12 @@ impl<'a> Supply<'a> {
         let stamp = self
             .pool
             .definitions
-            .stamp_for(&self.window.name, self.sizes, stamp);
+            .stamp_for(&self.window.name, self.r#override, stamp);
         let first = Charge {
             job: None,
             settings: self.window.rate,
             cost: 0,
         };
-        Meter::open(0, &first, self.sizes, &stamp).expires_at(self.sizes, self.history())
+        Meter::open(0, &first, self.r#override, &stamp).expires_at(self.r#override, self.history())
     }
 }

@@ -4,6 +4,7 @@ pub mod access;
 pub mod attribute;
 pub mod audit;
 pub(crate) mod calendar;
+pub(crate) mod change;
 pub(crate) mod command;
 pub(crate) mod definitions;
 pub(crate) mod failure;

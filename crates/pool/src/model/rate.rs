@@ -38,10 +38,10 @@ pub(crate) fn saturate(number: u64) -> u32 {
 
 impl RateOverride {
     /// `large_count` replaces the override's own count.
-    pub(crate) fn new(sizes: Option<&Override>, large_count: Option<u64>) -> RateOverride {
-        sizes.map_or_else(RateOverride::default, |sizes| RateOverride {
-            count: large_count.or(sizes.count.map(u64::from)),
-            window_s: sizes.window_s,
+    pub(crate) fn new(r#override: Option<&Override>, large_count: Option<u64>) -> RateOverride {
+        r#override.map_or_else(RateOverride::default, |r#override| RateOverride {
+            count: large_count.or(r#override.count.map(u64::from)),
+            window_s: r#override.window_s,
             is_large: large_count.is_some(),
             belongs_to_quota: false,
         })
@@ -99,19 +99,19 @@ impl Rate {
 
     /// Applies an override (S33). A window that is not a second, minute, hour or day long is
     /// aligned to UTC.
-    pub(crate) fn under(mut self, sizes: RateOverride) -> Rate {
-        if let Some(count) = sizes.count {
-            self.burst = if sizes.belongs_to_quota {
+    pub(crate) fn under(mut self, r#override: RateOverride) -> Rate {
+        if let Some(count) = r#override.count {
+            self.burst = if r#override.belongs_to_quota {
                 self.burst_for(count)
             } else {
                 count
             };
             self.count = count;
-            if self.style == Style::Sliding && !sizes.is_large {
+            if self.style == Style::Sliding && !r#override.is_large {
                 self.count = count.min(SLIDING_RATE_MAX);
             }
         }
-        if let Some(window_s) = sizes.window_s.filter(|it| *it != self.window_s) {
+        if let Some(window_s) = r#override.window_s.filter(|it| *it != self.window_s) {
             self.window_s = window_s;
             if !matches!(window_s, 1 | 60 | 3_600 | 86_400) {
                 self.align = Align::Utc;
@@ -162,8 +162,8 @@ impl RateSettings {
     /// Applies an override (S33). For counts above the bounds of format 1, use
     /// [`Pool::rate_under_override`](crate::Pool::rate_under_override).
     #[must_use]
-    pub fn under(self, sizes: Option<&Override>) -> RateSettings {
-        let sizes = RateOverride::new(sizes, None);
-        Rate::from(self).under(sizes).narrow()
+    pub fn under(self, r#override: Option<&Override>) -> RateSettings {
+        let r#override = RateOverride::new(r#override, None);
+        Rate::from(self).under(r#override).narrow()
     }
 }

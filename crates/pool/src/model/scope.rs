@@ -94,7 +94,7 @@ impl Scope {
     /// `None` means unlimited (S33).
     #[must_use]
     pub fn amount_in_force(&self, amount: u32) -> Option<u32> {
-        match self.sizes.as_ref().and_then(|sizes| sizes.amount) {
+        match self.sizes.as_ref().and_then(|r#override| r#override.amount) {
             Some(amount) => Some(amount),
             None => Some(amount).filter(|amount| *amount > 0),
         }

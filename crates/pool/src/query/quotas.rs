@@ -108,11 +108,11 @@ impl Pool {
         window: String,
         at: Instant,
     ) -> RateUsage {
-        let sizes = self.windows.named_rate_override(&window);
+        let r#override = self.windows.named_rate_override(&window);
         let number = self.windows.number(&window).unwrap_or_default();
         let open = self.windows.read_named(&window, at);
         let used = open.as_ref().map_or(0, |open| open.used(at));
-        let limit = rate.settings().under(sizes).capacity();
+        let limit = rate.settings().under(r#override).capacity();
         let replenished = open.and_then(|open| open.replenished_at());
         let period_end = || Some(self.definitions.period_end(rate.period()?, at));
         RateUsage {

@@ -57,12 +57,12 @@ impl Pool {
     pub fn window_usage(&self, name: &str, at: Instant) -> Option<WindowUsage> {
         let at = at.max(self.now());
         let reading = self.windows.read_named(name, at)?;
-        let (window, sizes) = (reading.meter, reading.sizes);
-        let shown = window.summary(sizes, at, reading.history())?;
+        let (window, r#override) = (reading.meter, reading.r#override);
+        let shown = window.summary(r#override, at, reading.history())?;
         Some(WindowUsage {
             count: shown.count,
             max: shown.max,
-            rate: window.settings.under(sizes),
+            rate: window.settings.under(r#override),
             remaining: match window.settings.style {
                 Style::Fixed | Style::Sliding => shown.max.saturating_sub(shown.count),
                 Style::TokenBucket => shown.count,

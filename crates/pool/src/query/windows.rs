@@ -10,13 +10,15 @@ use crate::parts::windows::OpenWindow;
 use crate::query::pools::WindowView;
 
 fn view_of<'a>(name: &'a str, window: &OpenWindow<'_>, at: Instant) -> Option<WindowView<'a>> {
-    let shown = window.meter.summary(window.sizes, at, window.history())?;
+    let shown = window
+        .meter
+        .summary(window.r#override, at, window.history())?;
     Some(WindowView {
         name,
         number: window.meter.number,
         count: saturate(shown.count),
         max: saturate(shown.max),
-        settings: window.meter.settings.under(window.sizes).narrow(),
+        settings: window.meter.settings.under(window.r#override).narrow(),
         expires_at: shown.expires_at,
         sizes: None,
         settings_differ: false,

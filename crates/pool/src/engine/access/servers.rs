@@ -168,7 +168,8 @@ impl Pool {
         let members = self.fleet.unapproved_members(name);
         if !members.is_empty() && self.is_server_name(name) {
             for number in members {
-                self.change_server(number, ServerChange::LeaveGroup(name));
+                self.fleet
+                    .apply(number, ServerChange::LeaveGroup(name), &self.header);
             }
         }
     }

@@ -230,14 +230,17 @@ fn api_key((key, restrictions): KeyVersion<'_>) -> Fields {
     ]
 }
 
-fn override_fields((sizes, count): CountedOverride<'_>, (max, rate): Defined<'_>) -> Fields {
+fn override_fields((r#override, count): CountedOverride<'_>, (max, rate): Defined<'_>) -> Fields {
     vec![
         (Field::Count, optional(count, number)),
-        (Field::Window, optional(sizes.window_s, number)),
-        (Field::Amount, optional(sizes.amount, number)),
-        (Field::ExpiresAt, optional(sizes.expires_at, Value::Instant)),
-        (Field::Note, text(&sizes.note)),
-        (Field::Max, optional(sizes.amount.and(max), number)),
+        (Field::Window, optional(r#override.window_s, number)),
+        (Field::Amount, optional(r#override.amount, number)),
+        (
+            Field::ExpiresAt,
+            optional(r#override.expires_at, Value::Instant),
+        ),
+        (Field::Note, text(&r#override.note)),
+        (Field::Max, optional(r#override.amount.and(max), number)),
         (
             Field::Rates,
             optional(count.and(rate), |rate| Value::Rates(vec![rate.clone()])),

@@ -57,7 +57,7 @@ impl Pool {
 
     fn override_change<'a>(&'a self, scope: &str, new: Option<CountedOverride<'a>>) -> Audited<'a> {
         let old = self.windows.override_of(scope);
-        let old = old.map(|sizes| (sizes, self.windows.override_count(scope)));
+        let old = old.map(|r#override| (r#override, self.windows.override_count(scope)));
         let action = new.map_or(Action::DeleteOverride, |_| Action::PutOverride);
         let defined = self.features().has_quota_overrides().then(|| {
             (
@@ -186,10 +186,13 @@ impl Pool {
                 let change = Change::Drain(server_of(server)?);
                 (Action::DrainServer, server.clone(), change)
             }
-            Command::PutOverride { scope, sizes } => {
+            Command::PutOverride {
+                scope,
+                sizes: r#override,
+            } => {
                 let count = find_attribute!(attributes, Count).copied();
-                let count = count.or(sizes.count.map(u64::from));
-                self.override_change(scope, Some((sizes, count)))
+                let count = count.or(r#override.count.map(u64::from));
+                self.override_change(scope, Some((r#override, count)))
             }
             Command::DeleteOverride { scope } => self.override_change(scope, None),
             Command::ClearBackoff { scope } => self.backoff_change(scope),

@@ -22,13 +22,14 @@ impl Pool {
     ) -> Result<Outcome, Refusal> {
         let (number, _) = self.fleet.server_named(server)?;
         self.fleet.pin_server(number);
-        self.change_server(number, ServerChange::Disable);
+        self.fleet
+            .apply(number, ServerChange::Disable, &self.header);
         Ok(self.drain(number, context))
     }
 
     /// Stops new assignments and requeues unconfirmed jobs.
     pub(crate) fn drain(&mut self, number: ServerNumber, context: &mut ApplyContext) -> Outcome {
-        self.change_server(number, ServerChange::Drain);
+        self.fleet.apply(number, ServerChange::Drain, &self.header);
         self.requeue_starting(number, RequeueCause::ServerDraining, context);
         Outcome::Done
     }
@@ -78,12 +79,14 @@ impl Pool {
         }
         if server.incarnation.as_ref() != Some(&holder.incarnation) {
             // Go offline first, so that requeued jobs are not assigned to the old incarnation.
-            self.change_server(number, ServerChange::Offline);
+            self.fleet
+                .apply(number, ServerChange::Offline, &self.header);
             self.requeue_starting(number, RequeueCause::ServerOffline, context);
             self.abort_active(number, context);
         }
         let incarnation = &holder.incarnation;
-        self.change_server(number, ServerChange::Seen { incarnation });
+        self.fleet
+            .apply(number, ServerChange::Seen { incarnation }, &self.header);
         self.scheduler().offer_server(number);
         Ok(Outcome::Done)
     }
@@ -94,7 +97,8 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> Result<Outcome, Refusal> {
         let number = self.fleet.check_incarnation(holder)?;
-        self.change_server(number, ServerChange::Offline);
+        self.fleet
+            .apply(number, ServerChange::Offline, &self.header);
         self.requeue_starting(number, RequeueCause::ServerOffline, context);
         Ok(Outcome::Done)
     }
@@ -126,7 +130,8 @@ impl Pool {
                 by: job.unwrap_or_default(),
             });
         }
-        self.change_server(number, ServerChange::Offline);
+        self.fleet
+            .apply(number, ServerChange::Offline, &self.header);
         self.requeue_starting(number, RequeueCause::ServerOffline, context);
         self.fleet.remove_server(number, &mut self.header);
         Ok(Outcome::Done)
@@ -151,12 +156,13 @@ impl Pool {
             Some(number) => number,
             None => self.fleet.add_server(may_expire, &mut self.header)?,
         };
-        self.change_server(
+        self.fleet.apply(
             number,
             ServerChange::Define {
                 definition,
                 revision,
             },
+            &self.header,
         );
         self.fleet.set_group_source(number, source);
         if takes_name {
@@ -177,7 +183,8 @@ impl Pool {
     ) -> Result<Outcome, Refusal> {
         let number = self.fleet.check_incarnation(worker)?;
         check_revision(Some(settings_revision), self.header.settings_revision)?;
-        self.change_server(number, ServerChange::SettingsAcknowledged);
+        self.fleet
+            .apply(number, ServerChange::SettingsAcknowledged, &self.header);
         Ok(Outcome::Done)
     }
 }

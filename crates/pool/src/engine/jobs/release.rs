@@ -23,11 +23,11 @@ impl Pool {
         if !self.jobs.borrows_slot(number) {
             self.windows.count_running(pool, -1);
         }
-        let tenant = self.jobs.slot_tenant(number);
-        self.scheduler().offer_slot(pool, tenant.as_ref());
+
         if let Some(server) = attempt.server {
             let weight = attempt.weight;
-            self.change_server(server, ServerChange::AttemptEnded { weight });
+            self.fleet
+                .apply(server, ServerChange::AttemptEnded { weight }, &self.header);
             self.scheduler().offer_server(server);
         }
         if !was_active {

@@ -141,22 +141,23 @@ impl Pool {
     fn charge_overrun(&mut self, job: &Applicant, window: &JobWindow, cost: u64) {
         self.claim_take_windows(job);
         let of_tenant = job.tenant_costs().find(|need| need.window() == window.name);
-        if let Some((need, tenant)) = of_tenant.zip(job.queue.tenant.as_ref())
+        if let Some(need) = of_tenant
             && let Some(level) = job.level(need.pool)
         {
             self.charge_tenant(job, level, core::iter::once((need.rate, cost)));
-            return self.scheduler().recheck_tenant(need.pool, tenant);
+        } else {
+            let scope = self.windows.ensure_scope(&window.name, &mut self.header);
+            let (job, settings) = (Some(job.number()), window.rate);
+            self.charge(
+                scope,
+                &Charge {
+                    job,
+                    settings,
+                    cost,
+                },
+            );
         }
-        let scope = self.windows.ensure_scope(&window.name, &mut self.header);
-        self.charge(
-            scope,
-            &Charge {
-                job: Some(job.number()),
-                settings: window.rate,
-                cost,
-            },
-        );
-        self.scheduler().recheck_own_gates(scope);
+        self.windows.record_overrun(&window.name);
     }
 
     /// Backs off the windows that a throttle concerns. Returns whether all backoffs were stored.

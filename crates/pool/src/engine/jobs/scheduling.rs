@@ -10,10 +10,24 @@ impl Pool {
     /// Evaluates due heads until none remain or the entry's budget is spent.
     pub(crate) fn schedule(&mut self, context: &mut ApplyContext) {
         let mut pass = Pass::default();
-        while let Some(head) = self.scheduler().next_head(&mut pass, &mut context.budget) {
+        loop {
+            self.consume_changes();
+            let Some(head) = self.scheduler().next_head(&mut pass, &mut context.budget) else {
+                break;
+            };
             let verdict = self.evaluate_head(&head.job, context);
             self.scheduler()
                 .conclude(&head, verdict, &mut pass, &mut context.budget);
+        }
+    }
+
+    /// Passes what the parts have recorded to the scheduler. The order does not matter.
+    pub(crate) fn consume_changes(&mut self) {
+        while let Some(change) = (self.windows.changes.pop())
+            .or_else(|| self.jobs.changes.pop())
+            .or_else(|| self.fleet.changes.pop())
+        {
+            self.scheduler().consume(change);
         }
     }
 

@@ -42,11 +42,7 @@ impl Pool {
                     taken.push(self.charge(scope, &charge(need.rate.settings(), need.cost)));
                 }
             }
-            if let Some(tenant) = &job.queue.tenant {
-                job.pools()
-                    .for_each(|pool| self.scheduler().recheck_tenant(pool, tenant));
-            }
-            self.scheduler().pace_backlogs(job);
+            self.scheduler().quota_charged(job);
         } else if let Some((rate, cost)) = job
             .interned
             .pool_rate
@@ -89,7 +85,11 @@ impl Pool {
         }
         self.windows.count_running(pool, job.needs_slot().into());
         let server_id = server.and_then(|server| {
-            self.change_server(server, ServerChange::AttemptStarted { weight });
+            self.fleet.apply(
+                server,
+                ServerChange::AttemptStarted { weight },
+                &self.header,
+            );
             let id = &self.fleet.get(server)?.definition.id;
             self.definitions
                 .record_pick(&interned.spec, id, &mut self.header);

@@ -95,9 +95,9 @@ impl Pool {
         }
         for number in scopes {
             let scope = self.windows.scope(number);
-            let sizes = scope.map(|it| self.windows.rate_override(number, it));
+            let r#override = scope.map(|it| self.windows.rate_override(number, it));
             if let Some(window) = scope.and_then(|it| self.windows.live_window(number, it, now))
-                && sizes.is_some_and(|it| !it.changes_length_of(&window.settings))
+                && r#override.is_some_and(|it| !it.changes_length_of(&window.settings))
             {
                 self.end_window_at(number, ends_at);
             }

@@ -117,7 +117,7 @@ impl Pool {
     fn tenant_room(&self, job: &Applicant, shared: &QuotaRate) -> Option<u64> {
         let now = self.now();
         let room = |need: Need<'_>| {
-            let (rate, sizes) = (need.rate.settings(), self.gates().override_of(&need));
+            let (rate, r#override) = (need.rate.settings(), self.gates().override_of(&need));
             let used = self
                 .gates()
                 .read(&need, now)
@@ -128,7 +128,7 @@ impl Pool {
             } else {
                 1
             };
-            (limits * rate.under(sizes).capacity()).saturating_sub(used)
+            (limits * rate.under(r#override).capacity()).saturating_sub(used)
         };
         let needs = self.gates().tenant_needs_of(job);
         needs

@@ -43,7 +43,7 @@ impl Pool {
             // `max` and the first rate share the pool's override, so keep the one that is not named.
             let old = self.windows.override_of(&id).cloned().unwrap_or_default();
             let keeps_note = request.note.is_empty() && old.expires_at == request.expires_at;
-            let sizes = Override {
+            let r#override = Override {
                 count: None,
                 window_s: old.window_s.filter(|_| count.is_none()),
                 amount: request.max.filter(|_| id == pool).or(old.amount),
@@ -58,7 +58,11 @@ impl Pool {
                 .or(self.windows.override_count(&id))
                 .map(Attribute::Count);
             let scope = id.into();
-            Command::PutOverride { scope, sizes }.with(Vec::from_iter(count))
+            Command::PutOverride {
+                scope,
+                sizes: r#override,
+            }
+            .with(Vec::from_iter(count))
         });
         Ok(steps.collect())
     }

@@ -134,6 +134,5 @@ impl Pool {
                 .spent_until
                 .max(learn(&mut pace.vendor, &declared).unwrap_or_default());
         });
-        self.scheduler().refresh_rate(scope);
     }
 }

@@ -129,7 +129,6 @@ impl Pool {
                 rate.bucket_id(&new.name, tenant),
             ] {
                 if let Some(scope) = self.windows.number(&name) {
-                    self.scheduler().refresh_rate(scope);
                     self.scheduler().drop_unused_scope(scope);
                 }
             }
@@ -145,43 +144,41 @@ impl Pool {
     /// Gives a rate its window, and charges what else it inherits.
     fn attach_window(&mut self, name: &str, rate: &QuotaRate, inherited: &Inheritance) {
         let (now, settings) = (self.now(), rate.settings());
-        let sizes = self.windows.named_rate_override(name);
+        let r#override = self.windows.named_rate_override(name);
         if let Some(own) = inherited.window {
             let scope = self.windows.ensure_scope(name, &mut self.header);
             self.convert_window(scope, own, settings, None);
         }
         if let Some(period) = rate
             .period()
-            .filter(|_| !sizes.changes_length_of(&settings))
+            .filter(|_| !r#override.changes_length_of(&settings))
             && let Some(scope) = self.windows.number(name)
         {
             self.end_window_at(scope, self.definitions.period_end(period, now));
         }
-        let used_min = inherited.used_min(rate, sizes);
+        let used_min = inherited.used_min(rate, r#override);
         let used = self
             .windows
             .named_window(name, self.now())
-            .map_or(0, |(_, it)| it.used(sizes, now, self.windows.history()));
+            .map_or(0, |(_, it)| {
+                it.used(r#override, now, self.windows.history())
+            });
         if used_min > used {
-            let (scope, cost) = (
-                self.windows.ensure_scope(name, &mut self.header),
-                used_min - used,
-            );
-            self.charge(
-                scope,
-                &Charge {
-                    job: None,
-                    settings,
-                    cost,
-                },
-            );
+            let scope = self.windows.ensure_scope(name, &mut self.header);
+            let (job, cost) = (None, used_min - used);
+            let charge = Charge {
+                job,
+                settings,
+                cost,
+            };
+            self.charge(scope, &charge);
         }
     }
 
     /// Keeps the window of a removed rate until it expires.
-    fn park_window(&mut self, name: &str, (meter, sizes): Detached) {
+    fn park_window(&mut self, name: &str, (meter, r#override): Detached) {
         let scope = self.windows.ensure_scope(name, &mut self.header);
-        self.convert_window(scope, (meter, sizes), meter.settings, None);
+        self.convert_window(scope, (meter, r#override), meter.settings, None);
     }
 
     /// The buckets of the quota of a pool, including those of its expanded tenants.

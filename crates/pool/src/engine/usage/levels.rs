@@ -128,15 +128,15 @@ impl Pool {
         settings: Rate,
     ) -> Option<RateLevel> {
         let (row, at) = (self.windows.scope(scope)?, self.now());
-        let sizes = self.windows.rate_override(scope, row);
+        let r#override = self.windows.rate_override(scope, row);
         let meter = self.windows.live_window(scope, row, at);
-        let until = meter.and_then(|it| it.replenished_at(sizes, self.windows.history()));
+        let until = meter.and_then(|it| it.replenished_at(r#override, self.windows.history()));
         Some(RateLevel {
             sample: RateSample {
                 unit: unit.into(),
                 span,
-                used: meter.map_or(0, |it| it.used(sizes, at, self.windows.history())),
-                limit: settings.under(sizes).capacity(),
+                used: meter.map_or(0, |it| it.used(r#override, at, self.windows.history())),
+                limit: settings.under(r#override).capacity(),
             },
             at,
             until: until.unwrap_or(Instant::from_us(i64::MAX)),

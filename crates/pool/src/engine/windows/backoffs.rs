@@ -37,10 +37,7 @@ impl Pool {
 
     pub(crate) fn extend_backoff(&mut self, name: &str, until: Instant, key: Option<Arc<str>>) {
         let scope = self.windows.ensure_scope(name, &mut self.header);
-        if self.windows.extend_backoff(scope, until, key) {
-            self.scheduler().refresh_rate(scope);
-            self.scheduler().recheck_own_gates(scope);
-        }
+        self.windows.extend_backoff(scope, until, key);
     }
 
     pub(crate) fn clear_backoff(&mut self, name: &str) -> Result<Outcome, Refusal> {
@@ -63,8 +60,6 @@ impl Pool {
 
     pub(crate) fn remove_backoff(&mut self, scope: ScopeNumber) {
         if self.windows.remove_backoff(scope) {
-            self.scheduler().resume_tenant(scope);
-            self.scheduler().refresh_rate(scope);
             self.scheduler().drop_unused_scope(scope);
         }
     }

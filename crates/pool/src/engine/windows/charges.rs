@@ -1,4 +1,4 @@
-//! Each change to a window, together with the notifications that must follow it.
+//! Each change to a window, together with its effect on the pace and the usage history.
 
 use crate::engine::Pool;
 use crate::model::job::{Attempt, JobNumber, ScopeNumber, Ticket};
@@ -13,7 +13,7 @@ impl Pool {
         let ticket = self
             .windows
             .charge(scope, charge, &mut self.header, &self.definitions);
-        self.window_changed(scope);
+        self.touch_rates(scope);
         ticket
     }
 
@@ -23,13 +23,13 @@ impl Pool {
                 .refund(name, attempt, units, &self.header, &self.definitions)
         {
             self.refund_pace(scope, name, units);
-            self.window_changed(scope);
+            self.touch_rates(scope);
         }
     }
 
     pub(crate) fn end_window_at(&mut self, scope: ScopeNumber, ends_at: Instant) {
         if self.windows.end_window_at(scope, ends_at, self.now()) {
-            self.window_changed(scope);
+            self.touch_rates(scope);
         }
     }
 
@@ -50,12 +50,6 @@ impl Pool {
         ) {
             self.touch_rates(scope);
         }
-        self.scheduler().refresh_rate(scope);
-    }
-
-    fn window_changed(&mut self, scope: ScopeNumber) {
-        self.touch_rates(scope);
-        self.scheduler().refresh_rate(scope);
     }
 
     /// Removes a bounded number of expired windows and leftover history rows.
@@ -64,7 +58,7 @@ impl Pool {
             let Some(scope) = self.windows.close_expired(self.now()) else {
                 break;
             };
-            self.scheduler().refresh_rate(scope);
+
             self.scheduler().drop_unused_scope(scope);
         }
         self.windows.sweep_closed();

@@ -19,20 +19,20 @@ impl Pool {
     pub(crate) fn put_override(
         &mut self,
         name: &str,
-        sizes: &Override,
+        r#override: &Override,
         large_count: Option<u64>,
         actor: &str,
     ) -> Result<Outcome, Refusal> {
-        let mut sizes = sizes.clone();
-        sizes.count = large_count.map(|_| 0).or(sizes.count);
-        sizes.check(name).map_err(Refusal::Invalid)?;
+        let mut r#override = r#override.clone();
+        r#override.count = large_count.map(|_| 0).or(r#override.count);
+        r#override.check(name).map_err(Refusal::Invalid)?;
         self.definitions.check_window_id(name)?;
-        self.definitions.check_override_length(name, &sizes)?;
+        self.definitions.check_override_length(name, &r#override)?;
         if let Some(count) = large_count {
             within("count", count, 0, COUNT_MAX).map_err(Refusal::Invalid)?;
-            sizes.count = Some(saturate(count));
+            r#override.count = Some(saturate(count));
         }
-        if let Some(expires_at) = sizes.expires_at
+        if let Some(expires_at) = r#override.expires_at
             && expires_at <= self.now()
         {
             let allowed = format!("a time later than now ({})", self.now());
@@ -48,7 +48,7 @@ impl Pool {
         self.change_override(
             scope,
             Some(NewOverride {
-                sizes,
+                r#override,
                 large_count,
                 author,
             }),
@@ -104,7 +104,7 @@ impl Pool {
         self.windows.close_window(scope);
         self.windows.remove_pace(scope);
         self.touch_window(scope);
-        self.scheduler().refresh_rate(scope);
+
         if was_open {
             self.scheduler().wake_rate_waiters(scope);
         }
@@ -121,26 +121,10 @@ impl Pool {
 
     /// Sets or removes an override, and wakes everything that waits in the scope (S33).
     fn change_override(&mut self, scope: ScopeNumber, new: Option<NewOverride>) {
-        let (count_before, window) = (
-            self.windows.override_count_at(scope),
-            self.gates().quota_of_window(scope),
-        );
+        let count_before = self.windows.override_count_at(scope);
         self.windows
             .set_override(scope, new, &self.header, &self.definitions);
-        let resized = window.filter(|_| {
-            self.windows
-                .override_count_at(scope)
-                .or(count_before)
-                .is_some()
-        });
         self.touch_window(scope);
-        self.scheduler().refresh_rate(scope);
-        self.scheduler().recheck_own_gates(scope);
-        self.scheduler().wake_all_waiters(scope);
-        if let Some((quota, tenant)) = resized {
-            for pool in Vec::from_iter(self.definitions.subtree(quota)) {
-                self.scheduler().refit_queues(pool, tenant.as_ref());
-            }
-        }
+        self.scheduler().override_changed(scope, count_before);
     }
 }

@@ -39,9 +39,9 @@ impl Pool {
     pub(crate) fn claim_take_windows(&mut self, job: &Applicant) {
         for (name, settings) in job.interned.buckets() {
             if let Some((scope, window)) = self.windows.window_of_takes(name, &self.header) {
-                let sizes = self.windows.named_rate_override(name);
+                let r#override = self.windows.named_rate_override(name);
                 self.windows.detach(scope);
-                self.convert_window(scope, (window, sizes), settings, Some(job.number()));
+                self.convert_window(scope, (window, r#override), settings, Some(job.number()));
                 self.scheduler().drop_unused_scope(scope);
             }
         }

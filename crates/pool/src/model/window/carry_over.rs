@@ -19,11 +19,11 @@ pub(crate) struct Inheritance {
 
 impl Inheritance {
     /// The rate must be charged up to this amount.
-    pub(crate) fn used_min(&self, rate: &QuotaRate, sizes: RateOverride) -> u64 {
+    pub(crate) fn used_min(&self, rate: &QuotaRate, r#override: RateOverride) -> u64 {
         let settings = rate.settings();
         match settings.style {
             // A month's usage would leave a small bucket in debt for weeks.
-            Style::TokenBucket => self.used.min(settings.under(sizes).capacity()),
+            Style::TokenBucket => self.used.min(settings.under(r#override).capacity()),
             Style::Fixed | Style::Sliding => self.used,
         }
     }
@@ -62,19 +62,20 @@ pub(crate) fn carry_over(
         let of_unit = earlier
             .iter()
             .filter_map(|(of, window)| window.filter(|_| of.unit == rate.unit));
-        let known = of_unit
-            .map(|(meter, sizes)| meter.used_within(settings.length_us(), sizes, now, history));
+        let known = of_unit.map(|(meter, r#override)| {
+            meter.used_within(settings.length_us(), r#override, now, history)
+        });
         let mut used = known.max().unwrap_or(0);
 
         let is_replaced = |old| !is_in(after, old) && old.unit == rate.unit;
         if let Some(replaced) = before.iter().position(is_replaced)
-            && let Some((meter, sizes)) = earlier[replaced].1
+            && let Some((meter, r#override)) = earlier[replaced].1
         {
             let can_continue =
                 window.is_none() && [meter.settings.style, settings.style] == [Style::Sliding; 2];
             match windows[replaced].1.take_if(|_| can_continue) {
                 Some(continued) => window = Some(continued),
-                None => used = used.max(meter.used(sizes, now, history)),
+                None => used = used.max(meter.used(r#override, now, history)),
             }
         }
         Inheritance { window, used }

@@ -7,8 +7,8 @@ use crate::model::time::{Instant, Stamp};
 
 impl Meter {
     /// The units in use: those counted, or the tokens missing from a bucket.
-    pub(crate) fn used(&self, sizes: RateOverride, now: Instant, history: &History) -> u64 {
-        let effective = self.settings.under(sizes);
+    pub(crate) fn used(&self, r#override: RateOverride, now: Instant, history: &History) -> u64 {
+        let effective = self.settings.under(r#override);
         match &self.counter {
             Counter::Fixed(fixed) => fixed.count,
             Counter::Sliding(sliding) => sliding.count_at(self.number, &effective, now, history),
@@ -20,17 +20,17 @@ impl Meter {
     pub(crate) fn used_within(
         &self,
         length_us: i64,
-        sizes: RateOverride,
+        r#override: RateOverride,
         now: Instant,
         history: &History,
     ) -> u64 {
-        let effective = self.settings.under(sizes);
+        let effective = self.settings.under(r#override);
         match &self.counter {
             Counter::Sliding(sliding) => {
                 let after = now.plus_us(-length_us.min(self.kept_us(&effective)));
                 sliding.since(self.number, after, history)
             }
-            _ if effective.length_us() <= length_us => self.used(sizes, now, history),
+            _ if effective.length_us() <= length_us => self.used(r#override, now, history),
             _ => 0,
         }
     }
@@ -39,7 +39,7 @@ impl Meter {
     pub(crate) fn continued(
         mut self,
         settings: Rate,
-        (sizes_before, sizes): (RateOverride, RateOverride),
+        (override_before, r#override): (RateOverride, RateOverride),
         stamp: &Stamp,
         history: &History,
     ) -> Option<Meter> {
@@ -49,13 +49,13 @@ impl Meter {
         }
         if let Counter::TokenBucket(bucket) = &mut self.counter {
             bucket.resize(
-                &before.under(sizes_before),
-                &settings.under(sizes),
+                &before.under(override_before),
+                &settings.under(r#override),
                 stamp.at,
             );
             self.settings = settings;
         } else {
-            self.reconfigure(settings, sizes_before, sizes, stamp, history);
+            self.reconfigure(settings, override_before, r#override, stamp, history);
             self.retain(before.length_us(), stamp.at);
         }
         Some(self)

@@ -52,8 +52,13 @@ pub(crate) struct WindowSummary {
 
 impl Meter {
     /// Opens a window without applying its first charge.
-    pub(crate) fn open(number: u64, first: &Charge, sizes: RateOverride, stamp: &Stamp) -> Meter {
-        let effective = first.settings.under(sizes);
+    pub(crate) fn open(
+        number: u64,
+        first: &Charge,
+        r#override: RateOverride,
+        stamp: &Stamp,
+    ) -> Meter {
+        let effective = first.settings.under(r#override);
         let counter = match effective.style {
             Style::Fixed => Counter::Fixed(FixedCounter::open(&effective, stamp)),
             Style::Sliding => Counter::Sliding(SlidingCounter::open(&effective, stamp.at)),
@@ -76,22 +81,30 @@ impl Meter {
 
     /// When the window expires without further starts: at its boundary, when its history ages out,
     /// or when its bucket is full. A token bucket with an overridden rate never expires.
-    pub(crate) fn expires_at(&self, sizes: RateOverride, history: &History) -> Option<Instant> {
-        let effective = self.settings.under(sizes);
+    pub(crate) fn expires_at(
+        &self,
+        r#override: RateOverride,
+        history: &History,
+    ) -> Option<Instant> {
+        let effective = self.settings.under(r#override);
         match &self.counter {
             Counter::Fixed(fixed) => Some(fixed.ends_at),
             Counter::Sliding(sliding) => {
                 let newest = sliding.newest(self.number, history);
                 Some(newest.map_or(Instant::EPOCH, |at| at.plus_us(self.kept_us(&effective))))
             }
-            Counter::TokenBucket(_) if sizes.is_set() => None,
+            Counter::TokenBucket(_) if r#override.is_set() => None,
             Counter::TokenBucket(bucket) => Some(bucket.full_at(&effective)),
         }
     }
 
     /// When the full rate is available again without further starts, if ever.
-    pub(crate) fn replenished_at(&self, sizes: RateOverride, history: &History) -> Option<Instant> {
-        let effective = self.settings.under(sizes);
+    pub(crate) fn replenished_at(
+        &self,
+        r#override: RateOverride,
+        history: &History,
+    ) -> Option<Instant> {
+        let effective = self.settings.under(r#override);
         match &self.counter {
             Counter::Fixed(fixed) => Some(fixed.ends_at),
             Counter::Sliding(sliding) => {
@@ -105,8 +118,13 @@ impl Meter {
     }
 
     /// A window is expired from its expiry time on, inclusive (S30).
-    pub(crate) fn is_expired(&self, sizes: RateOverride, now: Instant, history: &History) -> bool {
-        self.expires_at(sizes, history)
+    pub(crate) fn is_expired(
+        &self,
+        r#override: RateOverride,
+        now: Instant,
+        history: &History,
+    ) -> bool {
+        self.expires_at(r#override, history)
             .is_some_and(|expires_at| expires_at <= now)
     }
 
@@ -114,11 +132,11 @@ impl Meter {
     pub(crate) fn opening(
         &self,
         cost: u64,
-        sizes: RateOverride,
+        r#override: RateOverride,
         now: Instant,
         history: &History,
     ) -> Opening {
-        let effective = self.settings.under(sizes);
+        let effective = self.settings.under(r#override);
         // Another job may have opened the window with a lower capacity (S62).
         let needed = cost.min(effective.capacity());
         match &self.counter {
@@ -134,14 +152,14 @@ impl Meter {
     pub(crate) fn is_open(
         &self,
         cost: u64,
-        sizes: RateOverride,
+        r#override: RateOverride,
         now: Instant,
         history: &History,
     ) -> bool {
         let Counter::Sliding(sliding) = &self.counter else {
-            return self.opening(cost, sizes, now, history) == Opening::Open;
+            return self.opening(cost, r#override, now, history) == Opening::Open;
         };
-        let effective = self.settings.under(sizes);
+        let effective = self.settings.under(r#override);
         let counted = sliding.count_at(self.number, &effective, now, history);
         counted <= effective.count.saturating_sub(cost)
     }
@@ -151,11 +169,11 @@ impl Meter {
     pub(crate) fn slack(
         &self,
         needed: u64,
-        sizes: RateOverride,
+        r#override: RateOverride,
         (now, then): (Instant, Instant),
         history: &History,
     ) -> Option<u64> {
-        let effective = self.settings.under(sizes);
+        let effective = self.settings.under(r#override);
         let left = match &self.counter {
             Counter::Fixed(fixed) if fixed.ends_at <= then => return None,
             Counter::Fixed(fixed) => effective.count.saturating_sub(fixed.count),
@@ -172,7 +190,7 @@ impl Meter {
     pub(crate) fn charge(
         &mut self,
         charge: &Charge,
-        sizes: RateOverride,
+        r#override: RateOverride,
         (stamp, features): (&Stamp, Features),
         history: &mut History,
     ) {
@@ -187,7 +205,7 @@ impl Meter {
             && settings != self.settings;
         if adopts_settings {
             let length_us = self.settings.length_us();
-            self.reconfigure(settings, sizes, sizes, stamp, history);
+            self.reconfigure(settings, r#override, r#override, stamp, history);
             if features.retains_longer_history() {
                 self.retain(length_us, stamp.at);
             }
@@ -196,7 +214,7 @@ impl Meter {
         self.retention
             .take_if(|it| it.until <= stamp.at || !has_room);
         self.newest = self.newest.max(charge.job.unwrap_or(self.newest));
-        let effective = self.settings.under(sizes);
+        let effective = self.settings.under(r#override);
         let kept_us = self.kept_us(&effective);
         match &mut self.counter {
             Counter::Fixed(fixed) => fixed.count = fixed.count.saturating_add(cost),
@@ -225,11 +243,11 @@ impl Meter {
     pub(crate) fn refund(
         &mut self,
         (taken_at, units): (Instant, u64),
-        sizes: RateOverride,
+        r#override: RateOverride,
         now: Instant,
         history: &mut History,
     ) {
-        let effective = self.settings.under(sizes);
+        let effective = self.settings.under(r#override);
         let stale_until = now.plus_us(-self.kept_us(&effective));
         match &mut self.counter {
             Counter::Fixed(fixed) => fixed.count = fixed.count.saturating_sub(units),
@@ -244,13 +262,13 @@ impl Meter {
     pub(crate) fn reconfigure(
         &mut self,
         settings: Rate,
-        sizes_before: RateOverride,
-        sizes: RateOverride,
+        override_before: RateOverride,
+        r#override: RateOverride,
         stamp: &Stamp,
         history: &History,
     ) {
-        let before = self.settings.under(sizes_before);
-        let after = settings.under(sizes);
+        let before = self.settings.under(override_before);
+        let after = settings.under(r#override);
         let kept_us = self.kept_us(&before);
         match &mut self.counter {
             Counter::Fixed(fixed) => fixed.reconfigure(&before, &after, stamp),
@@ -267,21 +285,21 @@ impl Meter {
     /// an override (S33).
     pub(crate) fn summary(
         &self,
-        sizes: RateOverride,
+        r#override: RateOverride,
         now: Instant,
         history: &History,
     ) -> Option<WindowSummary> {
-        let effective = self.settings.under(sizes);
+        let effective = self.settings.under(r#override);
         let (count, expires_at) = match &self.counter {
             Counter::Fixed(fixed) => (fixed.count, Some(fixed.ends_at)),
             Counter::Sliding(sliding) => {
                 let count = sliding.count_at(self.number, &effective, now, history);
                 let count = Some(count).filter(|count| *count > 0)?;
-                (count, Some(self.replenished_at(sizes, history)?))
+                (count, Some(self.replenished_at(r#override, history)?))
             }
             Counter::TokenBucket(bucket) => (
                 bucket.tokens_at(&effective, now),
-                self.expires_at(sizes, history),
+                self.expires_at(r#override, history),
             ),
         };
         Some(WindowSummary {
@@ -292,14 +310,14 @@ impl Meter {
     }
 
     /// Follows the cluster's time back to `stamp`. The caller moves the history.
-    pub(crate) fn rewind(&mut self, rewind: Rewind, sizes: RateOverride, stamp: &Stamp) {
+    pub(crate) fn rewind(&mut self, rewind: Rewind, r#override: RateOverride, stamp: &Stamp) {
         rewind.shift(
             self.retention
                 .as_mut()
                 .map(|retention| &mut retention.until),
         );
         match &mut self.counter {
-            Counter::Fixed(fixed) => fixed.rewind(rewind, &self.settings.under(sizes), stamp),
+            Counter::Fixed(fixed) => fixed.rewind(rewind, &self.settings.under(r#override), stamp),
             Counter::Sliding(sliding) => sliding.rewind(rewind),
             Counter::TokenBucket(bucket) => bucket.rewind(rewind),
         }

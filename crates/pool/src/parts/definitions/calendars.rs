@@ -60,10 +60,15 @@ impl Definitions {
 
     /// The timestamp from which a window takes its boundary: with the end of its period in place
     /// of the next day, if it has a period that no override replaces.
-    pub(crate) fn stamp_for(&self, window: &str, sizes: RateOverride, mut stamp: Stamp) -> Stamp {
+    pub(crate) fn stamp_for(
+        &self,
+        window: &str,
+        r#override: RateOverride,
+        mut stamp: Stamp,
+    ) -> Stamp {
         if self.tables.calendars.len() > 0
             && let Some(rate) = self.quota_rate_of(window)
-            && !sizes.changes_length_of(&rate.settings())
+            && !r#override.changes_length_of(&rate.settings())
             && let Some(period) = rate.period()
         {
             stamp.boundaries.day = self.period_end(period, stamp.at);

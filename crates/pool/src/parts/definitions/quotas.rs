@@ -129,9 +129,13 @@ impl Definitions {
     }
 
     /// Rejects an override of the length of a quota's fixed window, which would end it early.
-    pub(crate) fn check_override_length(&self, id: &str, sizes: &Override) -> Result<(), Refusal> {
+    pub(crate) fn check_override_length(
+        &self,
+        id: &str,
+        r#override: &Override,
+    ) -> Result<(), Refusal> {
         let settings = self.quota_rate_of(id).map(|rate| rate.settings());
-        match settings.zip(sizes.window_s) {
+        match settings.zip(r#override.window_s) {
             Some((rate, window_s)) if rate.style == Style::Fixed && window_s != rate.window_s => {
                 let allowed = "no value, because that would end the rate's window early; \
                                add a rate to the quota instead";

@@ -2,6 +2,7 @@
 
 use crate::collections::violations::Required;
 use crate::model::access::GroupSource;
+use crate::model::change::Change;
 use crate::model::definitions::{SERVERS_MAX, ServerDefinition};
 use crate::model::job::ServerNumber;
 use crate::model::outcome::Refusal;
@@ -115,6 +116,7 @@ impl Fleet {
         change: ServerChange<'_>,
         header: &Header,
     ) {
+        self.changes.push(Change::Server(number));
         let capacity = &mut self.capacity;
         let is_edit = matches!(change, ServerChange::Define { .. });
         let may_regroup = is_edit || matches!(change, ServerChange::LeaveGroup(_));

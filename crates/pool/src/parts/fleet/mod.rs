@@ -11,6 +11,7 @@ mod tests;
 
 use crate::collections::sorted::SortedSet;
 use crate::model::access::GroupSource;
+use crate::model::change::Change;
 use crate::model::command::Holder;
 use crate::model::definitions::{Algo, ServerDefinition};
 use crate::model::interned_spec::InternedSpec;
@@ -41,6 +42,7 @@ pub(crate) struct Fleet {
     tables: FleetTables,
     capacity: CapacityIndex,
     server_expiries: SortedSet<(Instant, ServerNumber)>,
+    pub(crate) changes: Vec<Change>,
 }
 
 impl Fleet {

@@ -130,11 +130,7 @@ impl<'a> Gates<'a> {
             Some(scope) => {
                 self.windows.is_rate_open(scope, units, at) && self.paced_until(need, at).is_none()
             }
-            None => self.read(need, at).is_none_or(|window| {
-                window
-                    .meter
-                    .is_open(units, window.sizes, at, window.history())
-            }),
+            None => self.read(need, at).is_none_or(|it| it.is_open(units, at)),
         }
     }
 

@@ -56,10 +56,10 @@ impl Gates<'_> {
 
     /// The rate's override if it raises the capacity. Work that exceeds a lowered one waits for its end.
     fn raising_override(self, need: &Need<'_>) -> RateOverride {
-        let (sizes, rate) = (self.override_of(need), need.rate.settings());
-        let raises = rate.under(sizes).capacity() > rate.capacity();
-        if raises && sizes.belongs_to_quota {
-            sizes
+        let (r#override, rate) = (self.override_of(need), need.rate.settings());
+        let raises = rate.under(r#override).capacity() > rate.capacity();
+        if raises && r#override.belongs_to_quota {
+            r#override
         } else {
             RateOverride::default()
         }
@@ -76,13 +76,15 @@ impl Gates<'_> {
         let mut needs = self
             .needs_of(job)
             .map(|need| (self.raising_override(&need), need));
-        let Some((sizes, need)) = needs.find(|(sizes, need)| need.units(*sizes).is_none()) else {
+        let Some((r#override, need)) =
+            needs.find(|(r#override, need)| need.units(*r#override).is_none())
+        else {
             return Ok(());
         };
-        let (window, reserve) = (need.window(), need.reserve(sizes));
-        let most = need.rate.settings().under(sizes).capacity() - reserve;
+        let (window, reserve) = (need.window(), need.reserve(r#override));
+        let most = need.rate.settings().under(r#override).capacity() - reserve;
         let less = if reserve > 0 { " less its reserve" } else { "" };
-        let whose = if need.is_tenants {
+        let whose = if need.is_tenants() {
             "the tenant's"
         } else {
             "the"

@@ -19,17 +19,24 @@ use crate::parts::gates::applicant::Applicant;
 use crate::parts::windows::{OpenWindow, Tenant};
 use crate::schema::header::StoredQuota;
 
+/// Who uses a rate's window.
+#[derive(Clone, Copy, Debug)]
+enum Users<'a> {
+    /// All tenants share the window with this ID.
+    All(&'a str),
+    Tenant(&'a str),
+}
+
 /// What a job or take needs from one rate of its quota.
 #[derive(Clone, Debug)]
 pub(crate) struct Need<'a> {
-    /// The window ID of a shared rate, or the name of the tenant.
-    name: &'a str,
+    users: Users<'a>,
     /// A stand-in if the tenant has a row. `None` for an unused rate of a tenant that has none.
     pub(crate) scope: Option<ScopeNumber>,
     pub(crate) row: Option<Tenant<'a>>,
     pub(crate) rate: &'a QuotaRate,
     pub(crate) cost: u64,
-    pub(crate) is_tenants: bool,
+
     quota: &'a Quota,
     priority: i8,
     /// The pool of the quota that has the rate.
@@ -38,13 +45,14 @@ pub(crate) struct Need<'a> {
 
 impl<'a> Need<'a> {
     pub(crate) fn window(&self) -> Cow<'a, str> {
-        if self.is_tenants {
-            self.rate
-                .bucket_id(&self.quota.name, Some(self.name))
-                .into()
-        } else {
-            self.name.into()
+        match self.users {
+            Users::All(window) => window.into(),
+            Users::Tenant(name) => self.rate.bucket_id(&self.quota.name, Some(name)).into(),
         }
+    }
+
+    pub(crate) fn is_tenants(&self) -> bool {
+        matches!(self.users, Users::Tenant(_))
     }
 
     /// Whether this exceeds a tenant's rate that has no scope, and so no gate of its own.
@@ -57,16 +65,16 @@ impl<'a> Need<'a> {
     }
 
     /// The units that work of negative priority must leave for others. Otherwise 0 (S85).
-    pub(crate) fn reserve(&self, sizes: RateOverride) -> u64 {
-        let capacity = self.rate.settings().under(sizes).capacity();
+    pub(crate) fn reserve(&self, r#override: RateOverride) -> u64 {
+        let capacity = self.rate.settings().under(r#override).capacity();
         let reserve = self.quota.reserve(capacity, self.priority);
-        if self.is_tenants { 0 } else { reserve }
+        if self.is_tenants() { 0 } else { reserve }
     }
 
     /// The units that must be left in the window, or `None` if it never has that many (S81).
-    pub(crate) fn units(&self, sizes: RateOverride) -> Option<u64> {
-        let capacity = self.rate.settings().under(sizes).capacity();
-        Some(self.cost + self.reserve(sizes)).filter(|units| *units <= capacity)
+    pub(crate) fn units(&self, r#override: RateOverride) -> Option<u64> {
+        let capacity = self.rate.settings().under(r#override).capacity();
+        Some(self.cost + self.reserve(r#override)).filter(|units| *units <= capacity)
     }
 }
 
@@ -102,12 +110,12 @@ impl Applicant {
                 .any(|cost| cost.window.ends_with(name));
             let window = may_name_it.then(|| rate.bucket_id(&quota.name, Some(name)));
             Some(Need {
-                name,
+                users: Users::Tenant(name),
                 scope: None,
                 row: None,
                 rate,
                 cost: self.cost_of_rate(window.as_deref().unwrap_or(&rate.unit), &rate.unit),
-                is_tenants: true,
+
                 pool: level.pool,
                 quota,
                 priority: self.priority(),
@@ -124,12 +132,12 @@ impl Applicant {
                 .iter()
                 .zip(windows)
                 .map(move |(rate, (scope, window))| Need {
-                    name: window,
+                    users: Users::All(window),
                     row: None,
                     scope: Some(*scope),
                     rate,
                     cost: self.cost_of_rate(window, &rate.unit),
-                    is_tenants: false,
+
                     pool: level.pool,
                     quota,
                     priority: self.priority(),
@@ -146,11 +154,11 @@ impl<'a> Gates<'a> {
 
     pub(crate) fn tenant_needs_of(self, job: &'a Applicant) -> impl Iterator<Item = Need<'a>> {
         let mut found: Option<(ScopeNumber, _)> = None;
+        let name = job.queue.tenant.as_deref().unwrap_or_default();
         job.tenant_costs().map(move |need| {
             found.take_if(|(pool, _)| *pool != need.pool);
-            let (_, row) = *found.get_or_insert_with(|| {
-                (need.pool, self.windows.tenant(&need.quota.name, need.name))
-            });
+            let look_up = || (need.pool, self.windows.tenant(&need.quota.name, name));
+            let (_, row) = *found.get_or_insert_with(look_up);
             let scope = match row {
                 // An ancestor may have a rate of the same unit and length.
                 Some(_) if need.pool != job.pool => {
@@ -222,9 +230,9 @@ impl<'a> Gates<'a> {
     }
 
     fn exceeds(self, need: &Need<'_>) -> bool {
-        let sizes = self.override_of(need);
+        let r#override = self.override_of(need);
         // A count of 0 blocks every job, so the first one may as well hold the gate.
-        need.units(sizes).is_none() && sizes.count != Some(0)
+        need.units(r#override).is_none() && r#override.count != Some(0)
     }
 
     /// All windows of a job whose pool has this name, in gate order (S12, S80).
@@ -281,8 +289,8 @@ impl<'a> Gates<'a> {
     /// The reserve that work of this priority leaves in one of the job's windows (S85).
     pub(crate) fn reserve_at(self, job: &Applicant, scope: ScopeNumber, priority: i8) -> u64 {
         self.need_at(job, scope).map_or(0, |need| {
-            let sizes = self.override_of(&need);
-            need.at_priority(priority).reserve(sizes)
+            let r#override = self.override_of(&need);
+            need.at_priority(priority).reserve(r#override)
         })
     }
 

@@ -47,8 +47,12 @@ impl Gates<'_> {
 
     /// The concurrency limit in effect for the job, if it had this priority.
     pub(crate) fn slots_in(self, job: &Applicant, pool: ScopeNumber, priority: i8) -> Option<u64> {
-        let sizes = self.windows.scope(pool)?.sizes.as_ref();
-        job.slots(pool, sizes.and_then(|sizes| sizes.amount), priority)
+        let r#override = self.windows.scope(pool)?.sizes.as_ref();
+        job.slots(
+            pool,
+            r#override.and_then(|r#override| r#override.amount),
+            priority,
+        )
     }
 
     pub(crate) fn running_in(self, pool: ScopeNumber) -> u32 {

@@ -30,6 +30,7 @@ mod transitions;
 use crate::collections::number_index::NumberIndex;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
+use crate::model::change::Change;
 use crate::model::job::{JobNumber, State};
 use crate::parts::jobs::index::finished::{Finished, FinishedGroups};
 use crate::parts::jobs::index::interner::Interner;
@@ -64,6 +65,7 @@ pub(crate) use transitions::Released;
 #[derive(Debug, Default)]
 pub(crate) struct Jobs {
     tables: JobsTables,
+    pub(crate) changes: Vec<Change>,
     job_ids: NumberIndex,
     interner: Interner,
     states: StateIndex,

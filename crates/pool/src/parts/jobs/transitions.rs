@@ -1,6 +1,7 @@
 //! Moves a job from one state to the next, and writes its meta log.
 
 use crate::collections::violations::{self, Required};
+use crate::model::change::Change;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{
     Attempt, End, Failure, Job, JobNumber, Note, RequeueCause, ScopeNumber, SpecNumber, State,
@@ -184,12 +185,13 @@ impl Jobs {
 
     /// Ends the job's attempt, if it has one. The caller then requeues, delays or finishes the job.
     pub(crate) fn release(&mut self, number: JobNumber) -> Option<Released> {
-        self.transition(number, |job| {
-            Some(Released {
-                attempt: take_attempt(job)?,
-                pool: job.pool.required()?,
-            })
-        })?
+        let released = self.transition(number, |job| {
+            let (attempt, pool) = (take_attempt(job)?, job.pool.required()?);
+            Some(Released { attempt, pool })
+        })??;
+        let tenant = self.slot_tenant(number);
+        self.changes.push(Change::SlotFreed(released.pool, tenant));
+        Some(released)
     }
 
     pub(crate) fn mark_requeued(&mut self, number: JobNumber, cause: RequeueCause, now: Instant) {

@@ -25,7 +25,7 @@ pub(crate) enum Decision {
 impl WaitersView<'_> {
     /// `place` is the start's position in the log, which seeds the `random` choice of a server.
     pub(crate) fn decide_now(self, applicant: &Applicant, place: u64) -> Decision {
-        let check = |job: &Applicant| self.check_gates(job, place, self.gates.header.now());
+        let check = |job: &Applicant| self.check_gates(job, place, self.now());
         self.decide(applicant, check(applicant), |head| check(head).err())
     }
 
@@ -124,12 +124,7 @@ impl WaitersView<'_> {
     /// Whether a take from a bucket passes. It never overtakes a job that it could delay.
     pub(crate) fn admits_take(self, scope: ScopeNumber, cost: u64) -> bool {
         self.waiters.first_rate_waiter(scope).is_none()
-            && self
-                .blocking_holder(scope, cost, self.gates.header.now())
-                .is_none()
-            && self
-                .gates
-                .windows
-                .is_rate_open(scope, cost, self.gates.header.now())
+            && self.blocking_holder(scope, cost, self.now()).is_none()
+            && self.gates.windows.is_rate_open(scope, cost, self.now())
     }
 }

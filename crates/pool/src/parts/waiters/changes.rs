@@ -9,6 +9,7 @@ use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{QueueKey, queues_of};
 use crate::model::resource::Resource;
 use crate::model::scope::{Gate, Waits};
+use crate::parts::gates::Applicant;
 use crate::parts::waiters::Scheduler;
 
 /// The queues of a quota whose heads are out of the index during an edit.
@@ -21,7 +22,7 @@ pub(crate) struct Suspended {
 
 impl Scheduler<'_> {
     /// Wakes the heads that wait for a freed slot of the pool, or of this tenant in it.
-    pub(crate) fn offer_slot(&mut self, pool: ScopeNumber, tenant: Option<&Arc<str>>) {
+    pub(super) fn offer_slot(&mut self, pool: ScopeNumber, tenant: Option<&Arc<str>>) {
         let managed = &mut self.waiters.managed;
         let slots_of = |pool| {
             tenant
@@ -34,7 +35,8 @@ impl Scheduler<'_> {
             let holder = managed.lines.holder(&slots);
             managed.to_recheck.extend(holder.map(|head| head.job));
         }
-        let Some(scope) = self.windows.scope(pool).required() else {
+        // The pool may have gone with its last job.
+        let Some(scope) = self.windows.scope(pool) else {
             return;
         };
         let Some(head) = scope
@@ -72,17 +74,11 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Must follow the end of a backoff, in case it is that of a whole tenant.
-    pub(crate) fn resume_tenant(&mut self, scope: ScopeNumber) {
-        if self.windows.is_whole_tenant(scope) {
-            self.wake_rate_waiters(scope);
-        }
-    }
-
-    /// Wakes the heads that wait for a scope's rate or slots after an override change (S33).
-    pub(crate) fn wake_all_waiters(&mut self, scope: ScopeNumber) {
+    /// Wakes the heads that wait for a scope's rate or slots after its override was set or removed (S33).
+    pub(crate) fn override_changed(&mut self, scope: ScopeNumber, count_before: Option<u64>) {
+        self.recheck_own_gates(scope);
         self.wake_rate_waiters(scope);
-        let head = self.windows.scope(scope).and_then(|scope| scope.head);
+        let head = self.windows.head(scope);
         if head.is_some_and(|head| head.waits == Waits::Alone(Gate::Slot)) {
             self.set_gate(scope, Gate::Due);
         }
@@ -91,11 +87,16 @@ impl Scheduler<'_> {
                 self.make_due(holder.job);
             }
         }
+        let is_resized = count_before.is_some() || self.windows.override_count_at(scope).is_some();
+        if is_resized && let Some((quota, tenant)) = self.gates().quota_of_window(scope) {
+            for pool in self.definitions.subtree(quota) {
+                self.refit_queues(pool, tenant.as_ref());
+            }
+        }
     }
 
-    /// Must follow an override, a backoff or a cost above its estimate. Each can close a gate of the
-    /// pool or tenant of a head that waits elsewhere.
-    pub(crate) fn recheck_own_gates(&mut self, scope: ScopeNumber) {
+    /// Rechecks the heads that wait elsewhere while this gate of their pool or tenant may have closed.
+    pub(super) fn recheck_own_gates(&mut self, scope: ScopeNumber) {
         let quota = self.gates().quota_of_window(scope);
         if let Some((pool, Some(tenant))) = &quota {
             return self.recheck_tenant(*pool, tenant);
@@ -113,26 +114,24 @@ impl Scheduler<'_> {
     }
 
     /// Rechecks a tenant's heads, which must give up shared gates if it is now at its limit (S84).
-    pub(crate) fn recheck_tenant(&mut self, pool: ScopeNumber, tenant: &Arc<str>) {
+    pub(super) fn recheck_tenant(&mut self, pool: ScopeNumber, tenant: &Arc<str>) {
         if !self.waiters.has_managed_heads() {
             return;
         }
-        for key in self
-            .definitions
-            .subtree(pool)
-            .flat_map(|pool| queues_of(pool, Some(tenant)))
-        {
-            let waiting = self
-                .waiters
-                .tables
-                .queues
-                .get(&key)
-                .filter(|queue| queue.gate != Gate::Due);
-            self.waiters
-                .managed
-                .to_recheck
-                .extend(waiting.map(|queue| queue.head));
+        let (pools, waiters) = (self.definitions.subtree(pool), &mut *self.waiters);
+        let queues = pools.flat_map(|pool| queues_of(pool, Some(tenant)));
+        let queues = queues.filter_map(|key| waiters.tables.queues.get(&key));
+        let waiting = queues.filter(|it| it.gate != Gate::Due).map(|it| it.head);
+        waiters.managed.to_recheck.extend(waiting);
+    }
+
+    /// Follows a start or charge in a quota, once the job has left its queue.
+    pub(crate) fn quota_charged(&mut self, job: &Applicant) {
+        if let Some(tenant) = &job.queue.tenant {
+            job.pools()
+                .for_each(|pool| self.recheck_tenant(pool, tenant));
         }
+        self.pace_backlogs(job);
     }
 
     /// Ends the holds of managed heads before a quota or a tenant's plan changes, since they refer to its rates.
@@ -159,19 +158,11 @@ impl Scheduler<'_> {
     }
 
     /// Makes the heads due under the new quota. They keep their ranks.
-    pub(crate) fn resume_heads(
-        &mut self,
-        Suspended {
-            pools,
-            tenant,
-            queues,
-        }: Suspended,
-    ) {
-        for key in &queues {
-            self.waiters
-                .tables
-                .queues
-                .change(key, |queue| queue.gate = Gate::Due);
+    pub(crate) fn resume_heads(&mut self, suspended: Suspended) {
+        let (pools, tenant) = (suspended.pools, suspended.tenant);
+        for key in &suspended.queues {
+            let queues = &mut self.waiters.tables.queues;
+            queues.change(key, |queue| queue.gate = Gate::Due);
             if let Some(queue) = self.waiters.tables.queues.get(key).cloned() {
                 if self.waiters.tables.head_tags.get(&queue.head).is_none() {
                     self.place_head(&queue);

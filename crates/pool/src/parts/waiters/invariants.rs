@@ -106,9 +106,7 @@ impl WaitersView<'_> {
     }
 
     fn check_is_blocked(self, head: &Applicant) -> Result<(), String> {
-        if self.waiters.has_leftover_heads()
-            || self.check_gates(head, 0, self.gates.header.now()).is_err()
-        {
+        if self.waiters.has_leftover_heads() || self.check_gates(head, 0, self.now()).is_err() {
             return Ok(());
         }
         Err(format!("{:?} waits although it could start", head.number()))
@@ -120,7 +118,7 @@ impl WaitersView<'_> {
         if known.is_none_or(|class| class.heads.first_from(head.order) != Some(head.order)) {
             return Err(format!("{job:?} is missing from its waiter class"));
         }
-        let own = self.gates.check_own_gates(head, self.gates.header.now());
+        let own = self.gates.check_own_gates(head, self.now());
         if own.is_err() || self.gates.definitions.event_is_missing(&head.interned) {
             return Err(format!("{job:?} must not be in a waiter class"));
         }
@@ -164,13 +162,8 @@ impl WaitersView<'_> {
     fn check_head_rows(self) -> Result<(), String> {
         let managed = &self.waiters.managed;
         let governed = managed.iter().filter(|head| head.job.quota.is_some());
-        if !governed.map(|head| head.rank.job).eq(self
-            .waiters
-            .tables
-            .head_tags
-            .iter()
-            .map(|(job, _)| *job))
-        {
+        let tagged = self.waiters.tables.head_tags.iter().map(|(job, _)| *job);
+        if !governed.map(|head| head.rank.job).eq(tagged) {
             return Err("the tags do not match the heads of quotas".into());
         }
         let mut reservations = BTreeSet::new();
@@ -185,19 +178,9 @@ impl WaitersView<'_> {
         if !managed.reservations().eq(reservations) {
             return Err("the reservations do not match their index".into());
         }
-        let accounts = self
-            .waiters
-            .tables
-            .share_accounts
-            .iter()
-            .map(|((pool, at, _), _)| (*pool, *at));
-        let mut clocks = self
-            .waiters
-            .tables
-            .share_clocks
-            .iter()
-            .map(|(key, _)| *key)
-            .chain(accounts);
+        let tables = &self.waiters.tables;
+        let accounts = tables.share_accounts.iter().map(|(key, _)| (key.0, key.1));
+        let mut clocks = accounts.chain(tables.share_clocks.iter().map(|(key, _)| *key));
         if !clocks.all(|key| self.waiters.has_queued_at(key)) {
             return Err("a clock or account outlived its queued jobs".into());
         }

@@ -8,7 +8,7 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;
 use crate::model::job::{JobNumber, ScopeNumber};
-use crate::model::queue::{QueueKey, QueueOwner, queues_of};
+use crate::model::queue::{ManagedQueue, QueueKey, QueueOwner, Reservation, queues_of};
 use crate::model::queue_order::{job_of, order, order_of, priority_of};
 use crate::model::scope::{Gate, Head, Waits};
 use crate::model::time::Instant;
@@ -149,6 +149,14 @@ impl Waiters {
         let all = (scope, 0, ScopeNumber(0))..=(scope, u64::MAX, ScopeNumber(u64::MAX));
         let mut waiters = self.rate_waiters.range(all);
         waiters.next().map(|(_, order, pool)| (*order, *pool))
+    }
+
+    pub(super) fn reservation_of(&self, job: JobNumber) -> Option<Reservation> {
+        self.tables.head_gates.get(&job)?.reservation
+    }
+
+    pub(super) fn managed_queues(&self) -> Vec<ManagedQueue> {
+        Vec::from_iter(self.tables.queues.iter().map(|(_, it)| it.clone()))
     }
 
     /// Whether a head keeps a gate or has reserved a server.

@@ -22,20 +22,17 @@
 //! | `wakeups`, `changes` | What other parts' changes mean for the heads |
 //! | `pass` | Hands out due heads one at a time. The caller starts or aborts them |
 //!
-//! The caller reports everything that can affect a head:
+//! Jobs, Windows and Fleet record each `Change`, and `Scheduler::consume` handles it during the pass that
+//! follows every command. Besides passing each job that arrives or leaves, the caller makes these calls
+//! itself, because deferring them would change how released logs replay:
 //!
-//! | When | Call |
+//! | Call | Why it cannot wait |
 //! |---|---|
-//! | An entry begins | `begin_entry`, and `advance_time` once windows have expired |
-//! | A job arrives | `decide_now`. If it queues, `enqueue`, and for a new head `block_arrival` |
-//! | A job starts | `account_for_start` and `dequeue` before, `recheck_tenant`, `pace_backlogs` and `recheck_plain_head` after |
-//! | A slot is freed | `offer_slot` |
-//! | A server changes | `server_changed`, and `offer_server` if it may have more room |
-//! | A rate changes | `refresh_rate`, and `recheck_own_gates` if something other than a start may have closed it |
-//! | An admin resets or overrides | Also `wake_rate_waiters` or `wake_all_waiters` and `refit_queues` |
-//! | A quota is edited | `suspend_heads` before, `resume_heads` after |
-//! | An event is deleted | `detach_event_heads` |
-//! | A command ends | A pass |
+//! | `drop_unused_scope` | A scope that is needed again in the same command gets a new number |
+//! | `wake_rate_waiters`, `override_changed`, `detach_event_heads` | They decide which scopes and classes remain |
+//! | `suspend_heads`, `resume_heads` | Holds refer to the rates that an edit replaces |
+//! | `quota_charged`, `recheck_plain_head` | The rest of the start moves the same heads |
+//! | `offer_server` | On format 1, an outdated candidate affects who is offered the server next |
 //!
 //! Methods are on three types, by what they need: [`Waiters`] alone, [`WaitersView`] to read other parts
 //! too, and [`Scheduler`] to change them.
@@ -155,6 +152,12 @@ pub(crate) struct Scheduler<'a> {
     pub(crate) header: &'a mut Header,
     pub(crate) definitions: &'a Definitions,
     pub(crate) jobs: &'a Jobs,
+}
+
+impl WaitersView<'_> {
+    fn now(self) -> Instant {
+        self.gates.header.now()
+    }
 }
 
 impl Scheduler<'_> {

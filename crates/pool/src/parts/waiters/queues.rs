@@ -78,9 +78,8 @@ impl Scheduler<'_> {
         if waits && orders.insert(order) {
             waiters.queued_total += 1;
             waiters.queue_ages.add(job);
-            waiters
-                .queue_deadlines
-                .reschedule(number, None, self.jobs.queue_deadline(number));
+            let deadline = self.jobs.queue_deadline(number);
+            waiters.queue_deadlines.reschedule(number, None, deadline);
         } else if !waits && orders.remove(order) {
             waiters.queued_total -= 1;
             waiters.queue_ages.remove(job);
@@ -95,20 +94,14 @@ impl Scheduler<'_> {
             Some(queue) => waiters.index_tenant_job(queue, order, waits),
             None => orders.first(),
         };
-        if waits && !waiters.passed.is_empty() {
-            waiters.forget_passed_from(
-                tenant_queue
-                    .as_ref()
-                    .unwrap_or(&QueueKey::without_tenant(pool)),
-                order,
-            );
+        let without_tenant = QueueKey::without_tenant(pool);
+        let queue = tenant_queue.as_ref().unwrap_or(&without_tenant);
+        if waits {
+            waiters.forget_passed_from(queue, order);
         }
-        waiters
-            .demand
-            .update(waits, &self.jobs.interned(job), (order, pool));
+        let interned = self.jobs.interned(job);
+        waiters.demand.update(waits, &interned, (order, pool));
         if let Some(options) = self.jobs.options(number) {
-            let without_tenant = QueueKey::without_tenant(pool);
-            let queue = tenant_queue.as_ref().unwrap_or(&without_tenant);
             waiters.costs.update(waits, queue, order, &options.costs);
         }
         Some((tenant_queue, first))
@@ -138,7 +131,7 @@ impl Scheduler<'_> {
                 self.waiters.has_tenant_jobs(pool) || self.definitions.has_relatives(pool);
             self.refresh_managed(&QueueKey::without_tenant(pool), managed, has_turns);
         }
-        let head = self.windows.scope(pool).and_then(|scope| scope.head);
+        let head = self.windows.head(pool);
         if head.map(|head| head.job) == first.map(job_of) {
             return;
         }

@@ -21,31 +21,20 @@ impl Scheduler<'_> {
                 self.index_queued(number, pool, true);
             }
         }
-        let scopes = Vec::from_iter(
-            self.windows
-                .iter()
-                .map(|(number, scope)| (number, scope.head)),
-        );
-        for (pool, head) in scopes
-            .iter()
-            .filter_map(|(pool, head)| Some((*pool, (*head)?)))
-        {
-            match head.waits {
-                Waits::Alone(_) => self.register(pool, head, true),
-                Waits::InKind(class) => self.restore_class_member(class, pool, head),
+        let scopes = Vec::from_iter(self.windows.iter().map(|(number, _)| number));
+        for &pool in &scopes {
+            if let Some(head) = self.windows.head(pool) {
+                match head.waits {
+                    Waits::Alone(_) => self.register(pool, head, true),
+                    Waits::InKind(class) => self.restore_class_member(class, pool, head),
+                }
             }
         }
         self.restore_segments();
-        for queue in Vec::from_iter(
-            self.waiters
-                .tables
-                .queues
-                .iter()
-                .map(|(_, queue)| queue.clone()),
-        ) {
+        for queue in self.waiters.managed_queues() {
             self.index_head(&queue);
         }
-        for (scope, _) in scopes {
+        for scope in scopes {
             self.refresh_opening(scope);
         }
         self.update_stale_spares();

@@ -1,6 +1,7 @@
 //! Tests of this part without `Pool`.
 
 use super::*;
+use crate::model::change::Change;
 use crate::model::job::End;
 use crate::model::limits::{JobLimit, LimitKind};
 use crate::model::quota::LaunchOptions;
@@ -88,7 +89,7 @@ impl Parts {
     fn free_slot(&mut self) -> String {
         let pool = self.pool;
         self.windows.count_running(pool, -1);
-        self.scheduler().offer_slot(pool, None);
+        self.scheduler().consume(Change::SlotFreed(pool, None));
         self.run_pass(100)
     }
 

@@ -1,7 +1,8 @@
-//! Notices that a rate or server may have opened, and lists its first waiters for the next pass.
+//! Consumes the changes that other parts record, and lists the heads that they concern for the next pass.
 //!
-//! Nothing here moves a head. A plain head becomes a *candidate*, and a holder is marked for a *recheck*.
+//! A plain head becomes a *candidate*, and a holder is marked for a *recheck*.
 
+use crate::model::change::Change;
 use crate::model::job::{ScopeNumber, ServerNumber};
 use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
@@ -11,6 +12,26 @@ use crate::parts::waiters::plain::WakeSource;
 use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
 
 impl Scheduler<'_> {
+    pub(crate) fn consume(&mut self, change: Change) {
+        match change {
+            Change::Rate(scope) => self.refresh_rate(scope),
+            Change::RateClosed(scope) => self.recheck_own_gates(scope),
+            Change::BackoffEnded(scope) => {
+                if self.windows.is_whole_tenant(scope) {
+                    self.wake_rate_waiters(scope);
+                }
+                self.refresh_rate(scope);
+            }
+            Change::SlotFreed(pool, tenant) => self.offer_slot(pool, tenant.as_ref()),
+            Change::Server(server) => {
+                let managed = &mut self.waiters.managed;
+                managed
+                    .to_recheck
+                    .extend(managed.reserver(server).map(|head| head.job));
+            }
+        }
+    }
+
     /// Wakes the heads whose time has come. Call once per entry, after windows have expired.
     pub(crate) fn advance_time(&mut self) {
         let now = self.header.now();
@@ -21,15 +42,13 @@ impl Scheduler<'_> {
             if let Some(known) = self.waiters.scopes.get_mut(&number) {
                 known.opening = None;
             }
-            self.resume_tenant(number);
-            self.refresh_rate(number);
+            self.consume(Change::BackoffEnded(number));
         }
         self.waiters.managed.expire_spares(now);
     }
 
-    /// Must follow every change to a scope's window, override or backoff.
     /// Updates when the rate opens, and wakes the first waiters if it is open for them.
-    pub(crate) fn refresh_rate(&mut self, number: ScopeNumber) {
+    pub(super) fn refresh_rate(&mut self, number: ScopeNumber) {
         if self.header.features().schedules_fairly() {
             let managed = &mut self.waiters.managed;
             let holder = managed.rate_holder(number).map(|it| it.rank.job);
@@ -76,19 +95,10 @@ impl Scheduler<'_> {
                 self.windows.is_whole_tenant(number) && self.waiters.has_rate_waiters(number)
             });
         let opening = openings.into_iter().flatten().chain(resumes_at).min();
+        let scopes = &mut self.waiters.scopes;
         let before = match opening {
-            Some(at) => self
-                .waiters
-                .scopes
-                .entry(number)
-                .or_default()
-                .opening
-                .replace(at),
-            None => self
-                .waiters
-                .scopes
-                .get_mut(&number)
-                .and_then(|known| known.opening.take()),
+            Some(at) => scopes.entry(number).or_default().opening.replace(at),
+            None => scopes.get_mut(&number).and_then(|it| it.opening.take()),
         };
         self.waiters.openings.reschedule(number, before, opening);
     }
@@ -116,7 +126,12 @@ impl Scheduler<'_> {
             && !self.definitions.pins(number)
         {
             self.windows.remove_scope(number);
-            self.waiters.scopes.remove(&number);
+            let opening = self
+                .waiters
+                .scopes
+                .remove(&number)
+                .and_then(|known| known.opening);
+            self.waiters.openings.reschedule(number, opening, None);
         }
     }
 }
@@ -126,14 +141,6 @@ impl Waiters {
     pub(crate) fn begin_entry(&mut self) {
         self.managed.contended = Contended::default();
     }
-
-    /// Must follow every change to a server, because that may end a head's reservation.
-    pub(crate) fn server_changed(&mut self, server: ServerNumber) {
-        let reserver = self.managed.reserver(server);
-        self.managed
-            .to_recheck
-            .extend(reserver.map(|head| head.job));
-    }
 }
 
 impl WaitersView<'_> {
@@ -142,19 +149,14 @@ impl WaitersView<'_> {
         // A backoff stops every job of the pool, including jobs that have no rate (S66).
         let own = (scope == pool).then(|| self.gates.applicant(job_of(order)));
         match own.flatten() {
-            Some(head) => self
-                .gates
-                .opening_for(&head, scope, self.gates.header.now()),
-            None => self
-                .gates
-                .windows
-                .rate_opening(scope, 1, self.gates.header.now()),
+            Some(head) => self.gates.opening_for(&head, scope, self.now()),
+            None => self.gates.windows.rate_opening(scope, 1, self.now()),
         }
     }
 
     /// The order from which plain heads must wait behind the rate's holder, if it blocks any (S64).
     pub(super) fn hold_bound(self, scope: ScopeNumber) -> Option<u64> {
-        let holder = self.blocking_holder(scope, 1, self.gates.header.now())?;
+        let holder = self.blocking_holder(scope, 1, self.now())?;
         Some(holder.rank.order_bound())
     }
 

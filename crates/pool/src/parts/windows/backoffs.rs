@@ -1,6 +1,7 @@
 //! Backoffs, which block a scope until a time, usually because the vendor refused a call (S66).
 
 use crate::collections::violations::Required;
+use crate::model::change::Change;
 use crate::model::job::ScopeNumber;
 use crate::model::outcome::Refusal;
 use crate::model::preconditions::check_count;
@@ -43,16 +44,16 @@ impl Windows {
         )
     }
 
-    /// Starts or lengthens a backoff, but never shortens one. Returns whether its end moved.
+    /// Starts or lengthens a backoff, but never shortens one.
     pub(crate) fn extend_backoff(
         &mut self,
         scope: ScopeNumber,
         until: Instant,
         key: Option<Arc<str>>,
-    ) -> bool {
+    ) {
         let before = self.tables.backoffs.get(&scope).copied();
         if before.is_some_and(|before| before >= until) {
-            return false;
+            return;
         }
         self.tables.backoffs.insert(scope, until);
         self.tables.backoff_keys.remove(&scope);
@@ -65,7 +66,8 @@ impl Windows {
             .required()
             .map(|row| (row.name.clone(), scope));
         self.backoff_names.extend(name);
-        true
+        self.changes
+            .extend([Change::Rate(scope), Change::RateClosed(scope)]);
     }
 
     /// The scope of a backoff that has ended but still has its row.
@@ -78,6 +80,7 @@ impl Windows {
         let Some(until) = self.tables.backoffs.remove(&scope) else {
             return false;
         };
+        self.changes.push(Change::BackoffEnded(scope));
         self.backoff_ends.remove(&(until, scope));
         self.mark_for_packing_at(scope);
         self.tables.backoff_keys.remove(&scope);

@@ -3,6 +3,7 @@
 //! `definitions` is read only for the end of a day, week or month, when a quota's window needs one.
 
 use crate::collections::violations::Required;
+use crate::model::change::Change;
 use crate::model::job::{Attempt, JobNumber, ScopeNumber, Ticket};
 use crate::model::rate::{Rate, RateOverride};
 use crate::model::retention::SWEPT_PER_ENTRY_MAX;
@@ -25,22 +26,33 @@ impl Windows {
         let Some(scope) = self.scope(number) else {
             unreachable!("a scope is created before it is charged");
         };
-        let sizes = self.rate_override(number, scope);
+        let r#override = self.rate_override(number, scope);
         let mut window = match self.live_window(number, scope, stamp.at) {
             Some(window) => window,
             None => {
-                let stamp = definitions.stamp_for(&scope.name, sizes, stamp);
+                let stamp = definitions.stamp_for(&scope.name, r#override, stamp);
                 self.close_window(number);
                 header.last.window += 1;
-                Meter::open(header.last.window, charge, sizes, &stamp)
+                Meter::open(header.last.window, charge, r#override, &stamp)
             }
         };
-        window.charge(charge, sizes, (&stamp, features), &mut self.tables.history);
+        window.charge(
+            charge,
+            r#override,
+            (&stamp, features),
+            &mut self.tables.history,
+        );
         self.set_window(number, Some(window));
         Ticket {
             scope: number,
             window: window.number,
         }
+    }
+
+    /// Follows a charge that exceeded its estimate. A tenant without scopes has no waiting heads.
+    pub(crate) fn record_overrun(&mut self, window: &str) {
+        self.changes
+            .extend(self.number(window).map(Change::RateClosed));
     }
 
     /// Returns units to a window, unless the one that the attempt paid into has ended (S31, S65). Returns
@@ -71,8 +83,13 @@ impl Windows {
         if !attempt.taken.as_slice().contains(&ticket) && !paid_as_tenant() {
             return None;
         }
-        let sizes = self.named_rate_override(name);
-        window.refund((attempt.at, units), sizes, now, &mut self.tables.history);
+        let r#override = self.named_rate_override(name);
+        window.refund(
+            (attempt.at, units),
+            r#override,
+            now,
+            &mut self.tables.history,
+        );
         self.set_window(scope, Some(window));
         Some(scope)
     }
@@ -103,7 +120,7 @@ impl Windows {
     pub(crate) fn convert_window(
         &mut self,
         number: ScopeNumber,
-        (old, sizes_before): (Meter, RateOverride),
+        (old, override_before): (Meter, RateOverride),
         settings: Rate,
         job: Option<JobNumber>,
         header: &mut Header,
@@ -113,12 +130,12 @@ impl Windows {
         let Some(scope) = self.scope(number).required() else {
             return false;
         };
-        let sizes = self.rate_override(number, scope);
-        let stamp = definitions.stamp_for(&scope.name, sizes, header.stamp);
+        let r#override = self.rate_override(number, scope);
+        let stamp = definitions.stamp_for(&scope.name, r#override, header.stamp);
         // Another style needs a new window, which is charged what the old one had used.
         let continued = old.continued(
             settings,
-            (sizes_before, sizes),
+            (override_before, r#override),
             &stamp,
             &self.tables.history,
         );
@@ -127,19 +144,15 @@ impl Windows {
             self.set_window(number, Some(window));
             return true;
         }
-        let cost = old.used(sizes_before, stamp.at, &self.tables.history);
+        let cost = old.used(override_before, stamp.at, &self.tables.history);
         self.discard_history(old.number);
         if cost > 0 {
-            self.charge(
-                number,
-                &Charge {
-                    job,
-                    settings,
-                    cost,
-                },
-                header,
-                definitions,
-            );
+            let charge = Charge {
+                job,
+                settings,
+                cost,
+            };
+            self.charge(number, &charge, header, definitions);
         }
         cost > 0
     }
@@ -181,13 +194,14 @@ impl Windows {
     /// Stores a scope's window and indexes its expiry, which depends on the override too.
     pub(super) fn set_window(&mut self, number: ScopeNumber, window: Option<Meter>) {
         self.change_scope(number, |scope| scope.window = window.map(Into::into));
-        let sizes = self.rate_override_at(number);
-        let after = window.and_then(|window| window.expires_at(sizes, self.history()));
+        let r#override = self.rate_override_at(number);
+        let after = window.and_then(|window| window.expires_at(r#override, self.history()));
         let before = match after {
             Some(at) => self.expires_at.insert(number, at),
             None => self.expires_at.remove(&number),
         };
         self.expiries.reschedule(number, before, after);
+        self.changes.push(Change::Rate(number));
     }
 
     pub(super) fn discard_history(&mut self, window: u64) {

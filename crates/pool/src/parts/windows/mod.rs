@@ -30,7 +30,6 @@
 //!
 //! - ask whether a cost fits before charging it, unless the use has already happened;
 //! - check for room before it adds an override, a backoff or the window of a take;
-//! - tell the scheduler after every change;
 //! - begin each entry by removing what has ended: backoffs, windows, their history, and overrides.
 
 mod backoffs;
@@ -56,6 +55,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::change::Change;
 use crate::model::job::ScopeNumber;
 use crate::model::time::Instant;
 use crate::model::window::packed::PackedWindow;
@@ -83,6 +83,7 @@ pub(crate) struct Windows {
     backoff_ends: SortedSet<(Instant, ScopeNumber)>,
     backoff_names: SortedMap<Box<str>, ScopeNumber>,
     tenants: tenants::TenantIndex,
+    pub(crate) changes: Vec<Change>,
 }
 
 impl Windows {
@@ -91,10 +92,10 @@ impl Windows {
         let mut expiries = Vec::new();
         for (number, scope) in self.tables.scopes.iter() {
             self.scope_names.insert(Arc::from(&*scope.name), *number);
-            if let Some(sizes) = &scope.sizes {
+            if let Some(r#override) = &scope.sizes {
                 self.override_total += 1;
                 self.override_ends
-                    .reschedule(*number, None, sizes.expires_at);
+                    .reschedule(*number, None, r#override.expires_at);
             }
             if let Some(until) = self.tables.backoffs.get(number) {
                 self.backoff_ends.insert((*until, *number));

@@ -19,7 +19,7 @@ use crate::schema::header::Header;
 /// An open window, with what its arithmetic needs.
 pub(crate) struct OpenWindow<'a> {
     pub(crate) meter: Meter,
-    pub(crate) sizes: RateOverride,
+    pub(crate) r#override: RateOverride,
     pub(super) stored: &'a History,
     /// Replaces the stored history for a tenant whose row has missed an edit.
     pub(super) copy: Option<Box<History>>,
@@ -31,15 +31,21 @@ impl OpenWindow<'_> {
     }
 
     pub(crate) fn used(&self, at: Instant) -> u64 {
-        self.meter.used(self.sizes, at, self.history())
+        self.meter.used(self.r#override, at, self.history())
+    }
+
+    pub(crate) fn is_open(&self, cost: u64, at: Instant) -> bool {
+        self.meter
+            .is_open(cost, self.r#override, at, self.history())
     }
 
     pub(crate) fn opening(&self, cost: u64, at: Instant) -> Opening {
-        self.meter.opening(cost, self.sizes, at, self.history())
+        self.meter
+            .opening(cost, self.r#override, at, self.history())
     }
 
     pub(crate) fn replenished_at(&self) -> Option<Instant> {
-        self.meter.replenished_at(self.sizes, self.history())
+        self.meter.replenished_at(self.r#override, self.history())
     }
 }
 
@@ -49,7 +55,7 @@ impl Windows {
         let scope = self.scope(number)?;
         Some(OpenWindow {
             meter: self.live_window(number, scope, at)?,
-            sizes: self.rate_override(number, scope),
+            r#override: self.rate_override(number, scope),
             stored: self.history(),
             copy: None,
         })
@@ -71,27 +77,25 @@ impl Windows {
 
     /// The effect of a scope's override on its rate.
     pub(crate) fn rate_override(&self, number: ScopeNumber, scope: &Scope) -> RateOverride {
-        let sizes = scope.sizes.as_ref();
-        let large_count = sizes.and_then(|_| self.tables.large_overrides.get(&number));
-        let belongs_to_quota = sizes.is_some() && self.override_author(number).is_some();
-        RateOverride::new(sizes, large_count.copied()).of_quota(belongs_to_quota)
+        let r#override = scope.sizes.as_ref();
+        let large_count = r#override.and_then(|_| self.tables.large_overrides.get(&number));
+        let belongs_to_quota = r#override.is_some() && self.override_author(number).is_some();
+        RateOverride::new(r#override, large_count.copied()).of_quota(belongs_to_quota)
     }
 
     pub(crate) fn rate_override_at(&self, number: ScopeNumber) -> RateOverride {
-        let scope = (self.override_total > 0)
-            .then(|| self.scope(number))
-            .flatten();
-        scope
-            .map(|scope| self.rate_override(number, scope))
+        let found = || Some(self.rate_override(number, self.scope(number)?));
+        (self.override_total > 0)
+            .then(found)
+            .flatten()
             .unwrap_or_default()
     }
 
     pub(crate) fn named_rate_override(&self, name: &str) -> RateOverride {
-        let number = (self.override_total > 0)
-            .then(|| self.number(name))
-            .flatten();
-        number
-            .map(|number| self.rate_override_at(number))
+        let found = || Some(self.rate_override_at(self.number(name)?));
+        (self.override_total > 0)
+            .then(found)
+            .flatten()
             .unwrap_or_default()
     }
 
@@ -143,13 +147,13 @@ impl Windows {
         let Some(scope) = self.scope(number) else {
             return Opening::Open;
         };
-        let sizes = self.rate_override(number, scope);
-        if sizes.count.is_some_and(|count| count < cost.max(1)) {
+        let r#override = self.rate_override(number, scope);
+        if r#override.count.is_some_and(|count| count < cost.max(1)) {
             return Opening::Never;
         }
         let window = self.live_window(number, scope, at);
         let opening = window.map_or(Opening::Open, |it| {
-            it.opening(cost, sizes, at, &self.tables.history)
+            it.opening(cost, r#override, at, &self.tables.history)
         });
         opening.not_before(self.backoff_of(number, at))
     }
@@ -159,11 +163,11 @@ impl Windows {
         let Some(scope) = self.scope(number) else {
             return true;
         };
-        let sizes = self.rate_override(number, scope);
+        let r#override = self.rate_override(number, scope);
         let window = self.live_window(number, scope, at);
-        sizes.count.is_none_or(|count| cost.max(1) <= count)
+        r#override.count.is_none_or(|count| cost.max(1) <= count)
             && self.backoff_of(number, at).is_none()
-            && window.is_none_or(|it| it.is_open(cost, sizes, at, &self.tables.history))
+            && window.is_none_or(|it| it.is_open(cost, r#override, at, &self.tables.history))
     }
 
     /// When the scope's window expires unless it is charged again.

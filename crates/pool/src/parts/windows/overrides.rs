@@ -18,7 +18,7 @@ use alloc::sync::Arc;
 
 /// An override with what its scope's row cannot hold.
 pub(crate) struct NewOverride {
-    pub(crate) sizes: Override,
+    pub(crate) r#override: Override,
     /// Replaces the override's own count, which has only 32 bits.
     pub(crate) large_count: Option<u64>,
     /// Set for the override of a quota, from format 4.
@@ -69,8 +69,8 @@ impl Windows {
         header: &Header,
         definitions: &Definitions,
     ) {
-        let (sizes, large_count, author) = new
-            .map(|new| (Some(new.sizes), new.large_count, new.author))
+        let (r#override, large_count, author) = new
+            .map(|new| (Some(new.r#override), new.large_count, new.author))
             .unwrap_or_default();
         let stamp = header.stamp;
         let Some(scope) = self.scope(number).required() else {
@@ -79,7 +79,8 @@ impl Windows {
         let mut window = self.live_window(number, scope, stamp.at);
         if let Some(window) = &mut window {
             let before = self.rate_override(number, scope);
-            let after = RateOverride::new(sizes.as_ref(), large_count).of_quota(author.is_some());
+            let after =
+                RateOverride::new(r#override.as_ref(), large_count).of_quota(author.is_some());
             let stamp = definitions.stamp_for(&scope.name, after, stamp);
             window.reconfigure(window.settings, before, after, &stamp, &self.tables.history);
         } else {
@@ -94,10 +95,14 @@ impl Windows {
         if let Some(author) = author {
             self.tables.quota_overrides.insert(number, author);
         }
-        let ends_at = sizes.as_ref().and_then(|sizes| sizes.expires_at);
-        self.override_total += usize::from(sizes.is_some());
+        let ends_at = r#override
+            .as_ref()
+            .and_then(|r#override| r#override.expires_at);
+        self.override_total += usize::from(r#override.is_some());
         let old = self
-            .change_scope(number, |scope| core::mem::replace(&mut scope.sizes, sizes))
+            .change_scope(number, |scope| {
+                core::mem::replace(&mut scope.sizes, r#override)
+            })
             .flatten();
         self.override_total -= usize::from(old.is_some());
         self.override_ends

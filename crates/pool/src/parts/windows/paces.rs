@@ -1,6 +1,7 @@
 //! Stores the paces of quotas' shared rates (S134, S135). A row lasts until its rate is edited or reset.
 
 use super::Windows;
+use crate::model::change::Change;
 use crate::model::job::ScopeNumber;
 use crate::model::pace::Pace;
 use crate::model::rate::Rate;
@@ -32,9 +33,11 @@ impl Windows {
         }
         change(&mut pace, &rate);
         self.tables.paces.insert(scope, pace);
+        self.changes.push(Change::Rate(scope));
     }
 
     pub(crate) fn remove_pace(&mut self, scope: ScopeNumber) {
         self.tables.paces.remove(&scope);
+        self.changes.push(Change::Rate(scope));
     }
 }

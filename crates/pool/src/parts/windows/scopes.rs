@@ -115,6 +115,10 @@ impl Windows {
         });
     }
 
+    pub(crate) fn head(&self, pool: ScopeNumber) -> Option<Head> {
+        self.scope(pool)?.head
+    }
+
     pub(crate) fn set_head(&mut self, pool: ScopeNumber, head: Option<Head>) {
         self.change_scope(pool, |scope| scope.head = head);
     }

@@ -47,14 +47,14 @@ fn each_style_says_when_a_cost_fits() {
 #[test]
 fn override_keeps_what_was_counted() {
     let (mut windows, scope) = charged(Style::Fixed);
-    let sizes = Override {
+    let r#override = Override {
         count: Some(20),
         ..Override::default()
     };
     windows.set_override(
         scope,
         Some(super::NewOverride {
-            sizes,
+            r#override,
             large_count: None,
             author: None,
         }),
@@ -72,8 +72,8 @@ fn override_keeps_what_was_counted() {
 #[test]
 fn backoff_closes_an_open_rate_and_is_never_shortened() {
     let (mut windows, scope) = charged(Style::Fixed);
-    assert!(windows.extend_backoff(scope, second(30), None));
-    assert!(!windows.extend_backoff(scope, second(10), None));
+    windows.extend_backoff(scope, second(30), None);
+    windows.extend_backoff(scope, second(10), None);
     assert!(!windows.is_rate_open(scope, 1, second(29)));
     assert!(windows.is_rate_open(scope, 1, second(30)));
 }

@@ -10,7 +10,7 @@ use crate::model::scope::Gate;
 use crate::model::time::{Instant, Stamp};
 use crate::model::window::Opening;
 use crate::model::window::meter::{Charge, Meter};
-use crate::parts::gates::Applicant;
+use crate::parts::gates::{Applicant, Gates};
 use crate::parts::waiters::WaitersView;
 use crate::parts::waiters::managed::index::ManagedHead;
 use crate::parts::waiters::managed::spare::{Hold, Size};
@@ -102,38 +102,31 @@ impl<'a> WaitersView<'a> {
         at: Instant,
         starts_at: Instant,
     ) -> Option<u64> {
-        let (scope, needed) = (
-            self.gates.windows.scope(number)?,
-            self.gates.cost_at(job, number)?,
-        );
-        let sizes = self.gates.windows.rate_override(number, scope);
-        let window = self
-            .gates
-            .windows
-            .live_window(number, scope, at)
-            .or_else(|| {
-                let of_quota = self
-                    .gates
-                    .need_at(job, number)
-                    .map(|need| need.rate.settings());
-                let first = Charge {
-                    job: None,
-                    settings: of_quota.or_else(|| job.interned.rate_at(&scope.name))?,
-                    cost: 0,
-                };
-                let boundaries = self.gates.header.stamp.boundaries;
-                let stamp =
-                    self.gates
-                        .definitions
-                        .stamp_for(&scope.name, sizes, Stamp { at, boundaries });
-                Some(Meter::open(0, &first, sizes, &stamp))
-            })?;
-        window.slack(needed, sizes, (at, starts_at), self.gates.windows.history())
+        let Gates {
+            windows,
+            definitions,
+            header,
+            ..
+        } = self.gates;
+        let (scope, needed) = (windows.scope(number)?, self.gates.cost_at(job, number)?);
+        let r#override = windows.rate_override(number, scope);
+        let window = windows.live_window(number, scope, at).or_else(|| {
+            let of_quota = self.gates.need_at(job, number).map(|it| it.rate.settings());
+            let first = Charge {
+                job: None,
+                settings: of_quota.or_else(|| job.interned.rate_at(&scope.name))?,
+                cost: 0,
+            };
+            let stamp = Stamp { at, ..header.stamp };
+            let stamp = definitions.stamp_for(&scope.name, r#override, stamp);
+            Some(Meter::open(0, &first, r#override, &stamp))
+        })?;
+        window.slack(needed, r#override, (at, starts_at), windows.history())
     }
 
     /// The largest size for which a gate of the holder is open now, at some priority.
     pub(super) fn room(self, job: &Applicant, gate: Gate, priority: i8) -> Option<Size> {
-        let now = self.gates.header.now();
+        let now = self.now();
         let Gate::Rate(number) = gate else {
             let pool = gate.slots_of(job.pool)?;
             let running = self.gates.running_in(pool);
@@ -153,16 +146,15 @@ impl<'a> WaitersView<'a> {
         if !self.gates.windows.is_rate_open(number, 0, now) {
             return Some(Size::Nothing);
         }
-        let scope = self.gates.windows.scope(number)?;
-        let sizes = self.gates.windows.rate_override(number, scope);
-        let window = self.gates.windows.live_window(number, scope, now);
-        let used = window.map_or(0, |it| it.used(sizes, now, self.gates.windows.history()));
+        let r#override = self.gates.windows.rate_override_at(number);
+        let window = self.gates.windows.read(number, now);
+        let used = window.as_ref().map_or(0, |it| it.used(now));
         let capacity = match (self.gates.need_at(job, number), window) {
-            (Some(need), _) => need.rate.settings().under(sizes).capacity(),
-            (None, Some(window)) if used > 0 => window.settings.under(sizes).capacity(),
+            (Some(need), _) => need.rate.settings().under(r#override).capacity(),
+            (None, Some(it)) if used > 0 => it.meter.settings.under(r#override).capacity(),
             // An unused window admits any cost, even above its capacity, up to an override's count
             // (S62).
-            (None, _) => sizes.count.unwrap_or(u64::MAX),
+            (None, _) => r#override.count.unwrap_or(u64::MAX),
         };
         let left = capacity.checked_sub(used + self.gates.reserve_at(job, number, priority));
         let credit = self
@@ -183,12 +175,9 @@ impl<'a> WaitersView<'a> {
         priority: i8,
     ) -> Option<Instant> {
         let Size::Units(cost) = size else {
-            return self
-                .gates
-                .windows
-                .backoff_of(scope, self.gates.header.now());
+            return self.gates.windows.backoff_of(scope, self.now());
         };
-        let now = self.gates.header.now();
+        let now = self.now();
         let paced = self.gates.paced_need(job, scope, now).and_then(|mut need| {
             need.cost = cost;
             self.gates.paced_until(&need, now)

@@ -3,8 +3,6 @@
 //! A queue's row has its head, that head's gate and its turns. The head may also have rows for its
 //! fair-queueing tag (S95) and for the gates that it has waited out (S93). The rest is an index.
 
-use alloc::vec::Vec;
-
 use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
 use crate::model::queue::{ManagedQueue, QueueKey, Rank};
@@ -46,10 +44,8 @@ impl Scheduler<'_> {
             match head.filter(|_| old.head == queue.head) {
                 Some(head) if self.keeps_rank(head, old, &queue) => {
                     if old.turns != queue.turns {
-                        self.waiters
-                            .tables
-                            .queues
-                            .change(key, |old| old.turns = queue.turns);
+                        let queues = &mut self.waiters.tables.queues;
+                        queues.change(key, |old| old.turns = queue.turns);
                     }
                     return;
                 }
@@ -114,13 +110,7 @@ impl Scheduler<'_> {
 
     /// Indexes all heads again, because from format 3 a pool's slots and window are held apart (S91).
     pub(crate) fn reindex_heads(&mut self) {
-        let queues: Vec<ManagedQueue> = self
-            .waiters
-            .tables
-            .queues
-            .iter()
-            .map(|(_, it)| it.clone())
-            .collect();
+        let queues = self.waiters.managed_queues();
         for queue in &queues {
             self.waiters.managed.remove(queue.head);
         }

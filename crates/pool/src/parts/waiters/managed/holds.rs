@@ -29,13 +29,8 @@ impl Scheduler<'_> {
     /// Makes a due head wait, given the first gate that blocks it, unless it is held back.
     pub(in crate::parts::waiters) fn block_managed(&mut self, applicant: &Applicant, first: Gate) {
         let job = applicant.number();
-        let Some(rank) = self
-            .waiters
-            .managed
-            .get(job)
-            .map(|head| head.rank)
-            .required()
-        else {
+        let head = self.waiters.managed.get(job).required();
+        let Some(rank) = head.map(|head| head.rank) else {
             return;
         };
         if self.is_held_back(rank) {
@@ -123,12 +118,8 @@ impl Scheduler<'_> {
     /// The cleared gates that a head keeps if it is sent back to `gate`: all others while it waits
     /// for a rate, and only a server or other slots while it waits for a slot (S93).
     fn resources_to_keep(&self, job: &Applicant, rank: Rank, gate: Gate) -> Vec<Resource> {
-        let Some((HeadGates { cleared, .. }, awaited)) = self
-            .waiters
-            .tables
-            .head_gates
-            .get(&rank.job)
-            .zip(self.view().gate_id(gate))
+        let stored = self.waiters.tables.head_gates.get(&rank.job);
+        let Some((HeadGates { cleared, .. }, awaited)) = stored.zip(self.view().gate_id(gate))
         else {
             return Vec::new();
         };
@@ -173,20 +164,11 @@ impl Scheduler<'_> {
     }
 
     fn set_status(&mut self, job: JobNumber, status: Status, kept: Vec<(Gate, Resource)>) {
-        let Some(key) = self
-            .waiters
-            .managed
-            .get(job)
-            .map(|it| &it.job.queue)
-            .required()
-        else {
+        let Some(head) = self.waiters.managed.get(job).required() else {
             return;
         };
-        let gate = status.gate();
-        self.waiters
-            .tables
-            .queues
-            .change(key, |queue| queue.gate = gate);
+        let (gate, queues) = (status.gate(), &mut self.waiters.tables.queues);
+        queues.change(&head.job.queue, |queue| queue.gate = gate);
         if let Some((before, kept)) = self.waiters.managed.set_status(job, status, kept) {
             self.after_holding(before.gate(), &kept);
         }
@@ -286,8 +268,7 @@ impl WaitersView<'_> {
                 self.gates.has_tenant_slot(&head.job, pool)
             }
             Status::Holds(Gate::Rate(scope), _) => {
-                self.gates
-                    .is_open_for(&head.job, scope, self.gates.header.now())
+                self.gates.is_open_for(&head.job, scope, self.now())
             }
             Status::Holds(Gate::Server, _) => self.has_server(&head.job),
             Status::Holds(Gate::Due, _) | Status::Due | Status::Aside(_) => false,
@@ -312,7 +293,7 @@ impl WaitersView<'_> {
             .levels()
             .skip(1)
             .any(|level| level.scopes().any(|scope| awaited == Gate::Rate(scope)));
-        let now = self.gates.header.now();
+        let now = self.now();
         let is_stopped = |pool| {
             job.rates_in(pool)
                 // A count of 0 leaves a pool without a rate open, and the job would return at once.
@@ -340,13 +321,10 @@ impl WaitersView<'_> {
         let is_cleared = |window: &str| {
             stored.is_some_and(|it| it.cleared.contains(&GateId::Rate(window.into())))
         };
-        let mut closed = self.gates.closed_tenant_rates(job, self.gates.header.now());
+        let mut closed = self.gates.closed_tenant_rates(job, self.now());
         job.pools()
             .any(|pool| !self.gates.has_tenant_slot(job, pool))
-            || self
-                .gates
-                .tenant_backoff(job, self.gates.header.now())
-                .is_some()
+            || self.gates.tenant_backoff(job, self.now()).is_some()
             || closed.any(|need| !is_cleared(&need.window()))
     }
 }

@@ -82,32 +82,20 @@ pub(crate) struct ManagedHeads {
 /// bucket or server gate also uses the turn of the tenant's other queues that compete for it (S70).
 #[derive(Debug, Default)]
 pub(crate) struct Contended {
-    buckets: SortedSet<Arc<str>>,
+    rates: SortedSet<Resource>,
     servers: bool,
-    windows: SortedSet<ScopeNumber>,
 }
 
 impl Contended {
     pub(crate) fn insert(&mut self, resource: Resource) {
-        match resource {
-            Resource::Slots(_) | Resource::Takes(_) | Resource::TenantSlots(..) => {}
-            Resource::Bucket(name) => {
-                self.buckets.insert(name);
-            }
-            Resource::Window(scope) => {
-                self.windows.insert(scope);
-            }
-            Resource::Servers(..) => self.servers = true,
+        self.servers |= matches!(resource, Resource::Servers(..));
+        if matches!(resource, Resource::Bucket(_) | Resource::Window(_)) {
+            self.rates.insert(resource);
         }
     }
 
     pub(crate) fn contains(&self, resource: &Resource) -> bool {
-        match resource {
-            Resource::Slots(_) | Resource::Takes(_) | Resource::TenantSlots(..) => false,
-            Resource::Bucket(name) => self.buckets.contains(name),
-            Resource::Window(scope) => self.windows.contains(scope),
-            Resource::Servers(..) => self.servers,
-        }
+        self.rates.contains(resource) || (self.servers && matches!(resource, Resource::Servers(..)))
     }
 }
 
@@ -157,7 +145,7 @@ impl ManagedHeads {
 
     /// Returns the previous status and kept gates. A resource must have no holder when a head comes
     /// to hold it.
-    pub(crate) fn set_status(
+    pub(super) fn set_status(
         &mut self,
         job: JobNumber,
         status: Status,
@@ -227,7 +215,7 @@ impl ManagedHeads {
         }
     }
 
-    pub(crate) fn set_next_fit(&mut self, job: JobNumber, at: Option<Instant>) {
+    pub(super) fn set_next_fit(&mut self, job: JobNumber, at: Option<Instant>) {
         if let Some(head) = self.heads.get_mut(&job).filter(|head| head.next_fit != at) {
             let before = core::mem::replace(&mut head.next_fit, at);
             before.map(|before| self.next_fits.remove(&(before, job)));
@@ -253,7 +241,7 @@ impl ManagedHeads {
         (!self.reservers.is_empty()).then(|| self.reservers.get(&server).copied())?
     }
 
-    pub(crate) fn set_reserver(&mut self, server: ServerNumber, head: Option<Rank>) {
+    pub(super) fn set_reserver(&mut self, server: ServerNumber, head: Option<Rank>) {
         if let Some(before) = self.reservers.remove(&server) {
             self.reservations.remove(&(before, server));
         }
@@ -267,7 +255,7 @@ impl ManagedHeads {
 
     /// The places of the nearest heads of a quota and priority with a lower and a higher tag. A new
     /// head is placed between them, so that ranks follow tags (S95).
-    pub(crate) fn places_around(
+    pub(super) fn places_around(
         &self,
         key: (ScopeNumber, i8),
         tag: u64,

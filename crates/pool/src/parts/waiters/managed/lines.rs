@@ -128,7 +128,7 @@ impl Lines {
     }
 
     /// The least size above `above` that heads of negative priority, or the others, need.
-    pub(crate) fn next_size(
+    pub(super) fn next_size(
         &self,
         resource: &Resource,
         is_low: bool,
@@ -142,7 +142,7 @@ impl Lines {
         (*low == is_low).then_some(*size)
     }
 
-    pub(crate) fn has_holders(&self) -> bool {
+    pub(super) fn has_holders(&self) -> bool {
         !self.holds.is_empty()
     }
 
@@ -155,7 +155,7 @@ impl Lines {
     }
 
     /// Starts, replaces or ends a hold. The groups that may now pass are looked at again.
-    pub(crate) fn set_hold(&mut self, resource: &Resource, hold: Option<Hold>) {
+    pub(super) fn set_hold(&mut self, resource: &Resource, hold: Option<Hold>) {
         match hold {
             Some(hold) => self.holds.insert(resource.clone(), hold),
             None => self.holds.remove(resource),
@@ -174,14 +174,14 @@ impl Lines {
         self.change_line(resource, |_| {});
     }
 
-    pub(crate) fn set_spare(&mut self, resource: &Resource, spare: Spare) {
+    pub(super) fn set_spare(&mut self, resource: &Resource, spare: Spare) {
         if let Some(hold) = self.hold(resource).filter(|hold| hold.spare != spare) {
             self.set_hold(resource, Some(Hold { spare, ..*hold }));
         }
     }
 
     /// The holds of earlier heads on what this head needs, with its size at each.
-    pub(crate) fn holds_ahead(&self, head: Rank) -> impl Iterator<Item = (&Resource, Size, &Hold)> {
+    pub(super) fn holds_ahead(&self, head: Rank) -> impl Iterator<Item = (&Resource, Size, &Hold)> {
         let needs = self.heads.get(&head.job).map(|it| &it.needs);
         needs.into_iter().flatten().filter_map(move |(it, size)| {
             Some((it, *size, self.hold(it).filter(|hold| hold.holder < head)?))
@@ -189,12 +189,12 @@ impl Lines {
     }
 
     /// The first hold that the head does not pass.
-    pub(crate) fn held_back_by(&self, head: Rank) -> Option<(&Resource, &Hold)> {
+    pub(super) fn held_back_by(&self, head: Rank) -> Option<(&Resource, &Hold)> {
         let mut holds = self.holds_ahead(head);
         holds.find_map(|(it, size, hold)| (!hold.admits(head, size)).then_some((it, hold)))
     }
 
-    pub(crate) fn insert_due(&mut self, head: Rank) {
+    pub(super) fn insert_due(&mut self, head: Rank) {
         let Some(Head { needs, .. }) = self.heads.get(&head.job).required() else {
             return;
         };
@@ -207,7 +207,7 @@ impl Lines {
         demand.is_some_and(|it| it.heads > FEW_HEADS)
     }
 
-    pub(crate) fn remove_due(&mut self, head: Rank) {
+    pub(super) fn remove_due(&mut self, head: Rank) {
         if let Some(signature) = self.heads.get_mut(&head.job).and_then(|it| it.group.take()) {
             self.change_group(&signature, |group| {
                 group.heads.remove(&head);

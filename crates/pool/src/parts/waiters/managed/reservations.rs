@@ -45,13 +45,7 @@ impl<'a> WaitersView<'a> {
     /// Whether the head's reserved server has changed, or it lacks one and can have one now.
     pub(super) fn must_reserve_again(self, head: &ManagedHead) -> bool {
         let job = &head.job;
-        match self
-            .waiters
-            .tables
-            .head_gates
-            .get(&head.rank.job)
-            .and_then(|it| it.reservation)
-        {
+        match self.waiters.reservation_of(head.rank.job) {
             Some(reserved) => !self.gates.fleet.get(reserved.server).is_some_and(|server| {
                 let load = (server.used, server.definition.max_jobs);
                 load == (reserved.used, reserved.max_jobs)
@@ -97,12 +91,7 @@ impl Scheduler<'_> {
     }
 
     pub(super) fn release_server(&mut self, job: JobNumber) {
-        let stored = self
-            .waiters
-            .tables
-            .head_gates
-            .get(&job)
-            .and_then(|it| it.reservation);
+        let stored = self.waiters.reservation_of(job);
         if let Some(Reservation { server, .. }) = stored {
             self.change_head_gates(job, |it| it.reservation = None);
             self.waiters.managed.set_reserver(server, None);
@@ -117,15 +106,11 @@ impl Scheduler<'_> {
         job: JobNumber,
         change: impl FnOnce(&mut HeadGates),
     ) {
-        let mut stored = self
-            .waiters
-            .tables
-            .head_gates
-            .remove(&job)
-            .unwrap_or_default();
+        let rows = &mut self.waiters.tables.head_gates;
+        let mut stored = rows.remove(&job).unwrap_or_default();
         change(&mut stored);
         if stored != HeadGates::default() {
-            self.waiters.tables.head_gates.insert(job, stored);
+            rows.insert(job, stored);
         }
     }
 }

@@ -18,9 +18,8 @@ const BACKLOG_MIN: usize = 8;
 const WINDOW_US_MAX: i64 = 3_600 * SECOND_US;
 
 impl Scheduler<'_> {
-    /// Starts or extends the pace of the rates that a job has to share with a backlog. Call this when the
-    /// job has left its queue and was charged.
-    pub(crate) fn pace_backlogs(&mut self, job: &Applicant) {
+    /// Starts or extends the pace of the rates that a job has to share with a backlog.
+    pub(in crate::parts::waiters) fn pace_backlogs(&mut self, job: &Applicant) {
         if !self.header.features().shares_evenly()
             || !self.waiters.has_managed_heads()
             || self.waiters.managed_head_of(&job.queue).is_some()
@@ -54,7 +53,6 @@ impl Scheduler<'_> {
                         }
                         pace.shared_until = now.plus_us(window_us);
                     });
-                self.refresh_rate(scope);
             }
         }
     }

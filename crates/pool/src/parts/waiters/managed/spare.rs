@@ -16,7 +16,7 @@ impl Size {
 
     /// The size at a pool's slots of a job with this concurrency limit. The lower the limit, the
     /// fewer jobs may be running, so the larger the size.
-    pub(crate) fn of_amount(amount: u32) -> Size {
+    pub(super) fn of_amount(amount: u32) -> Size {
         match amount {
             0 => Size::Units(0),
             _ => Size::Units((u32::MAX - amount).into()),

@@ -27,14 +27,10 @@ impl Scheduler<'_> {
         if queues.is_empty() {
             return;
         }
+        let last = self.waiters.tables.last_turn.get(&());
         let turn = Turn {
             after: JobNumber(self.header.last.job),
-            sequence: self
-                .waiters
-                .tables
-                .last_turn
-                .get(&())
-                .map_or(1, |last| last + 1),
+            sequence: last.map_or(1, |last| last + 1),
         };
         self.waiters.tables.last_turn.insert((), turn.sequence);
         for key in queues {

@@ -94,7 +94,7 @@ impl WaiterClasses {
         classes
     }
 
-    pub(crate) fn first_at(&self, class: ClassNumber, gate: Gate) -> Option<u64> {
+    pub(super) fn first_at(&self, class: ClassNumber, gate: Gate) -> Option<u64> {
         let all = (gate, class, 0)..=(gate, class, u64::MAX);
         self.segment_starts
             .range(all)

@@ -12,12 +12,7 @@ impl Scheduler<'_> {
     /// Moves a pool's head to another gate. A shared gate must have just blocked the head, so that
     /// the earlier gates are known to be open.
     pub(crate) fn set_gate(&mut self, pool: ScopeNumber, gate: Gate) {
-        let Some(head) = self
-            .windows
-            .scope(pool)
-            .and_then(|scope| scope.head)
-            .required()
-        else {
+        let Some(head) = self.windows.head(pool).required() else {
             return;
         };
         if self.view().gate_of(head) == gate {
@@ -63,7 +58,7 @@ impl Scheduler<'_> {
 
     /// Detaches the pool's head from its class if one of its own gates now blocks it.
     pub(crate) fn recheck_plain_head(&mut self, pool: ScopeNumber) {
-        let head = self.windows.scope(pool).and_then(|scope| scope.head);
+        let head = self.windows.head(pool);
         let Some(head) = head.filter(|head| matches!(head.waits, Waits::InKind(_))) else {
             return;
         };
@@ -87,7 +82,7 @@ impl Scheduler<'_> {
 
     /// Removes a head from its class and leaves it waiting at the same gate.
     fn detach_head(&mut self, pool: ScopeNumber) {
-        let head = self.windows.scope(pool).and_then(|scope| scope.head);
+        let head = self.windows.head(pool);
         let Some(head) = head.required() else { return };
         let Waits::InKind(class) = head.waits else {
             return violations::report();

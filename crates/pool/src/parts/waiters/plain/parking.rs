@@ -64,7 +64,7 @@ impl Scheduler<'_> {
     ) -> bool {
         let first = match source {
             WakeSource::Due => {
-                let head = self.windows.scope(pool).and_then(|scope| scope.head);
+                let head = self.windows.head(pool);
                 let head = head.filter(|head| head.job == job_of(order));
                 return head.is_some_and(|head| self.view().gate_of(head) == Gate::Due);
             }
@@ -110,12 +110,7 @@ impl Scheduler<'_> {
         pass: &mut Pass,
     ) {
         let pool = job.pool;
-        let Some(head) = self
-            .windows
-            .scope(pool)
-            .and_then(|scope| scope.head)
-            .required()
-        else {
+        let Some(head) = self.windows.head(pool).required() else {
             return;
         };
         let Waits::InKind(class) = head.waits else {

@@ -225,7 +225,7 @@ impl TrafficRecord {
     }
 
     /// The record to which an event is added, unless it is one of the first.
-    pub(crate) fn for_event(&mut self, now: Instant) -> Option<&mut Traffic> {
+    pub(super) fn for_event(&mut self, now: Instant) -> Option<&mut Traffic> {
         if self.unrecorded < UNRECORDED_EVENTS {
             self.unrecorded += 1;
             return None;

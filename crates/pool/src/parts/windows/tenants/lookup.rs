@@ -75,7 +75,7 @@ impl<'a> Tenant<'a> {
         };
         let reading = OpenWindow {
             meter,
-            sizes: RateOverride::default(),
+            r#override: RateOverride::default(),
             stored: history,
             copy,
         };

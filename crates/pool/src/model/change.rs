@@ -1,0 +1,17 @@
+//! What the parts record for the scheduler, which consumes it before it picks a head. Nothing here is stored.
+
+use alloc::sync::Arc;
+
+use crate::model::job::{ScopeNumber, ServerNumber};
+
+#[derive(Debug)]
+pub(crate) enum Change {
+    /// The window, override, backoff or pace of a scope.
+    Rate(ScopeNumber),
+    /// A backoff or an overrun may have closed a rate for heads that wait at another gate.
+    RateClosed(ScopeNumber),
+    BackoffEnded(ScopeNumber),
+    /// A job of this pool stopped running, and freed this tenant's slot.
+    SlotFreed(ScopeNumber, Option<Arc<str>>),
+    Server(ServerNumber),
+}
