@@ -98,6 +98,7 @@ pub mod named_quota {
     pub use crate::explain::scarcest_rate::RateLeft;
     pub use crate::model::calendar::*;
     pub use crate::model::named_quota::*;
+    pub use crate::model::nesting::Nesting;
     pub use crate::model::pace::Pace;
     pub use crate::model::quota_controls::{QuotaOverride, QuotaReset};
     pub use crate::model::receipt::Receipt;

@@ -75,6 +75,14 @@ impl<T: Ord> SortedSet<T> {
         self.0.remove(value)
     }
 
+    pub(crate) fn toggle(&mut self, value: T, is_in: bool) {
+        if is_in {
+            self.insert(value);
+        } else {
+            self.remove(&value);
+        }
+    }
+
     pub(crate) fn iter(&self) -> Counted<btree_set::Iter<'_, T>> {
         descend(self.0.len());
         Counted(self.0.iter())

@@ -52,6 +52,7 @@ impl Pool {
         let was_fair = self.features().schedules_fairly();
         let had_history = self.features().records_usage();
         let was_compact = self.features().compacts_tenants();
+        let lent_single_slots = self.features().lends_single_slots();
         self.header.format = self.header.format.max(to);
         if !was_compact && self.features().compacts_tenants() {
             self.windows.begin_migration(&self.header);
@@ -62,7 +63,8 @@ impl Pool {
         if !had_history && self.features().records_usage() {
             self.begin_history();
         }
-        if !was_fair && self.features().schedules_fairly() {
+        let changes_needs = lent_single_slots != self.features().lends_single_slots();
+        if changes_needs || (!was_fair && self.features().schedules_fairly()) {
             self.scheduler().reindex_heads();
         }
         if !had_budget && self.features().has_memory_budget() {

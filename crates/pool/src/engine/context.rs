@@ -10,6 +10,9 @@ use alloc::vec::Vec;
 /// Maximum number of heads and due jobs evaluated per entry (S20). Part of the format.
 pub const MOVES_PER_ENTRY_MAX: usize = 10_000;
 
+/// Part of the format too.
+const DEADLOCK_VISITS_PER_ENTRY_MAX: usize = 100_000;
+
 /// State that lasts for one entry.
 #[derive(Debug)]
 pub(crate) struct ApplyContext {
@@ -19,6 +22,8 @@ pub(crate) struct ApplyContext {
     pub(crate) starts: u32,
     /// How many more heads and due jobs may be evaluated.
     pub(crate) budget: usize,
+    /// How many more jobs the search for deadlocks may visit.
+    pub(crate) deadlock_budget: usize,
     pub(crate) moves: Vec<Move>,
     pub(crate) checks: Vec<RateCheck>,
 }
@@ -29,6 +34,7 @@ impl ApplyContext {
             index,
             starts: 0,
             budget: MOVES_PER_ENTRY_MAX,
+            deadlock_budget: DEADLOCK_VISITS_PER_ENTRY_MAX,
             moves: Vec::with_capacity(commands),
             checks: Vec::new(),
         }

@@ -46,7 +46,7 @@ impl Pool {
         for (number, job) in self.jobs.iter() {
             if let Some(pool) = job.pool {
                 let (running, members) = counts.entry(pool).or_default();
-                *running += u32::from(job.current().is_some() && !self.jobs.borrows_slot(number));
+                *running += u32::from(job.current().is_some() && !self.jobs.is_uncounted(number));
                 *members += 1;
             }
         }

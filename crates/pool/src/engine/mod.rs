@@ -21,6 +21,7 @@ use crate::collections::digest::hash_of;
 use crate::collections::violations::Required;
 use crate::engine::snapshot::WalkState;
 use crate::model::format::{FORMAT_FIRST, Features};
+use crate::model::job::JobNumber;
 use crate::model::time::Instant;
 use crate::parts::access::Access;
 use crate::parts::definitions::Definitions;
@@ -35,6 +36,7 @@ use crate::schema::header::Header;
 use crate::schema::rows::RowKind;
 use crate::schema::tables::Tables;
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
 /// The replicated state machine, which holds all pools of a cluster.
 #[derive(Debug, Default)]
@@ -49,6 +51,8 @@ pub struct Pool {
     // Boxed, because futures hold a `Pool` by value.
     pub(crate) windows: Box<Windows>,
     pub(crate) receipts: Box<Receipts>,
+    /// The nested permits to check for a deadlock. Empty between commands.
+    unchecked_waits: Vec<JobNumber>,
     walk: Option<WalkState>,
     records_rate_checks: bool,
     /// Set on the partial copy of a dry run, whose counts include jobs that it lacks.

@@ -156,7 +156,8 @@ impl Pool {
             | Row::QuotaOptions(..)
             | Row::Assignment(..)
             | Row::RowPlan(..)
-            | Row::TimeChanges(..) => {}
+            | Row::TimeChanges(..)
+            | Row::Nesting(..) => {}
         }
     }
 

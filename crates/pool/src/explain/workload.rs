@@ -93,7 +93,7 @@ impl Pool {
     ) -> Workload {
         let mut work = match job.queue.owner {
             QueueOwner::Spec(_) => self.own_workload(job, pool, 0, true),
-            QueueOwner::Pool(_) | QueueOwner::Takes(_) => {
+            QueueOwner::Pool(_) | QueueOwner::Takes(_) | QueueOwner::Borrower(..) => {
                 self.own_workload(job, pool, u64::MAX, false)
             }
         };

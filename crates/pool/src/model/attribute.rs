@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
-    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, NAMED_QUOTAS, QUOTA_CONTROLS,
-    QUOTA_OPTIONS, SEPARATE_SENDERS, SHARED_CLUSTERS, WORKER_CHURN,
+    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, NAMED_QUOTAS, PARENT_LIMITS,
+    QUOTA_CONTROLS, QUOTA_OPTIONS, SEPARATE_SENDERS, SHARED_CLUSTERS, WORKER_CHURN,
 };
 use crate::model::job::JobNumber;
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
@@ -87,6 +87,8 @@ pub enum Attribute {
     Vendor(Vec<VendorReading>),
     /// A throttle concerns only the job's tenant (S128).
     TenantOnly,
+    /// `Borrows` names the holder of the slot instead of the innermost permit, as clients of 0.4.0 do (S142).
+    NamesHolder,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -152,6 +154,7 @@ impl Attribute {
             Self::QuotaOptions(_) => ("parents, plans or follow_vendor", QUOTA_OPTIONS, &[Quota]),
             Self::Vendor(_) => ("vendor", QUOTA_OPTIONS, &[Completion]),
             Self::TenantOnly => ("throttled.tenant", QUOTA_OPTIONS, &[Completion]),
+            Self::NamesHolder => ("borrows from the holder", PARENT_LIMITS, &[Launch]),
             Self::Force => ("force", ABANDONED_WORK, &[Cancel]),
         }
     }
@@ -166,6 +169,7 @@ impl Attribute {
             self,
             Self::Key(_)
                 | Self::DerivedId
+                | Self::NamesHolder
                 | Self::Costs(_)
                 | Self::Tenant(_)
                 | Self::NoInheritedRates

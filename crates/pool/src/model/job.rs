@@ -393,6 +393,9 @@ pub enum Note {
         /// The timeout, in seconds.
         timeout_s: u64,
     },
+    /// The nested permit was aborted, because all holders of this quota's slots wait for it (S143). Since
+    /// format 5.
+    Deadlock(Box<str>),
 }
 
 /// Maximum bytes of a failure description in the meta log. The tail is kept, because commands

@@ -18,6 +18,7 @@ pub mod limits;
 pub mod memory;
 pub(crate) mod mismatch;
 pub(crate) mod named_quota;
+pub(crate) mod nesting;
 pub mod outcome;
 pub(crate) mod pace;
 pub(crate) mod preconditions;

@@ -29,6 +29,18 @@ pub enum QueueOwner {
     Spec(SpecNumber),
     /// The takes that wait in a quota's pool (S86). Since format 3.
     Takes(ScopeNumber),
+    /// One permit of this pool that has borrowed a slot (S142). Behind jobs that need the slot, it would
+    /// wait for its own lender. Since format 5.
+    Borrower(ScopeNumber, JobNumber),
+}
+
+impl QueueOwner {
+    pub(crate) fn pool(self) -> Option<ScopeNumber> {
+        match self {
+            Self::Pool(pool) | Self::Takes(pool) | Self::Borrower(pool, _) => Some(pool),
+            Self::Spec(_) => None,
+        }
+    }
 }
 
 /// A non-empty queue whose head is managed.

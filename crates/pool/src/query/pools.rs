@@ -102,7 +102,7 @@ impl Pool {
         };
         Some(PoolView {
             name: &scope.name,
-            running: scope.running,
+            running: self.gates().running_in_only(number),
             waiting: self.waiters.waiting_in(number) as u64,
             delayed: self.jobs.states().delayed_in(number),
             head: head.map(|(job, gate)| (&*job.id, gate)),

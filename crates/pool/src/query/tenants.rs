@@ -1,7 +1,7 @@
 //! Views of the tenants that wait in a pool (S69).
 
 use crate::engine::Pool;
-use crate::model::queue::{QueueKey, QueueOwner, queues_of};
+use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::scope::Gate;
 use alloc::sync::Arc;
 
@@ -46,10 +46,8 @@ impl Pool {
             .largest_backlogs(pool, after)
             .filter_map(move |(tenant, waiting)| {
                 let managed = self.waiters.managed();
-                let queues = queues_of(pool, Some(tenant));
-                let head = queues
-                    .iter()
-                    .find_map(|key| self.waiters.managed_head_of(key))?;
+                let mut queues = self.waiters.queues_of(pool, Some(tenant));
+                let head = queues.find_map(|key| self.waiters.managed_head_of(&key))?;
                 Some(TenantView {
                     tenant,
                     waiting,

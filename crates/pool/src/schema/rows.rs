@@ -12,14 +12,16 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
-    FORMAT_FIRST, MEMORY_BUDGET, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS,
-    SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, WORKER_CHURN,
+    FORMAT_FIRST, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
+    QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES,
+    USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, Job, JobNumber, Params, PastAttempts, ScopeNumber, ServerNumber, SpecNumber,
 };
 use crate::model::job_spec::JobSpec;
 use crate::model::named_quota::QuotaOptions;
+use crate::model::nesting::Nesting;
 use crate::model::pace::Pace;
 use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::quota::LaunchOptions;
@@ -196,4 +198,6 @@ rows! {
     ScarceRates(ScopeNumber, Instant) since QUOTA_OPTIONS;
     /// How often the cluster's time was set (S139).
     TimeChanges(u64) since TIME_CHANGES;
+    /// What a nested permit borrows (S142).
+    Nesting(JobNumber, Cow<'a, Nesting>) since PARENT_LIMITS;
 }

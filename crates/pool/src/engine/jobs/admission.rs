@@ -9,8 +9,9 @@ use crate::parts::gates::{Applicant, Blocked};
 use crate::parts::waiters::Decision;
 
 impl Pool {
-    /// Runs admission for a delayed job or retry that is due (S49).
+    /// Runs admission for a stored job that is new or due (S49).
     pub(super) fn consider(&mut self, number: JobNumber, context: &mut ApplyContext) {
+        self.request_loans(number);
         if let Some(job) = self.gates().applicant(number) {
             self.consider_now(&job, context);
         }

@@ -46,6 +46,7 @@ impl Pool {
         if let Some((retry, failure)) = retry {
             self.record_failed_server(number, attempt.as_deref());
             let server = attempt.and_then(|attempt| attempt.server);
+            self.end_loans(number);
             self.jobs.delay_retry(number, retry, failure, self.now());
             self.notify_with_server(number, server, context);
         } else {
@@ -80,6 +81,7 @@ impl Pool {
             description,
             last,
         };
+        self.unnest(number);
         if let Some(pool) = self.jobs.finish(number, interned, end, &mut self.header) {
             self.record_end(number, pool, interned);
             self.windows.count_members(pool, -1);

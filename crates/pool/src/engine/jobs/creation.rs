@@ -91,7 +91,12 @@ impl Pool {
             attributes: &attributes,
         };
         let number = self.jobs.insert(new, &mut self.header);
-        if let Some(pool) = pool.filter(|_| delay_s == 0) {
+        if borrows {
+            self.nest(number, submission.attributes);
+        }
+        if borrows && delay_s == 0 {
+            self.consider(number, context);
+        } else if let Some(pool) = pool.filter(|_| delay_s == 0) {
             let own_pool_spec = interned
                 .has_own_pool(launch.parent.as_ref())
                 .then_some(spec);
@@ -100,7 +105,7 @@ impl Pool {
                 self.gates()
                     .new_applicant(pool, interned, options, own_pool_spec, order);
             arrival.may_wait = timeout_s != Some(0);
-            self.consider_now(&arrival.with_attributes(submission.attributes), context);
+            self.consider_now(&arrival, context);
         } else {
             self.jobs
                 .delay(number, self.now().plus_s(delay_s), self.now());

@@ -5,13 +5,16 @@ use crate::model::job::{JobNumber, ScopeNumber};
 
 impl Pool {
     /// Returns whether the job became the first of its queue.
-    pub(super) fn enqueue(&mut self, number: JobNumber, pool: ScopeNumber) -> bool {
+    pub(crate) fn enqueue(&mut self, number: JobNumber, pool: ScopeNumber) -> bool {
         self.touch_history(pool);
         self.expand_tenant_of(number, pool);
+        if self.jobs.nesting(number).is_some() {
+            self.unchecked_waits.push(number);
+        }
         self.scheduler().enqueue(number, pool)
     }
 
-    pub(super) fn dequeue(&mut self, number: JobNumber, pool: ScopeNumber) {
+    pub(crate) fn dequeue(&mut self, number: JobNumber, pool: ScopeNumber) {
         if self.scheduler().dequeue(number, pool) {
             self.release_tenant_of(number, pool);
             self.touch_history(pool);

@@ -20,10 +20,11 @@ impl Pool {
         } else {
             self.touch_rates(pool);
         }
-        if !self.jobs.borrows_slot(number) {
+        if !self.jobs.is_uncounted(number) {
             self.windows.count_running(pool, -1);
         }
 
+        self.end_loans(number);
         if let Some(server) = attempt.server {
             let weight = attempt.weight;
             self.fleet
@@ -51,6 +52,7 @@ impl Pool {
         self.header.stats.put_back += 1;
         self.jobs.mark_requeued(number, cause, self.now());
         self.notify_with_server(number, attempt.server, context);
+        self.request_loans(number);
         self.enqueue(number, pool);
     }
 }

@@ -278,13 +278,13 @@ impl Pool {
         });
         let options = resolved.options.clone();
         let order = order(resolved.priority, JobNumber(self.header.last.job + 1));
-        Applicant {
+        let job = Applicant {
             may_wait: resolved.timeout_s != Some(0),
             ..self
                 .gates()
                 .new_applicant(pool.unwrap_or_default(), interned, options, spec, order)
-        }
-        .with_attributes(submission.attributes)
+        };
+        self.gates().with_lender(job, submission.attributes)
     }
 
     pub(crate) fn definition_of<'a>(

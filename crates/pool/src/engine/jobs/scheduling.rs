@@ -9,6 +9,13 @@ use crate::parts::waiters::{Pass, Verdict};
 impl Pool {
     /// Evaluates due heads until none remain or the entry's budget is spent.
     pub(crate) fn schedule(&mut self, context: &mut ApplyContext) {
+        self.run_pass(context);
+        while self.break_deadlock(context) {
+            self.run_pass(context);
+        }
+    }
+
+    fn run_pass(&mut self, context: &mut ApplyContext) {
         let mut pass = Pass::default();
         loop {
             self.consume_changes();

@@ -107,6 +107,9 @@ impl Pool {
             taken,
         };
         self.header.stats.started += 1;
+        if job.borrowed.is_some() {
+            self.withdraw_loan_requests(number);
+        }
         context
             .moves
             .extend(self.jobs.start(number, attempt, server_id));

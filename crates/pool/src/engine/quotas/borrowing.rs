@@ -1,7 +1,4 @@
-//! Lets a nested permit run in the slot of the permit that encloses it (S115).
-//!
-//! A borrower waits with the takes, pays its rates, and does not count as running. The holder of the
-//! lender decides how many borrow at once, just as it decides what runs in its own slot.
+//! Checks the lender that a nested permit names, and finds the borrowers of a permit (S115, S142).
 
 use crate::collections::violations::Required;
 use crate::engine::Pool;
@@ -42,7 +39,7 @@ impl Pool {
         found
     }
 
-    /// Whether the quotas are related, and the lender's permit counts against every `max` of the borrower.
+    /// Before format 5: whether the quotas are related, and the lender's permit counts against every `max` of the borrower.
     fn covers_slots(&self, lender: ScopeNumber, borrower: ScopeNumber) -> bool {
         let is_shared = |pool| self.definitions.lineage(lender).any(|held| held == pool);
         let needed = || self.definitions.lineage(borrower);
@@ -65,7 +62,7 @@ impl Pool {
             })
     }
 
-    /// Checks that a launch which borrows is a permit, and that its lender holds the slots that it needs.
+    /// Checks that a launch which borrows is a permit, and that its lender may lend to it.
     pub(crate) fn check_lender(
         &self,
         submission: &Submission<'_>,
@@ -81,14 +78,14 @@ impl Pool {
         let quota_pool =
             pool.filter(|pool| is_permit && self.definitions.quota_at(*pool).is_some());
         let owner = self.owner_of_sender(submission.attributes);
+        let lends_single_slots = self.features().lends_single_slots();
         let can_lend = |number: JobNumber| {
             self.jobs.get(number).is_some_and(|job| {
                 matches!(job.state, State::Active(_))
                     && job.lease.is_some()
-                    && job
-                        .pool
-                        .zip(quota_pool)
-                        .is_some_and(|(own, pool)| self.covers_slots(own, pool))
+                    && job.pool.zip(quota_pool).is_some_and(|(own, pool)| {
+                        lends_single_slots || self.covers_slots(own, pool)
+                    })
                     && self.jobs.job_owner(number) == owner
             })
         };
@@ -96,8 +93,12 @@ impl Pool {
             return Ok(());
         }
         // One message for all causes, so that it reveals nothing about another owner's job.
-        let allowed = "an active permit of the same owner, and of the same quota or a related one \
-                       that is under every max of this one";
+        let allowed = if lends_single_slots {
+            "an active permit of the same owner, and only for a permit of a quota"
+        } else {
+            "an active permit of the same owner, and of the same quota or a related one that is under \
+             every max of this one"
+        };
         Err(InvalidField::new("borrows", format!("{id:?}"), allowed))
     }
 }

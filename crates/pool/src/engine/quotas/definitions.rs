@@ -94,6 +94,7 @@ impl Pool {
             self.recount_periods(pool, (&old.quota, quota), starts);
         }
         self.scheduler().resume_heads(suspended);
+        self.recheck_nested_waits();
         self.move_backoff_to_pool(quota);
         if let Some(old) = old {
             self.drop_old_quota(pool, &old);

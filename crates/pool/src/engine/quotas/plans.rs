@@ -37,6 +37,7 @@ impl Pool {
             self.recount_plan((pool, quota), before, (plan, Some(tenant)), starts);
         }
         self.scheduler().resume_heads(suspended);
+        self.recheck_nested_waits();
         Ok(Outcome::Done)
     }
 }

@@ -126,5 +126,6 @@ impl Pool {
             .set_override(scope, new, &self.header, &self.definitions);
         self.touch_window(scope);
         self.scheduler().override_changed(scope, count_before);
+        self.recheck_nested_waits();
     }
 }

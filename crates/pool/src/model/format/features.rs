@@ -7,7 +7,7 @@ use super::{
     STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES, USAGE_BY_UNIT, USAGE_HISTORY,
     WORKER_CHURN,
 };
-use crate::model::format::QUOTA_OPTIONS;
+use crate::model::format::{PARENT_LIMITS, QUOTA_OPTIONS};
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
 /// The rules of one format.
@@ -250,6 +250,12 @@ impl Features {
     /// Jobs pass those ahead of them that exceed a rate of their quota (S138).
     pub(crate) fn passes_oversized_jobs(self) -> bool {
         self.format >= QUOTA_OPTIONS
+    }
+
+    /// A nested permit borrows single slots, each of which has one borrower at a time (S142).
+    #[must_use]
+    pub fn lends_single_slots(self) -> bool {
+        self.format >= PARENT_LIMITS
     }
 
     /// A throttle can concern one tenant (S128).

@@ -112,6 +112,9 @@ pub const QUOTA_OPTIONS: u32 = 4;
 /// From this format on, the cluster's time can be set (S139).
 pub const TIME_CHANGES: u32 = 5;
 
+/// From this format on, a limit works the same on a parent as on the quota itself (S142–S147).
+pub const PARENT_LIMITS: u32 = 5;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

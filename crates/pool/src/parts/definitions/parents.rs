@@ -19,6 +19,11 @@ impl Definitions {
         core::iter::once(pool).chain(self.ancestors_of(pool).iter().copied())
     }
 
+    /// Whether a pool is `other` or one of its descendants.
+    pub(crate) fn is_under(&self, pool: ScopeNumber, other: ScopeNumber) -> bool {
+        pool == other || self.ancestors_of(pool).contains(&other)
+    }
+
     /// A pool, and then its descendants.
     pub(crate) fn subtree(&self, pool: ScopeNumber) -> impl Iterator<Item = ScopeNumber> + use<'_> {
         core::iter::once(pool).chain(self.descendants.get(&pool).into_iter().flatten().copied())

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Job, JobNumber, ScopeNumber, SpecNumber};
+use crate::model::nesting::Slot;
 use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::queue_order::{job_of, order_of, priority_of};
 use crate::model::quota::LaunchOptions;
@@ -37,6 +38,8 @@ pub(crate) struct Applicant {
     /// Whether the format lets a new account go first (S135). A head's copy may predate a rise of the
     /// format, but its tag is fixed by then.
     pub(crate) wins_ties: bool,
+    /// The slots that a nested permit has borrowed.
+    pub(crate) borrowed: Option<Arc<[Slot]>>,
 }
 
 #[derive(Clone, Debug)]
@@ -55,18 +58,15 @@ impl Applicant {
         self.interned.is_take
     }
 
-    /// False for a take and for a permit that borrows its slot, which share the queue of takes.
+    /// False for a take and for a borrower of format 4, which share the queue of takes.
     pub(crate) fn needs_slot(&self) -> bool {
         !matches!(self.queue.owner, QueueOwner::Takes(_))
     }
 
-    /// Moves a job that borrows another's slot to the queue of takes, which needs no slot (S115).
-    pub(crate) fn with_attributes(mut self, attributes: &[Attribute]) -> Self {
-        if find_attribute!(attributes, Borrows).is_some() {
-            // Behind jobs that wait for a slot, it would wait for its own lender.
-            self.queue.owner = QueueOwner::Takes(self.pool);
-        }
-        self
+    /// Whether it needs a free slot of one of its pools, or of a tenant there.
+    pub(crate) fn acquires_slot(&self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> bool {
+        let mut borrowed = self.borrowed.iter().flat_map(|slots| slots.iter());
+        self.needs_slot() && !borrowed.any(|it| it.pool == pool && it.tenant.as_ref() == tenant)
     }
 
     /// Whether the job has launch options, such as a cost or tenant, or a quota (S64, S80).
@@ -136,6 +136,7 @@ impl Gates<'_> {
             quota: quota.cloned(),
             may_wait: true,
             count: 1,
+            borrowed: None,
         }
     }
 
@@ -152,19 +153,26 @@ impl Gates<'_> {
             .has_own_pool(job.parent.as_deref())
             .then_some(job.terms);
         let attributes = self.jobs.attributes(number);
-        Applicant {
+        let mut job = Applicant {
             is_requeued: job.put_back,
             may_wait: !attributes.contains(&Attribute::QueueTimeout(0)),
             ..self.new_applicant(pool, interned, options, spec, order_of(number, job))
+        };
+        if find_attribute!(attributes, Borrows).is_some() {
+            match self.jobs.nesting(number) {
+                Some(nesting) => return job.with_nesting(nesting),
+                // Behind jobs that wait for a slot, it would wait for its own lender.
+                None => job.queue.owner = QueueOwner::Takes(pool),
+            }
         }
-        .with_attributes(attributes)
+        job
     }
 
-    /// The queue of a job that needs no slot, or that has a tenant and a pool.
+    /// The queue of a job that has a pool, unless that is the pool's queue without a tenant.
     pub(crate) fn tenant_queue_of(self, number: JobNumber) -> Option<QueueKey> {
         // Takes and borrowers always have options.
         self.jobs.options(number)?;
         let job = self.applicant(number)?;
-        (!job.needs_slot() || job.queue.tenant.is_some()).then_some(job.queue)
+        (job.queue != QueueKey::without_tenant(job.pool)).then_some(job.queue)
     }
 }

@@ -103,7 +103,7 @@ impl Applicant {
 
     /// The resource behind its slot gate in one of its pools.
     pub(crate) fn slot_resource(&self, pool: ScopeNumber) -> Resource {
-        if self.needs_slot() {
+        if self.acquires_slot(pool, None) {
             Resource::Slots(pool)
         } else {
             Resource::Takes(pool)

@@ -9,6 +9,7 @@ mod applicant;
 mod checks;
 mod costs;
 mod levels;
+mod loans;
 mod needs;
 mod servers;
 mod slots;

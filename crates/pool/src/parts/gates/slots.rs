@@ -5,6 +5,8 @@ use alloc::sync::Arc;
 use super::Gates;
 use super::applicant::Applicant;
 use crate::model::job::ScopeNumber;
+use crate::model::nesting::Slot;
+use crate::model::rate::saturate;
 
 impl Applicant {
     /// At this priority, the job may start while fewer jobs than this run in one of its pools, given the
@@ -19,7 +21,7 @@ impl Applicant {
         match self.level(pool).map(|level| &level.stored.quota) {
             None => overridden.or(Some(self.interned.rules.amount.into()).filter(|it| *it > 0)),
             // An override of 0 pauses the quota, which stops even work that needs no slot (S86).
-            Some(_) if !self.needs_slot() => overridden.filter(|amount| *amount == 0),
+            Some(_) if !self.acquires_slot(pool, None) => overridden.filter(|amount| *amount == 0),
             Some(quota) => {
                 let max = overridden.or(quota.max)?;
                 Some(max - quota.reserve(max, priority))
@@ -29,7 +31,11 @@ impl Applicant {
 
     /// The job's tenant and its `max` in one of its pools, if that limits the job.
     pub(crate) fn tenant_slots(&self, pool: ScopeNumber) -> Option<(&Arc<str>, u64)> {
-        let tenant = self.queue.tenant.as_ref().filter(|_| self.needs_slot())?;
+        let tenant = self
+            .queue
+            .tenant
+            .as_ref()
+            .filter(|tenant| self.acquires_slot(pool, Some(tenant)))?;
         Some((tenant, self.level(pool)?.tenant_limits().max?))
     }
 }
@@ -55,18 +61,44 @@ impl Gates<'_> {
         )
     }
 
+    /// The slots that a pool's own jobs hold, without those of its descendants.
+    pub(crate) fn running_in_only(self, pool: ScopeNumber) -> u32 {
+        let mut borrowers = self.jobs.running_borrowers(Slot { pool, tenant: None });
+        let borrowers = borrowers
+            .find(|(own, _)| *own == pool)
+            .map_or(0, |(_, jobs)| jobs);
+        let running = self.windows.scope(pool).map_or(0, |scope| scope.running);
+        running.saturating_sub(saturate(borrowers))
+    }
+
+    /// The slots in use in a pool and its descendants.
     pub(crate) fn running_in(self, pool: ScopeNumber) -> u32 {
-        self.definitions
-            .subtree(pool)
+        let pools = self.definitions.subtree(pool);
+        let running: u32 = pools
             .filter_map(|pool| Some(self.windows.scope(pool)?.running))
-            .sum()
+            .sum();
+        running.saturating_sub(saturate(self.borrowers_at(pool, None)))
+    }
+
+    /// The running jobs that count toward a slot's limit through their lenders.
+    fn borrowers_at(self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> u64 {
+        if !self.jobs.has_nested() {
+            return 0;
+        }
+        let tenant = tenant.cloned();
+        let counts = self.jobs.running_borrowers(Slot { pool, tenant });
+        let under = counts.filter(|(own, _)| self.definitions.is_under(*own, pool));
+        under.map(|(_, jobs)| jobs).sum()
     }
 
     /// The slots that a tenant holds, or the jobs without one.
     pub(crate) fn slots_of(self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> u64 {
         let (pools, states) = (self.definitions.subtree(pool), self.jobs.states());
         match tenant {
-            Some(tenant) => pools.map(|pool| states.slots_of(pool, tenant)).sum(),
+            Some(name) => {
+                let running: u64 = pools.map(|pool| states.slots_of(pool, name)).sum();
+                running.saturating_sub(self.borrowers_at(pool, tenant))
+            }
             None => u64::from(self.running_in(pool))
                 .saturating_sub(pools.map(|pool| states.slots_of_tenants(pool)).sum()),
         }

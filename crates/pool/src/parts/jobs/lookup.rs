@@ -4,6 +4,7 @@ use crate::collections::digest::hash_of;
 use crate::collections::violations::Required;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::interned_spec::InternedSpec;
+use crate::model::job::State;
 use crate::model::job::{Job, JobNumber, Note, SpecNumber};
 use crate::model::job_spec::JobSpec;
 use crate::model::quota::LaunchOptions;
@@ -127,16 +128,22 @@ impl Jobs {
         (!has_run).then_some(deadline)
     }
 
-    /// Whether a job runs in the slot of another, and so does not count as running (S115).
-    pub(crate) fn borrows_slot(&self, number: JobNumber) -> bool {
-        find_attribute!(self.attributes(number), Borrows).is_some()
+    pub(crate) fn is_queued(&self, number: JobNumber) -> bool {
+        self.get(number)
+            .is_some_and(|job| job.state == State::Queued)
     }
 
-    /// The tenant whose slot a job uses while it runs. A borrower uses none.
+    /// Whether a job is a borrower of format 4, which does not count as running (S115).
+    pub(crate) fn is_uncounted(&self, number: JobNumber) -> bool {
+        find_attribute!(self.attributes(number), Borrows).is_some()
+            && self.nesting(number).is_none()
+    }
+
+    /// The tenant whose slot a job uses while it runs.
     pub(crate) fn slot_tenant(&self, number: JobNumber) -> Option<Arc<str>> {
         self.options(number)?
             .tenant
             .clone()
-            .filter(|_| !self.borrows_slot(number))
+            .filter(|_| !self.is_uncounted(number))
     }
 }

@@ -19,6 +19,7 @@ mod insertion;
 mod leases;
 mod lookup;
 mod memory;
+mod nesting;
 mod params;
 mod past_attempts;
 mod retention;
@@ -70,6 +71,7 @@ pub(crate) struct Jobs {
     interner: Interner,
     states: StateIndex,
     members: Members,
+    nestings: nesting::NestingIndex,
     finished: Finished,
     finished_groups: FinishedGroups,
     listing: Listing,
@@ -92,6 +94,7 @@ impl Jobs {
             self.interner.acquire_spec(spec).required();
             self.index_job(number);
         }
+        self.nestings = self.derive_nestings();
     }
 
     /// Checks that the rows which a snapshot row refers to have been loaded.
@@ -116,6 +119,8 @@ impl Jobs {
                 .map(|options| Row::JobOptions(number, Arc::clone(options))),
             attributes.map(|list| Row::JobAttributes(number, Arc::clone(list))),
             past.map(|past| Row::PastAttempts(number, Cow::Borrowed(past))),
+            self.nesting(number)
+                .map(|it| Row::Nesting(number, Cow::Borrowed(it))),
         ];
         rows.into_iter().flatten()
     }
@@ -148,6 +153,7 @@ impl Jobs {
         if !states.matches(&self.states) {
             return Err("the index of states does not match the jobs".into());
         }
+        self.check_nestings()?;
         self.check_sizes()?;
         self.check_listing()
     }

@@ -5,6 +5,7 @@ use crate::model::access::JobOrigin;
 use crate::model::attribute::Attribute;
 use crate::model::job::{Job, JobNumber, Params, PastAttempts, SpecNumber};
 use crate::model::job_spec::JobSpec;
+use crate::model::nesting::Nesting;
 use crate::model::quota::LaunchOptions;
 use crate::parts::jobs::Jobs;
 use crate::schema::tables::tables;
@@ -61,4 +62,8 @@ tables! {
     failed_retention: Table<(), u64> as FailedRetention(seconds),
         write |(), seconds| (*seconds),
         read ((), seconds);
+
+    nestings: Table<JobNumber, Nesting> as Nesting(job, nesting),
+        write |job, row| (*job, Cow::Borrowed(row)),
+        read (job, nesting.into_owned());
 }

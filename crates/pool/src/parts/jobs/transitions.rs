@@ -38,6 +38,12 @@ impl Jobs {
         if before.is_running() != after.is_running() {
             tenant = self.slot_tenant(number);
             self.track_dedup_key(number, !after.is_running());
+            if let Some(nesting) = self.tables.nestings.get(&number)
+                && let Some(pool) = self.get(number).and_then(|job| job.pool)
+            {
+                self.nestings
+                    .count_running(pool, nesting, after.is_running());
+            }
         }
         self.states.update(number, before, after, tenant);
         Some(result)

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use crate::collections::violations::Required;
 use crate::model::job::{JobNumber, ScopeNumber};
-use crate::model::queue::{QueueKey, queues_of};
+use crate::model::queue::QueueKey;
 use crate::model::resource::Resource;
 use crate::model::scope::{Gate, Waits};
 use crate::parts::gates::Applicant;
@@ -118,11 +118,11 @@ impl Scheduler<'_> {
         if !self.waiters.has_managed_heads() {
             return;
         }
-        let (pools, waiters) = (self.definitions.subtree(pool), &mut *self.waiters);
-        let queues = pools.flat_map(|pool| queues_of(pool, Some(tenant)));
+        let (pools, waiters) = (self.definitions.subtree(pool), &*self.waiters);
+        let queues = pools.flat_map(|pool| waiters.queues_of(pool, Some(tenant)));
         let queues = queues.filter_map(|key| waiters.tables.queues.get(&key));
-        let waiting = queues.filter(|it| it.gate != Gate::Due).map(|it| it.head);
-        waiters.managed.to_recheck.extend(waiting);
+        let waiting = Vec::from_iter(queues.filter(|it| it.gate != Gate::Due).map(|it| it.head));
+        self.waiters.managed.to_recheck.extend(waiting);
     }
 
     /// Follows a start or charge in a quota, once the job has left its queue.

@@ -39,9 +39,22 @@ impl Waiters {
 
     /// The number of a tenant's jobs and takes that wait in a pool.
     pub(crate) fn waiting_of(&self, pool: ScopeNumber, tenant: &Arc<str>) -> u64 {
-        let queues = queues_of(pool, Some(tenant));
-        let lengths = queues.iter().filter_map(|queue| self.jobs_in(queue));
+        let queues = self.queues_of(pool, Some(tenant));
+        let lengths = queues.filter_map(|queue| self.jobs_in(&queue));
         lengths.map(|jobs| jobs.len() as u64).sum()
+    }
+
+    /// The queues that a tenant, or the work without one, may have in a pool.
+    pub(crate) fn queues_of(
+        &self,
+        pool: ScopeNumber,
+        tenant: Option<&Arc<str>>,
+    ) -> impl Iterator<Item = QueueKey> {
+        let own = |job| (pool, tenant.cloned(), JobNumber(job));
+        let borrowers =
+            (!self.borrowers.is_empty()).then(|| self.borrowers.range(own(0)..=own(u64::MAX)));
+        let borrowers = borrowers.into_iter().flatten().map(borrower_queue);
+        queues_of(pool, tenant).into_iter().chain(borrowers)
     }
 
     pub(super) fn has_tenant_jobs(&self, pool: ScopeNumber) -> bool {
@@ -66,13 +79,16 @@ impl Waiters {
 
     /// The queues of a tenant in a pool, or else all of the pool's.
     pub(super) fn queues_in(&self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> Vec<QueueKey> {
-        let mut queues = Vec::new();
-        for key in queues_of(pool, tenant) {
-            queues.push(key.clone());
-            if tenant.is_none() {
-                queues.extend(self.queues_after(key).cloned());
-            }
+        if tenant.is_some() {
+            return self.queues_of(pool, tenant).collect();
         }
+        let mut queues = Vec::new();
+        for key in queues_of(pool, None) {
+            queues.push(key.clone());
+            queues.extend(self.queues_after(key).cloned());
+        }
+        let borrowers = self.borrowers.range((pool, None, JobNumber(0))..);
+        queues.extend(borrowers.take_while(|it| it.0 == pool).map(borrower_queue));
         queues
     }
 
@@ -231,6 +247,13 @@ impl WaitersView<'_> {
                 || !known.tenant_jobs.is_empty()
                 || self.gates.definitions.quota_at(pool).is_some(),
         ))
+    }
+}
+
+fn borrower_queue((pool, tenant, job): &(ScopeNumber, Option<Arc<str>>, JobNumber)) -> QueueKey {
+    QueueKey {
+        owner: QueueOwner::Borrower(*pool, *job),
+        tenant: tenant.clone(),
     }
 }
 

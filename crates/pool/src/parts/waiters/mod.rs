@@ -1,7 +1,7 @@
 //! The queues, and the choice of which queued job to look at next (S19, S20).
 //!
-//! A pool has a queue for each tenant and one for jobs without a tenant. It has the same again for what
-//! needs no slot: *takes*, which only use rates, and nested permits, which *borrow* their caller's slot.
+//! A pool has a queue for each tenant and one for jobs without a tenant. It has the same again for *takes*,
+//! which only use rates. A nested permit that has *borrowed* a slot has a queue to itself.
 //! A tenant's jobs that each have a pool to themselves share one queue for their spec.
 //!
 //! A queue is sorted by *order*, one integer made of priority and launch number. Only its first job, the
@@ -96,6 +96,8 @@ pub(crate) struct Waiters {
     scopes: SortedMap<ScopeNumber, Box<ScopeWaiters>>,
     /// The orders in every queue except a pool's queue of jobs without a tenant, which is in `scopes`.
     tenant_queues: SortedMap<QueueKey, Ranked>,
+    /// The pool and tenant of each permit that waits in a queue of its own.
+    borrowers: SortedSet<(ScopeNumber, Option<Arc<str>>, JobNumber)>,
     queued_total: u64,
     /// Queued jobs by the end of their queue timeout.
     queue_deadlines: SortedSet<(Instant, JobNumber)>,

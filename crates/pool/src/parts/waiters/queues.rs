@@ -164,6 +164,10 @@ impl Waiters {
         if first.is_none() {
             self.tenant_queues.remove(queue);
         }
+        if let QueueOwner::Borrower(pool, job) = queue.owner {
+            self.borrowers
+                .toggle((pool, queue.tenant.clone(), job), waits);
+        }
         if let QueueOwner::Pool(pool) = queue.owner
             && let Some(known) = self.scopes.get_mut(&pool)
         {

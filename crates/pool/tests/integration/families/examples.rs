@@ -8,7 +8,7 @@ use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
 use fermata_pool::quota::Throttle;
 
 use super::callers::{BACKLOG, Callers, assign, completion, gold, permit, put, run, tokens};
-use super::harness::{BEGIN, Cluster, LATEST, costs};
+use super::harness::{BEGIN, Cluster, Formats, LATEST, costs};
 
 const STYLES: [Style; 3] = [Style::Sliding, Style::Fixed, Style::TokenBucket];
 
@@ -20,7 +20,11 @@ pub(super) fn quota(name: &str, parents: &[&str], max: Option<u64>, count: u64) 
 }
 
 fn cluster(quotas: &[&Quota]) -> Cluster {
-    let mut cluster = Cluster::new(LATEST);
+    cluster_on(LATEST, quotas)
+}
+
+fn cluster_on(formats: Formats, quotas: &[&Quota]) -> Cluster {
+    let mut cluster = Cluster::new(formats);
     for quota in quotas {
         assert!(matches!(cluster.apply(put(quota)), Outcome::Stored { .. }));
     }
@@ -266,14 +270,17 @@ fn repeated_refusals_lower_a_rate_and_it_recovers() {
 }
 
 #[test]
-fn related_permit_borrows_unless_it_has_a_max_of_its_own() {
-    let mut cluster = cluster(&[
-        &quota("org", &[], Some(1), 20),
-        &quota("a", &["org"], None, 10),
-        &quota("b", &["org"], None, 10),
-        &quota("limited", &["org"], Some(1), 10),
-        &quota("unrelated", &[], None, 10),
-    ]);
+fn format_4_permit_borrows_unless_it_has_a_max_of_its_own() {
+    let mut cluster = cluster_on(
+        Formats::of(4),
+        &[
+            &quota("org", &[], Some(1), 20),
+            &quota("a", &["org"], None, 10),
+            &quota("b", &["org"], None, 10),
+            &quota("limited", &["org"], Some(1), 10),
+            &quota("unrelated", &[], None, 10),
+        ],
+    );
     let borrow = |quota, lender: &str| {
         let mut command = permit(quota, (quota, ""), 1, 0);
         if let Command::With { attributes, .. } = &mut command {

@@ -3,6 +3,7 @@
 mod callers;
 mod examples;
 mod ledger;
+mod nesting;
 mod targets;
 
 use crate::quotas::harness;

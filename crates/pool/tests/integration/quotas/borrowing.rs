@@ -84,8 +84,8 @@ fn borrower_passes_the_slot_queue_and_waits_for_the_rate() {
 }
 
 #[test]
-fn lender_is_an_active_permit_of_the_same_quota() {
-    let mut cluster = cluster(LATEST);
+fn format_4_lender_is_an_active_permit_of_the_same_quota() {
+    let mut cluster = cluster(Formats::of(4));
     cluster.apply_all(vec![
         permit("ended", None, None),
         release("ended"),

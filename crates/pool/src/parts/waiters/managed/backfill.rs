@@ -87,7 +87,7 @@ impl<'a> WaitersView<'a> {
                     self.gates.running_in(pool),
                 );
                 let has_two = slots.is_none_or(|slots| u64::from(running) + 1 < slots);
-                has_two.then_some(Size::ANY)
+                Some(if has_two { Size::ANY } else { Size::Nothing })
             }
             _ => None,
         }

@@ -108,7 +108,7 @@ impl Scheduler<'_> {
         self.waiters.tables.head_gates.remove(&job);
     }
 
-    /// Indexes all heads again, because from format 3 a pool's slots and window are held apart (S91).
+    /// Indexes all heads again, because a new format has changed what they need or hold (S91, S142).
     pub(crate) fn reindex_heads(&mut self) {
         let queues = self.waiters.managed_queues();
         for queue in &queues {

@@ -299,15 +299,15 @@ impl Lines {
 
     fn list(&mut self, signature: &Signature, (state, first, least): Listing, is_listed: bool) {
         match state {
-            GroupState::Ready => toggle(&mut self.unblocked, first, is_listed),
+            GroupState::Ready => self.unblocked.toggle(first, is_listed),
             GroupState::InLine(at) => self.change_line(&signature[at], |line| {
-                toggle(&mut line.groups, first, is_listed);
-                toggle(&mut line.by_size, (least, first), is_listed);
+                line.groups.toggle(first, is_listed);
+                line.by_size.toggle((least, first), is_listed);
             }),
             GroupState::Searched(found) => {
-                found.inspect(|it| toggle(&mut self.unblocked, *it, is_listed));
+                found.inspect(|it| self.unblocked.toggle(*it, is_listed));
                 for resource in &**signature {
-                    self.change_line(resource, |it| toggle(&mut it.searched, first, is_listed));
+                    self.change_line(resource, |it| it.searched.toggle(first, is_listed));
                 }
             }
         }
@@ -341,14 +341,6 @@ impl Group {
         };
         Some((self.state, self.heads.first()?, least))
     }
-}
-
-fn toggle<T: Ord>(set: &mut SortedSet<T>, value: T, is_in: bool) {
-    if is_in {
-        set.insert(value)
-    } else {
-        set.remove(&value)
-    };
 }
 
 #[cfg(test)]

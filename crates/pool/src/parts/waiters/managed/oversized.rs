@@ -69,13 +69,11 @@ impl WaitersView<'_> {
 impl Scheduler<'_> {
     /// Replaces the first job of a quota's queue with the first that fits.
     pub(super) fn pass_oversized(&mut self, key: &QueueKey, first: Option<u64>) -> Option<u64> {
-        let has_quota = match key.owner {
-            QueueOwner::Pool(pool) | QueueOwner::Takes(pool) => {
-                self.definitions.quota_at(pool).is_some()
-            }
-            QueueOwner::Spec(_) => false,
-        };
-        if !has_quota {
+        if key
+            .owner
+            .pool()
+            .is_none_or(|pool| self.definitions.quota_at(pool).is_none())
+        {
             return first;
         }
         let mut passed = self.waiters.passed.remove(key).unwrap_or_default();

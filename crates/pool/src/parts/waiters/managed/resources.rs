@@ -26,17 +26,23 @@ impl WaitersView<'_> {
             )
         }));
         let amount = job.quota.as_ref().map_or(job.interned.rules.amount, |_| 0);
+        // A head may keep a slot while it waits for a permit that encloses this one.
+        let slot_size = match job.borrowed {
+            Some(_) => Size::Nothing,
+            None => Size::of_amount(amount),
+        };
         for pool in job.pools() {
-            // Without relatives, only one queue needs a tenant's slots.
+            // Without relatives and borrowers, only one queue needs a tenant's slots.
             if let Some((tenant, _)) = job.tenant_slots(pool)
-                && self.gates.definitions.has_relatives(pool)
+                && (self.gates.header.features().lends_single_slots()
+                    || self.gates.definitions.has_relatives(pool))
             {
                 needs.push((
                     Resource::TenantSlots(pool, Arc::clone(tenant)),
                     Size::Nothing,
                 ));
             }
-            needs.push((job.slot_resource(pool), Size::of_amount(amount)));
+            needs.push((job.slot_resource(pool), slot_size));
             if self.gates.header.features().schedules_fairly() {
                 let without_rates = needs.len();
                 needs.extend(

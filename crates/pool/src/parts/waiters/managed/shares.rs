@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::QuotaRate;
-use crate::model::queue::{ManagedQueue, Rank, Tagged, Turn, queues_of};
+use crate::model::queue::{ManagedQueue, Rank, Tagged, Turn};
 use crate::model::quota::{Cost, LaunchOptions};
 use crate::model::share::{SHARE_US_MAX, ShareClock, Tenant};
 use crate::parts::gates::Applicant;
@@ -191,10 +191,13 @@ impl Waiters {
         tenant: Option<&Arc<str>>,
         priority: i8,
     ) {
-        let (queues, tenant) = (queues_of(pool, tenant), tenant.cloned());
-        if queues.iter().any(|it| self.has_priority(it, priority)) {
+        if self
+            .queues_of(pool, tenant)
+            .any(|it| self.has_priority(&it, priority))
+        {
             return;
         }
+        let tenant = tenant.cloned();
         let balance = self
             .tables
             .share_accounts

@@ -120,7 +120,7 @@ impl Scheduler<'_> {
             let competes = head.rank > holder.rank
                 && head.rank.priority() == holder.rank.priority()
                 && head.status == Status::Due
-                && head.job.needs_slot();
+                && head.job.acquires_slot(pool, None);
             if competes
                 && held(&head.job) * lightest.plan_weight() < fewest * head.job.plan_weight()
             {

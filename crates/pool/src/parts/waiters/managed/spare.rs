@@ -6,7 +6,8 @@ use crate::model::scope::Gate;
 /// How much of a resource a head needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Size {
-    /// It has no rate in this window, so only a backoff blocks it.
+    /// It has no rate in this window, so only a backoff blocks it. At a pool's slots, it is a nested
+    /// permit, which passes a hold whenever a slot is free.
     Nothing,
     Units(u64),
 }

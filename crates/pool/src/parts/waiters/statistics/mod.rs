@@ -7,7 +7,7 @@ pub(super) mod traffic;
 
 use crate::model::job::ScopeNumber;
 use crate::model::outcome::Reason;
-use crate::model::queue::{QueueKey, QueueOwner};
+use crate::model::queue::QueueKey;
 use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::Waiters;
@@ -123,9 +123,7 @@ impl Waiters {
 
     /// Updates the backlog of a tenant whose queue is about to gain or lose a job.
     pub(super) fn count_backlog(&mut self, queue: &QueueKey, gains: bool) {
-        let (QueueOwner::Pool(pool) | QueueOwner::Takes(pool), Some(tenant)) =
-            (queue.owner, &queue.tenant)
-        else {
+        let (Some(pool), Some(tenant)) = (queue.owner.pool(), &queue.tenant) else {
             return;
         };
         let before = self.waiting_of(pool, tenant);

@@ -1,0 +1,98 @@
+//! Finds the slots that a nested permit can borrow from the permits that enclose it (S142).
+
+use alloc::vec::Vec;
+
+use super::{Applicant, Gates};
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::job::JobNumber;
+use crate::model::nesting::{Loan, Nesting, Slot};
+use crate::model::queue::QueueOwner;
+
+/// How many enclosing permits are searched for a slot. Part of the format.
+const DEPTH_MAX: usize = 64;
+
+impl Applicant {
+    /// The slots that it uses while it runs, whether or not they are limited.
+    pub(crate) fn slots_used(&self) -> impl Iterator<Item = Slot> {
+        let tenants = || core::iter::once(None).chain(self.queue.tenant.clone().map(Some));
+        self.pools()
+            .flat_map(move |pool| tenants().map(move |tenant| Slot { pool, tenant }))
+    }
+
+    pub(super) fn with_nesting(mut self, nesting: &Nesting) -> Self {
+        self.borrowed = Some(nesting.borrowed().cloned().collect());
+        if nesting.borrowed().next().is_some() {
+            self.queue.owner = QueueOwner::Borrower(self.pool, self.number());
+        }
+        self
+    }
+}
+
+impl Gates<'_> {
+    /// Gives the job that a launch would create what it would borrow.
+    pub(crate) fn with_lender(self, mut job: Applicant, attributes: &[Attribute]) -> Applicant {
+        if find_attribute!(attributes, Borrows).is_none() {
+            return job;
+        }
+        if !self.header.features().lends_single_slots() {
+            job.queue.owner = QueueOwner::Takes(job.pool);
+            return job;
+        }
+        let nesting = self.nesting_of(&job, self.enclosing_permit(&job, attributes));
+        job.with_nesting(&nesting)
+    }
+
+    /// The innermost permit around a launch.
+    pub(crate) fn enclosing_permit(
+        self,
+        job: &Applicant,
+        attributes: &[Attribute],
+    ) -> Option<JobNumber> {
+        let named = self
+            .jobs
+            .number_of_job(find_attribute!(attributes, Borrows)?)?;
+        if !attributes.contains(&Attribute::NamesHolder) {
+            return Some(named);
+        }
+        // Such a client would have named a borrower of the job's own quota.
+        let is_skipped = |inner: &JobNumber| {
+            let row = self.jobs.get(*inner);
+            row.is_some_and(|row| row.current().is_some() && row.pool != Some(job.pool))
+        };
+        let inner =
+            |outer: &JobNumber| self.jobs.nested_in(*outer).take(DEPTH_MAX).find(is_skipped);
+        core::iter::successors(Some(named), inner)
+            .take(DEPTH_MAX)
+            .last()
+    }
+
+    /// The loans that a job gets at once, or must wait for.
+    pub(crate) fn nesting_of(self, job: &Applicant, enclosing: Option<JobNumber>) -> Nesting {
+        let loans = job.slots_used().filter_map(|slot| {
+            let lender = self.lender_of(&slot, enclosing)?;
+            let is_granted = self.jobs.first_borrower(lender, &slot).is_none();
+            Some(Loan {
+                slot,
+                lender,
+                is_granted,
+            })
+        });
+        Nesting {
+            enclosing,
+            loans: Vec::from_iter(loans),
+        }
+    }
+
+    /// The first permit that uses a slot, from `enclosing` outwards.
+    pub(crate) fn lender_of(self, slot: &Slot, enclosing: Option<JobNumber>) -> Option<JobNumber> {
+        let outer = |job: &JobNumber| self.jobs.nesting(*job)?.enclosing;
+        let mut permits = core::iter::successors(enclosing, outer).take(DEPTH_MAX);
+        permits.find(|job| self.uses_slot(*job, slot))
+    }
+
+    pub(crate) fn uses_slot(self, job: JobNumber, slot: &Slot) -> bool {
+        let pool = self.jobs.get(job).and_then(|job| job.pool);
+        pool.is_some_and(|pool| self.definitions.is_under(pool, slot.pool))
+            && (slot.tenant.is_none() || self.jobs.launch_options(job).tenant == slot.tenant)
+    }
+}
