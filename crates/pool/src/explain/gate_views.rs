@@ -82,7 +82,7 @@ impl Pool {
                 mode: None,
                 window: None,
                 max: 0,
-                r#override: None,
+                sizes: None,
                 ahead: Vec::new(),
             };
             gates.push(over_time(own, rate));
@@ -136,7 +136,7 @@ impl Pool {
             running: self.gates().running_in(pool),
             amount: scope.map_or(own, |scope| scope.amount_in_force(own_amount)),
             holders: holders.map(|job| &*job.id).collect(),
-            r#override: r#override.filter(|r#override| r#override.amount.is_some()),
+            sizes: r#override.filter(|r#override| r#override.amount.is_some()),
         }
     }
 
@@ -154,7 +154,7 @@ impl Pool {
             mode,
             window: window.map(Box::new),
             max,
-            r#override: r#override.filter(|_| self.windows.named_rate_override(name).is_set()),
+            sizes: r#override.filter(|_| self.windows.named_rate_override(name).is_set()),
             ahead: Vec::new(),
         }
     }

@@ -68,7 +68,7 @@ pub enum What<'a> {
         /// Some of the jobs that hold the slots, oldest first.
         holders: Vec<&'a str>,
         /// The override, if it sets the concurrency.
-        r#override: Option<&'a Override>,
+        sizes: Option<&'a Override>,
     },
     /// The pool's rate, or a bucket.
     Rate {
@@ -81,7 +81,7 @@ pub enum What<'a> {
         /// The limit of the open window, or of the one that the job would open.
         max: u32,
         /// The override, if it sets the rate.
-        r#override: Option<&'a Override>,
+        sizes: Option<&'a Override>,
         /// For a bucket, the heads of other pools that may use it first, in queue order. They may
         /// be waiting at any gate (S20).
         ahead: Vec<&'a str>,
