@@ -100,7 +100,7 @@ pub mod named_quota {
     pub use crate::model::named_quota::*;
     pub use crate::model::nesting::Nesting;
     pub use crate::model::pace::Pace;
-    pub use crate::model::quota_controls::{QuotaOverride, QuotaReset};
+    pub use crate::model::quota_controls::{QuotaLimits, QuotaOverride, QuotaReset};
     pub use crate::model::receipt::Receipt;
     pub use crate::model::share::ShareClock;
     pub use crate::model::tenant::{TenantRow, TenantSet};

@@ -119,7 +119,15 @@ impl Pool {
                 .audit_bulk_step(actor, step, context.index, &mut self.header)?;
             return Ok(PendingOutcome::Plain(Outcome::Done));
         }
+        if let Command::ClearQuotaOverride(limits) = command {
+            self.clear_limit_overrides(limits, actor, context.index)?;
+            return Ok(PendingOutcome::Plain(Outcome::Done));
+        }
         if let Command::OverrideQuota(request) = command {
+            if self.features().overrides_each_limit() {
+                self.override_limits(request, actor, context.index)?;
+                return Ok(PendingOutcome::Plain(Outcome::Done));
+            }
             // Each window gets its own audit record. They pass the same checks, so only the first can fail.
             for step in self.override_steps(request)? {
                 let (actor, command) = (actor.into(), Box::new(step));
@@ -282,6 +290,7 @@ impl Pool {
             | Command::AssignPlan(_)
             | Command::AuditBulk(_)
             | Command::OverrideQuota(_)
+            | Command::ClearQuotaOverride(_)
             | Command::PutOverride { .. }
             | Command::Started { .. }
             | Command::Completed { .. }

@@ -101,6 +101,11 @@ impl Pool {
             | Row::LargeRun(_, at, _)
             | Row::Backoff(_, at)
             | Row::ScarceRates(_, at) => rewind.shift([at]),
+            Row::SplitOverride(_, split) => {
+                let split = split.to_mut();
+                rewind.shift(&mut split.max.expires_at);
+                rewind.shift(&mut split.rate.expires_at);
+            }
             Row::ServerExpiry(_, at) => rewind.shift(at),
             Row::Receipt(_, receipt) => rewind.shift([&mut receipt.at]),
             Row::Pace(_, pace) => {

@@ -106,11 +106,8 @@ impl Pool {
             .unwrap_or(subject.at);
         let supply = Supply::new(self, window, from, subject.calendar);
         // Jobs that start as an override expires can change the window (S26, S33).
-        let ends = self
-            .windows
-            .override_of(&window.name)
-            .and_then(|it| it.expires_at);
-        let ends = ends.filter(|_| self.windows.named_rate_override(&window.name).is_set());
+        let r#override = self.override_of_rate(&window.name);
+        let ends = r#override.and_then(|it| it.expires_at);
         if units == 0 || !supply.is_as_declared() || self.may_be_resized(window, subject.name) {
             return None;
         }

@@ -15,6 +15,7 @@ use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant, SECOND_US};
 use crate::parts::gates::Applicant;
+use crate::parts::windows::OverriddenLimit;
 
 /// An inflow of this share of the outflow is too close to tell from a backlog that stays.
 const BUSY_MAX: f64 = 0.97;
@@ -139,8 +140,7 @@ impl Pool {
         }
         let mut from = at;
         for pool in self.paused_pools(head) {
-            let r#override = self.windows.scope(pool)?.sizes.as_ref()?;
-            from = from.max(r#override.expires_at?);
+            from = from.max(self.windows.override_end(pool, OverriddenLimit::Max)?);
         }
         for (blocked, opens) in self.forecast(head, 0, at, calendar).gates {
             if matches!(blocked.gate, Gate::Rate(_)) {

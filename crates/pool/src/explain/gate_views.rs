@@ -18,6 +18,7 @@ use crate::model::rate::{RateOverride, saturate};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::parts::gates::{Applicant, Need};
+use crate::parts::windows::OverriddenLimit;
 
 /// Bounds the scan for servers to list. A server counts once per matching target.
 const SCANNED_SERVERS_MAX: usize = 4 * SHOWN_MAX;
@@ -131,7 +132,7 @@ impl Pool {
             .flat_map(|pool| self.jobs.states().running_in(pool))
             .take(SHOWN_MAX);
         let holders = holders.filter_map(|number| self.jobs.get(number));
-        let r#override = scope.and_then(|scope| scope.sizes.as_ref());
+        let r#override = self.windows.override_at(pool, OverriddenLimit::Max);
         What::Slot {
             running: self.gates().running_in(pool),
             amount: scope.map_or(own, |scope| scope.amount_in_force(own_amount)),
@@ -142,7 +143,7 @@ impl Pool {
 
     fn rate_of(&self, name: &str, mode: Option<Mode>, own_rate: u32, at: Instant) -> What<'_> {
         let window = self.window(name, at);
-        let r#override = self.windows.override_of(name);
+        let r#override = self.override_of_rate(name);
         let max = match &window {
             Some(window) => window.max,
             None => r#override
@@ -154,7 +155,7 @@ impl Pool {
             mode,
             window: window.map(Box::new),
             max,
-            sizes: r#override.filter(|_| self.windows.named_rate_override(name).is_set()),
+            sizes: r#override,
             ahead: Vec::new(),
         }
     }

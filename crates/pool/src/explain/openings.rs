@@ -12,12 +12,13 @@ use crate::model::id::ScopeId;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::Style;
 use crate::model::rate::RateOverride;
-use crate::model::scope::{Gate, Scope};
+use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant, Stamp};
 use crate::model::window::Opening;
 use crate::model::window::history::History;
 use crate::model::window::meter::{Charge, Meter};
 use crate::parts::gates::Applicant;
+use crate::parts::windows::OverriddenLimit;
 
 impl Pool {
     /// Forecasts a job's gates from `at`, assuming that `starts` jobs in its pool start first.
@@ -162,8 +163,7 @@ impl Pool {
     /// When a pool's rate gate is open for a job without a rate there.
     fn backoff_opens(&self, number: ScopeNumber, at: Instant) -> OpenIntervals {
         let first = Some(self.windows.backoff_of(number, at).unwrap_or(at));
-        let scope = self.windows.scope(number);
-        let ends = scope.and_then(|scope| self.override_ends(scope, at));
+        let ends = self.override_ends(number, at);
         let then = ends.map(|ends| (ends, first.max(Some(ends))));
         OpenIntervals { first, then }
     }
@@ -288,10 +288,7 @@ impl Pool {
             job.slots(pool, overridden, job.priority())
                 .is_none_or(|slots| running < slots)
         };
-        let ends = scope
-            .sizes
-            .as_ref()
-            .and_then(|r#override| r#override.expires_at);
+        let ends = self.windows.override_end(pool, OverriddenLimit::Max);
         let ends = ends.map(|ends| ends.max(at));
         OpenIntervals {
             first: has_room(scope.sizes.as_ref().and_then(|it| it.amount)).then_some(at),
@@ -307,11 +304,11 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> OpenIntervals {
-        let Some(scope) = self.windows.scope(number) else {
+        if self.windows.scope(number).is_none() {
             return OpenIntervals::always(Some(at));
-        };
+        }
         let first = self.windows.rate_opening(number, cost, at).time(at);
-        let then = self.override_ends(scope, at).map(|ends| {
+        let then = self.override_ends(number, at).map(|ends| {
             let window = self.window_without_override(number, ends, calendar);
             let opening = window.map_or(Opening::Open, |window| {
                 window.opening(cost, RateOverride::default(), ends, self.windows.history())
@@ -326,10 +323,10 @@ impl Pool {
         OpenIntervals { first, then }
     }
 
-    /// When the scope's override expires, no earlier than `at`.
-    pub(super) fn override_ends(&self, scope: &Scope, at: Instant) -> Option<Instant> {
-        let r#override = scope.sizes.as_ref()?;
-        Some(r#override.expires_at?.max(at))
+    /// When the override of the scope's rate expires, no earlier than `at`.
+    pub(super) fn override_ends(&self, number: ScopeNumber, at: Instant) -> Option<Instant> {
+        let ends = self.windows.override_end(number, OverriddenLimit::Rate)?;
+        Some(ends.max(at))
     }
 
     /// The window just after its override expires, or `None` if it has expired too (S33, S36).

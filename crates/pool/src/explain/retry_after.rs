@@ -121,7 +121,7 @@ impl Pool {
         let whole = window.filter(|_| !closed);
         let whole =
             whole.and_then(|window| window.replenished_at(r#override, self.windows.history()));
-        let Some(ends) = self.override_ends(scope, at) else {
+        let Some(ends) = self.override_ends(number, at) else {
             return whole;
         };
         whole.filter(|whole| *whole <= ends).or_else(|| {

@@ -8,6 +8,7 @@ use crate::model::window::history::History;
 use crate::model::window::meter::{Charge, Meter};
 use crate::parts::gates::JobWindow;
 use crate::parts::windows::OpenWindow;
+use crate::parts::windows::OverriddenLimit;
 
 /// The boundaries of a fixed window that are looked up. Later ones are extrapolated.
 const BOUNDARIES_MAX: u64 = 8;
@@ -63,7 +64,7 @@ impl<'a> Supply<'a> {
             return supply;
         };
         let r#override = pool.windows.rate_override(number, scope);
-        let ends = scope.sizes.as_ref().and_then(|it| it.expires_at);
+        let ends = pool.windows.override_end(number, OverriddenLimit::Rate);
         let ends = ends.filter(|_| r#override.is_set());
         if let Some(ends) = ends.filter(|ends| *ends <= from) {
             let meter = pool.window_without_override(number, ends.max(pool.now()), calendar);

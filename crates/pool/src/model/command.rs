@@ -20,7 +20,7 @@ use crate::model::job::JobNumber;
 use crate::model::limits::Limit;
 use crate::model::named_quota::{Assignment, Quota, QuotaUse};
 use crate::model::quota::{LaunchOptions, Report, Take};
-use crate::model::quota_controls::{QuotaOverride, QuotaReset};
+use crate::model::quota_controls::{QuotaLimits, QuotaOverride, QuotaReset};
 use crate::model::rerun::BulkStep;
 use crate::model::time::{Instant, Stamp};
 use crate::model::time_change::TimeChange;
@@ -354,6 +354,8 @@ pub enum Command {
     AssignPlan(Box<Assignment>),
     /// Sets the cluster's time, forward or back (S139). Since format 5.
     SetTime(Box<TimeChange>),
+    /// Clears the overrides of some limits of a quota or of one tenant (S141). Since format 5.
+    ClearQuotaOverride(Box<QuotaLimits>),
 }
 
 /// A change of membership or leadership.

@@ -1,8 +1,9 @@
-//! Requests that override or reset a quota, and name its rates by unit and length (S124, S126).
+//! Requests that override or reset a quota, and name its rates by unit and length (S124, S126, S141).
 
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::vec::Vec;
+use core::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +31,20 @@ pub struct QuotaOverride {
     pub note: Box<str>,
 }
 
+/// Selects some limits of a quota, or of one of its tenants.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct QuotaLimits {
+    /// The quota.
+    pub quota: Box<str>,
+    /// The tenant whose rates are meant.
+    pub tenant: Option<Box<str>>,
+    /// Whether the quota's `max` is selected.
+    pub max: bool,
+    /// Only their units and lengths matter.
+    pub rates: Vec<QuotaRate>,
+}
+
 /// Selects the rates whose usage a reset discards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -45,27 +60,15 @@ pub struct QuotaReset {
 impl QuotaOverride {
     /// `rates` are those of the tenant, or else the shared ones.
     pub(crate) fn check(&self, rates: &[QuotaRate]) -> Result<(), InvalidField> {
-        let Some(tenant) = &self.tenant else {
-            if self.max.is_none() && self.rates.is_empty() {
-                return Err(InvalidField::new(
-                    "rates",
-                    "no value",
-                    "max, or at least one rate",
-                ));
-            }
-            return check_names(&self.rates, rates.iter(), "shared rates");
-        };
-        if let Some(max) = self.max {
-            return Err(InvalidField::new(
-                "max",
-                max,
-                "no value, because only rates can be overridden for one tenant",
-            ));
-        }
-        if self.rates.is_empty() {
-            return Err(InvalidField::new("rates", "no value", "at least one rate"));
-        }
-        check_tenant_rates(rates, tenant, &self.rates)
+        check_limits(rates, self.tenant.as_deref(), self.max, &self.rates)
+    }
+}
+
+impl QuotaLimits {
+    /// `rates` are those of the tenant, or else the shared ones.
+    pub(crate) fn check(&self, rates: &[QuotaRate]) -> Result<(), InvalidField> {
+        let max = self.max.then_some(true);
+        check_limits(rates, self.tenant.as_deref(), max, &self.rates)
     }
 }
 
@@ -94,6 +97,29 @@ impl QuotaReset {
             .cloned()
             .collect()
     }
+}
+
+fn check_limits(
+    rates: &[QuotaRate],
+    tenant: Option<&str>,
+    max: Option<impl Display>,
+    named: &[QuotaRate],
+) -> Result<(), InvalidField> {
+    let Some(tenant) = tenant else {
+        if max.is_none() && named.is_empty() {
+            let allowed = "max, or at least one rate";
+            return Err(InvalidField::new("rates", "no value", allowed));
+        }
+        return check_names(named, rates.iter(), "shared rates");
+    };
+    if let Some(max) = max {
+        let allowed = "no value, because only rates can be overridden for one tenant";
+        return Err(InvalidField::new("max", max, allowed));
+    }
+    if named.is_empty() {
+        return Err(InvalidField::new("rates", "no value", "at least one rate"));
+    }
+    check_tenant_rates(rates, tenant, named)
 }
 
 fn check_tenant_rates(

@@ -4,6 +4,7 @@
 //! exists while it has a window, an override, an unfinished job or a quota.
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +27,33 @@ pub struct Scope {
     pub running: u32,
     /// The head of the queue, or `None` if the queue is empty.
     pub head: Option<Head>,
+}
+
+/// The two overrides of a quota's pool, if its `max` and its first rate were overridden separately (S141).
+/// [`Scope::sizes`] then has the values of both.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SplitOverride {
+    pub(crate) max: Override,
+    pub(crate) max_author: Option<Arc<str>>,
+    /// Its author and full count are in the rows that every override of a rate has.
+    pub(crate) rate: Override,
+}
+
+impl SplitOverride {
+    /// Both as one override, which lasts until neither is left.
+    pub(crate) fn combined(&self) -> Override {
+        let Self { max, rate, .. } = self;
+        let ends = max.expires_at.zip(rate.expires_at);
+        let noted = if max.note.is_empty() { rate } else { max };
+        Override {
+            count: rate.count,
+            window_s: rate.window_s,
+            amount: max.amount,
+            expires_at: ends.map(|(max, rate)| max.max(rate)),
+            note: noted.note.clone(),
+        }
+    }
 }
 
 /// The first job in a queue.

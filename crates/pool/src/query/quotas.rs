@@ -11,6 +11,7 @@ use crate::model::job::ScopeNumber;
 use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
 use crate::model::queue::queues_of;
 use crate::model::time::Instant;
+use crate::parts::windows::OverriddenLimit;
 use crate::query::definitions::Stored;
 use crate::query::jobs::JobView;
 use crate::schema::header::StoredQuota;
@@ -194,6 +195,29 @@ impl Pool {
             let scope = self.windows.scope(number)?;
             Some((&*scope.name, scope.sizes.as_ref()?))
         })
+    }
+
+    /// The override that replaces a pool's concurrency limit, with its own expiry and note (S141).
+    #[must_use]
+    pub fn override_of_max(&self, id: &str) -> Option<&Override> {
+        let scope = self.windows.number(id)?;
+        let r#override = self.windows.override_at(scope, OverriddenLimit::Max);
+        r#override.filter(|it| it.amount.is_some())
+    }
+
+    /// The override that replaces the rate of a pool or bucket, with its own expiry and note (S141).
+    #[must_use]
+    pub fn override_of_rate(&self, id: &str) -> Option<&Override> {
+        let scope = self.windows.number(id)?;
+        let r#override = self.windows.override_at(scope, OverriddenLimit::Rate);
+        r#override.filter(|it| it.count.is_some() || it.window_s.is_some())
+    }
+
+    /// Who set [`Pool::override_of_max`] on a quota's pool, if that is known.
+    #[must_use]
+    pub fn max_override_author(&self, id: &str) -> Option<&str> {
+        let author = self.windows.max_override_author(self.windows.number(id)?)?;
+        Some(&**author).filter(|author| !author.is_empty())
     }
 
     /// Who set the override of a quota's window, if that is known (S125).

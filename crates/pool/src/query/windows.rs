@@ -6,7 +6,7 @@ use crate::engine::Pool;
 use crate::model::job::ScopeNumber;
 use crate::model::rate::saturate;
 use crate::model::time::Instant;
-use crate::parts::windows::OpenWindow;
+use crate::parts::windows::{OpenWindow, OverriddenLimit};
 use crate::query::pools::WindowView;
 
 fn view_of<'a>(name: &'a str, window: &OpenWindow<'_>, at: Instant) -> Option<WindowView<'a>> {
@@ -30,7 +30,7 @@ impl Pool {
         let at = at.max(self.now());
         let (scope, window) = (self.windows.scope(number)?, self.windows.read(number, at)?);
         Some(WindowView {
-            sizes: scope.sizes.as_ref(),
+            sizes: self.windows.override_at(number, OverriddenLimit::Rate),
             settings_differ: self.definitions.quota_at(number).is_none()
                 && self
                     .jobs

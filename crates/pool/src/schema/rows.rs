@@ -12,9 +12,9 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
-    FORMAT_FIRST, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
-    QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES,
-    USAGE_HISTORY, WORKER_CHURN,
+    FORMAT_FIRST, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS, QUOTA_CONTROLS,
+    QUOTA_OPTIONS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS,
+    TIME_CHANGES, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, Job, JobNumber, Params, PastAttempts, ScopeNumber, ServerNumber, SpecNumber,
@@ -26,7 +26,7 @@ use crate::model::pace::Pace;
 use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::quota::LaunchOptions;
 use crate::model::receipt::Receipt;
-use crate::model::scope::{Gate, Scope};
+use crate::model::scope::{Gate, Scope, SplitOverride};
 use crate::model::series::{
     Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
 };
@@ -200,4 +200,6 @@ rows! {
     TimeChanges(u64) since TIME_CHANGES;
     /// What a nested permit borrows (S142).
     Nesting(JobNumber, Cow<'a, Nesting>) since PARENT_LIMITS;
+    /// The separate overrides of a quota's `max` and first rate (S141).
+    SplitOverride(ScopeNumber, Cow<'a, SplitOverride>) since LIMIT_OVERRIDES;
 }

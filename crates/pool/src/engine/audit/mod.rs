@@ -23,6 +23,7 @@ use crate::model::legacy::commands::legacy_command;
 use crate::model::named_quota::{Assignment, Quota, pool_of};
 use crate::model::time_change::TimeChange;
 use crate::parts::access::AuditDraft;
+use crate::parts::windows::FullOverride;
 
 /// The action, target and change of an audited command.
 type Audited<'a> = (Action, Box<str>, Change<'a>);
@@ -34,18 +35,36 @@ impl Pool {
         command: &Command,
         attributes: &[Attribute],
     ) -> Option<AuditDraft> {
-        let (action, target, change) = self.change_of(command, attributes)?;
+        Some(self.draft(self.change_of(command, attributes)?))
+    }
+
+    /// The record of a change to the override of one limit (S141).
+    pub(super) fn draft_limit_record(
+        &self,
+        scope: &str,
+        old: Option<&FullOverride>,
+        new: Option<&FullOverride>,
+    ) -> AuditDraft {
+        let [old, new] = [old, new].map(|side| {
+            let full = side?;
+            let count = full.r#override.count.map(u64::from);
+            Some((&full.r#override, full.large_count.or(count)))
+        });
+        self.draft(self.override_change_from(scope, old, new))
+    }
+
+    fn draft(&self, (action, target, change): Audited<'_>) -> AuditDraft {
         let (text, values) = if self.features().audits_values() {
             (String::new(), Some(diff::values(&change)))
         } else {
             (legacy::describe(&change), None)
         };
-        Some(AuditDraft {
+        AuditDraft {
             action,
             target,
             text,
             values,
-        })
+        }
     }
 
     fn audited_event(&self, id: &str) -> Option<EventVersion<'_>> {
@@ -58,6 +77,15 @@ impl Pool {
     fn override_change<'a>(&'a self, scope: &str, new: Option<CountedOverride<'a>>) -> Audited<'a> {
         let old = self.windows.override_of(scope);
         let old = old.map(|r#override| (r#override, self.windows.override_count(scope)));
+        self.override_change_from(scope, old, new)
+    }
+
+    fn override_change_from<'a>(
+        &'a self,
+        scope: &str,
+        old: Option<CountedOverride<'a>>,
+        new: Option<CountedOverride<'a>>,
+    ) -> Audited<'a> {
         let action = new.map_or(Action::DeleteOverride, |_| Action::PutOverride);
         let defined = self.features().has_quota_overrides().then(|| {
             (
@@ -214,6 +242,7 @@ impl Pool {
             | Command::Dismiss(_)
             | Command::AuditBulk(_)
             | Command::OverrideQuota(_)
+            | Command::ClearQuotaOverride(_)
             | Command::EndSession { .. }
             | Command::ClaimServer { .. }
             | Command::Started { .. }

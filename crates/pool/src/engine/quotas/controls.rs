@@ -17,7 +17,7 @@ use crate::model::quota_controls::{QuotaOverride, QuotaReset};
 use crate::model::time::Instant;
 
 impl Pool {
-    /// The overrides of single windows that the request amounts to.
+    /// The overrides of single windows that the request amounts to on format 4.
     pub(crate) fn override_steps(&self, request: &QuotaOverride) -> Result<Vec<Command>, Refusal> {
         let quota = &self.definitions.quota_named(&request.quota)?.1.quota;
         request

@@ -95,7 +95,7 @@ impl Pool {
         }
         self.scheduler().resume_heads(suspended);
         self.recheck_nested_waits();
-        self.move_backoff_to_pool(quota);
+        self.move_backoffs_to_pool(old.as_ref().map(|it| &it.quota), quota);
         if let Some(old) = old {
             self.drop_old_quota(pool, &old);
         }
@@ -148,6 +148,7 @@ impl Pool {
                 by: format!("quota {:?}, which is under it", child.quota.name).into(),
             });
         }
+        self.drop_rate_overrides(pool, &old.quota);
         // Rows follow the edits of their plan, which a new quota of this name would not make.
         if self
             .definitions

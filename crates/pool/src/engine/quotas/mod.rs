@@ -9,6 +9,7 @@ mod confinement;
 mod controls;
 mod deadlocks;
 mod definitions;
+mod limit_overrides;
 mod loans;
 mod overrides;
 mod paces;

@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
+use crate::engine::quotas::overrides::{OverrideMove, override_moves};
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::{Length, Quota, QuotaRate, UNIT_DEFAULT, pool_of};
@@ -16,6 +17,10 @@ impl Pool {
     pub(super) fn move_windows(&mut self, old: Option<&Quota>, new: &Quota) {
         let mut old = old.cloned().unwrap_or_else(|| Quota::new(&new.name));
         let has_changed = old.rates != new.rates;
+        let mut moves = override_moves((&old, &old.rates), (new, &new.rates), None);
+        if old.rates.is_empty() {
+            moves.extend(self.move_of_pool_override(new));
+        }
         if old.rates.is_empty()
             && let Some(rate) = self.rate_of_pool_window(new)
         {
@@ -23,7 +28,7 @@ impl Pool {
             old.rates.push(rate);
         }
         if has_changed {
-            self.move_windows_of((&old, &old.rates), (new, &new.rates), None);
+            self.move_rates((&old, &old.rates), (new, &new.rates), None, moves);
         }
         for (plan, _) in new.tenant_limits() {
             self.move_windows_of_plan((&old, new), plan);
@@ -98,9 +103,19 @@ impl Pool {
 
     pub(super) fn move_windows_of(
         &mut self,
+        old: (&Quota, &[QuotaRate]),
+        new: (&Quota, &[QuotaRate]),
+        tenant: Option<&str>,
+    ) {
+        self.move_rates(old, new, tenant, override_moves(old, new, tenant));
+    }
+
+    fn move_rates(
+        &mut self,
         (old, before): (&Quota, &[QuotaRate]),
         (new, after): (&Quota, &[QuotaRate]),
         tenant: Option<&str>,
+        overrides: Vec<OverrideMove>,
     ) {
         let mut windows = Vec::new();
         for rate in before {
@@ -109,6 +124,7 @@ impl Pool {
         for rate in added(before, after) {
             windows.push((rate, self.detach_window(&rate.bucket_id(&new.name, tenant))));
         }
+        self.move_overrides(overrides);
         let inherited = carry_over(
             (before, after),
             &mut windows,

@@ -12,7 +12,7 @@ use crate::model::limits::{COUNT_MAX, InvalidField, within};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::rate::saturate;
 use crate::model::validation::truncate;
-use crate::parts::windows::NewOverride;
+use crate::parts::windows::{FullOverride, OverriddenLimit};
 
 impl Pool {
     /// `large_count` replaces the override's own count, which has only 32 bits (S68).
@@ -23,6 +23,20 @@ impl Pool {
         large_count: Option<u64>,
         actor: &str,
     ) -> Result<Outcome, Refusal> {
+        let new = self.checked_override(name, r#override, large_count, actor)?;
+        self.windows.check_override_room([name])?;
+        let scope = self.windows.ensure_scope(name, &mut self.header);
+        self.change_override(scope, None, Some(new));
+        Ok(Outcome::Done)
+    }
+
+    pub(crate) fn checked_override(
+        &self,
+        name: &str,
+        r#override: &Override,
+        large_count: Option<u64>,
+        actor: &str,
+    ) -> Result<FullOverride, Refusal> {
         let mut r#override = r#override.clone();
         r#override.count = large_count.map(|_| 0).or(r#override.count);
         r#override.check(name).map_err(Refusal::Invalid)?;
@@ -39,28 +53,22 @@ impl Pool {
             let error = InvalidField::new("expires_at", expires_at, allowed);
             return Err(Refusal::Invalid(error));
         }
-        self.windows.check_override_room([name])?;
-        let scope = self.windows.ensure_scope(name, &mut self.header);
-        let belongs_to_quota = self.definitions.quota_at(scope).is_some()
+        let belongs_to_quota = self.definitions.quota_of_pool(name).is_some()
             || self.definitions.quota_rate_of(name).is_some();
         let author = (belongs_to_quota && self.features().has_quota_overrides())
             .then(|| truncate(actor, ACTOR_BYTES_MAX).into());
-        self.change_override(
-            scope,
-            Some(NewOverride {
-                r#override,
-                large_count,
-                author,
-            }),
-        );
-        Ok(Outcome::Done)
+        Ok(FullOverride {
+            r#override,
+            large_count,
+            author,
+        })
     }
 
     /// Succeeds even if there is no override.
     pub(crate) fn delete_override(&mut self, name: &str) -> Outcome {
         let scope = self.windows.number(name);
         if let Some(scope) = scope.filter(|_| self.windows.override_of(name).is_some()) {
-            self.change_override(scope, None);
+            self.change_override(scope, None, None);
             self.scheduler().drop_unused_scope(scope);
         }
         Outcome::Done
@@ -114,16 +122,31 @@ impl Pool {
     /// Removes expired overrides (S36).
     pub(crate) fn end_overrides(&mut self) {
         while let Some(scope) = self.windows.override_ends().first_due(self.now()) {
-            self.change_override(scope, None);
+            let has_ended = |limit| {
+                let ends_at = self.windows.override_end(scope, limit);
+                ends_at.is_some_and(|at| at <= self.now())
+            };
+            let limit = match [OverriddenLimit::Max, OverriddenLimit::Rate].map(has_ended) {
+                [true, false] => Some(OverriddenLimit::Max),
+                [false, true] => Some(OverriddenLimit::Rate),
+                _ => None,
+            };
+            self.change_override(scope, limit, None);
             self.scheduler().drop_unused_scope(scope);
         }
     }
 
-    /// Sets or removes an override, and wakes everything that waits in the scope (S33).
-    fn change_override(&mut self, scope: ScopeNumber, new: Option<NewOverride>) {
+    /// Sets or removes the override of one limit, or with `None` of the whole scope, and wakes
+    /// everything that waits in the scope (S33).
+    pub(crate) fn change_override(
+        &mut self,
+        scope: ScopeNumber,
+        limit: Option<OverriddenLimit>,
+        new: Option<FullOverride>,
+    ) {
         let count_before = self.windows.override_count_at(scope);
         self.windows
-            .set_override(scope, new, &self.header, &self.definitions);
+            .set_override(scope, limit, new, &self.header, &self.definitions);
         self.touch_window(scope);
         self.scheduler().override_changed(scope, count_before);
         self.recheck_nested_waits();

@@ -2,10 +2,10 @@
 
 use super::{
     ABANDONED_WORK, API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS,
-    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS,
-    QUOTA_CONTROLS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS,
-    STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES, USAGE_BY_UNIT, USAGE_HISTORY,
-    WORKER_CHURN,
+    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, LIMIT_OVERRIDES, MEMORY_BUDGET, MISSED_START,
+    NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS,
+    SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES, USAGE_BY_UNIT,
+    USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::format::{PARENT_LIMITS, QUOTA_OPTIONS};
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
@@ -225,6 +225,11 @@ impl Features {
     /// An override of a quota has an author, keeps a small burst small, and admits larger costs (S125).
     pub(crate) fn has_quota_overrides(self) -> bool {
         self.format >= QUOTA_CONTROLS
+    }
+
+    /// Each limit of a quota has its own override, which follows its rate through edits (S141).
+    pub(crate) fn overrides_each_limit(self) -> bool {
+        self.format >= LIMIT_OVERRIDES
     }
 
     /// The audit record of a reset has the amounts that it discards (S126).

@@ -115,6 +115,9 @@ pub const TIME_CHANGES: u32 = 5;
 /// From this format on, a limit works the same on a parent as on the quota itself (S142–S147).
 pub const PARENT_LIMITS: u32 = 5;
 
+/// From this format on, each limit of a quota has its own override, which can be cleared alone (S141).
+pub const LIMIT_OVERRIDES: u32 = 5;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -182,6 +185,7 @@ impl Command {
             }
             Command::AssignPlan(_) => QUOTA_OPTIONS,
             Command::SetTime(_) => TIME_CHANGES,
+            Command::ClearQuotaOverride(_) => LIMIT_OVERRIDES,
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
             Command::EndSession { .. } => SEPARATE_SENDERS,
             Command::LaunchWith { .. }

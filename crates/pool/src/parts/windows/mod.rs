@@ -44,9 +44,10 @@ mod tenants;
 mod tests;
 
 pub(crate) use openings::OpenWindow;
-pub(crate) use overrides::NewOverride;
+pub(crate) use overrides::{FullOverride, OverriddenLimit};
 pub(crate) use tenants::Tenant;
 
+use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -92,10 +93,10 @@ impl Windows {
         let mut expiries = Vec::new();
         for (number, scope) in self.tables.scopes.iter() {
             self.scope_names.insert(Arc::from(&*scope.name), *number);
-            if let Some(r#override) = &scope.sizes {
+            if scope.sizes.is_some() {
                 self.override_total += 1;
-                self.override_ends
-                    .reschedule(*number, None, r#override.expires_at);
+                let ends_at = self.first_override_end(*number);
+                self.override_ends.reschedule(*number, None, ends_at);
             }
             if let Some(until) = self.tables.backoffs.get(number) {
                 self.backoff_ends.insert((*until, *number));
@@ -147,6 +148,8 @@ impl Windows {
             self.override_author(number)
                 .map(|author| Row::QuotaOverride(number, Arc::clone(author))),
         );
+        let split = self.tables.split_overrides.get(&number);
+        rows.extend(split.map(|split| Row::SplitOverride(number, Cow::Borrowed(split))));
         rows.extend(
             backoffs
                 .get(&number)
@@ -174,6 +177,11 @@ impl Windows {
             }
             expiries.extend(expiry.map(|at| (at, number)));
             overrides += usize::from(scope.sizes.is_some());
+        }
+        for (number, split) in self.tables.split_overrides.iter() {
+            if self.scope(*number).and_then(|scope| scope.sizes.clone()) != Some(split.combined()) {
+                return Err(format!("{split:?} is not the override of its pool"));
+            }
         }
         if !self.expiries.iter().eq(&expiries)
             || self.override_total != overrides

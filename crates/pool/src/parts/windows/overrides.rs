@@ -2,6 +2,10 @@
 //!
 //! A scope's row calls its override `sizes`. What its window has counted stays counted. A count
 //! or concurrency of 0 is a pause.
+//!
+//! A quota's pool has two limits, `max` and the first rate, and each has its own override (S141).
+//! `sizes` has the values of both, so a gate reads one row. A [`SplitOverride`] keeps their expiries,
+//! notes and authors apart.
 
 use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;
@@ -10,6 +14,7 @@ use crate::model::job::ScopeNumber;
 use crate::model::outcome::Refusal;
 use crate::model::preconditions::check_count;
 use crate::model::rate::RateOverride;
+use crate::model::scope::SplitOverride;
 use crate::model::time::Instant;
 use crate::parts::definitions::Definitions;
 use crate::parts::windows::Windows;
@@ -17,7 +22,8 @@ use crate::schema::header::Header;
 use alloc::sync::Arc;
 
 /// An override with what its scope's row cannot hold.
-pub(crate) struct NewOverride {
+#[derive(Clone)]
+pub(crate) struct FullOverride {
     pub(crate) r#override: Override,
     /// Replaces the override's own count, which has only 32 bits.
     pub(crate) large_count: Option<u64>,
@@ -25,7 +31,77 @@ pub(crate) struct NewOverride {
     pub(crate) author: Option<Arc<str>>,
 }
 
+/// One of the two limits of a scope that an override can replace.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OverriddenLimit {
+    Max,
+    Rate,
+}
+
 impl Windows {
+    /// The override whose expiry and note apply to this limit, if it sets the limit at all.
+    pub(crate) fn override_at(
+        &self,
+        number: ScopeNumber,
+        limit: OverriddenLimit,
+    ) -> Option<&Override> {
+        let whole = self.scope(number)?.sizes.as_ref()?;
+        Some(match (self.tables.split_overrides.get(&number), limit) {
+            (None, _) => whole,
+            (Some(split), OverriddenLimit::Max) => &split.max,
+            (Some(split), OverriddenLimit::Rate) => &split.rate,
+        })
+    }
+
+    /// The expiry of [`Windows::override_at`].
+    pub(crate) fn override_end(
+        &self,
+        number: ScopeNumber,
+        limit: OverriddenLimit,
+    ) -> Option<Instant> {
+        self.override_at(number, limit)?.expires_at
+    }
+
+    pub(super) fn first_override_end(&self, number: ScopeNumber) -> Option<Instant> {
+        let limits = [OverriddenLimit::Max, OverriddenLimit::Rate].into_iter();
+        limits
+            .filter_map(|limit| self.override_end(number, limit))
+            .min()
+    }
+
+    pub(crate) fn max_override_author(&self, number: ScopeNumber) -> Option<&Arc<str>> {
+        match self.tables.split_overrides.get(&number) {
+            Some(split) => split.max_author.as_ref(),
+            None => self.override_author(number),
+        }
+    }
+
+    /// A copy of what overrides one limit, without the values of the other.
+    pub(crate) fn limit_override(
+        &self,
+        number: ScopeNumber,
+        limit: OverriddenLimit,
+    ) -> Option<FullOverride> {
+        let mut r#override = self.override_at(number, limit)?.clone();
+        let (large_count, author) = match limit {
+            OverriddenLimit::Max => {
+                (r#override.count, r#override.window_s) = (None, None);
+                (None, self.max_override_author(number))
+            }
+            OverriddenLimit::Rate => {
+                r#override.amount = None;
+                let large_count = self.tables.large_overrides.get(&number).copied();
+                (large_count, self.override_author(number))
+            }
+        };
+        let values = [r#override.count, r#override.window_s, r#override.amount];
+        values.iter().any(Option::is_some).then(|| FullOverride {
+            r#override,
+            large_count,
+            author: author.cloned(),
+        })
+    }
+
     /// The override of a pool or bucket.
     pub(crate) fn override_of(&self, name: &str) -> Option<&Override> {
         self.scope(self.number(name)?)?.sizes.as_ref()
@@ -61,14 +137,26 @@ impl Windows {
         self.tables.quota_overrides.get(&number)
     }
 
-    /// Sets or removes an override, and adapts the open window.
+    /// Sets or removes the override of one limit, or with `None` of the whole scope, and adapts the
+    /// open window.
     pub(crate) fn set_override(
         &mut self,
         number: ScopeNumber,
-        new: Option<NewOverride>,
+        limit: Option<OverriddenLimit>,
+        new: Option<FullOverride>,
         header: &Header,
         definitions: &Definitions,
     ) {
+        let (new, split) = match limit {
+            None => (new, None),
+            Some(OverriddenLimit::Max) => {
+                combine(new, self.limit_override(number, OverriddenLimit::Rate))
+            }
+            Some(OverriddenLimit::Rate) => {
+                combine(self.limit_override(number, OverriddenLimit::Max), new)
+            }
+        };
+        let ended_at = self.first_override_end(number);
         let (r#override, large_count, author) = new
             .map(|new| (Some(new.r#override), new.large_count, new.author))
             .unwrap_or_default();
@@ -95,9 +183,10 @@ impl Windows {
         if let Some(author) = author {
             self.tables.quota_overrides.insert(number, author);
         }
-        let ends_at = r#override
-            .as_ref()
-            .and_then(|r#override| r#override.expires_at);
+        self.tables.split_overrides.remove(&number);
+        if let Some(split) = split {
+            self.tables.split_overrides.insert(number, split);
+        }
         self.override_total += usize::from(r#override.is_some());
         let old = self
             .change_scope(number, |scope| {
@@ -105,9 +194,28 @@ impl Windows {
             })
             .flatten();
         self.override_total -= usize::from(old.is_some());
-        self.override_ends
-            .reschedule(number, old.and_then(|old| old.expires_at), ends_at);
+        let ends_at = self.first_override_end(number);
+        self.override_ends.reschedule(number, ended_at, ends_at);
         self.set_window(number, window);
         self.mark_for_packing_at(number);
+    }
+}
+
+/// What a scope stores for the overrides of its two limits.
+fn combine(
+    max: Option<FullOverride>,
+    rate: Option<FullOverride>,
+) -> (Option<FullOverride>, Option<SplitOverride>) {
+    match (max, rate) {
+        (Some(max), Some(rate)) => {
+            let split = SplitOverride {
+                max: max.r#override,
+                max_author: max.author,
+                rate: rate.r#override,
+            };
+            let r#override = split.combined();
+            (Some(FullOverride { r#override, ..rate }), Some(split))
+        }
+        (max, rate) => (max.or(rate), None),
     }
 }

@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use crate::collections::table::{PagedTable, Table};
 use crate::model::job::ScopeNumber;
 use crate::model::pace::Pace;
-use crate::model::scope::Scope;
+use crate::model::scope::{Scope, SplitOverride};
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::model::window::history::History;
@@ -62,4 +62,7 @@ tables! {
     paces: Table<ScopeNumber, Pace> as Pace(scope, pace),
         write |scope, pace| (*scope, *pace),
         read (scope, pace);
+    split_overrides: Table<ScopeNumber, SplitOverride> as SplitOverride(scope, split),
+        write |scope, split| (*scope, Cow::Borrowed(split)),
+        read (scope, split.into_owned());
 }

@@ -53,7 +53,8 @@ fn override_keeps_what_was_counted() {
     };
     windows.set_override(
         scope,
-        Some(super::NewOverride {
+        None,
+        Some(super::FullOverride {
             r#override,
             large_count: None,
             author: None,

@@ -46,10 +46,7 @@ impl Model {
         self.evict_finished();
         self.expire_servers();
         for scope in self.scopes() {
-            let ends = self.override_of(&scope).and_then(|sizes| sizes.expires_at);
-            if ends.is_some_and(|ends| ends <= at) {
-                self.push(Fact::OverrideExpired(scope));
-            }
+            self.expire_overrides(&scope);
         }
         for number in self.unfinished() {
             let job = self.job(number);

@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use fermata_pool::command::Override;
 use fermata_pool::command::{Claim, Command, Executor};
 use fermata_pool::job::Note;
 use fermata_pool::outcome::{Move, NotLeader, Outcome, Reason};
@@ -303,6 +304,13 @@ fn windows(model: &Model, pool: &Pool) -> Check {
         .overrides("")
         .map(|(name, sizes)| (name.to_string(), sizes.clone()))
         .collect();
+    for scope in model.scopes() {
+        let details = |it: &Override| (it.expires_at, it.note.clone());
+        let own = model.overrides_of(&scope);
+        let expected = [own.max, own.rate].map(|it| Some(details(&it?.values)));
+        let found = [pool.override_of_max(&scope), pool.override_of_rate(&scope)];
+        same("limit overrides", expected, found.map(|it| it.map(details)))?;
+    }
     same("overrides", overrides, found)
 }
 

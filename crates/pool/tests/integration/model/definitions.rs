@@ -150,7 +150,7 @@ impl Model {
     }
 
     /// Removes the matching open windows. Other scopes have no waiters to wake (S32).
-    fn reset(&mut self, matches: impl Fn(&str) -> bool) -> Response {
+    pub(crate) fn reset(&mut self, matches: impl Fn(&str) -> bool) -> Response {
         for scope in self.scopes() {
             if matches(&scope) && self.window(&scope).is_some() {
                 self.push(Fact::Reset(scope));

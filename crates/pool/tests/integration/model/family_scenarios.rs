@@ -14,6 +14,7 @@ use proptest::sample::{select, subsequence};
 use super::fair_openings::step_after;
 use super::fair_scenarios::{completion, priority};
 use super::named_quota_scenarios::{QuotaOperation, Usage, window_operation};
+use super::override_scenarios::control;
 use super::scenarios::{Advance, Leader, Operation, Scenario, Sender, Step};
 use super::strategies::style;
 
@@ -127,6 +128,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => assignment(),
         2 => name().prop_flat_map(|name| put_quota(name, &NAMES[..3])),
         3 => on_window.boxed(),
+        3 => control().boxed(),
         1 => any::<u8>().prop_map(Operation::Cancel),
     ];
     let advance = select(vec![

@@ -457,7 +457,7 @@ impl Model {
             }
         }
         for scope in self.scopes() {
-            instants.extend(self.override_of(&scope).and_then(|sizes| sizes.expires_at));
+            instants.extend(self.override_ends(&scope));
         }
         for head in self.heads() {
             if let Some(Gate::Rate(scope)) = self.waits_for(head.job)

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::overrides::Overrides;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{
     Algo, Category, Claim, Command, Event, Executor, Launch, Node, Override, ServerDefinition,
@@ -95,8 +96,8 @@ pub(crate) enum Fact {
     Takeover(Claim),
     /// A command changed a definition, setting or override.
     Configured(Command),
-    /// An override expired.
-    OverrideExpired(Scope),
+    /// An override expired, or that of one limit changed (S141).
+    Overridden(Scope, Box<Overrides>),
     /// A server's worker was seen in this incarnation.
     Seen {
         server: Box<str>,
@@ -718,7 +719,7 @@ pub(crate) fn override_change(fact: &Fact) -> Option<(&str, Option<&Override>)> 
             Command::PutOverride { scope, sizes } | Command::PutLargeOverride { scope, sizes, .. },
         ) => Some((scope, Some(sizes))),
         Fact::Configured(Command::DeleteOverride { scope }) => Some((scope, None)),
-        Fact::OverrideExpired(scope) => Some((scope, None)),
+        Fact::Overridden(scope, overrides) => Some((scope, overrides.combined.as_ref())),
         _ => None,
     }
 }

@@ -6,8 +6,8 @@
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
 //! [`turns`], [`holds`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
-//! [`families`], [`apply`], [`retention`], [`commands`] and [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`],
-//! [`named_quota_scenarios`], [`family_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
+//! [`families`], [`overrides`], [`apply`], [`retention`], [`commands`] and [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`],
+//! [`named_quota_scenarios`], [`family_scenarios`], [`override_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
 //! [`proposer`] turns them into entries, and [`run`] applies those. [`compare`], [`invariants`] and
 //! [`predictions`] check the results, and [`coverage`] checks that rare cases occurred.
 //!
@@ -35,6 +35,8 @@ mod invariants;
 mod job_spec;
 mod named_quota_scenarios;
 mod named_quotas;
+mod override_scenarios;
+mod overrides;
 mod predictions;
 mod proposer;
 mod quota_scenarios;

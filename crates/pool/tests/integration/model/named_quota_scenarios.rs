@@ -6,6 +6,7 @@
 use super::definitions::is_pool;
 use super::history::Model;
 use super::named_quotas::{governed_rates, rates_of};
+use super::override_scenarios::{Control, control};
 use super::quota_scenarios::new_command;
 use super::scenarios::{self, Advance, JOBS_MAX, Leader, Operation, Scenario, Sender, Step, ZONES};
 use super::strategies::{id, job_limit, put_event, queue_limit, rate_limit, revision_guard, style};
@@ -53,6 +54,7 @@ pub(crate) enum QuotaOperation {
     Repeat(u8, u64),
     /// An operation on the n-th window of the quotas.
     OnWindow(u8, Box<Operation>),
+    Control(Control),
 }
 
 fn calendar(zone: &str, period: Period, (step_s, count): Rhythm, now: Instant) -> ZoneCalendar {
@@ -229,6 +231,7 @@ impl QuotaOperation {
                 Command::UseQuota(Box::new(request))
             }
             Self::OnWindow(nth, operation) => on_window(plain(operation)?, *nth, model)?,
+            Self::Control(control) => control.command(model, now)?,
         })
     }
 }
@@ -473,6 +476,7 @@ fn operation() -> impl Strategy<Value = Operation> {
     });
     prop_oneof![
         75 => named.prop_map(Operation::Named).boxed(),
+        10 => control().boxed(),
         8 => any::<u8>().prop_map(move |job| Operation::Started { job, attempt, from }),
         2 => any::<u8>().prop_map(Operation::Cancel),
         8 => prop_oneof![2 => event().boxed(), 2 => delete, 4 => new_command()].prop_map(Operation::Plain),

@@ -47,12 +47,12 @@ pub(crate) fn pool_id(quota: &Quota) -> Scope {
     format!("cap:{}", quota.name).into()
 }
 
-fn bucket_prefix(quota: &str) -> String {
+pub(crate) fn bucket_prefix(quota: &str) -> String {
     format!("quota:{}/", quota.replace('%', "%25").replace('/', "%2F"))
 }
 
 /// The `quota:` ID of a rate, which the quota's first rate does not use (S78).
-fn bucket_id(quota: &str, rate: &QuotaRate, tenant: Option<&str>) -> Scope {
+pub(crate) fn bucket_id(quota: &str, rate: &QuotaRate, tenant: Option<&str>) -> Scope {
     let length = match rate.period() {
         Some((_, period)) => period.word().to_owned(),
         None => format!("{}s", settings_of(rate).window_s),
@@ -144,10 +144,12 @@ pub(crate) fn period_end(facts: &[Fact], scope: &str, at: Instant) -> Option<Ins
 /// A rate that a quota had before an edit.
 pub(crate) struct Earlier {
     /// Its window ID, and its `quota:` ID.
-    scope: Scope,
-    bucket: Scope,
+    pub(crate) scope: Scope,
+    pub(crate) bucket: Scope,
     unit: Box<str>,
-    window: Option<Window>,
+    pub(crate) window: Option<Window>,
+    /// Whether it stands for the window that jobs opened with their own numbers.
+    pub(crate) is_inline: bool,
 }
 
 /// Whether the scope's latest override was set from format 4, while a quota had that pool or window (S125).
@@ -155,6 +157,10 @@ pub(crate) fn is_quota_override(facts: &[Fact], scope: &str) -> bool {
     let set_at = facts
         .iter()
         .rposition(|fact| override_change(fact).is_some_and(|it| it.0 == scope));
+    if let Some(Fact::Overridden(_, overrides)) = set_at.map(|at| &facts[at]) {
+        let limit = overrides.rate.as_ref().or(overrides.max.as_ref());
+        return limit.is_some_and(|it| it.belongs_to_quota);
+    }
     let earlier = &facts[..set_at.unwrap_or(0)];
     let has_scope = |quota: &Quota| {
         let quota = &seen_by(earlier, quota, tenant_of(&quota.name, scope));
@@ -206,6 +212,8 @@ impl Model {
                 }
                 Some((quota, _)) if self.is_in_use(quota) => Response::Refused("in_use"),
                 Some((quota, _)) => {
+                    let quota = &quota.clone();
+                    self.drop_rate_overrides(quota);
                     let earlier = self.earlier_rates(quota, None);
                     let empty = Quota::new(&quota.name);
                     self.configure(command);
@@ -214,6 +222,9 @@ impl Model {
                 }
             },
             Command::AssignPlan(assignment) => self.assign_plan(command, assignment),
+            Command::OverrideQuota(_) | Command::ClearQuotaOverride(_) | Command::ResetQuota(_) => {
+                self.quota_control(command)
+            }
             Command::SetCalendar(calendar) => {
                 self.push(Fact::Calendar(calendar.clone()));
                 Response::Done
@@ -293,7 +304,8 @@ impl Model {
             return Response::Refused("revision_conflict");
         }
         let before = stored.map_or_else(|| Quota::new(&quota.name), |it| it.0.clone());
-        if self.moves_override(&before, quota) || !self.has_valid_parents(quota) {
+        let moves_override = !self.has_format(5) && self.moves_override(&before, quota);
+        if moves_override || !self.has_valid_parents(quota) {
             return Response::Refused("invalid_request");
         }
         for calendar in calendars {
@@ -315,8 +327,12 @@ impl Model {
         for (tenant, earlier) in tenants.into_iter().zip(earlier) {
             self.carry_over(&earlier, quota, tenant);
         }
-        if let Some((pool, first)) = rates_of(quota, None).into_iter().next() {
-            let bucket = bucket_id(&quota.name, first, None);
+        let bucket_of = |rate| bucket_id(&quota.name, rate, None);
+        let kept = Vec::from_iter(quota.rates.iter().map(bucket_of));
+        let mut removed = Vec::from_iter(before.rates.iter().map(bucket_of));
+        removed.retain(|bucket| !kept.contains(bucket) && self.has_format(5));
+        for bucket in kept.into_iter().take(1).chain(removed) {
+            let pool = pool_id(quota);
             let until = self.backoff(&bucket).max(self.backoff(&pool));
             self.push(Fact::Backoff(pool, until));
             self.push(Fact::Backoff(bucket, None));
@@ -332,6 +348,7 @@ impl Model {
             bucket: bucket_id(&quota.name, rate, tenant),
             unit: rate.unit.clone(),
             window: self.window(&scope),
+            is_inline: false,
             scope,
         };
         rates_of(quota, tenant).into_iter().map(earlier).collect()
@@ -354,6 +371,7 @@ impl Model {
             bucket,
             unit,
             window: Some(window),
+            is_inline: true,
         })
     }
 
@@ -366,10 +384,12 @@ impl Model {
         let removed: Vec<&Earlier> = earlier.iter().filter(is_removed).collect();
         let mut continued: Vec<&Scope> = Vec::new();
         let mut windows: Vec<(Scope, Window)> = Vec::new();
-        for (scope, rate) in &rates {
+        let parked = Vec::from_iter(rates.iter().map(|(_, rate)| self.window(&bucket_of(rate))));
+        self.move_overrides(earlier, quota, tenant);
+        for ((scope, rate), parked) in rates.iter().zip(parked) {
             let bucket = bucket_of(rate);
             let same = earlier.iter().find(|it| it.bucket == bucket);
-            let own = same.map_or_else(|| self.window(&bucket), |it| it.window.clone());
+            let own = same.map_or(parked, |it| it.window.clone());
             let replaced = removed
                 .iter()
                 .find(|it| it.unit == rate.unit && same.is_none());

@@ -33,9 +33,9 @@ pub(crate) type Calendar<'a> = &'a dyn Fn(Instant) -> Boundaries;
 impl Model {
     /// When a rate next allows a start, if only time passes.
     fn next_start(&self, scope: &str, calendar: Calendar<'_>) -> Option<Instant> {
-        let sizes = self.override_of(scope);
+        let r#override = self.overrides_of(scope).rate;
         let opening = |model: &Model| model.opening(scope, 1);
-        let ends = sizes.and_then(|sizes| sizes.expires_at);
+        let ends = r#override.and_then(|it| it.values.expires_at);
         match opening(self) {
             Opening::Open => return Some(self.now()),
             Opening::At(at) if ends.is_none_or(|ends| at < ends) => return Some(at),
@@ -47,7 +47,7 @@ impl Model {
             at: ends?,
             boundaries: calendar(ends?),
         });
-        later.push(Fact::OverrideExpired(scope.into()));
+        later.expire_overrides(scope);
         match opening(&later) {
             Opening::Open => ends,
             Opening::At(at) => Some(at),

@@ -530,7 +530,7 @@ impl Model {
         scopes
     }
 
-    fn large_count(&self, name: &str) -> Option<u64> {
+    pub(crate) fn large_count(&self, name: &str) -> Option<u64> {
         let is_change = |fact: &&Fact| override_change(fact).is_some_and(|it| it.0 == name);
         self.facts.iter().rfind(is_change).and_then(large_count)
     }
@@ -594,6 +594,7 @@ impl Model {
 fn large_count(fact: &Fact) -> Option<u64> {
     match fact {
         Fact::Configured(Command::PutLargeOverride { count, .. }) => Some(*count),
+        Fact::Overridden(_, overrides) => overrides.rate.as_ref()?.large_count,
         _ => None,
     }
 }

@@ -7,5 +7,7 @@ mod costs;
 mod counted_takes;
 pub(crate) mod harness;
 mod holders;
+mod limit_overrides;
 mod named;
+mod rate_order;
 mod tenants;

@@ -189,6 +189,7 @@ fn ordinal(command: &Command) -> usize {
         Command::Dismiss(_) => 53,
         Command::AssignPlan(_) => 54,
         Command::SetTime(_) => 55,
+        Command::ClearQuotaOverride(_) => 56,
     }
 }
 
