@@ -1,4 +1,4 @@
-//! Overrides and resets of a quota, which name its rates by unit and length (S124, S126).
+//! Overrides and resets of a quota, which name its rates by unit and length (S124, S126, S141).
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -82,6 +82,26 @@ pub struct QuotaOverrideRequest {
     /// The operator's reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
+}
+
+/// The body of `POST /v1/quotas/{id}/overrides/clear`. Limits that it does not name keep their overrides.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, expecting = "an object with `max` or `rates`")]
+#[non_exhaustive]
+pub struct ClearLimitsRequest {
+    /// Clears this tenant's rates instead of the shared ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// Clears the override of `max`. Not allowed with `tenant`.
+    #[serde(default)]
+    pub max: bool,
+    /// Clears the overrides of these rates.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, QUOTA_RATES_MAX>"
+    )]
+    pub rates: Vec<RateName>,
 }
 
 /// The query that clears a quota's overrides or backoff.

@@ -84,6 +84,8 @@ pub const QUOTA_TAKE: &str = "/v1/quotas/{id}/take";
 pub const QUOTA_CHARGE: &str = "/v1/quotas/{id}/charge";
 /// `GET`, `POST`, `DELETE`: the overrides of a quota and its tenants.
 pub const QUOTA_OVERRIDES: &str = "/v1/quotas/{id}/overrides";
+/// `POST`: clears the overrides of some limits of a quota.
+pub const QUOTA_OVERRIDES_CLEAR: &str = "/v1/quotas/{id}/overrides/clear";
 /// `POST`: discards what some rates of a quota have counted.
 pub const QUOTA_RESET: &str = "/v1/quotas/{id}/reset";
 /// `POST`, `DELETE`: the backoff of a quota or of one of its tenants.

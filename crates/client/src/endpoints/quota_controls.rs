@@ -2,7 +2,8 @@
 
 use fermata_api::named_quotas::{PlanAssignment, TenantUsage};
 use fermata_api::quota_controls::{
-    QuotaBackoffRequest, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest, QuotaResetView,
+    ClearLimitsRequest, QuotaBackoffRequest, QuotaOverrideRequest, QuotaOverrides,
+    QuotaResetRequest, QuotaResetView,
 };
 use fermata_api::quotas::BackoffView;
 use fermata_api::routes;
@@ -13,6 +14,7 @@ use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
 const FORMAT: u32 = 4;
+const CLEAR_LIMITS_FORMAT: u32 = 5;
 
 /// Operating a quota. Below format 4, these requests fail with `membership_conflict`.
 impl Client {
@@ -50,6 +52,21 @@ impl Client {
     ) -> Result<(), ClientError> {
         self.clear(routes::path(routes::QUOTA_OVERRIDES, name), tenant)
             .await
+    }
+
+    /// Clears the overrides of the named limits, and returns the remaining ones of that tenant, or
+    /// the quota's own. Needs format 5.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request` and `unknown_pool`.
+    pub async fn clear_quota_limits(
+        &self,
+        name: &str,
+        request: &ClearLimitsRequest,
+    ) -> Result<QuotaOverrides, ClientError> {
+        let target = routes::path(routes::QUOTA_OVERRIDES_CLEAR, name);
+        let response = self.post(target, request).await;
+        self.explain_old_nodes(CLEAR_LIMITS_FORMAT, response).await
     }
 
     /// Stops the starts of a tenant, or else of the whole quota, for at least `for_s` seconds.

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use clap::{ArgGroup, Subcommand};
+use fermata_api::named_quotas::QuotaRate;
 use fermata_api::pools::{Override, OverrideView};
-use fermata_api::quota_controls::{LimitOverride, QuotaOverrideRequest};
+use fermata_api::quota_controls::{ClearLimitsRequest, LimitOverride, QuotaOverrideRequest};
 use fermata_client::Client;
 use serde::Serialize;
 
@@ -14,7 +15,7 @@ use super::pagination::{ListArgs, show_page};
 use super::quota::overrides::{describe, quota_name, subject};
 use crate::config::arguments::{is_quota, key, name_or_id};
 use crate::config::duration::seconds;
-use crate::config::quota_rate::overriding_rate;
+use crate::config::quota_rate::{is_same_rate, overriding_rate, rate_name};
 use crate::config::rate::rate;
 use crate::config::remote::RemoteArgs;
 use crate::config::time::ExpiryArgs;
@@ -47,14 +48,7 @@ enum OverrideAction {
     /// Override limits of a quota, or replace the override of a pool or rate bucket
     Set(SetArgs),
     /// Remove overrides
-    Clear {
-        /// Quota names, or ids of pools or rate buckets
-        #[arg(required = true, value_parser = name_or_id)]
-        id: Vec<String>,
-        /// Clear this tenant's overrides instead of the quota's own
-        #[arg(long, value_name = "NAME", value_parser = key)]
-        tenant: Option<String>,
-    },
+    Clear(ClearArgs),
     /// List overrides
     List(ListArgs),
 }
@@ -96,6 +90,43 @@ struct SetArgs {
     note: Option<String>,
 }
 
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Without --max or --rate, all overrides of the quota or tenant are cleared.
+
+Examples:
+  fermata override clear openai
+  fermata override clear openai --max
+  fermata override clear openai --tenant acme --rate tokens/day")]
+struct ClearArgs {
+    /// Quota names, or ids of pools or rate buckets
+    #[arg(required = true, value_parser = name_or_id)]
+    id: Vec<String>,
+    /// Clear this tenant's overrides instead of the quota's own
+    #[arg(long, value_name = "NAME", value_parser = key)]
+    tenant: Option<String>,
+    /// Clear the override of a quota's max
+    #[arg(long, conflicts_with = "tenant")]
+    max: bool,
+    /// Clear the override of this rate of a quota, such as tokens/1m; may be repeated
+    #[arg(long, value_name = "[UNIT/]LENGTH", value_parser = rate_name)]
+    rate: Vec<QuotaRate>,
+}
+
+impl ClearArgs {
+    fn names_limits(&self) -> bool {
+        self.max || !self.rate.is_empty()
+    }
+
+    fn covers(&self, limit: &LimitOverride) -> bool {
+        let is_named = match &limit.rate {
+            Some(rate) => self.rate.iter().any(|named| is_same_rate(named, rate)),
+            None => self.max,
+        };
+        limit.tenant == self.tenant && (is_named || !self.names_limits())
+    }
+}
+
 impl SetArgs {
     /// The syntax depends on whether the target is a quota.
     fn rates<T>(&self, parse: fn(&str) -> Result<T, String>) -> Result<Vec<T>, CommandError> {
@@ -115,20 +146,7 @@ pub(crate) fn run(args: &OverrideArgs, printer: Printer) -> Result<(), CommandEr
     block_on(async {
         match &args.action {
             OverrideAction::Set(args) => set(&client, args, printer).await,
-            OverrideAction::Clear { id, tenant } => {
-                for_each(id, printer.format, async |id| {
-                    if is_quota(id, tenant.as_deref())? {
-                        return clear_quota(&client, id, tenant.as_deref(), printer).await;
-                    }
-                    // Look it up first, or a mistyped id would be reported as cleared.
-                    let for_item = |error| CommandError::for_item("override", id, error);
-                    client.override_of(id).await.map_err(for_item)?;
-                    client.delete_override(id).await.map_err(for_item)?;
-                    let response = serde_json::json!({ "cleared": id });
-                    printer.show_next(&response, |_| format!("{id} cleared\n"))
-                })
-                .await
-            }
+            OverrideAction::Clear(args) => clear(&client, args, printer).await,
             OverrideAction::List(list) => show_list(&client, list, printer).await,
         }
     })
@@ -212,22 +230,50 @@ async fn set_quota(client: &Client, args: &SetArgs, printer: Printer) -> Result<
     })
 }
 
+async fn clear(client: &Client, args: &ClearArgs, printer: Printer) -> Result<(), CommandError> {
+    for id in args.id.iter().filter(|_| args.names_limits()) {
+        if !is_quota(id, args.tenant.as_deref())? {
+            let message = format!("--max and --rate need the name of a quota, but {id} is an id");
+            return Err(CommandError::Usage(message));
+        }
+    }
+    for_each(&args.id, printer.format, async |id| {
+        if is_quota(id, args.tenant.as_deref())? {
+            return clear_quota(client, id, args, printer).await;
+        }
+        // Look it up first, or a mistyped id would be reported as cleared.
+        let for_item = |error| CommandError::for_item("override", id, error);
+        client.override_of(id).await.map_err(for_item)?;
+        client.delete_override(id).await.map_err(for_item)?;
+        let response = serde_json::json!({ "cleared": id });
+        printer.show_next(&response, |_| format!("{id} cleared\n"))
+    })
+    .await
+}
+
 async fn clear_quota(
     client: &Client,
     name: &str,
-    tenant: Option<&str>,
+    args: &ClearArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
+    let tenant = args.tenant.as_deref();
     let limits = client.quota_overrides(name).await?.items.into_iter();
-    let (cleared, kept): (Vec<_>, Vec<_>) =
-        limits.partition(|limit| limit.tenant.as_deref() == tenant);
-    client.clear_quota_overrides(name, tenant).await?;
+    let (cleared, kept): (Vec<_>, Vec<_>) = limits.partition(|limit| args.covers(limit));
+    if args.names_limits() {
+        let mut request = ClearLimitsRequest::default();
+        (request.tenant, request.max) = (args.tenant.clone(), args.max);
+        request.rates = args.rate.iter().cloned().map(Into::into).collect();
+        client.clear_quota_limits(name, &request).await?;
+    } else {
+        client.clear_quota_overrides(name, tenant).await?;
+    }
     let response = serde_json::json!({ "cleared": name, "items": cleared });
     printer.show_next(&response, |_| {
-        let result = if cleared.is_empty() {
-            "had no override"
-        } else {
-            "cleared"
+        let result = match (cleared.is_empty(), args.names_limits()) {
+            (true, true) => "had no such override",
+            (true, false) => "had no override",
+            (false, _) => "cleared",
         };
         format!(
             "{} {result}\n{}{}",
@@ -276,13 +322,13 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
 }
 
 fn row(view: &OverrideView) -> [Cell; 6] {
-    let sizes = &view.r#override;
+    let r#override = &view.r#override;
     [
         cell(&view.id),
-        maybe(sizes.count),
-        maybe(sizes.window_s.map(|s| format!("{s} s"))),
-        maybe(sizes.amount),
-        maybe(sizes.expires_at),
-        maybe(sizes.note.as_ref()),
+        maybe(r#override.count),
+        maybe(r#override.window_s.map(|s| format!("{s} s"))),
+        maybe(r#override.amount),
+        maybe(r#override.expires_at),
+        maybe(r#override.note.as_ref()),
     ]
 }

@@ -72,8 +72,6 @@ fn override_changes_only_the_named_limits() {
         ("q --rate 7/1h --rate 8/60m", 4, "at most once"),
         ("q --rate 7/1h --tenant a", 4, "per-tenant rates"),
         ("q --rate 7/1h,burst=2", 2, "only the count"),
-        ("q --max 7 --for 1h", 4, "or override requests/1h too"),
-        ("q --rate 7/1h --for 1h", 4, "or override max too"),
         ("q --count 7", 2, "use --rate"),
         ("cap:q --rate 7/1h --tenant a", 2, "name of a quota"),
         ("typo --max 7", 3, "not found"),
@@ -85,6 +83,37 @@ fn override_changes_only_the_named_limits() {
     assert_eq!(limits(), json!([100, 45_000, 50_000_000]));
     ok(&cluster, "override clear q", "ended max: 20 -> 6");
     assert_eq!(limits(), json!([500, 90_000, 50_000_000]));
+}
+
+#[test]
+fn each_limit_is_overridden_and_cleared_alone() {
+    let cluster = cluster();
+    let limits = || rates(&cluster, "/usage", "limit");
+    let set = "override set q --rate 100/1h --rate tokens=45k/1h --for 1h";
+    ok(&cluster, set, "");
+    let paused = "max: 20 -> 0 until it is cleared";
+    ok(&cluster, "override set q --max 0", paused);
+    ok(&cluster, "override set q --tenant a --rate tokens=5/1h", "");
+    for (flags, code, message) in [
+        ("q --max --rate tokens/1m", 4, "tokens/1h, tokens/month"),
+        ("q --rate 1h --tenant a", 4, "per-tenant rates"),
+        ("q --rate tokens=45k/1h", 2, "--rate"),
+        ("q --max --tenant a", 2, "cannot be used with"),
+        ("q cap:q --max", 2, "need the name of a quota"),
+        ("typo --max", 3, "not found"),
+    ] {
+        cluster
+            .run_line(&format!("override clear {flags}"))
+            .assert_exit(code, message);
+    }
+    let kept = format!("kept {paused}");
+    ok(&cluster, "override clear q --rate tokens/1h", &kept);
+    assert_eq!(limits(), json!([100, 90_000, 50_000_000]));
+    ok(&cluster, "override clear q --max", "ended max: 20 -> 0");
+    ok(&cluster, "override clear q --max", "had no such override");
+    assert_eq!(limits(), json!([100, 90_000, 50_000_000]));
+    let clear = "override clear q --tenant a --rate tokens/1h";
+    ok(&cluster, clear, "ended tokens/1h of a");
 }
 
 #[test]

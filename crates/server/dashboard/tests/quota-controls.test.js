@@ -253,6 +253,21 @@ pageTest("the controls of pools lead to a quota's own dialogs", {}, async (page,
   await opens(page, "Reset all windows", "Reset one at a time");
 });
 
+pageTest("max and the first rate are listed and cleared alone", {}, async (page, open) => {
+  await define("alone", { max: 4, rates: [tokens(1000)] });
+  const expires_at = new Date(Date.now() + 3_600_000).toISOString();
+  await cluster.api("POST", "quotas/alone/overrides", { rates: [tokens(77)], expires_at });
+  await cluster.api("POST", "quotas/alone/overrides", { max: 0 });
+  await open("overrides");
+  await see(row(page, "0 at once instead of 4"), "When cleared");
+  await see(row(page, "77 tokens per hour"), /5\dm/);
+  await button(row(page, "0 at once instead of 4"), "Clear override").click();
+  await see(page, "Clear the override of jobs at once for alone?");
+  await confirm(page, "Clear override");
+  await gone(row(page, "0 at once instead of 4"));
+  assert.deepEqual(await rates("alone", "limit"), [77]);
+});
+
 pageTest("jobs, pools and the audit log call a quota by its name", {}, async (page, open) => {
   await define("named", {
     rates: [tokens(1000), monthly(900)],

@@ -48,9 +48,9 @@ fn note(pool: &Pool, note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
             it.what, it.ours, it.job, it.theirs
         ),
         Note::Deadlock(quota) => format!(
-"deadlock: every slot of quota {quota:?} is held by a permit that waits for a nested one"
-),
-Note::QueueTimeout { timeout_s } => {
+            "deadlock: every slot of quota {quota:?} is held by a permit that waits for a nested one"
+        ),
+        Note::QueueTimeout { timeout_s } => {
             format!("not started within the queue timeout of {timeout_s} s")
         }
         Note::Exited { code } => format!("exited with code {code}"),

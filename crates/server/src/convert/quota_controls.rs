@@ -1,14 +1,15 @@
-//! Converts the overrides and resets of a quota (S124, S126).
+//! Converts the overrides and resets of a quota (S124, S126, S141).
 
 use fermata_api::named_quotas::{Period, QuotaRate};
 use fermata_api::problem::ProblemDetails;
 use fermata_api::quota_controls::{
-    LimitOverride, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest, QuotaResetView,
-    RateReset,
+    ClearLimitsRequest, LimitOverride, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest,
+    QuotaResetView, RateReset,
 };
 use fermata_pool::Pool;
+use fermata_pool::command::Override;
 use fermata_pool::limits::InvalidField;
-use fermata_pool::named_quota::{QuotaOverride, QuotaReset};
+use fermata_pool::named_quota::{QuotaLimits, QuotaOverride, QuotaReset};
 use fermata_pool::time::Instant;
 
 use super::from_api::{invalid, number};
@@ -44,6 +45,20 @@ pub(crate) fn stored_override(
     Ok(request)
 }
 
+pub(crate) fn stored_limits(
+    quota: &str,
+    body: ClearLimitsRequest,
+) -> Result<QuotaLimits, ProblemDetails> {
+    let rates = body.rates.into_iter();
+    let rates = rates.map(|rate| named_rate(rate.unit, rate.per_seconds, rate.period, 0));
+    let mut limits = QuotaLimits::default();
+    limits.quota = quota.into();
+    limits.tenant = body.tenant.map(Into::into);
+    limits.max = body.max;
+    limits.rates = stored_rates("rates", rates.collect())?;
+    Ok(limits)
+}
+
 pub(crate) fn stored_reset(
     quota: &str,
     body: QuotaResetRequest,
@@ -64,26 +79,32 @@ pub(crate) fn stored_reset(
     Ok(request)
 }
 
-/// Omits the override of a removed rate, which has no effect.
+/// Omits an override whose ID is that of no rate, which has no effect.
 pub(crate) fn overrides(pool: &Pool, name: &str) -> Option<QuotaOverrides> {
     let quota = pool.quota(name)?.definition;
     let mut view = QuotaOverrides::default();
-    for (id, sizes) in pool.quota_overrides(name) {
-        let mut item = LimitOverride::default();
-        item.tenant = WindowLabel::of(pool, id).tenant;
-        item.expires_at = sizes.expires_at.map(time);
-        item.note = text(&sizes.note);
-        item.author = pool.override_author(id).map(author);
-        if let Some(max) = sizes.amount {
+    for (id, _) in pool.quota_overrides(name) {
+        let item_of = |r#override: &Override, actor: Option<&str>| {
+            let mut item = LimitOverride::default();
+            item.tenant = WindowLabel::of(pool, id).tenant;
+            item.expires_at = r#override.expires_at.map(time);
+            item.note = text(&r#override.note);
+            item.author = actor.map(author);
+            item
+        };
+        if let Some(r#override) = pool.override_of_max(id)
+            && let Some(max) = r#override.amount
+        {
+            let mut item = item_of(r#override, pool.max_override_author(id));
             (item.defined, item.value) = (quota.max, max.into());
-            view.items.push(item.clone());
+            view.items.push(item);
         }
-        let sets_rate = sizes.count.is_some() || sizes.window_s.is_some();
-        if let Some(rate) = pool.quota_rate_of(id).filter(|_| sets_rate) {
+        if let Some((rate, r#override)) = pool.quota_rate_of(id).zip(pool.override_of_rate(id)) {
+            let mut item = item_of(r#override, pool.override_author(id));
             item.rate = named_quotas::rate(rate);
             item.defined = Some(rate.count);
             item.value = pool.override_count(id).unwrap_or(rate.count);
-            item.window_s = sizes.window_s.map(u64::from);
+            item.window_s = r#override.window_s.map(u64::from);
             view.items.push(item);
         }
     }

@@ -55,7 +55,9 @@ pub(crate) fn pool(
     };
     shown.head = view.head.map(|(id, _)| id.to_owned());
     shown.waits_for = view.head.and_then(|(_, it)| gate(state, it, name));
-    shown.r#override = view.sizes.map(|sizes| overridden(state, name, sizes));
+    shown.r#override = view
+        .sizes
+        .map(|r#override| overridden(state, name, r#override));
     shown.window = view
         .window
         .as_ref()
@@ -145,7 +147,9 @@ pub(super) fn nested_window(
     shown.expires_at = view.expires_at.map(time);
     shown.expires_in_ms = view.expires_at.map(|expires| millis_until(expires, at));
     shown.next_at = pool.rate_opens_at(name, at, calendar).map(time);
-    shown.r#override = view.sizes.map(|sizes| overridden(pool, name, sizes));
+    shown.r#override = view
+        .sizes
+        .map(|r#override| overridden(pool, name, r#override));
     shown.settings_differ = view.settings_differ;
     let label = WindowLabel::of(pool, name);
     (shown.quota, shown.unit) = (label.quota, label.unit);
@@ -153,21 +157,34 @@ pub(super) fn nested_window(
     shown
 }
 
-pub(crate) fn named_override(pool: &Pool, name: &str, sizes: &command::Override) -> OverrideView {
+pub(crate) fn named_override(
+    pool: &Pool,
+    name: &str,
+    r#override: &command::Override,
+) -> OverrideView {
     OverrideView {
         id: name.to_owned(),
-        r#override: overridden(pool, name, sizes),
+        r#override: overridden(pool, name, r#override),
     }
 }
 
-pub(crate) fn overridden(pool: &Pool, name: &str, sizes: &command::Override) -> Override {
+pub(crate) fn overridden(pool: &Pool, name: &str, r#override: &command::Override) -> Override {
     Override {
-        count: pool.override_count(name),
-        window_s: sizes.window_s.map(Into::into),
-        amount: sizes.amount.map(Into::into),
-        expires_at: sizes.expires_at.map(time),
-        note: text(&sizes.note),
+        count: r#override.count.and(pool.override_count(name)),
+        window_s: r#override.window_s.map(Into::into),
+        amount: r#override.amount.map(Into::into),
+        expires_at: r#override.expires_at.map(time),
+        note: text(&r#override.note),
     }
+}
+
+/// What overrides a pool, as text. Its `max` and its rate may expire at different times (S141).
+pub(crate) fn describe_overrides(pool: &Pool, name: &str) -> Option<String> {
+    let limits = [pool.override_of_max(name), pool.override_of_rate(name)];
+    let limits = limits.into_iter().flatten();
+    let mut texts = Vec::from_iter(limits.map(|it| overridden(pool, name, it).to_string()));
+    texts.dedup();
+    (!texts.is_empty()).then(|| texts.join("; "))
 }
 
 pub(crate) fn stats(pool: &Pool) -> StatsView {

@@ -1,11 +1,11 @@
-//! Overriding and resetting a quota by its name (S124, S126).
+//! Overriding and resetting a quota by its name (S124, S126, S141).
 
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::query::CallQuery;
 use fermata_api::quota_controls::{
-    ClearQuery, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest,
+    ClearLimitsRequest, ClearQuery, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest,
 };
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
@@ -42,12 +42,37 @@ pub(crate) async fn set_overrides(
 ) -> Result<Response, ApiError> {
     let tenant = body.tenant.clone();
     let request = quota_controls::stored_override(&name, body)?;
+    let command = Command::OverrideQuota(Box::new(request));
+    change_overrides(&app, actor, deadline, (&name, tenant), command).await
+}
+
+pub(crate) async fn clear_limits(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Key(name): Key,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(body): Json<ClearLimitsRequest>,
+) -> Result<Response, ApiError> {
+    let tenant = body.tenant.clone();
+    let limits = quota_controls::stored_limits(&name, body)?;
+    let command = Command::ClearQuotaOverride(Box::new(limits));
+    change_overrides(&app, actor, deadline, (&name, tenant), command).await
+}
+
+/// Responds with the overrides that the tenant, or else the quota itself, has after the command.
+async fn change_overrides(
+    app: &AppState,
+    actor: Actor,
+    deadline: Deadline,
+    (name, tenant): (&str, Option<String>),
+    command: Command,
+) -> Result<Response, ApiError> {
     app.confirm(deadline).await?;
     // Only this error suggests a similar name.
-    read_quota(&app, &name, |pool| pool.quota(&name).map(drop))?;
-    app.propose_by(actor, deadline, Command::OverrideQuota(Box::new(request)))
-        .await?;
-    let mut view = overrides(&app, &name)?;
+    read_quota(app, name, |pool| pool.quota(name).map(drop))?;
+    app.propose_by(actor, deadline, command).await?;
+    let mut view = overrides(app, name)?;
     view.items.retain(|item| item.tenant == tenant);
     Ok(json(StatusCode::OK, &view))
 }

@@ -401,8 +401,11 @@ impl AppState {
             let overridden = || {
                 pool.quota_lineage(&request.quota).find_map(|quota| {
                     let id = pool_of(&quota.name);
-                    let sizes = rates::overridden(pool, &id, pool.override_of(&id)?);
-                    Some(format!("quota \"{}\" is overridden: {sizes}", quota.name))
+                    let r#override = rates::describe_overrides(pool, &id)?;
+                    Some(format!(
+                        "quota \"{}\" is overridden: {override}",
+                        quota.name
+                    ))
                 })
             };
             rate_headers::blocking(

@@ -6,12 +6,12 @@ use fermata_api::named_quotas::{
 };
 use fermata_api::query::PageQuery;
 use fermata_api::quota_controls::{
-    ClearQuery, QuotaBackoffRequest, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest,
-    QuotaResetView,
+    ClearLimitsRequest, ClearQuery, QuotaBackoffRequest, QuotaOverrideRequest, QuotaOverrides,
+    QuotaResetRequest, QuotaResetView,
 };
 use fermata_api::quotas::BackoffView;
 use fermata_api::routes;
-use fermata_pool::format::{NAMED_QUOTAS, QUOTA_CONTROLS, QUOTA_OPTIONS};
+use fermata_pool::format::{LIMIT_OVERRIDES, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTA_OPTIONS};
 
 use super::route::{Route, delete, get, post, put};
 use crate::handlers::{backoffs, named_quotas, plans, quota_controls, quota_use};
@@ -25,6 +25,7 @@ const QUOTA: &str = r#"{"max": 20, "rates": [
 const COST: &str = r#"{"cost": {"tokens": 1200}, "tenant": "acme"}"#;
 const OVERRIDE: &str =
     r#"{"max": 5, "rates": [{"count": 250, "per_seconds": 60}], "note": "incident 7"}"#;
+const CLEAR: &str = r#"{"max": true, "rates": [{"unit": "tokens", "period": "month"}]}"#;
 const RESET: &str = r#"{"rates": [{"unit": "tokens", "period": "month"}], "dry_run": true}"#;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -119,6 +120,21 @@ fn controls() -> Vec<Route> {
         .describe("clear_quota_overrides", "Clear a quota's overrides", |it| {
             named(it).query(inline::<ClearQuery>).no_content()
         }),
+        post(
+            routes::QUOTA_OVERRIDES_CLEAR,
+            Admin,
+            quota_controls::clear_limits,
+        )
+        .needs_format(LIMIT_OVERRIDES)
+        .describe(
+            "clear_quota_limits",
+            "Clear the overrides of some limits",
+            |it| {
+                named(it)
+                    .body(&[of::<ClearLimitsRequest>], CLEAR)
+                    .ok(&[of::<QuotaOverrides>])
+            },
+        ),
         post(routes::QUOTA_BACKOFF, Submitter, backoffs::extend_quota)
             .filtered()
             .needs_format(QUOTA_CONTROLS)

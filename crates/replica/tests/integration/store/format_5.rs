@@ -2,7 +2,10 @@
 
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, TimeChange};
-use fermata_pool::named_quota::{Period, ZoneCalendar};
+use fermata_pool::limits::Style;
+use fermata_pool::named_quota::{
+    Length, Period, Quota, QuotaLimits, QuotaOverride, QuotaRate, ZoneCalendar,
+};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::format::{decode_entry, encode_entry};
 
@@ -29,4 +32,45 @@ fn time_is_set_only_from_format_5() {
     pool.apply(1, &decode_entry(&bytes).unwrap());
     let pool = restored_fixture(5, "snapshot-time", pool);
     assert_eq!((pool.stamp(), pool.time_changes()), (to, 1));
+}
+
+#[test]
+fn limits_have_separate_overrides() {
+    let stamp = Stamp::utc(Instant::from_ms(1_780_000_000_123));
+    let length = Length::Seconds {
+        per_seconds: 60,
+        style: Style::Fixed,
+        burst: None,
+    };
+    let mut quota = Quota::new("q");
+    quota.rates = Vec::from(["requests", "tokens"].map(|it| QuotaRate::new(it, 9, length.clone())));
+    let (mut of_rates, mut of_max) = (QuotaOverride::default(), QuotaOverride::default());
+    (of_rates.quota, of_rates.rates) = ("q".into(), quota.rates.clone());
+    (of_rates.expires_at, of_rates.note) = (Some(stamp.at.plus_s(600)), "slow".into());
+    (of_max.quota, of_max.max) = ("q".into(), Some(0));
+    let mut cleared = QuotaLimits::default();
+    (cleared.quota, cleared.rates) = ("q".into(), quota.rates[1..].to_vec());
+    let entry = Entry {
+        claim: Claim(1),
+        stamp,
+        commands: vec![
+            Command::Takeover,
+            Command::RaiseFormat { to: 5 },
+            Command::put_quota(quota, None, Vec::new(), Vec::new()),
+            Command::OverrideQuota(Box::new(of_rates)),
+            Command::OverrideQuota(Box::new(of_max)),
+            Command::ClearQuotaOverride(Box::new(cleared)),
+        ],
+    };
+    let bytes = fixture_of(5, "entry-overrides", &encode_entry(&entry).unwrap());
+    let mut pool = Pool::new();
+    pool.apply(1, &decode_entry(&bytes).unwrap());
+    let pool = restored_fixture(5, "snapshot-overrides", pool);
+    assert_eq!(pool.overrides("").count(), 1);
+    let limits = [
+        pool.override_of_max("cap:q"),
+        pool.override_of_rate("cap:q"),
+    ];
+    let ends = limits.map(|limit| limit.unwrap().expires_at);
+    assert_eq!(ends, [None, Some(stamp.at.plus_s(600))]);
 }

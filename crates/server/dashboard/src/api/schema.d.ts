@@ -976,6 +976,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/quotas/{id}/overrides/clear": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Clear the overrides of some limits
+         * @description Role: admin.
+         */
+        post: operations["clear_quota_limits"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/quotas/{id}/reset": {
         parameters: {
             query?: never;
@@ -1732,6 +1752,15 @@ export interface components {
             problem?: string | null;
             /** @description A human-readable message, if it expires within 30 days. */
             warning?: string | null;
+        };
+        /** @description The body of `POST /v1/quotas/{id}/overrides/clear`. Limits that it does not name keep their overrides. */
+        ClearLimitsRequest: {
+            /** @description Clears the override of `max`. Not allowed with `tenant`. */
+            max?: boolean;
+            /** @description Clears the overrides of these rates. */
+            rates?: components["schemas"]["RateName"][];
+            /** @description Clears this tenant's rates instead of the shared ones. */
+            tenant?: string | null;
         };
         /** @description A fault of a disk, a connection or the time. */
         ClusterProblem: {
@@ -7404,6 +7433,58 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    clear_quota_limits: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "max": true,
+                 *       "rates": [
+                 *         {
+                 *           "period": "month",
+                 *           "unit": "tokens"
+                 *         }
+                 *       ]
+                 *     }
+                 */
+                "application/json": components["schemas"]["ClearLimitsRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["QuotaOverrides"];
+                };
             };
             307: components["responses"]["Status307"];
             400: components["responses"]["Status400"];

@@ -18,7 +18,7 @@ interface Scope {
   tenant?: string;
 }
 
-const limitKey = (rate?: QuotaRate | null) => (rate ? rateKey(rate) : "max");
+export const limitKey = (rate?: QuotaRate | null) => (rate ? rateKey(rate) : "max");
 
 export function ClearOverrides({ name, tenant }: Scope) {
   async function clear() {
@@ -34,6 +34,23 @@ export function ClearOverrides({ name, tenant }: Scope) {
     >
       The defined limits apply again at once, which may start queued jobs.
       {!tenant && " Tenants keep their own overrides."}
+    </Confirm>
+  );
+}
+
+/** Clears one limit, and leaves the other overrides of the quota or tenant. */
+export function ClearLimit({ name, override }: { name: string; override: LimitOverride }) {
+  const { rate, tenant } = override;
+  const body = { tenant, max: !rate, rates: rate ? [rateName(rate)] : [] };
+  const limit = rate ? nameRate(rate) : "jobs at once";
+  return (
+    <Confirm
+      label="Clear override"
+      title={`Clear the override of ${limit} for ${describeScope(name, tenant ?? undefined)}?`}
+      done="Override cleared"
+      onSubmit={() => request("POST", `${overridesPath(name)}/clear`, body)}
+    >
+      The defined limit applies again at once, which may start queued jobs. Other overrides stay.
     </Confirm>
   );
 }
@@ -83,10 +100,6 @@ function OverrideForm(props: {
       />
     );
   }
-  // The server stores `max` and the first rate as one override.
-  const first = rates[0];
-  const coupled =
-    first && isEdited() !== isEdited(first) && overrideOf(isEdited() ? first : undefined);
   return (
     <FormDialog
       title={title}
@@ -101,7 +114,8 @@ function OverrideForm(props: {
       </p>
       {current.map((override) => (
         <p key={limitKey(override.rate)} class="notice info">
-          <OverrideText override={override} />
+          <OverrideText override={override} />{" "}
+          {current.length > 1 && <ClearLimit name={quota.name} override={override} />}
         </p>
       ))}
       <div class="fields">
@@ -119,12 +133,6 @@ function OverrideForm(props: {
           note: { label: "Note", placeholder: "Reason or ticket" },
         }}
       />
-      {coupled && (
-        <p class="notice warn">
-          The override of {coupled.rate ? nameRate(coupled.rate) : "jobs at once"} shares this
-          expiry. To change it, enter that limit too.
-        </p>
-      )}
     </FormDialog>
   );
 }

@@ -1,4 +1,4 @@
-import type { Backoff, Schemas } from "../api/types";
+import type { Backoff, LimitOverride, Schemas } from "../api/types";
 import { DialogButton } from "../components/dialog";
 import { Card, Empty, LoadState, PageHeader } from "../components/layout";
 import { describeLimitOverride } from "../components/limit-override";
@@ -7,6 +7,7 @@ import { Countdown, Link, WindowLink } from "../components/values";
 import { ClearBackoff } from "../dialogs/backoff";
 import { ClearOverride, OverrideDialog } from "../dialogs/override";
 import { Resume } from "../dialogs/pause";
+import { ClearLimit, limitKey } from "../dialogs/quota-override";
 import { describeOverride, describeScope, plural, sentence, words } from "../format";
 import { parseQuotaBucket } from "../ids";
 import { type DetailedOverride, useOverrideDetails } from "../state/override-details";
@@ -45,7 +46,21 @@ function Target({
 const quotaOf = ({ impact, limits }: DetailedOverride) =>
   limits?.length ? impact?.quota : undefined;
 
-const OVERRIDE_COLUMNS: Column<DetailedOverride>[] = [
+/** `part` is set if the row shows one of several limits that have the same ID. */
+type Row = DetailedOverride & { part?: LimitOverride };
+
+/** A quota's `max` and its first rate have one ID, but each has its own expiry and note. */
+function rowsOf(entry: DetailedOverride): Row[] {
+  if (!entry.limits || entry.limits.length < 2) return [entry];
+  return entry.limits.map((part) => ({
+    ...entry,
+    override: { ...entry.override, expires_at: part.expires_at, note: part.note },
+    limits: [part],
+    part,
+  }));
+}
+
+const OVERRIDE_COLUMNS: Column<Row>[] = [
   { title: "Quota or pool", cell: (entry) => <Target id={entry.id} quota={quotaOf(entry)} /> },
   {
     title: "Override",
@@ -63,21 +78,25 @@ const OVERRIDE_COLUMNS: Column<DetailedOverride>[] = [
   { title: "Note", kind: "wide", optional: true, cell: ({ override }) => override.note },
 ];
 
-const OVERRIDE_ACTIONS: Column<DetailedOverride> = {
+const OVERRIDE_ACTIONS: Column<Row> = {
   title: "Actions",
   kind: "buttons",
   cell(entry) {
-    const { id, override } = entry;
+    const { id, override, part } = entry;
     const quota = quotaOf(entry);
     return (
       <>
         <DialogButton label="Edit">
           <OverrideDialog id={id} current={override} />
         </DialogButton>
-        <ClearOverride
-          id={id}
-          name={quota ? describeScope(quota, parseQuotaBucket(id)?.tenant) : id}
-        />
+        {quota && part ? (
+          <ClearLimit name={quota} override={part} />
+        ) : (
+          <ClearOverride
+            id={id}
+            name={quota ? describeScope(quota, parseQuotaBucket(id)?.tenant) : id}
+          />
+        )}
       </>
     );
   },
@@ -94,9 +113,9 @@ export function OverridesView() {
       <Card title="Overrides">
         <LoadState {...page} />
         {page.data && (
-          <Table<DetailedOverride>
-            rows={overrides}
-            rowKey={byId}
+          <Table<Row>
+            rows={overrides.flatMap(rowsOf)}
+            rowKey={({ id, part }) => (part ? `${id} ${limitKey(part.rate)}` : id)}
             columns={[
               ...OVERRIDE_COLUMNS,
               readsAll && {

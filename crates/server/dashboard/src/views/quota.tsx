@@ -16,7 +16,7 @@ import { Rates, RecentChart } from "../components/quota-rates";
 import { QuotaStatus } from "../components/quota-status";
 import { QuotaTenants } from "../components/quota-tenants";
 import { Link, Ratio } from "../components/values";
-import { ClearOverrides } from "../dialogs/quota-override";
+import { ClearLimit, ClearOverrides } from "../dialogs/quota-override";
 import { paces, words } from "../format";
 import { quotaPool } from "../ids";
 import { allRates, monthStartsOn, pausedUntil, scarcestRate } from "../rates";
@@ -45,7 +45,8 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
           <div>
             {own.map((override, index) => (
               <p key={index}>
-                <OverrideText override={override} />
+                <OverrideText override={override} />{" "}
+                {admin && own.length > 1 && <ClearLimit name={name} override={override} />}
               </p>
             ))}
           </div>

@@ -297,9 +297,9 @@ impl AppState {
     fn overridden(&self, job: &str) -> Option<String> {
         self.replica.read(|pool| {
             let name = pool.pool_name(&pool.job(job)?)?;
-            let sizes = rates::overridden(pool, &name, pool.override_of(&name)?);
+            let r#override = rates::describe_overrides(pool, &name)?;
             Some(format!(
-                "; {} is overridden: {sizes}",
+                "; {} is overridden: {override}",
                 names::owner(pool, &name)
             ))
         })

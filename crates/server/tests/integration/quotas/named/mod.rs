@@ -5,6 +5,7 @@ mod definitions;
 mod denials;
 mod fairness;
 mod jobs;
+mod overrides;
 mod rate_headers;
 mod take_leases;
 mod takes;
