@@ -259,12 +259,13 @@ pageTest("max and the first rate are listed and cleared alone", {}, async (page,
   await cluster.api("POST", "quotas/alone/overrides", { rates: [tokens(77)], expires_at });
   await cluster.api("POST", "quotas/alone/overrides", { max: 0 });
   await open("overrides");
-  await see(row(page, "0 at once instead of 4"), "When cleared");
-  await see(row(page, "77 tokens per hour"), /5\dm/);
-  await button(row(page, "0 at once instead of 4"), "Clear override").click();
+  const paused = row(page, "0 at once instead of 4, set by bootstrap");
+  await see(paused, "When cleared");
+  await see(row(page, "77 tokens per hour instead of 1,000, set by bootstrap"), /5\dm/);
+  await button(paused, "Clear override").click();
   await see(page, "Clear the override of jobs at once for alone?");
   await confirm(page, "Clear override");
-  await gone(row(page, "0 at once instead of 4"));
+  await gone(paused);
   assert.deepEqual(await rates("alone", "limit"), [77]);
 });
 
