@@ -26,7 +26,7 @@ pub(crate) const YEAR_S: i64 = 365 * 86_400;
 const DURATION_MS: std::ops::Range<u64> = 200..5_000;
 /// The pause between faults.
 const PAUSE_MS: std::ops::Range<u64> = 300..2_500;
-/// Both of the above in the `quotas` scenario, in milliseconds.
+/// Both of the above in the `quotas` and `commands` scenarios, in milliseconds.
 const BRIEF_MS: std::ops::Range<u64> = 400..1_600;
 /// Both in the `formation` scenario. An undisturbed cluster forms within a second.
 const FORMATION_MS: std::ops::Range<u64> = 10..600;
@@ -138,7 +138,7 @@ impl Faults {
         if now >= self.next && now < self.until {
             self.next = now + self.draw_duration(PAUSE_MS);
             let fault = match self.scenario {
-                Scenario::Quotas => self.draw_failover(cluster),
+                Scenario::Quotas | Scenario::Commands => self.draw_failover(cluster),
                 Scenario::Formation => self.draw_interruption(),
                 _ => self.draw(cluster.observer.leader()),
             };
@@ -157,7 +157,7 @@ impl Faults {
 
     fn draw_duration(&mut self, usual_ms: std::ops::Range<u64>) -> Duration {
         let range_ms = match self.scenario {
-            Scenario::Quotas => BRIEF_MS,
+            Scenario::Quotas | Scenario::Commands => BRIEF_MS,
             Scenario::Formation => FORMATION_MS,
             _ => usual_ms,
         };
@@ -166,8 +166,9 @@ impl Faults {
 
     /// Upgrades the nodes that lack the newest format, and then mostly replaces the leader.
     fn draw_failover(&mut self, cluster: &Cluster) -> Fault {
-        let is_old = |node: &u64| cluster.binaries[index_of(*node)].format_max() < FORMAT_LATEST;
-        if let Some(node) = (1..=crate::NODES).find(is_old) {
+        let format_max = |node: &u64| cluster.binaries[index_of(*node)].format_max();
+        let oldest = (1..=crate::NODES).min_by_key(format_max);
+        if let Some(node) = oldest.filter(|node| format_max(node) < FORMAT_LATEST) {
             return Fault::Upgrade(node);
         }
         let leader = cluster.observer.leader().unwrap_or(1);

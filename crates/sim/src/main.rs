@@ -2,7 +2,8 @@
 //!
 //! The nodes run the real pool, leader driver and openraft under a workload of launches, cancels,
 //! resets and reads, and one of costs, backoffs and tenants in `quotas/`. After the faults are
-//! repaired, every job must finish. Each file in `invariants/` checks one property of the history.
+//! repaired, every job must finish. The workload in `commands/` generates every command and
+//! attribute. Each file in `invariants/` checks one property of the history.
 //!
 //! A run prints a hash of every message, write, entry and response. The same seed gives the same
 //! hash, so any failure can be replayed with `--trace`.
@@ -17,6 +18,7 @@
 
 mod availability;
 mod clock;
+mod commands;
 mod coverage;
 mod disk;
 mod faults;
@@ -36,6 +38,7 @@ mod run;
 mod scenario;
 mod trace;
 mod users;
+mod variants;
 mod watchdog;
 mod worker;
 

@@ -42,6 +42,8 @@ pub(crate) struct Node {
 #[derive(Clone, Debug)]
 pub(crate) struct Binary {
     initial: u32,
+    /// The format of a release that the first upgrade installs.
+    intermediate: Option<u32>,
     current: Arc<AtomicU32>,
 }
 
@@ -51,21 +53,27 @@ impl Binary {
         let initial = match seed % 4 {
             // Older binaries do not report their disks.
             _ if scenario == Scenario::PartialFailures => FORMAT_LATEST,
+            // Some commands exist only on this format.
+            _ if scenario == Scenario::Commands => 2,
             0 => 2,
             2 => 1,
             3 => 3,
             _ => FORMAT_LATEST,
         };
+        // Nested permits and overrides are then in use when the newest format changes their rules.
+        let has_two_upgrades = scenario == Scenario::Commands && !seed.is_multiple_of(2);
         Binary {
             initial,
+            intermediate: has_two_upgrades.then_some(FORMAT_LATEST - 1),
             current: Arc::new(AtomicU32::new(initial)),
         }
     }
 
-    /// Installs the current binary, or a simulated future one if the node began with the current
+    /// Installs the next binary, which is a simulated future one if the node began with the current
     /// one.
     pub(crate) fn upgrade(&self) {
-        let format_max = FORMAT_LATEST.max(self.initial + 1);
+        let intermediate = self.intermediate.filter(|it| *it > self.format_max());
+        let format_max = intermediate.unwrap_or(FORMAT_LATEST.max(self.initial + 1));
         self.current.store(format_max, Ordering::Relaxed);
     }
 
@@ -170,6 +178,8 @@ async fn watch(replica: Replica, node: Node) {
             node.network
                 .trace
                 .record(EventKind::Entry, &node.network.host, message.as_bytes());
+            node.disk
+                .read(|log| node.observer.log(log, index, status.digest));
             node.observer
                 .state(node.number, index, status.digest, stamp);
             replica.read(|pool| node.observer.queues(index, pool));

@@ -58,6 +58,8 @@ pub(crate) enum Request {
     Retry(String, String),
     /// Asks for the receiving node's view of the cluster's health.
     Health,
+    /// Sets the cluster's time to the clocks of a majority.
+    SetTime,
 }
 
 impl Request {
@@ -210,6 +212,10 @@ async fn handle(replica: &Replica, request: Request) -> Response {
                 is_healthy,
             }
         }
+        Request::SetTime => match replica.time_change().await {
+            Some(change) => propose(replica, Command::SetTime(Box::new(change))).await,
+            None => Response::Later,
+        },
         Request::Poll(holder) => poll(replica, holder).await,
         Request::Heartbeat(job) => match replica.caller_heard(&job).await {
             Ok(()) => show(replica, &job),

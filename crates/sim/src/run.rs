@@ -3,7 +3,7 @@
 use crate::clock::SimClock;
 use crate::disk::Disk;
 use crate::faults::{self, Cluster, Fault, Faults};
-use crate::invariants::Observer;
+use crate::invariants::{Observer, Replay};
 use crate::network::Network;
 use crate::node::{Binary, Node};
 use crate::peers::Peers;
@@ -12,7 +12,7 @@ use crate::scenario::Scenario;
 use crate::trace::{EventKind, Trace};
 use crate::users::{self, User};
 use crate::worker::Worker;
-use crate::{availability, latency, linearizability, partial_failures, quotas};
+use crate::{availability, commands, latency, linearizability, partial_failures, quotas};
 use fermata_audit::Record;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -38,7 +38,7 @@ pub(crate) const LATENCY_MAX: Duration = Duration::from_millis(4);
 const FAULTS_BEGIN: Duration = Duration::from_secs(4);
 /// No fault begins after this time.
 const FAULTS_END: Duration = Duration::from_secs(40);
-/// The same in the `quotas` scenario, whose faults are more frequent.
+/// The same in the `quotas` and `commands` scenarios, whose faults are more frequent.
 const QUOTAS_FAULTS_END: Duration = Duration::from_secs(30);
 /// The same in the `formation` scenario, whose faults begin at once.
 const FORMATION_FAULTS_END: Duration = Duration::from_secs(5);
@@ -88,6 +88,9 @@ pub(crate) struct Run<'a> {
 impl<'a> Run<'a> {
     fn new(scenario: Scenario, seed: u64, prints: bool, steps: &'a AtomicU64) -> Self {
         let observer = Observer::default();
+        if scenario == Scenario::Commands {
+            observer.start_replay();
+        }
         for expectation in users::expectations() {
             observer.record(Record::Expect(expectation));
         }
@@ -172,6 +175,10 @@ impl<'a> Run<'a> {
     /// Starts at most `hosts_max` workers, and as many clients of each kind, for about `duration`.
     pub(crate) fn start_workload(&mut self, hosts_max: u64, duration: Duration) {
         let faults_end = self.sim.elapsed() + duration;
+        if self.scenario == Scenario::Commands {
+            let user = self.user("commands".to_owned(), faults_end);
+            return self.sim.client("commands", commands::run(user));
+        }
         for number in 1..=WORKERS.min(hosts_max) {
             let network = self.network(format!("w{number}"));
             let observer = self.cluster.observer.clone();
@@ -224,7 +231,8 @@ impl<'a> Run<'a> {
             // Elsewhere, launching every job would take far longer than the faults.
             last_launch: match self.scenario {
                 Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas => DEADLINE,
-                Scenario::Formation
+                Scenario::Commands
+                | Scenario::Formation
                 | Scenario::Standard
                 | Scenario::Wan
                 | Scenario::Latency
@@ -235,7 +243,9 @@ impl<'a> Run<'a> {
 
     fn inject_random_faults(&mut self) -> turmoil::Result {
         let (hosts_max, workload, period) = match self.scenario {
-            Scenario::Quotas => (2, QUOTAS_FAULTS_END, FAULTS_BEGIN..QUOTAS_FAULTS_END),
+            Scenario::Quotas | Scenario::Commands => {
+                (2, QUOTAS_FAULTS_END, FAULTS_BEGIN..QUOTAS_FAULTS_END)
+            }
             Scenario::Formation => (1, FORMATION_WORKLOAD, Duration::ZERO..FORMATION_FAULTS_END),
             _ => (u64::MAX, FAULTS_END, FAULTS_BEGIN..FAULTS_END),
         };
@@ -287,6 +297,9 @@ impl<'a> Run<'a> {
         );
         if self.scenario.has_quotas() {
             println!("{}", observer.coverage());
+        }
+        if self.scenario == Scenario::Commands {
+            println!("{}", observer.replay(Replay::summary));
         }
         if passed {
             return ExitCode::SUCCESS;

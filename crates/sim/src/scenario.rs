@@ -12,6 +12,8 @@ pub(crate) enum Scenario {
     StaleLeader,
     /// Safety of costs, settlement, backoff, tenants and named quotas under frequent failovers.
     Quotas,
+    /// Every command and attribute, during upgrades from format 2 and frequent failovers.
+    Commands,
     /// Safety and progress when empty nodes form a cluster under crashes and partitions.
     Formation,
     /// Availability of the standard profile at a 50 ms round trip.
@@ -30,6 +32,7 @@ impl Scenario {
             Scenario::Faults => "faults",
             Scenario::StaleLeader => "stale-leader",
             Scenario::Quotas => "quotas",
+            Scenario::Commands => "commands",
             Scenario::Formation => "formation",
             Scenario::Standard => "standard",
             Scenario::Wan => "wan",
@@ -43,6 +46,7 @@ impl Scenario {
             Scenario::Faults
             | Scenario::StaleLeader
             | Scenario::Quotas
+            | Scenario::Commands
             | Scenario::Formation
             | Scenario::Latency => Timers::FAST,
             Scenario::Standard | Scenario::PartialFailures => Timers::STANDARD,
@@ -56,6 +60,7 @@ impl Scenario {
             Scenario::Faults
             | Scenario::StaleLeader
             | Scenario::Quotas
+            | Scenario::Commands
             | Scenario::Formation
             | Scenario::Latency
             | Scenario::PartialFailures => None,

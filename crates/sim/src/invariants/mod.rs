@@ -16,13 +16,17 @@ mod one_cluster;
 mod one_leader;
 mod quotas;
 mod rate_limits;
+mod replay;
 mod rerun_once;
 mod same_state;
 mod timestamps;
 mod usage_history;
 
+pub(crate) use replay::Replay;
+
 use crate::clock;
 use crate::coverage::Coverage;
+use crate::disk::Contents;
 use crate::protocol::{Request, Response};
 use crate::quotas::fair::Timeline;
 use fermata_audit::{History, Record, quota};
@@ -71,6 +75,8 @@ pub(crate) struct Observations {
     /// The last entry that the timelines have seen.
     timelines_index: u64,
     usage_samples: Vec<usage_history::Sample>,
+    /// Only the `commands` scenario has one.
+    replay: Option<Replay>,
     coverage: Coverage,
     stopped: Vec<u64>,
     violations: Vec<String>,
@@ -141,6 +147,24 @@ impl Observer {
             }
             usage_history::observe(&mut observed, index, pool);
         }
+    }
+
+    pub(crate) fn start_replay(&self) {
+        self.lock().replay = Some(Replay::new());
+    }
+
+    /// Replays a node's log up to the entry that it has applied.
+    pub(crate) fn log(&self, log: &Contents, index: u64, digest: u64) {
+        let mut observed = self.lock();
+        if let Some(replay) = &mut observed.replay {
+            for violation in replay.follow(log, index, digest) {
+                observed.violate(violation);
+            }
+        }
+    }
+
+    pub(crate) fn replay<R: Default>(&self, read: impl FnOnce(&Replay) -> R) -> R {
+        self.lock().replay.as_ref().map(read).unwrap_or_default()
     }
 
     /// What those histories exercised. Set by [`Observer::check`].
@@ -255,7 +279,8 @@ impl Observer {
             no_starvation::check(&mut observed, timeline);
             no_waste::check(&mut observed, timeline);
         }
-        observed.violations.clone()
+        let missing = observed.replay.iter().flat_map(Replay::missing);
+        observed.violations.iter().cloned().chain(missing).collect()
     }
 
     /// Commands with an outcome, over all entries.

@@ -37,6 +37,13 @@ fn costs_settlements_backoffs_and_turns_survive_failovers() {
     assert_eq!(output.matches(" reruns 0").count(), 1, "{output}");
 }
 
+/// A run fails if a variant of `Command` or `Attribute` is never accepted. To add one, extend a client
+/// in `src/commands`.
+#[test]
+fn every_command_and_attribute_is_generated() {
+    assert_passes("commands", 1);
+}
+
 #[test]
 fn half_dead_nodes_neither_stop_writes_nor_pass_as_healthy() {
     assert_passes("partial-failures", 1);

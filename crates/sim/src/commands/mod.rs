@@ -1,0 +1,65 @@
+//! The workload of the `commands` scenario, which generates every command and attribute.
+//!
+//! It has a scenario of its own because it resets all windows and sets the time, which the history
+//! checkers cannot follow. Its invariants read the state after each entry instead. The cluster starts
+//! on format 2, where the replica turns attributes into that format's commands.
+
+mod admin;
+mod client;
+pub(crate) mod family;
+mod inline;
+mod operator;
+mod permits;
+mod takes;
+mod workers;
+
+use std::time::Duration;
+
+use fermata_pool::format::{API_KEYS, QUOTA_OPTIONS};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use self::client::Client;
+use crate::users::User;
+
+/// Runs all clients on one host.
+pub(crate) async fn run(user: User) -> turmoil::Result {
+    let mut random = StdRng::seed_from_u64(user.seed);
+    let mut client = |name| Client::new(&user, name, random.random());
+    let mut clients = JoinSet::new();
+
+    let admin = client("admin");
+    admin.wait_for_format(API_KEYS).await?;
+    admin::set_up(&admin).await;
+    clients.spawn(admin::run(admin));
+    clients.spawn(inline::run(client("inline")));
+    clients.spawn(inline::hold(client("holder")));
+    clients.spawn(workers::run(client("workers")));
+
+    let operator = client("operator");
+    operator.wait_for_format(QUOTA_OPTIONS).await?;
+    for quota in family::QUOTAS {
+        operator::put(&operator, quota, 0).await;
+    }
+    // Two callers share a tenant, so that its own `max` matters.
+    let [a, b, c] = family::TENANTS.map(Some);
+    for (name, tenant) in [("p1", a), ("p2", a), ("p3", b), ("p4", c), ("p5", None)] {
+        clients.spawn(permits::run(client(name), tenant));
+    }
+    clients.spawn(permits::deadlock(client("cross")));
+    clients.spawn(takes::run(client("takes")));
+    operator::run(operator).await;
+
+    // Repeated, because a delayed request can bring an override back.
+    let operator = client("operator");
+    while !clients.is_empty() {
+        operator::clear_all(&operator).await;
+        sleep(Duration::from_millis(500)).await;
+        while let Some(result) = clients.try_join_next() {
+            result?;
+        }
+    }
+    Ok(())
+}

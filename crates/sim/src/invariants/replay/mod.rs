@@ -1,0 +1,134 @@
+//! Applies the committed log to a pool of the observer's own, and checks the state after each entry.
+//!
+//! A node may apply several entries before it reports, and reports no commands. This pool misses
+//! nothing. It is also restored from its own snapshot far more often than a node, so an index that a
+//! restore rebuilds wrongly makes its digest differ from theirs.
+
+mod readings;
+mod situations;
+mod slots;
+mod spending;
+
+use std::collections::BTreeSet;
+
+use fermata_pool::Pool;
+use fermata_pool::command::Entry;
+use fermata_pool::job::JobNumber;
+use fermata_pool::outcome::{Applied, Outcome};
+use fermata_pool::snapshot::Restore;
+use fermata_replica::format::decode_entry;
+use openraft::EntryPayload;
+
+use self::readings::Step;
+use self::situations::Situations;
+use crate::disk::Contents;
+use crate::variants::Variants;
+
+/// The entries between two runs of [`Pool::check_invariants`], which visits the whole state.
+const CHECK_ENTRIES: u64 = 20;
+/// The entries between two restores.
+const RESTORE_ENTRIES: u64 = 100;
+
+#[derive(Debug)]
+pub(crate) struct Replay {
+    pool: Pool,
+    next_index: u64,
+    variants: Variants,
+    situations: Situations,
+    /// The entries that set the time, and so may have moved it back.
+    pub(super) time_changes: BTreeSet<u64>,
+}
+
+impl Replay {
+    pub(super) fn new() -> Replay {
+        Replay {
+            pool: Pool::new(),
+            next_index: 0,
+            variants: Variants::default(),
+            situations: Situations::default(),
+            time_changes: BTreeSet::new(),
+        }
+    }
+
+    /// The newest state that any node has reported.
+    pub(crate) fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    /// Describes what the run has not exercised yet.
+    pub(crate) fn missing(&self) -> impl Iterator<Item = String> {
+        self.variants.missing().chain(self.situations.missing())
+    }
+
+    pub(crate) fn summary(&self) -> String {
+        let accepted = self.variants.accepted();
+        format!("  commands: variants {accepted}{}", self.situations)
+    }
+
+    /// Catches up with a node that has applied its log up to `index`, and compares their digests.
+    /// Returns the violations.
+    pub(super) fn follow(&mut self, log: &Contents, index: u64, digest: u64) -> Vec<String> {
+        let mut violations = Vec::new();
+        if index < self.next_index {
+            return violations;
+        }
+        for index in self.next_index..=index {
+            if let Err(violation) = self.apply_from(log, index) {
+                violations.push(format!("entry {index}: {violation}"));
+            }
+        }
+        self.next_index = index + 1;
+        if self.pool.digest() != digest {
+            violations.push(format!("entry {index}: the replay has another digest"));
+        }
+        violations
+    }
+
+    fn apply_from(&mut self, log: &Contents, index: u64) -> Result<(), String> {
+        let stored = log.entries.get(&index).ok_or("purged before its replay")?;
+        let EntryPayload::Normal(proposal) = &stored.payload else {
+            return Ok(());
+        };
+        let entry = decode_entry(proposal.bytes()).map_err(|error| error.to_string())?;
+        let time_changes = self.pool.time_changes();
+        let step = Step::apply(&mut self.pool, index, &entry);
+        if self.pool.time_changes() != time_changes {
+            self.time_changes.insert(index);
+        }
+        self.add_commands(&entry, &step.applied);
+        self.situations.add(&step, &self.pool);
+        slots::check(&step, &self.pool)?;
+        spending::check(&step)?;
+        if index.is_multiple_of(CHECK_ENTRIES) {
+            for number in 0..=self.pool.last_job_number().0 {
+                let attributes = self.pool.job_attributes(JobNumber(number));
+                self.variants.add_stored(attributes);
+            }
+            self.pool.check_invariants()?;
+        }
+        if index.is_multiple_of(RESTORE_ENTRIES) {
+            self.pool = restored(&mut self.pool)?;
+        }
+        Ok(())
+    }
+
+    fn add_commands(&mut self, entry: &Entry, applied: &Applied) {
+        let outcomes = applied.outcomes.iter().flatten();
+        for (command, outcome) in entry.commands.iter().zip(outcomes) {
+            let is_accepted = !matches!(outcome, Outcome::Refused(_));
+            self.variants.add_command(command, is_accepted);
+        }
+    }
+}
+
+fn restored(pool: &mut Pool) -> Result<Pool, String> {
+    pool.begin_walk().map_err(|error| error.to_string())?;
+    let (mut restore, mut result) = (Restore::default(), Ok(()));
+    while pool.walk(usize::MAX, &mut |row| {
+        if result.is_ok() {
+            result = restore.push(row.clone());
+        }
+    }) {}
+    let restored = result.and_then(|()| restore.finish());
+    restored.map_err(|error| error.to_string())
+}
