@@ -16,6 +16,12 @@ def current_packages(request):
         pytest.skip("0.3.0 does not borrow")
 
 
+@pytest.fixture
+def unreleased_packages(request):
+    if request.config.getoption("--released"):
+        pytest.skip("0.4.0 names a lender only if that has every slot that it needs")
+
+
 class HeldVendor:
     """Holds each call until the test lets one finish, and counts those that overlap."""
 
@@ -153,12 +159,15 @@ def child_of(case: Case, parent: str, **limits) -> str:
     return name
 
 
-@pytest.mark.parametrize("path", ["org big", "capped org", "capped big", "capped org capped"])
+@pytest.mark.parametrize(
+    "path", ["org chat", "capped org", "capped org capped", "chat embed rerank", "chat embed chat"]
+)
 def test_related_quotas_borrow(each: Each, cluster, path):
     @each
     def _(case: Case):
         driver, org = case.driver(), case.quota(max=1)
-        quotas = {"org": org, "big": child_of(case, org), "capped": child_of(case, org, max=1)}
+        quotas = {name: child_of(case, org) for name in ("chat", "embed", "rerank")}
+        quotas |= {"org": org, "capped": child_of(case, org, max=1)}
         names = path.split()
         call = nested(quotas[names[-1]])
         for name in reversed(names[:-1]):
@@ -166,7 +175,6 @@ def test_related_quotas_borrow(each: Each, cluster, path):
         assert granted([driver.call(**call)]) == len(names)
         cluster.wait_for_usage(org, running=0, queued=0)
         assert cluster.used(org) == {"requests": len(names)}
-        assert "deadlock" not in driver.log()
 
 
 def test_related_quotas_borrow_one_at_a_time(each: Each, cluster):
@@ -184,7 +192,7 @@ def test_related_quotas_borrow_one_at_a_time(each: Each, cluster):
 
 
 @pytest.mark.parametrize("limits", [{"max": 1}, {"per_tenant": {"max": 1}}])
-def test_childs_own_max_is_enforced_with_one_warning(each: Each, limits):
+def test_childs_own_max_is_enforced(each: Each, limits):
     @each
     def _(case: Case):
         driver, org = case.driver(), case.quota(max=5)
@@ -192,7 +200,64 @@ def test_childs_own_max_is_enforced_with_one_warning(each: Each, limits):
         case.driver().call("permit", quota=child, tenant="acme")
         outer = driver.call(**nested(org, *[nested(child, tenant="acme", timeout_s=1)] * 2))
         assert [reply.get("error") for reply in outer["inner"]] == ["QuotaTimeout"] * 2
-        assert driver.log().count(f'"{child}" inside one of "{org}" can deadlock') == 1
+
+
+@pytest.mark.usefixtures("unreleased_packages")
+def test_callers_that_fill_a_parent_call_a_sibling_with_a_tenant_max(each: Each, cluster):
+    @each
+    def _(case: Case):
+        driver, org = case.driver(), case.quota(max=3)
+        chat, embed = child_of(case, org), child_of(case, org, per_tenant={"max": 1})
+        chats, embeds = HeldVendor(case), HeldVendor(case)
+        call = nested(chat, nested(embed, tenant="acme", url=embeds.url), url=chats.url)
+        driver.call("spawn", calls=[call] * 3)
+        chats.wait_for_calls(3)
+        chats.finishes.release(3)
+        for started in range(1, 4):
+            embeds.wait_for_calls(started)
+            cluster.wait_for_usage(embed, queued=3 - started)
+            embeds.finishes.release()
+        assert granted(driver.join()) == 6
+        assert embeds.running_max == 1
+
+
+def test_tenants_permits_inside_one_without_keep_the_tenants_max(each: Each, cluster):
+    @each
+    def _(case: Case):
+        driver, vendor = case.driver(), HeldVendor(case)
+        quota = child_of(case, case.quota(), max=20, per_tenant={"max": 1})
+        call = nested(quota, nested(quota, tenant="acme", url=vendor.url))
+        driver.call("spawn", calls=[call] * 8)
+        for started in range(1, 9):
+            vendor.wait_for_calls(started)
+            cluster.wait_for_usage(quota, queued=8 - started)
+            vendor.finishes.release()
+        assert granted(driver.join()) == 16
+        assert vendor.running_max == 1
+
+
+@pytest.mark.usefixtures("unreleased_packages")
+def test_unrelated_quotas_in_between_pass_the_slot_on(each: Each):
+    @each
+    def _(case: Case):
+        a, b = case.quota(max=1), case.quota(max=1)
+        assert granted([case.driver().call(**nested(a, nested(b, nested(a, nested(b)))))]) == 4
+
+
+@pytest.mark.usefixtures("unreleased_packages")
+def test_deadlock_fails_one_call_even_with_fail_open(each: Each):
+    @each
+    def _(case: Case):
+        driver, vendor = case.driver(fail_open=True), HeldVendor(case)
+        a, b = case.quota(max=1), case.quota(max=1)
+        calls = [nested(a, nested(b), url=vendor.url), nested(b, nested(a), url=vendor.url)]
+        driver.call("spawn", calls=calls)
+        vendor.wait_for_calls(2)
+        vendor.finishes.release(2)
+        inner = [outer["inner"][0] for outer in driver.join()]
+        [failed] = [reply for reply in inner if "error" in reply]
+        assert (failed["error"], failed["code"]) == ("ApiError", "deadlock")
+        assert f'quota "{a}"' in failed["message"] or f'quota "{b}"' in failed["message"]
 
 
 def test_opting_out_hides_the_slots_of_related_quotas(each: Each):

@@ -31,6 +31,7 @@ class Node:
         self.jobs = {}
         self.is_full = False
         self.definition = {}
+        self.format = 5
         self.intercept = lambda request, body: None
         self.intercept_batch = lambda request, items: None
 
@@ -51,7 +52,8 @@ class Node:
     async def exchange(self, request):
         method, node, path, headers, content = request
         response = await self.handle(httpx2.Request(method, node + path, headers=headers, content=content))
-        return RawResponse(response.status_code, dict(response.headers), response.content)
+        leader = {"fermata-members": ""} | ({"fermata-format": str(self.format)} if self.format > 4 else {})
+        return RawResponse(response.status_code, dict(response.headers) | leader, response.content)
 
     async def handle(self, request):
         body = json.loads(request.content or "{}")

@@ -9,7 +9,13 @@ import httpx2
 import pytest
 from conftest import paused_client, until, wait_for
 
-from fermata_client import AsyncFermata, Fermata, QuotaTimeout, _line
+from fermata_client import ApiError, Fermata, QuotaTimeout, _line
+
+
+@pytest.fixture
+def format_4(node):
+    """A cluster that does not count borrowers."""
+    node.format = 4
 
 
 def lender_of(node, permit):
@@ -54,15 +60,14 @@ def test_borrower_lends_in_turn_and_returns_the_slot(node, quota):
     assert (len(node.jobs), node.running()) == (5, 0)
 
 
-def test_only_a_block_of_the_same_quota_and_cluster_lends(node, quota):
+def test_innermost_block_of_the_same_cluster_lends(node, quota):
     def lender(quota, **options):
         with quota.permit(**options) as permit:
             return lender_of(node, permit)
 
     with Fermata() as same, Fermata("http://other.invalid") as other:
-        with quota.permit() as outer, same.quota("r").permit():
-            assert lender(same.quota("q")) == outer.id
-            assert lender(same.quota("s")) is lender(other.quota("q")) is None
+        with quota.permit(), same.quota("r").permit() as middle, other.quota("q").permit():
+            assert lender(quota) == lender(same.quota("s")) == middle.id
             assert lender(quota, borrow=False) is None
         acquired = quota.acquire()
         assert lender(quota) is None
@@ -105,7 +110,7 @@ def test_lost_permit_still_passes_on_its_tenant(node, quota):
             assert tenant_of_new_permit(node, quota) == "acme"
 
 
-def test_permit_that_opts_out_hides_the_outer_slot(node, quota):
+def test_permit_that_opts_out_hides_the_outer_slot(node, quota, format_4):
     with quota.permit(), quota.permit(borrow=False) as middle:
         first, second = quota.acquire(), quota.acquire()
         assert (lender_of(node, first), lender_of(node, second)) == (middle.id, None)
@@ -113,7 +118,23 @@ def test_permit_that_opts_out_hides_the_outer_slot(node, quota):
         second.release()
 
 
-def test_lender_has_one_borrower_at_a_time(node, async_quota):
+def test_cluster_that_counts_borrowers_gets_them_all(node, quota):
+    with quota.permit() as outer:
+        inner = [quota.acquire() for _ in range(3)]
+    assert [lender_of(node, permit) for permit in inner] == [outer.id] * 3
+    assert (state(node, outer), len(node.requests)) == ("complete", 5)
+    for permit in inner:
+        permit.release()
+
+
+def test_borrower_of_another_quota_names_the_holder(node, format_4):
+    with Fermata() as fermata, fermata.quota("a").permit() as holder, fermata.quota("b").permit():
+        inner = fermata.quota("c").acquire()
+        assert lender_of(node, inner) == holder.id
+        inner.release()
+
+
+def test_lender_has_one_borrower_at_a_time(node, async_quota, format_4):
     async def main():
         async with async_quota.permit() as outer:
             node.is_full = True
@@ -128,7 +149,7 @@ def test_lender_has_one_borrower_at_a_time(node, async_quota):
     assert (node.count("complete"), node.count("aborted"), len(node.jobs)) == (4, 2, 6)
 
 
-def test_concurrent_permits_use_free_slots(node, async_quota):
+def test_concurrent_permits_use_free_slots(node, async_quota, format_4):
     async def main():
         async with async_quota.permit() as outer:
             holders = [Holder(async_quota) for _ in range(3)]
@@ -140,7 +161,7 @@ def test_concurrent_permits_use_free_slots(node, async_quota):
     assert node.count("complete") == len(node.jobs) == 4
 
 
-def test_start_that_races_an_offer_is_refunded_before_the_next_launch(node, async_quota):
+def test_start_that_races_an_offer_is_refunded_before_the_next_launch(node, async_quota, format_4):
     node.definition = {"rates": [{"unit": "tokens", "count": 9, "per_seconds": 60}]}
 
     def start_before_cancel(request, _):
@@ -161,7 +182,7 @@ def test_start_that_races_an_offer_is_refunded_before_the_next_launch(node, asyn
     run(main)
 
 
-def test_cancelled_waiter_does_not_keep_the_slot(node, async_quota):
+def test_cancelled_waiter_does_not_keep_the_slot(node, async_quota, format_4):
     async def main():
         async with async_quota.permit():
             node.is_full = True
@@ -192,7 +213,29 @@ def test_borrower_passes_the_waiters_in_this_process(node, async_quota, monkeypa
     run(main)
 
 
-def test_lender_is_released_after_a_borrower_that_outlives_its_block(node, async_quota):
+def test_borrower_passes_those_that_wait_for_its_lender(node, async_quota, monkeypatch):
+    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 0)
+
+    async def main():
+        async with async_quota.permit() as outer:
+            context = contextvars.copy_context()
+            async with async_quota.permit():
+                queued = {"state": "queued", "attempt": 0}
+                node.intercept = lambda _, body: (
+                    body.get("borrows") == outer.id
+                    and httpx2.Response(
+                        201, json=node.jobs.setdefault(body["id"], queued | {"id": body["id"]})
+                    )
+                )
+                sibling = context.run(Holder, async_quota)
+                await until(lambda: node.count("queued"))
+                async with async_quota.permit():
+                    sibling.task.cancel()
+
+    run(main)
+
+
+def test_lender_is_released_after_a_borrower_that_outlives_its_block(node, async_quota, format_4):
     async def main():
         async with async_quota.permit(lease=3) as outer:
             node.is_full = True
@@ -209,7 +252,7 @@ def test_lender_is_released_after_a_borrower_that_outlives_its_block(node, async
     run(main)
 
 
-def test_task_of_an_ended_block_borrows_from_the_next_one(node, async_quota):
+def test_task_of_an_ended_block_borrows_from_the_next_one(node, async_quota, format_4):
     async def main():
         async with async_quota.permit() as outer:
             node.is_full = True
@@ -223,7 +266,7 @@ def test_task_of_an_ended_block_borrows_from_the_next_one(node, async_quota):
     run(main)
 
 
-def test_closing_the_client_releases_a_lender(node, quota):
+def test_closing_the_client_releases_a_lender(node, quota, format_4):
     with Fermata() as fermata, fermata.quota("q").permit() as outer:
         borrower = quota.acquire()
     assert (state(node, outer), state(node, borrower)) == ("complete", "active")
@@ -300,20 +343,29 @@ def test_wrapped_client_borrows_for_every_turn(node, quota, borrow):
     wait_for(lambda: node.running() == 0)
 
 
-def test_unanswered_lookup_of_related_quotas_ends_with_the_wait(node, async_quota):
-    node.intercept = lambda request, _: asyncio.Event().wait() if request.method == "GET" else None
+@pytest.mark.parametrize("cluster_format", [4, 5])
+def test_rejected_lender_is_skipped_for_the_next_one_out(node, quota, cluster_format):
+    node.format = cluster_format
+    rejection = httpx2.Response(400, json={"code": "invalid_request", "field": "borrows"})
+    node.intercept = lambda _, body: body.get("quota") == "r" and "borrows" in body and rejection
+    with Fermata() as fermata, quota.permit() as outer, fermata.quota("r").permit() as middle:
+        node.intercept = lambda _, body: body.get("borrows") == middle.id and rejection
+        with quota.permit() as inner:
+            assert lender_of(node, inner) == outer.id
 
-    async def main():
-        async with AsyncFermata() as fermata, async_quota.permit(), async_quota.permit():
-            assert not node.bodies("quotas/q")
-            holder = Holder(fermata.quota("r"))
-            await until(lambda: node.bodies("quotas/r"))
-            holder.task.cancel()
-            await asyncio.wait([holder.task])
-            async with fermata.quota("r").permit(timeout=0.1) as permit:
-                assert (lender_of(node, permit), len(node.jobs)) == (None, 3)
 
-    run(main)
+def test_deadlock_is_neither_retried_nor_an_outage(node):
+    problem = {"code": "concurrency_limited", "detail": "deadlock", "job": {"deadlock": "q"}}
+    node.intercept = lambda _, body: "borrows" in body and httpx2.Response(429, json=problem)
+    with Fermata(fail_open=True) as fermata, fermata.quota("q").permit():
+        with pytest.raises(ApiError) as raised:
+            fermata.quota("q").acquire()
+        assert (raised.value.status, raised.value.code) == (409, "deadlock")
+        vendor = httpx2.MockTransport(lambda _: httpx2.Response(204))
+        response = fermata.quota("q").http_client(inner=vendor).get("http://vendor.invalid")
+        assert response.json()["error"]["code"] == "fermata_deadlock"
+        assert response.headers["x-should-retry"] == "false"
+    assert len(node.bodies("jobs")) == 3
 
 
 def test_permit_inside_another_quota_fails_open(node, quota):

@@ -1,9 +1,10 @@
 // Lets a nested permit use the slot of an enclosing `run()`, which would otherwise wait for it while
-// holding the slot that it needs. The cluster does not count borrowers, so this module does.
+// holding the slot that it needs. From format 5, a permit names the innermost enclosing one, and the
+// cluster does the rest. An older cluster does not count borrowers, so there this module does.
 import { AsyncLocalStorage } from "node:async_hooks";
 import { follow } from "./abort";
 import { ApiError } from "./errors";
-import type { Demand, Grant } from "./protocol";
+import type { Grant } from "./protocol";
 import type { Session } from "./session";
 
 /** Waits for a permit. `borrows` is the lender's job. */
@@ -11,6 +12,9 @@ type Request = (signal: AbortSignal | undefined, borrows?: string) => Promise<Gr
 
 /** The lenders of the enclosing callbacks, innermost first. */
 const enclosing = new AsyncLocalStorage<Lender[]>();
+
+/** The first format that lends each slot to one borrower at a time. */
+const COUNTED_FORMAT = 5;
 
 /** Ends the wait for an own slot. No caller sees it. */
 const OFFERED = new Error("a lender's slot is free");
@@ -20,6 +24,8 @@ const OFFERED = new Error("a lender's slot is free");
  * @internal
  */
 export class Lender {
+  /** Whether this process must keep a second borrower out. If not, `isLent` stays false. */
+  readonly isExclusive: boolean;
   isLent = false;
   /** The nested permits that wait for this slot or their own, oldest first. */
   readonly waiters = new Set<() => void>();
@@ -36,7 +42,10 @@ export class Lender {
     /** False if this permit opted out, which says that the outer slots are in use. */
     readonly mayBorrow: boolean,
     private readonly source: Lender | undefined,
-  ) {}
+    clusterFormat: number,
+  ) {
+    this.isExclusive = clusterFormat < COUNTED_FORMAT;
+  }
 
   /** The tenant of the innermost running callback of this quota, even if its permit cannot lend. */
   static enclosingTenant(session: Session, quota: string): string | undefined {
@@ -56,9 +65,10 @@ export class Lender {
     return !this.#isClosed && this.isHeld();
   }
 
-  /** The permit that a borrower names. A borrowed slot counts against the limits of its source. */
+  /** The permit that a borrower names. Format 4 checks only that one against its limits. */
   holderFor(quota: string): Lender {
-    return this.source && quota !== this.quota ? this.source.holderFor(quota) : this;
+    const source = this.isExclusive && quota !== this.quota ? this.source : undefined;
+    return source?.holderFor(quota) ?? this;
   }
 
   async run<T>(work: () => T | PromiseLike<T>): Promise<T> {
@@ -98,15 +108,16 @@ export class Borrower {
   #lender: Lender | undefined;
 
   private constructor(
-    private readonly session: Session,
-    private readonly demand: Demand,
+    private readonly quota: string,
     private lenders: Lender[],
   ) {}
 
   /** Returns undefined unless an enclosing `run()` uses the same cluster. */
-  static find(session: Session, demand: Demand): Borrower | undefined {
+  static find(session: Session, quota: string): Borrower | undefined {
     const lenders = enclosing.getStore()?.filter((lender) => session.sharesCluster(lender.session));
-    return lenders?.length ? new Borrower(session, demand, lenders) : undefined;
+    if (!lenders?.length) return undefined;
+    const optedOut = lenders.findIndex((lender) => !lender.mayBorrow);
+    return new Borrower(quota, optedOut < 0 ? lenders : lenders.slice(0, optedOut + 1));
   }
 
   get lender(): Lender | undefined {
@@ -114,29 +125,24 @@ export class Borrower {
   }
 
   /** Waits for a permit. After a throttle, `requeue` waits with the job that it already has. */
-  async acquire(signal: AbortSignal | undefined, launch: Request, requeue?: Request) {
-    const { quota } = this.demand;
-    if (!requeue) {
-      const quotaOf = (lender: Lender) => lender.holderFor(quota).quota;
-      const others = new Set(this.lenders.filter((lender) => lender.mayLend).map(quotaOf));
-      others.delete(quota);
-      const related = others.size > 0 ? await this.#lendingQuotas([...others], signal) : [];
-      this.lenders = this.lenders.filter((lender) => [quota, ...related].includes(quotaOf(lender)));
-      const optedOut = this.lenders.findIndex((lender) => !lender.mayBorrow);
-      if (optedOut >= 0) this.lenders.splice(optedOut + 1);
-      this.#borrow();
-    }
+  async acquire(
+    signal: AbortSignal | undefined,
+    launch: Request,
+    requeue?: Request,
+  ): Promise<Grant> {
+    if (!requeue) this.#borrow();
     const first = requeue ?? launch;
     try {
-      if (this.#lender) return await first(signal, this.#lender.holderFor(quota).job);
+      if (this.#lender) return await first(signal, this.#lender.holderFor(this.quota).job);
       return await this.#raceOwnSlot(signal, first, launch);
     } catch (error) {
       const lender = this.#lender;
       // Offering the slot to the other waiters would only cost them their places in the queue.
       if (isUnsupported(error)) lender?.close();
       this.giveBack();
-      if (lender && (isUnsupported(error) || isBadLender(error))) return launch(signal);
-      throw error;
+      if (!lender || !(isUnsupported(error) || isBadLender(error))) throw error;
+      this.lenders = this.lenders.filter((it) => it !== lender);
+      return this.acquire(signal, launch);
     }
   }
 
@@ -146,23 +152,9 @@ export class Borrower {
     lender?.takeBack();
   }
 
-  async #lendingQuotas(outer: string[], signal: AbortSignal | undefined): Promise<string[]> {
-    const { quota, deadline } = this.demand;
-    const nesting = { quota, outer, deadline, isDeclared: this.session.declared.has(quota) };
-    try {
-      const { quotas, warnings } = await this.session.call("lendingQuotas", [nesting], signal);
-      for (const warning of warnings) this.session.warnRarely(warning);
-      return quotas;
-    } catch (error) {
-      if (error instanceof ApiError && error.code === "unknown_pool") throw error;
-      // The launch reports an abort, a timeout or an outage.
-      return [];
-    }
-  }
-
   #borrow(): boolean {
     this.#lender = this.lenders.find((lender) => lender.isFree);
-    if (this.#lender) this.#lender.isLent = true;
+    if (this.#lender) this.#lender.isLent = this.#lender.isExclusive;
     return this.#lender !== undefined;
   }
 
@@ -192,7 +184,7 @@ export class Borrower {
       unfollow();
     }
     // The abort has withdrawn the first job at no cost, so the rates are charged once.
-    return launch(signal, this.#lender?.holderFor(this.demand.quota).job);
+    return launch(signal, this.#lender?.holderFor(this.quota).job);
   }
 }
 

@@ -48,6 +48,7 @@ export class Permit {
   declare beforeExit: (() => void) | undefined;
   readonly #origin: Origin;
   readonly #validUntil: SharedTime | undefined;
+  readonly #clusterFormat: number;
   readonly #unfollow: (() => void) | undefined;
   /** Created on demand, because it is costly and most work never asks for it. */
   #controller: AbortController | undefined;
@@ -59,7 +60,7 @@ export class Permit {
   /** @internal */
   static acquire(session: Session, demand: PermitDemand, mayBorrow: boolean, signal?: AbortSignal) {
     demand.tenant ??= Lender.enclosingTenant(session, demand.quota);
-    const borrower = mayBorrow ? Borrower.find(session, demand) : undefined;
+    const borrower = mayBorrow ? Borrower.find(session, demand.quota) : undefined;
     const origin = { session, lease: nextId(), demand, signal, borrower };
     const launch = request(origin);
     return Permit.#granted(origin, borrower?.acquire(signal, launch) ?? launch(signal));
@@ -83,11 +84,12 @@ export class Permit {
     return permit;
   }
 
-  private constructor(origin: Origin, [id, token, validUntil, warnings]: Grant) {
+  private constructor(origin: Origin, [id, token, validUntil, warnings, format = 0]: Grant) {
     this.id = id;
     this.fencingToken = token && { index: token[0], ordinal: token[1] };
     this.#origin = origin;
     this.#validUntil = validUntil;
+    this.#clusterFormat = format;
     const { signal } = origin;
     this.#unfollow = signal && onAbort(signal, () => this.#abort(signal.reason));
     holders.set(origin.lease, {
@@ -176,6 +178,7 @@ export class Permit {
       isHeld,
       mayBorrow,
       borrower?.lender,
+      this.#clusterFormat,
     );
     return this.#lender.run(() => work(this));
   }

@@ -91,22 +91,8 @@ export interface PermitDemand extends Demand {
   leaseS: number;
   /** A preset's estimate, which replaces `cost` and is fitted to the quota. */
   estimate?: PresetCost;
-  /** The job whose slot it uses. */
+  /** The enclosing permit, whose slots it may use. */
   borrows?: string;
-}
-
-/** A permit of `quota` inside permits of the `outer` quotas. */
-export interface Nesting {
-  quota: string;
-  outer: string[];
-  isDeclared: boolean;
-  deadline: number;
-}
-
-export interface Lending {
-  /** The outer quotas whose permits count against every concurrency limit of the inner one. */
-  quotas: string[];
-  warnings: string[];
 }
 
 /** A slot of shared memory with a time, which a blocked thread can read. */
@@ -118,6 +104,7 @@ export type Grant = [
   validUntil?: SharedTime,
   /** Where the quota counts what its preset cannot. */
   warnings?: string[],
+  clusterFormat?: number,
 ];
 
 /** A limit that a vendor's headers state, in the HTTP API's form. */
@@ -154,7 +141,6 @@ export interface Operations {
   /** Each body stands for its count of calls. */
   tryTake: [[path: string, bodies: string[], counts: number[]], void];
   take: [[Demand], void];
-  lendingQuotas: [[Nesting], Lending];
   /** With a report, it first reports a throttle of the held permit. */
   acquire: [[lease: number, PermitDemand, Report?], Grant];
   /** Returns a warning if the cluster did not accept the whole report. */

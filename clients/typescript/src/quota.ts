@@ -53,7 +53,7 @@ export interface TakeOptions extends ChargeOptions {
 export interface PermitOptions extends TakeOptions {
   /** How long the slot stays taken if this process is killed. Default: 30 s. */
   leaseMs?: number;
-  /** Whether it may use an enclosing `run()`'s slot, of this or a related quota. Default: true. */
+  /** Whether it may use the slots of the enclosing `run()` calls. Default: true. */
   borrow?: boolean;
 }
 

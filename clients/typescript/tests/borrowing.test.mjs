@@ -2,12 +2,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Fermata, QuotaTimeout } from "fermata-client";
-import { eventually, HANG, metered, node, problem, QUEUED, serve } from "./stand-in.mjs";
+import { eventually, metered, node, problem, QUEUED, serve } from "./stand-in.mjs";
 
 const limited = { timeout: 30_000 };
 
-/** A quota with `max` slots. `jobs` has every launch, with its state and how often it is charged. */
-async function setUp(t, max, override = () => {}, options = {}) {
+const FORMAT_5 = { "fermata-members": "-", "fermata-format": "5" };
+
+/**
+ * A quota with `max` slots, on format 4 unless `headers` say otherwise. `jobs` has every launch,
+ * with its state and how often it is charged.
+ */
+async function setUp(t, max, override = () => {}, options = {}, headers = {}) {
   const jobs = new Map();
   const where = (isWanted) => [...jobs.values()].filter(isWanted);
   const inState = (state) => where((job) => job.state === state);
@@ -37,13 +42,17 @@ async function setUp(t, max, override = () => {}, options = {}) {
     for (const next of inState("queued")) if (tryStart(next)) cluster.report(view(next));
     return [200, { ...view(job), ended_at: body?.throttled ? undefined : "2027" }];
   };
-  const cluster = await node(t, (request) => {
-    const { path, body } = request;
-    const [, id] = /^\/v1\/jobs\/(.+)\/(completed|cancel)$/.exec(path) ?? [];
-    return (
-      override(request) || (path === "/v1/jobs" ? launch(body) : id && end(jobs.get(id), body))
-    );
-  });
+  const cluster = await node(
+    t,
+    (request) => {
+      const { path, body } = request;
+      const [, id] = /^\/v1\/jobs\/(.+)\/(completed|cancel)$/.exec(path) ?? [];
+      return (
+        override(request) || (path === "/v1/jobs" ? launch(body) : id && end(jobs.get(id), body))
+      );
+    },
+    headers,
+  );
   const fermata = new Fermata({ url: cluster.url, ...options });
   const charges = () => where(Boolean).reduce((sum, job) => sum + job.charges, 0);
   const lenderOf = (permit) => jobs.get(permit.id).borrows;
@@ -68,6 +77,25 @@ test("nested permits borrow in a chain, and in sequence", limited, async (t) => 
     });
   await Promise.all([call(), call(), call()]);
   assert.deepEqual([charges(), inState("complete").length], [15, 15]);
+});
+
+test("cluster that counts borrowers gets them all", limited, async (t) => {
+  const { cluster, fermata, quota, jobs, lenderOf } = await setUp(t, 1, undefined, {}, FORMAT_5);
+  const fanOut = async (middle) => [
+    middle,
+    await Promise.all([1, 2, 3].map(() => quota.acquire())),
+  ];
+  const [middle, inner] = await quota.run(() => fermata.quota("r").run(fanOut));
+  assert.deepEqual(inner.map(lenderOf), [middle.id, middle.id, middle.id]);
+  assert.deepEqual([jobs.get(middle.id).state, cluster.requests.length], ["complete", 7]);
+  for (const permit of inner) await permit.release();
+});
+
+test("borrower of another quota names the holder on format 4", limited, async (t) => {
+  const { fermata, quota, lenderOf } = await setUp(t, 1);
+  await quota.run(async (holder) => {
+    assert.equal(await fermata.quota("b").run(() => fermata.quota("c").run(lenderOf)), holder.id);
+  });
 });
 
 test("lender has one borrower at a time", limited, async (t) => {
@@ -163,16 +191,16 @@ test("permit that outlives its caller borrows from the next one out", limited, a
   });
 });
 
-test("only the same quota and cluster borrow, unless they opt out", limited, async (t) => {
-  const { cluster, fermata, quota, lenderOf } = await setUp(t, 9);
+test("only the same cluster borrows, unless it opts out", limited, async (t) => {
+  const { cluster, fermata, quota, lenderOf } = await setUp(t, 9, undefined, {}, FORMAT_5);
   const elsewhere = await setUp(t, 9);
   await quota.run(async (outer) => {
     assert.equal(await quota.run(lenderOf, { borrow: false }), undefined);
     assert.equal(await elsewhere.quota.run(elsewhere.lenderOf), undefined);
     await fermata.quota("other").run(async (permit) => {
-      assert.equal(lenderOf(permit), undefined);
+      assert.equal(lenderOf(permit), outer.id);
       const twin = new Fermata({ url: cluster.url, failOpen: true }).quota("q");
-      assert.equal(await twin.run(lenderOf), outer.id);
+      assert.equal(await twin.run(lenderOf), permit.id);
     });
   });
   await assert.rejects(quota.acquire({ borrow: "no" }), /invalid borrow/);
@@ -213,6 +241,26 @@ test("borrower does not wait in the process's line", limited, async (t) => {
   await outer;
   controller.abort();
   for (const { value } of await backlog) await value?.release();
+});
+
+test("borrower passes those that wait for its lender", limited, async (t) => {
+  let lent;
+  const wait = ({ body }) => lent && body?.borrows === lent && QUEUED;
+  const { cluster, quota } = await setUp(t, 1, wait, {}, FORMAT_5);
+  const controller = new AbortController();
+  const { signal } = controller;
+  await quota.run(async (outer) => {
+    const started = gate();
+    const siblings = () => Array.from({ length: 300 }, () => quota.acquire({ signal }));
+    const backlog = started.then(() => Promise.allSettled(siblings()));
+    await quota.run(async () => {
+      lent = outer.id;
+      started.open();
+      await eventually(() => cluster.bodies("/v1/jobs").length > 258);
+      await quota.run(() => controller.abort());
+    });
+    await backlog;
+  });
 });
 
 for (const [status, code, field] of [
@@ -305,16 +353,36 @@ test("nested permit without a tenant takes the enclosing one", limited, async (t
   assert.equal(await late, undefined);
 });
 
-test("unanswered lookup of related quotas ends with the wait", limited, async (t) => {
-  const hang = ({ path }) => path.startsWith("/v1/quotas/") && HANG;
-  const { cluster, fermata, quota, jobs, lenderOf } = await setUp(t, 2, hang);
-  await quota.run(async () => {
-    await quota.run(() => assert.deepEqual(cluster.bodies("/quotas/q"), []));
-    const aborted = fermata.quota("r").acquire({ signal: AbortSignal.timeout(50) });
-    await assert.rejects(aborted, { name: "TimeoutError" });
-    assert.equal(await fermata.quota("r").run(lenderOf, { timeoutMs: 100 }), undefined);
+for (const [format, headers] of [
+  [4, {}],
+  [5, FORMAT_5],
+]) {
+  test(`rejected lender is skipped on format ${format}`, limited, async (t) => {
+    let rejected;
+    const refuse = ({ body }) =>
+      body?.borrows &&
+      (body.quota === "r" || body.borrows === rejected) &&
+      problem(400, "invalid_request", { field: "borrows" });
+    const { fermata, quota, lenderOf } = await setUp(t, 2, refuse, {}, headers);
+    const work = (middle) => {
+      rejected = middle.id;
+      return quota.run(lenderOf);
+    };
+    await quota.run(async (outer) => assert.equal(await fermata.quota("r").run(work), outer.id));
   });
-  assert.equal(jobs.size, 3);
+}
+
+test("deadlock is neither retried nor an outage", limited, async (t) => {
+  const abort = ({ body }) =>
+    body?.borrows && problem(429, "concurrency_limited", { job: { deadlock: "q" } });
+  const { cluster, quota } = await setUp(t, 1, abort, { failOpen: true }, FORMAT_5);
+  await quota.run(async () => {
+    await assert.rejects(quota.acquire(), { name: "ApiError", status: 409, code: "deadlock" });
+    const response = await quota.fetch()("http://vendor.invalid");
+    assert.equal((await response.json()).error.code, "fermata_deadlock");
+    assert.equal(response.headers.get("x-should-retry"), "false");
+  });
+  assert.equal(cluster.bodies("/v1/jobs").length, 3);
 });
 
 test("permit inside another quota fails open", limited, async (t) => {

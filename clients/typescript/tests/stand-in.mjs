@@ -20,7 +20,7 @@ const bodiesOf = (requests) => (suffix) =>
  * Records requests. `respond` returns `[status, body, headers]`, or nothing if it responds itself
  * or not at all.
  */
-export async function serve(t, respond) {
+export async function serve(t, respond, common = {}) {
   const requests = [];
   const server = createServer(async (incoming, response) => {
     const body = await text(incoming).catch(() => "");
@@ -30,7 +30,7 @@ export async function serve(t, respond) {
     requests.push(request);
     const [status, json, extra] = (await respond(request, response)) ?? [];
     if (!status) return;
-    response.writeHead(status, { "content-type": "application/json", ...extra });
+    response.writeHead(status, { "content-type": "application/json", ...common, ...extra });
     response.end(JSON.stringify(json));
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -50,7 +50,7 @@ export const QUEUED = [201, { state: "queued", attempt: 0 }];
  * A node that grants everything, unless `override` returns a response. The items of a batch count
  * as `requests`, and `exchanges` has the HTTP requests. `report(job)` tells the watches of a job.
  */
-export async function node(t, override = () => {}) {
+export async function node(t, override = () => {}, headers = {}) {
   const requests = [];
   const attempts = new Map();
   const watches = new Watches();
@@ -71,8 +71,10 @@ export async function node(t, override = () => {}) {
     if (/completed|cancel/.test(path)) return [200, { state: "complete", ended_at: "2027" }];
     return [200, { granted: body?.count }];
   };
-  const server = await serve(t, (request) =>
-    request.path === "/v1/batch" ? batch(request, respond) : respond(request),
+  const server = await serve(
+    t,
+    (request) => (request.path === "/v1/batch" ? batch(request, respond) : respond(request)),
+    headers,
   );
   const report = (job) => watches.report(job);
   return { ...server, exchanges: server.requests, requests, bodies: bodiesOf(requests), report };

@@ -275,9 +275,12 @@ pub struct Job {
     /// The key by which later launches join it while it waits (S101).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dedup_key: Option<String>,
-    /// The permit in whose slot it runs (S115).
+    /// The enclosing permit, whose slots it may use (S142).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrows: Option<String>,
+    /// If it was aborted to end a deadlock of nested permits, the quota whose slot it needed (S143).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadlock: Option<String>,
     /// Whether the request's launch joined this job instead of creating one; absent if not (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,

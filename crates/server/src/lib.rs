@@ -74,7 +74,7 @@ pub use waiting::serve_waiting;
 /// Rules that depend on the cluster, such as whether a category exists, are not checked. The
 /// `revision` is returned unchanged.
 pub mod normalize {
-    pub use crate::compat::{category, event, settings};
+    pub use crate::compat::normalize::{category, event, settings};
     pub use crate::convert::normalize::{
         BUDGET_BYTES_DEFAULT, FAILED_RETENTION_S_DEFAULT, HTTPS_START_ACTIONS, NAMED_QUOTAS,
         QUOTAS, category_definition, cluster_settings, event_definition, large_count,

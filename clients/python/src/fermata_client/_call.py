@@ -115,6 +115,9 @@ def unix_time(timestamp: str) -> float:
 def error_of(status: int, problem: Json) -> FermataError:
     if status != 429:
         return ApiError(status, problem)
+    if (problem.get("job") or {}).get("deadlock"):
+        # Not a timeout, which callers would retry while they hold the slots that caused it.
+        return ApiError(409, problem | {"code": "deadlock"})
     detail = problem.get("detail", "")
     if problem.get("code") != "queue_full":
         return QuotaTimeout(detail, retry_after(problem))

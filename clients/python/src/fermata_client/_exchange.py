@@ -36,7 +36,7 @@ def denial(error: FermataError) -> tuple[int, Headers, dict[str, Any]]:
             headers["retry-after"] = str(math.ceil(error.retry_after))
     elif isinstance(error, Unavailable):
         status, code = 503, "fermata_unavailable"
-    elif isinstance(error, ApiError) and error.code in ("no_price", "no_quota"):
+    elif isinstance(error, ApiError) and error.code in ("deadlock", "no_price", "no_quota"):
         status, code = error.status, f"fermata_{error.code}"
     else:
         raise error

@@ -92,7 +92,8 @@ class Lease:
         def is_held() -> bool:
             return self.fencing_token is not None and self.loss() is None
 
-        self._as_lender = Lender(self._quota_key(), self.id, is_held, self.options, self._as_borrower.lender)
+        source, cluster_format = self._as_borrower.lender, self.cluster.sender.cluster_format
+        self._as_lender = Lender(self._quota_key(), self.id, is_held, self.options, source, cluster_format)
         return self._as_lender
 
     def _quota_key(self) -> QuotaKey:
@@ -168,10 +169,9 @@ class Lease:
         try:
             if self.retry_after is not None:
                 await self._requeue(self.retry_after)
-            if await self._as_borrower.borrow_or(
-                self.cluster, self._quota_key(), self.deadline, self._wait_in_turn
-            ):
-                await self._wait_as_borrower()
+            while await self._as_borrower.borrow_or(self._quota_key(), self._wait_in_turn):
+                if await self._wait_as_borrower():
+                    break
         except QuotaTimeout as error:
             raise type(error)(f"quota {options.quota!r}: {error}", error.retry_after) from None
         except Unavailable as error:
@@ -185,12 +185,13 @@ class Lease:
 
     async def _wait_in_turn(self) -> None:
         options = self.options
-        # Borrowers have their own group, because the others may be waiting for their lenders' slots.
-        group = (options.tenant, options.priority or 0, self._as_borrower.lender is not None)
+        # Each lender's borrowers are a group, because the other waiters may be waiting for that lender.
+        group = (options.tenant, options.priority or 0, self._as_borrower.lender)
         wait = functools.partial(self.cluster.in_turn, options.quota, group, self.deadline, self._wait)
         await _declared.with_quota(self.cluster, options.quota, wait)
 
-    async def _wait_as_borrower(self) -> None:
+    async def _wait_as_borrower(self) -> bool:
+        """Returns false if the cluster rejects the lender."""
         if self._closing:
             # The caller's cancellation coincided with a lender's offer.
             raise asyncio.CancelledError
@@ -204,8 +205,9 @@ class Lease:
             if self._is_accepted:
                 await self._abandon_launch()
             self._launch = None
-            self._as_borrower.end()
-            await self._wait_in_turn()
+            self._as_borrower.skip_lender()
+            return False
+        return True
 
     async def _abandon_launch(self) -> None:
         """Ends the job before another replaces it, so that only one pays the rates."""
@@ -262,12 +264,13 @@ class Lease:
         self.id, self._is_accepted, self._throttled_attempt = loop().new_id(), False, None
         lender = self._as_borrower.lender
         body = present(
+            # First, because nodes recognize the borrowers of release 0.4.0 by their order of fields.
+            borrows=lender.holder_for(self._quota_key()).job if lender else None,
             id=self.id,
             quota=options.quota,
             cost=cost or None,
             tenant=options.tenant,
             priority=options.priority or None,
-            borrows=lender.holder_for(self._quota_key()).job if lender else None,
             executor="caller",
             confirm=True,
             lease_s=options.lease,
@@ -325,7 +328,8 @@ class Lease:
             try:
                 job = await self.cluster.sender.send(call)
             except ApiError as error:
-                if error.status in (400, 401, 403, 404) and not self._is_accepted:
+                was_rejected = error.status in (400, 401, 403, 404) and not self._is_accepted
+                if was_rejected or error.code == "deadlock":
                     self._launch = None
                 if self._launch or not (may_refit and _costs.is_rejection(error)):
                     raise

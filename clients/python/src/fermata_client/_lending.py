@@ -1,21 +1,24 @@
 """Lets a nested permit borrow the slot of an enclosing one, which would otherwise wait for it for ever.
 
-The cluster does not count borrowers, so this module allows one at a time. Callers' threads keep track of
-the enclosing blocks. Slots are lent and returned only on the background loop.
+From format 5, a permit names the innermost enclosing one, and the cluster does the rest. An older cluster
+does not count borrowers, so there this module allows one at a time. Callers' threads keep track of the
+enclosing blocks. Slots are lent and returned only on the background loop.
 """
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from contextvars import Context, ContextVar
 from typing import Any
 
-from . import _green, _related
-from ._cluster import Cluster
+from . import _green
 from ._config import QuotaKey
 from ._errors import ApiError
 from ._options import Options
 from ._runtime import spawn
+
+# The first format that lends each slot to one borrower at a time.
+COUNTED_FORMAT = 5
 
 # The lenders of the enclosing blocks, innermost first.
 _enclosing: ContextVar[tuple["Lender", ...]] = ContextVar("fermata_lenders", default=())
@@ -25,21 +28,29 @@ class Lender:
     """A permit that is held for a block, and lends its slot to the permits inside it."""
 
     def __init__(
-        self, key: QuotaKey, job: str, is_held: Callable[[], bool], options: Options, source: "Lender | None"
+        self,
+        key: QuotaKey,
+        job: str,
+        is_held: Callable[[], bool],
+        options: Options,
+        source: "Lender | None",
+        cluster_format: int,
     ) -> None:
         self.key = key
         self.job = job
         self.tenant = options.tenant
         self.may_borrow = options.borrow
         self.is_in_block = True
+        self.is_exclusive = cluster_format < COUNTED_FORMAT
+        """Whether this process must keep a second borrower out. If not, `is_lent` stays false."""
         self.is_lent = False
         self.waiters: OrderedDict[Borrower, None] = OrderedDict()
-        self._source = source
+        self._source = source if self.is_exclusive else None
         self._is_held: Callable[[], bool] | None = is_held
         self._release: Callable[[], object] | None = None
 
     def holder_for(self, key: QuotaKey) -> "Lender":
-        """The permit that a borrower names. A borrowed slot counts against the limits of its source."""
+        """The permit that a borrower names. Format 4 checks only that one against the borrower's limits."""
         holder = self
         while holder._source and not holder.key.matches(key):
             holder = holder._source
@@ -81,15 +92,14 @@ class Borrower:
     def __init__(self, may_borrow: bool) -> None:
         self.lender: Lender | None = None
         self._may_borrow = may_borrow
+        self._rejected: list[Lender] = []
         self._own_wait: asyncio.Task[None] | None = None
 
-    async def borrow_or(
-        self, cluster: Cluster, key: QuotaKey, deadline: float, wait: Callable[[], Coroutine[Any, Any, None]]
-    ) -> bool:
+    async def borrow_or(self, key: QuotaKey, wait: Callable[[], Coroutine[Any, Any, None]]) -> bool:
         """Borrows a slot and returns true, unless `wait` first gets the permit one of its own."""
         if self.lender:
             return True
-        lenders = await _lenders(cluster, key, deadline) if self._may_borrow and _enclosing.get() else []
+        lenders = [it for it in _lenders(key) if it not in self._rejected] if self._may_borrow else []
         if not lenders:
             await wait()
         elif free := next(filter(Lender.is_free, lenders), None):
@@ -121,11 +131,21 @@ class Borrower:
             self._take(lender)
 
     def _take(self, lender: Lender) -> None:
-        self.lender, lender.is_lent = lender, True
+        self.lender, lender.is_lent = lender, lender.is_exclusive
+
+    def skip_lender(self) -> None:
+        """Returns the slot of a lender that the cluster has rejected, so that the next one out is tried."""
+        if self.lender:
+            self._rejected.append(self.lender)
+        self._give_back()
 
     def end(self) -> None:
         """Returns the slot, if any, and borrows no other."""
-        lender, self.lender, self._may_borrow, self._own_wait = self.lender, None, False, None
+        self._may_borrow, self._own_wait = False, None
+        self._give_back()
+
+    def _give_back(self) -> None:
+        lender, self.lender = self.lender, None
         if lender:
             lender.is_lent = False
             lender.pass_on()
@@ -149,28 +169,20 @@ def enclosing_tenant(key: QuotaKey) -> str | None:
     return None
 
 
-async def _lenders(cluster: Cluster, key: QuotaKey, deadline: float) -> list[Lender]:
-    quotas = {
-        lender: lender.holder_for(key).key.name for lender in _enclosing.get() if lender.key.urls & key.urls
-    }
-    lending = {key.name}
-    if others := {quota for lender, quota in quotas.items() if lender.may_lend()} - lending:
-        lending |= await _related.lending_quotas(cluster, key.name, others, deadline)
-    lenders = []
-    for lender, quota in quotas.items():
-        if quota in lending:
-            lenders.append(lender)
+def _lenders(key: QuotaKey) -> Iterator[Lender]:
+    """The enclosing permits of the same cluster that may lend, innermost first."""
+    for lender in _enclosing.get():
+        if lender.key.urls & key.urls:
+            if lender.may_lend():
+                yield lender
             # `borrow=False` says that the outer slots are in use for the whole of its block.
             if not lender.may_borrow:
-                break
-    return [lender for lender in lenders if lender.may_lend()]
+                return
 
 
 def is_refusal(error: ApiError) -> bool:
     """Whether the cluster rejects the lender, or is too old to lend."""
-    is_unknown = error.status == 400 and error.code == "unknown_field"
-    needs_upgrade = error.status == 409 and error.code != "final"
-    return error.field == "borrows" or is_unknown or needs_upgrade
+    return error.field == "borrows" or error.code in ("unknown_field", "membership_conflict")
 
 
 class GeneratorScope:

@@ -49,7 +49,7 @@ class PermitOptions(TakeOptions, total=False):
     lease: int
     """Seconds for which the permit outlives a process that stops renewing it."""
     borrow: bool
-    """Whether it may use the slot of an enclosing permit of the same or a related quota."""
+    """Whether it may use the slots of the enclosing permits."""
 
 
 class HttpOptions(PermitOptions, total=False):

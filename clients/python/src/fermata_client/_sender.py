@@ -41,6 +41,10 @@ class Sender:
         self.watch.close()
         self._http.close()
 
+    @property
+    def cluster_format(self) -> int:
+        return self._http.nodes.format
+
     def is_orphan(self, call: Call) -> bool:
         return self._http.is_orphan(call)
 

@@ -38,6 +38,10 @@ export function rejection(status: number, body: unknown): ErrorData {
   if (status !== 429) {
     return { name: "ApiError", message, status, code, detail: message, field: text(problem.field) };
   }
+  // Not a timeout, which callers would retry while they hold the slots that caused it.
+  if (pick(problem.job, "deadlock")) {
+    return { name: "ApiError", message, status: 409, code: "deadlock", detail: message };
+  }
   // A delay of 0 says nothing.
   const retryAfterMs = Number(problem.retry_after_ms) || undefined;
   if (code !== "queue_full") return { name: "QuotaTimeout", message, retryAfterMs };

@@ -104,6 +104,10 @@ export class Cluster {
     return Math.min(Math.max(this.#connection.unavailableTimeoutMs, ATTEMPT_MS_MIN), HEDGED_MS_MAX);
   }
 
+  get format(): number {
+    return this.#nodes.format;
+  }
+
   isReplaced(epoch: number | undefined): boolean {
     return epoch !== undefined && epoch !== this.#nodes.epoch;
   }

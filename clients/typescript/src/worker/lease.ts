@@ -83,7 +83,7 @@ export class Lease {
     const { quota, deadline, waits, borrows } = this.#demand;
     if (!waits) return this.#wait(signal, began, false);
     const wait = (onQueued?: () => void) => this.#wait(signal, began, Boolean(onQueued), onQueued);
-    const group = groupOf(borrows ? "borrower" : "permit", this.#demand);
+    const group = groupOf(borrows ? `borrower ${borrows}` : "permit", this.#demand);
     return this.#cluster.line(quota).run(group, signal, deadline, wait);
   }
 
@@ -230,7 +230,8 @@ export class Lease {
         launch.job = job;
         const validUntil = launch.renewal.hold(job.attempt, this.#holder);
         const token = job.start_index;
-        return [job.id, token && [token.index, token.ordinal], validUntil, launch.warnings];
+        const { format } = this.#cluster;
+        return [job.id, token && [token.index, token.ordinal], validUntil, launch.warnings, format];
       }
     }
   }
@@ -291,6 +292,7 @@ export class Lease {
     const isExplained = timeoutS > 0 && expiresAt < deadline + ROUNDING_MS_MAX;
     const id = randomUUID();
     const fields = JSON.stringify({
+      id,
       quota,
       tenant,
       priority,
@@ -299,7 +301,8 @@ export class Lease {
       lease_s: leaseS,
       queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
     });
-    const body = `{"id":"${id}",${PERMIT_FIELDS},${fields.slice(1)}`;
+    // Nodes recognize the borrowers of release 0.4.0 by their order of fields, with `id` first.
+    const body = `{${PERMIT_FIELDS},${fields.slice(1)}`;
     const delivery = { wasSent: false, batch: undefined, epoch: undefined };
     const renewal = new Renewal(this.#cluster, id, leaseS * 1000, delivery);
     const completion = new Completion(this.#cluster, id, quota, leaseS, delivery);

@@ -245,6 +245,8 @@ function include<T>(set: Set<T>, item: T, isIncluded: boolean): void {
   else set.delete(item);
 }
 
-/** Takes and borrowers need no slot, so they do not wait behind permits. */
-export const groupOf = (kind: "permit" | "borrower" | "take", { tenant, priority }: Demand) =>
-  `${kind} ${priority ?? ""} ${tenant ?? ""}`;
+/** Takes and a lender's borrowers do not wait behind permits that need other slots. */
+export const groupOf = (
+  kind: "permit" | `borrower ${string}` | "take",
+  { tenant, priority }: Demand,
+) => `${kind} ${priority ?? ""} ${tenant ?? ""}`;

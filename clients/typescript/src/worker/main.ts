@@ -10,7 +10,6 @@ import { submit, tryTake } from "./bulk";
 import { Cluster } from "./cluster";
 import { Lease } from "./lease";
 import { LongWaits } from "./long-waits";
-import { lendingQuotas } from "./related";
 import { ABORTED, Signal } from "./signal";
 import { charge, take } from "./take";
 import { allFinished, coalesced, onFinished, onStarted } from "./tasks";
@@ -97,10 +96,6 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
     case "take":
       return cluster.unlessDown(quotaPath(call[3].quota), signal, () =>
         take(cluster, call[3], signal, waits.add(call[1], call[3].quota)),
-      );
-    case "lendingQuotas":
-      return cluster.unlessDown(quotaPath(call[3].quota), signal, () =>
-        lendingQuotas(cluster, call[3], signal),
       );
     case "release":
       return leases.take(call[3])?.release(call[4]);

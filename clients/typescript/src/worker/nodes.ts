@@ -21,6 +21,8 @@ export class Nodes {
   term = 0;
   /** Keeps a node of another cluster from applying a request. */
   clusterId: string | undefined;
+  /** The cluster's format, or 0 if its leader is too old to say. */
+  format = 0;
   /** How many times the cluster was replaced. */
   epoch = 0;
   #asked = 0;
@@ -113,6 +115,7 @@ export class Nodes {
     this.#proven.add(url);
     this.#requiresTls ||= url.startsWith("https:");
     const members = header("fermata-members");
+    if (members) this.format = Number(header("fermata-format")) || 0;
     if (members && members !== this.#members) {
       this.#members = members;
       this.#keep([...this.seeds, url, ...members.split(",").map((it) => this.#add(it))]);

@@ -111,9 +111,8 @@ pub struct Launch {
     /// that job instead of creating one (S101).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dedup_key: Option<String>,
-    /// The id of an active permit of the same owner. This permit runs in that one's slot, and waits
-    /// only for the rates. The lender has the same quota, or a related one that is under every `max`
-    /// of this one (S115).
+    /// The id of the innermost enclosing permit, which is active and has the same owner. This permit
+    /// borrows the slots that the enclosing ones hold, and acquires the others (S142).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrows: Option<String>,
 }

@@ -114,8 +114,16 @@ impl Job {
         let Some(code) = self.reason.and_then(AbortReason::refuses_launch) else {
             return Ok(self);
         };
+        let cause = match &self.deadlock {
+            Some(quota) => format!(
+                "deadlock: it needs a slot of quota \"{quota}\", whose holders all wait for \
+                 nested permits; release the enclosing permit before retrying, and nest quotas in \
+                 the same order everywhere or raise max"
+            ),
+            None => code.to_string(),
+        };
         let mut problem =
-            ProblemDetails::new(code, format!("job \"{}\" was aborted: {code}", self.id));
+            ProblemDetails::new(code, format!("job \"{}\" was aborted: {cause}", self.id));
         problem.retry_with = Some(RetryWith::NewId);
         problem.job = Some(Box::new(self));
         Err(Box::new(problem))

@@ -152,6 +152,13 @@ impl SubmitBuilder {
         self
     }
 
+    /// Names the innermost permit that encloses this one, whose slots it may borrow (S142). Below
+    /// format 5 the cluster does not count borrowers, so lend a permit to only one at a time there.
+    pub fn borrows(mut self, permit: impl Into<String>) -> Self {
+        self.launch.borrows = Some(permit.into());
+        self
+    }
+
     /// While a job of the event with this key is waiting, the launch returns that job, marked as
     /// `deduplicated`, instead of creating one (S101).
     pub fn dedup_key(mut self, key: impl Into<String>) -> Self {

@@ -375,10 +375,11 @@ impl PermitTask {
             return self.relaunch();
         }
         self.pending = None;
-        let ended = match job.queue_timeout_s {
-            // A queue timeout has the reason of the limit that blocked the job (S88).
-            Some(_) => job.launched().map_err(AcquireError::refused)?,
-            None => job,
+        // A queue timeout has the reason of the limit that blocked the job (S88), as does a deadlock.
+        let ended = if job.queue_timeout_s.is_some() || job.deadlock.is_some() {
+            job.launched().map_err(AcquireError::refused)?
+        } else {
+            job
         };
         Err(AcquireError::Ended(Box::new(ended)))
     }

@@ -155,6 +155,7 @@ impl Client {
         shared.nodes.responded(url);
         if let Some(members) = header(names::MEMBERS) {
             shared.nodes.set_members(members);
+            self.record_format(header(names::FORMAT));
         }
         let leader = header(names::LEADER).map(str::to_owned);
         if is_streamed && status.is_success() {

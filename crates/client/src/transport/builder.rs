@@ -133,6 +133,7 @@ impl ClientBuilder {
                 combiner: Combiner::new(self.combines_requests),
                 job_watch: JobWatch::new(self.combines_requests),
                 confirm_support: Support::new(true),
+                format: 0.into(),
                 nodes,
                 options,
                 slots: Semaphore::new(options.connections_max),

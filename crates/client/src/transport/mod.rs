@@ -21,6 +21,7 @@ mod url;
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -69,6 +70,8 @@ struct Shared {
     combiner: Combiner,
     job_watch: JobWatch,
     confirm_support: Support,
+    /// The format that the leader last reported, or 0.
+    format: AtomicU32,
     options: ClientOptions,
     slots: Semaphore,
     long_poll_slots: Semaphore,

@@ -1,6 +1,7 @@
 //! Remembers that the cluster, or a proxy before it, lacks a feature, so that not every call has to
 //! find out.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -74,6 +75,18 @@ impl Support {
 }
 
 impl Client {
+    /// The cluster's format as of the leader's last response. It needs no request, and is `None`
+    /// before the first response, or if the leader's release is older than 0.5.0.
+    #[must_use]
+    pub fn last_seen_format(&self) -> Option<u32> {
+        Some(self.shared.format.load(Ordering::Relaxed)).filter(|format| *format > 0)
+    }
+
+    pub(super) fn record_format(&self, header: Option<&str>) {
+        let format = header.and_then(|it| it.parse().ok()).unwrap_or(0);
+        self.shared.format.store(format, Ordering::Relaxed);
+    }
+
     pub(crate) fn may_support_confirm(&self) -> bool {
         self.shared.confirm_support.is_likely()
     }

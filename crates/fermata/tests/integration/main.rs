@@ -13,6 +13,7 @@ mod concurrent_calls;
 mod credentials;
 mod definitions;
 mod exec;
+mod exec_nesting;
 mod exec_quotas;
 mod failed_jobs;
 mod failover;

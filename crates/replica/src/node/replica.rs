@@ -232,6 +232,12 @@ impl Replica {
         self.inner.core.state.read(read)
     }
 
+    /// The format of this node's copy. Unlike [`Self::read`], it does not wait for an apply.
+    #[must_use]
+    pub fn applied_format(&self) -> u32 {
+        self.inner.core.state.summary().format
+    }
+
     /// The current time on this node's clock.
     #[must_use]
     pub fn now(&self) -> Instant {

@@ -203,6 +203,14 @@ pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut Job) {
     }
 }
 
+/// The quota in which an aborted permit would have waited for ever (S143).
+pub(crate) fn deadlock<'a>(view: &query::JobView<'a>) -> Option<&'a str> {
+    view.job.meta.iter().find_map(|line| match &line.note {
+        Note::Deadlock(quota) => Some(&**quota),
+        _ => None,
+    })
+}
+
 /// The count of one of the job's windows in 64 bits, which its resolved rules do not have.
 fn declared_count(job: &Job, window: &str) -> Option<u64> {
     let key = match ScopeId::parse(window) {

@@ -75,6 +75,10 @@ impl NewJob {
         self.attributes.push(Attribute::DerivedId);
     }
 
+    pub(crate) fn borrows(&self) -> bool {
+        find_attribute!(self.attributes, Borrows).is_some()
+    }
+
     pub(crate) fn submission(&self) -> Submission<'_> {
         Submission::new(&self.launch, &self.attributes)
     }

@@ -93,6 +93,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
             shown.code = job.exit_code();
             shown.result = super::selector::result_of(job);
             shown.reason = end.result.err().map(reason);
+            shown.deadlock = super::rejections::deadlock(view).map(Into::into);
             (shown.error, shown.error_group) = JobError::of(job)
                 .map(|error| (error.line, super::selector::group_id(error.group)))
                 .unzip();

@@ -21,6 +21,7 @@ use http::StatusCode;
 use tokio::time::{Instant, sleep_until};
 
 use crate::convert::from_api::invalid;
+use crate::convert::rejections;
 use crate::convert::to_api::millis_until;
 use crate::convert::visibility::Visibility;
 use crate::protocol::deadline::Deadline;
@@ -115,6 +116,9 @@ fn add_retry_delays(app: &AppState, visibility: &Visibility, body: &mut WatchRes
             continue;
         }
         let delay_ms = app.replica.read(|pool| {
+            if rejections::deadlock(&pool.job(id)?).is_some() {
+                return None;
+            }
             let at = pool.stamp().at;
             let admits = pool.admits_at(id, at, &app.calendar());
             let admits = admits.filter(|_| visibility.sees_job_id(pool, id))?;

@@ -37,7 +37,7 @@ use crate::convert::visibility::Visibility;
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::header_text;
-use crate::protocol::header_names::{APPLIED_INDEX, CLUSTER, MEMBERS};
+use crate::protocol::header_names::{APPLIED_INDEX, CLUSTER, FORMAT, MEMBERS};
 use crate::protocol::response::ApiError;
 use crate::state::access::Access;
 use crate::state::budget::Share;
@@ -283,10 +283,11 @@ impl AppState {
         }
     }
 
-    /// Adds the applied index, the cluster id and the nodes' client URLs.
+    /// Adds the applied index, the cluster's id and format, and the nodes' client URLs.
     pub(crate) fn set_leader_headers(&self, headers: &mut HeaderMap) {
         self.set_applied_header(headers);
         self.set_cluster_header(headers);
+        headers.insert(FORMAT, HeaderValue::from(self.replica.applied_format()));
         // Valid URLs are always valid header values.
         if let Ok(urls) = HeaderValue::try_from(self.replica.client_urls()) {
             headers.insert(MEMBERS, urls);

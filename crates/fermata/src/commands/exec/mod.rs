@@ -7,9 +7,11 @@
 
 mod command;
 mod limits;
+mod nesting;
 
 use std::cell::Cell;
 use std::ffi::OsString;
+use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -38,6 +40,7 @@ use crate::process::report_file::{REPORT_VARIABLE, ReportFile};
 use crate::process::runtime::block_on;
 use command::{Exit, Running};
 use limits::LimitArgs;
+use nesting::Enclosing;
 
 /// Timeout for reporting the result after the permit was lost.
 const LOST_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -59,11 +62,17 @@ window, and the job's log shows a warning.
 The command inherits stdin, stdout and stderr. fermata itself writes only warnings and errors to
 stderr; use `--log info` for more.
 
+Under another `fermata exec` of a quota, a permit of any quota borrows the slots that the outer ones
+hold, so nested commands run even at a max of 1. Each slot has one borrower at a time, and parallel
+commands also use free slots. Without --tenant, the tenant is that of the nearest outer `exec` of
+the same quota. A --key without a quota neither borrows nor lends.
+
 Environment of the command:
   FERMATA_PERMIT        the permit's job id, as in `fermata job list` and `fermata job show`
   FERMATA_PERMIT_INDEX  the position among all starts, as LOG.ORDINAL. Compare it as a pair of
                         integers: 7.9 < 7.10 < 8.0
-  FERMATA_TENANT        the value of --tenant
+  FERMATA_TENANT        the permit's tenant
+  FERMATA_ENCLOSING     the enclosing permits, for a nested `fermata exec`
   FERMATA_REPORT        the file for an actual cost or a throttle; see `fermata report --help`
   FERMATA_API_KEY and fermata's other credential variables are removed.
 
@@ -105,8 +114,9 @@ Waiting and failures:
 Exit codes (or the command's own; after a throttle, \"did not run\" means \"did not run again\"):
   2      usage error
   69     cluster unreachable (--if-unreachable); the command did not run
-  75     no permit: limit reached (--skip), timeout (--wait, --queue-timeout), queue full or job
-         cancelled; the command did not run. Also if its last run was throttled but exited with 0
+  75     no permit: limit reached (--skip), timeout (--wait, --queue-timeout), queue full, job
+         cancelled or deadlock of nested permits; the command did not run. Also if its last run was
+         throttled but exited with 0
   76     permit lost; the command was stopped or did not run
   125    other failure, such as an unknown quota or a rejected API key; the command did not run
   126    command not executable (checked before a permit is requested)
@@ -139,6 +149,9 @@ pub(crate) struct ExecArgs {
     /// Do not wait: run now, or exit with 75
     #[arg(long, conflicts_with_all = ["wait", "queue", "queue_timeout"])]
     skip: bool,
+    /// Do not use the slots of an enclosing `fermata exec`, because its command uses them meanwhile
+    #[arg(long)]
+    no_borrow: bool,
     /// Action if no node handles the request within --deadline-s: retry for up to --wait, refuse to
     /// run (exit code 69), or run without a permit. --skip disables retrying
     #[arg(long, value_enum, value_name = "ACTION", default_value_t)]
@@ -182,11 +195,15 @@ enum Next {
 pub(crate) fn run(args: &ExecArgs) -> Result<ExitCode, CommandError> {
     let _log = args.log.start_quietly()?;
     args.limits.validate()?;
-    let launch = args.launch().map_err(CommandError::for_exec)?;
+    let mut enclosing = Enclosing::from_environment();
+    if args.no_borrow {
+        enclosing.stop_lending();
+    }
+    let launch = args.launch(&enclosing).map_err(CommandError::for_exec)?;
     check_executable(&args.command).map_err(|error| CommandError::from(error).for_exec())?;
     let ran = check_available()
         .and_then(|()| args.remote.client().map(with_inherited_trace))
-        .and_then(|client| block_on(args.run(client, launch)));
+        .and_then(|client| block_on(args.run(client, launch, &enclosing)));
     match ran {
         Ok(code) => Ok(ExitCode::from(code)),
         Err(error) => Err(error.for_exec()),
@@ -194,24 +211,21 @@ pub(crate) fn run(args: &ExecArgs) -> Result<ExitCode, CommandError> {
 }
 
 impl ExecArgs {
-    async fn run(&self, client: Client, launch: Launch) -> Result<u8, CommandError> {
+    async fn run(
+        &self,
+        client: Client,
+        launch: Launch,
+        enclosing: &Enclosing,
+    ) -> Result<u8, CommandError> {
         let mut signals = ForwardedSignals::new()?;
         let mut requeued: Option<RequeuedPermit> = None;
         loop {
             let is_first = requeued.is_none();
             let mut interrupt = None;
             let given_up = async { interrupt = Some(signals.interruption().await) };
-            let options = self.permit_options(&client);
             let permit = match requeued.take() {
                 Some(requeued) => requeued.acquire_until(given_up).await,
-                None => {
-                    client
-                        .submit_launch(launch.clone())
-                        .permit()
-                        .options(options)
-                        .acquire_until(given_up)
-                        .await
-                }
+                None => self.acquire(&client, &launch, enclosing, given_up).await,
             };
             let permit = match (permit, interrupt) {
                 (Ok(permit), None) => Some(permit),
@@ -234,7 +248,13 @@ impl ExecArgs {
                 }
                 (Err(error), None) => return Err(error.into()),
             };
-            match self.execute(permit, &mut signals).await? {
+            let job = permit.as_ref().map(Permit::started_job);
+            let nested = enclosing.with(job, client.last_seen_format());
+            let variables = [
+                ("FERMATA_TENANT", launch.tenant.as_deref()),
+                (nesting::VARIABLE, nested.as_deref()),
+            ];
+            match self.execute(permit, &variables, &mut signals).await? {
                 Next::Exit(code) => return Ok(code),
                 Next::Wait(next) => requeued = Some(next),
             }
@@ -242,14 +262,43 @@ impl ExecArgs {
         }
     }
 
+    /// Borrows from the innermost enclosing permit that the cluster accepts, or else from none.
+    async fn acquire(
+        &self,
+        client: &Client,
+        launch: &Launch,
+        enclosing: &Enclosing,
+        given_up: impl Future<Output = ()>,
+    ) -> Result<Permit, AcquireError> {
+        let request = || client.submit_launch(launch.clone());
+        let options = self.permit_options(client);
+        let has_given_up = Cell::new(false);
+        let mut given_up = pin!(async {
+            given_up.await;
+            has_given_up.set(true);
+        });
+        for lender in enclosing.lenders() {
+            let permit = request().borrows(lender).permit().options(options);
+            match permit.acquire_until(&mut given_up).await {
+                Err(error) if nesting::rejects_lender(&error) && !has_given_up.get() => {
+                    info!(lender, "cannot borrow from this permit");
+                }
+                result => return result,
+            }
+        }
+        let permit = request().permit().options(options);
+        permit.acquire_until(given_up).await
+    }
+
     async fn execute(
         &self,
         mut permit: Option<Permit>,
+        variables: &[(&str, Option<&str>)],
         signals: &mut ForwardedSignals,
     ) -> Result<Next, CommandError> {
         let report_file = ReportFile::new();
         let ended = self
-            .run_command(permit.as_mut(), &report_file, signals)
+            .run_command(permit.as_mut(), variables, &report_file, signals)
             .await;
         let Some(permit) = permit else {
             let code = ended?.code;
@@ -277,15 +326,13 @@ impl ExecArgs {
     async fn run_command(
         &self,
         permit: Option<&mut Permit>,
+        variables: &[(&str, Option<&str>)],
         report_file: &ReportFile,
         signals: &mut ForwardedSignals,
     ) -> Result<Exit, CommandError> {
         let margin = command::kill_margin(Duration::from_secs(self.lease_s));
         let permitted = permit.as_deref();
-        let variables = [
-            ("FERMATA_TENANT", self.launch.tenant.as_deref()),
-            (REPORT_VARIABLE, Some(report_file.path())),
-        ];
+        let variables = [variables, &[(REPORT_VARIABLE, Some(report_file.path()))]].concat();
         let running = Running::start(
             &self.command,
             &variables,
@@ -296,11 +343,14 @@ impl ExecArgs {
         running.supervise(permit, signals).await
     }
 
-    fn launch(&self) -> Result<Launch, CommandError> {
+    fn launch(&self, enclosing: &Enclosing) -> Result<Launch, CommandError> {
         let mut launch = Launch::default();
         launch.limits = self.limits.limits(self.skip);
         launch.params = Some(self.holder()?);
         let mut launch = self.launch.apply(launch)?;
+        if let (None, Some(quota)) = (&launch.tenant, &launch.quota) {
+            launch.tenant = enclosing.tenant(quota);
+        }
         if self.skip && launch.quota.is_some() {
             // Otherwise the job would join the quota's queue, and hold up others until withdrawn.
             launch.queue_timeout_s = Some(0);

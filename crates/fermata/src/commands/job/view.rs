@@ -89,6 +89,7 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("tenant", job.tenant.as_ref().map(cell)),
         ("owner", job.owner.as_ref().map(cell)),
         ("borrows slot of", job.borrows.as_ref().map(cell)),
+        ("deadlock in", job.deadlock.as_ref().map(cell)),
         ("dedup key", job.dedup_key.as_ref().map(cell)),
         ("rerun of", job.retry_of.as_ref().map(cell)),
         ("rerun as", job.retried_as.as_ref().map(cell)),

@@ -2466,7 +2466,7 @@ export interface components {
              * @description The number of the current or last attempt; 0 before the first start.
              */
             attempt: number;
-            /** @description The permit in whose slot it runs (S115). */
+            /** @description The enclosing permit, whose slots it may use (S142). */
             borrows?: string | null;
             /** @description Whether the active job has been asked to stop (S48, S50). */
             cancel?: boolean;
@@ -2482,6 +2482,8 @@ export interface components {
             cost?: {
                 [key: string]: number;
             };
+            /** @description If it was aborted to end a deadlock of nested permits, the quota whose slot it needed (S143). */
+            deadlock?: string | null;
             /** @description The key by which later launches join it while it waits (S101). */
             dedup_key?: string | null;
             /** @description Whether the request's launch joined this job instead of creating one; absent if not (S101). */
@@ -2672,9 +2674,8 @@ export interface components {
          */
         LaunchRequest: {
             /**
-             * @description The id of an active permit of the same owner. This permit runs in that one's slot, and waits
-             *     only for the rates. The lender has the same quota, or a related one that is under every `max`
-             *     of this one (S115).
+             * @description The id of the innermost enclosing permit, which is active and has the same owner. This permit
+             *     borrows the slots that the enclosing ones hold, and acquires the others (S142).
              */
             borrows?: string | null;
             /**

@@ -206,7 +206,8 @@ impl AppState {
         mut problem: ProblemDetails,
         visibility: &Visibility,
     ) -> ProblemDetails {
-        let Some(job) = problem.job.take() else {
+        // A deadlock has its own detail, and time does not resolve it.
+        let Some(job) = problem.job.take_if(|job| job.deadlock.is_none()) else {
             return problem;
         };
         if problem.code == ErrorCode::RateLimited

@@ -7,6 +7,7 @@ mod inheritance;
 mod job_fields;
 mod large_counts;
 mod named;
+mod nested_permits;
 mod reports;
 mod takes;
 mod tenants;
