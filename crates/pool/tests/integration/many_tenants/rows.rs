@@ -145,7 +145,8 @@ fn late_edits_give_the_same_counts_as_immediate_ones() {
                 "{place}"
             );
             match step {
-                10 => lazy.upgrade(LATEST),
+                // From format 5, removing a rate also ends its overrides (S141), unlike on format 3.
+                10 => lazy.upgrade(Formats::of(4)),
                 _ if step % 7 == 0 => lazy.restart(),
                 11.. if step % 9 == 0 => reset_first_rate(&mut lazy, &mut eager),
                 _ => {}
