@@ -191,7 +191,8 @@ pub struct QuotaResetView {
     pub rates: Vec<RateReset>,
     /// Waiting jobs and takes.
     pub queued: u64,
-    /// How many of them start at once. Absent if the quota has more than 20,000 unfinished jobs.
+    /// How many of them start at once. Absent if the quota has more than 20,000 unfinished jobs, or
+    /// more than 1,000 waiting tenants.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub may_start: Option<u64>,
 }

@@ -155,6 +155,10 @@ pub struct GateStatus {
     /// capacity of every matching server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub oversized: bool,
+    /// When the rate's pace allows the job. A pace spreads starts evenly, to follow a vendor or to share the
+    /// rate between tenants, and can close a rate that has units left (S134, S135).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paced_until: Option<Timestamp>,
     /// The gate in words, if it belongs to a quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -177,6 +181,7 @@ impl GateStatus {
             period: None,
             reserve: None,
             oversized: false,
+            paced_until: None,
             name: None,
         }
     }

@@ -1,6 +1,7 @@
 //! Containers and hashing that know nothing about jobs.
 
 pub(crate) mod digest;
+pub(crate) mod merge;
 pub(crate) mod min_tree;
 pub(crate) mod name_arena;
 pub(crate) mod number_index;

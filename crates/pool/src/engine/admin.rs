@@ -54,6 +54,7 @@ impl Pool {
         let was_compact = self.features().compacts_tenants();
         let lent_single_slots = self.features().lends_single_slots();
         self.header.format = self.header.format.max(to);
+        self.definitions.order_ancestors(self.features());
         if !was_compact && self.features().compacts_tenants() {
             self.windows.begin_migration(&self.header);
             for pool in Vec::from_iter(self.definitions.quotas_by_pool().map(|(pool, _)| pool)) {

@@ -114,6 +114,7 @@ impl Pool {
             other => (other, &[][..]),
         };
         check_attributes(command, attributes).map_err(Refusal::Invalid)?;
+        self.end_preparation(command);
         if let Command::AuditBulk(step) = command {
             self.access
                 .audit_bulk_step(actor, step, context.index, &mut self.header)?;
@@ -232,6 +233,7 @@ impl Pool {
                 calendars,
             } => self.put_quota(quota, *if_revision, calendars, attributes),
             Command::DeleteQuota { quota, if_revision } => self.delete_quota(quota, *if_revision),
+            Command::PrepareEdit { quota } => self.prepare_edit(quota),
             Command::SetCalendar(calendar) => self.set_calendar(calendar),
             Command::SetTime(change) => self.set_time(change, context),
             Command::PutSettings {

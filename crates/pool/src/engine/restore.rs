@@ -96,6 +96,7 @@ impl Pool {
     pub(super) fn rebuild_indexes(&mut self) {
         self.access.rebuild_indexes();
         self.definitions.rebuild_indexes();
+        self.definitions.order_ancestors(self.features());
         self.fleet.rebuild_indexes();
         self.jobs.rebuild_indexes();
         self.usage.rebuild_indexes();

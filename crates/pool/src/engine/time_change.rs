@@ -100,6 +100,7 @@ impl Pool {
             Row::Run(_, at, _)
             | Row::LargeRun(_, at, _)
             | Row::Backoff(_, at)
+            | Row::DormantUntil(_, at)
             | Row::ScarceRates(_, at) => rewind.shift([at]),
             Row::SplitOverride(_, split) => {
                 let split = split.to_mut();
@@ -162,7 +163,10 @@ impl Pool {
             | Row::Assignment(..)
             | Row::RowPlan(..)
             | Row::TimeChanges(..)
-            | Row::Nesting(..) => {}
+            | Row::Nesting(..)
+            | Row::HeadAccount(..)
+            | Row::BatchPace(..)
+            | Row::DormantQueue(..) => {}
         }
     }
 

@@ -27,6 +27,7 @@ impl Pool {
         self.fleet.expire_servers(&mut self.header);
         self.time_out_starts(now, context);
         self.enforce_time_limits(now, context);
+        self.wake_dormant_heads();
         self.scheduler().advance_time();
         self.schedule(context);
         self.consider_due(now, context);

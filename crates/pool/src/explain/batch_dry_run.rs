@@ -40,6 +40,9 @@ use crate::parts::jobs::Timer;
 /// Maximum number of jobs and servers to copy. Copying blocks the state machine.
 pub const ROWS_MAX: usize = 20_000;
 
+/// The same for the tenants' queues in the dry run of a reset. Each costs as much as many jobs.
+const RESET_QUEUES_MAX: u64 = 1_000;
+
 /// Why a batch dry run failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RehearsalError {
@@ -128,6 +131,14 @@ impl Pool {
             .map_err(Refusal::Invalid)?;
         if self.waiters_view().waiting_under(scope, None) == 0 {
             return Ok(Some(0));
+        }
+        let family = self.definitions.family(scope).into_iter();
+        if family
+            .map(|pool| self.waiters.waiting_queues(pool))
+            .sum::<u64>()
+            > RESET_QUEUES_MAX
+        {
+            return Ok(None);
         }
         let mut touched = WorkingSet::default();
         touched.pools.insert(scope);

@@ -279,7 +279,7 @@ impl Pool {
         }
         let first = self.waiters.managed().first_in(job.pool);
         let first = first.filter(|first| {
-            first.job.queue != job.queue && first.rank < self.waiters.rank_of(head)
+            first.job.queue != job.queue && first.rank < self.waiters_view().rank_of(head)
         });
         JobOutlook {
             starts_at: match drain {

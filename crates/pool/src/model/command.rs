@@ -356,6 +356,11 @@ pub enum Command {
     SetTime(Box<TimeChange>),
     /// Clears the overrides of some limits of a quota or of one tenant (S141). Since format 5.
     ClearQuotaOverride(Box<QuotaLimits>),
+    /// One step of making a quota with very many waiting tenants quick to edit (S147). Since format 5.
+    PrepareEdit {
+        /// The quota.
+        quota: Box<str>,
+    },
 }
 
 /// A change of membership or leadership.

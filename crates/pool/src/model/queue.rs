@@ -132,6 +132,19 @@ impl ManagedQueue {
     }
 }
 
+impl Place {
+    /// A place directly before this one, at the same priority.
+    pub(crate) fn previous(self) -> Place {
+        match self.sequence.checked_sub(1) {
+            Some(sequence) => Place { sequence, ..self },
+            None => Place {
+                position: self.position - 1,
+                sequence: u64::MAX,
+            },
+        }
+    }
+}
+
 impl Rank {
     /// The rank of the job at `queue_order`, whose queue has this turn.
     pub(crate) fn new(queue_order: u64, turn: Option<Turn>) -> Rank {

@@ -4,6 +4,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+use crate::model::job::ScopeNumber;
+
 /// The largest share, and the furthest that an account is ahead of its clock: 32 days.
 pub(crate) const SHARE_US_MAX: u64 = 32 * 86_400_000_000;
 
@@ -12,6 +14,9 @@ const DEBTS_MAX: usize = 16;
 
 /// A tenant, or `None` for the work without one.
 pub(crate) type Tenant = Option<Arc<str>>;
+
+/// The pool and priority of a clock, and a tenant.
+pub(crate) type AccountKey = (ScopeNumber, i8, Tenant);
 
 /// The virtual time of one priority of a quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

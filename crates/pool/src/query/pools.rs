@@ -128,7 +128,7 @@ impl Pool {
 
     /// Lists overrides after the cursor, in name order.
     pub fn overrides(&self, after: &str) -> impl Iterator<Item = (&str, &Override)> {
-        let names = self.windows.names_after(after);
+        let names = self.windows.overridden_after(after);
         names.filter_map(|(_, number)| {
             let scope = self.windows.scope(number)?;
             Some((&*scope.name, scope.sizes.as_ref()?))

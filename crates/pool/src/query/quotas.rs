@@ -182,10 +182,9 @@ impl Pool {
 
     /// The overrides of a quota and of its tenants, by window ID.
     pub fn quota_overrides(&self, name: &str) -> impl Iterator<Item = (&str, &Override)> {
-        let buckets = self
-            .windows
-            .names_under(QuotaWindow::prefix(name))
-            .map(|(_, scope)| scope);
+        let prefix = QuotaWindow::prefix(name);
+        let later = self.windows.overridden_after(&prefix);
+        let buckets = later.map_while(move |(id, scope)| id.starts_with(&prefix).then_some(scope));
         let scopes = self
             .definitions
             .pool_of_quota(name)

@@ -49,6 +49,8 @@ pub struct JobRate {
     pub unit: Option<Box<str>>,
     /// The units that the job must leave unused because its priority is negative (S85).
     pub reserve: u64,
+    /// When the rate's pace allows the cost, if it does not now (S134, S135).
+    pub paced_until: Option<Instant>,
 }
 
 impl Pool {
@@ -142,8 +144,15 @@ impl Pool {
                 cost,
                 at.max(self.now()),
             );
-            let holder = holder.filter(|holder| holder.rank < self.waiters.rank_of(job))?;
+            let holder = holder.filter(|holder| holder.rank < self.waiters_view().rank_of(job))?;
             Some(Arc::clone(&self.jobs.get(holder.rank.job)?.id))
+        };
+        let paced_until = |name: &str| {
+            let at = at.max(self.now());
+            let need = self
+                .gates()
+                .paced_need(job, self.windows.number(name)?, at)?;
+            self.gates().paced_until(&need, at)
         };
         let describe = |window: JobWindow| {
             let (name, declared) = (&*window.name, window.rate);
@@ -155,6 +164,7 @@ impl Pool {
                 remaining: usage.map_or(rate.capacity(), |it| it.remaining),
                 backoff_until: self.backoff_until(name, at),
                 reserved_by: reserved_by(name, window.cost),
+                paced_until: paced_until(name),
                 unit: window.unit,
                 reserve: window.reserve,
                 window: window.name,

@@ -47,12 +47,14 @@ impl Pool {
             .filter_map(move |(tenant, waiting)| {
                 let managed = self.waiters.managed();
                 let mut queues = self.waiters.queues_of(pool, Some(tenant));
-                let head = queues.find_map(|key| self.waiters.managed_head_of(&key))?;
+                let (head, gate) = queues.find_map(|key| self.waiters_view().head_of(&key))?;
                 Some(TenantView {
                     tenant,
                     waiting,
-                    head: &self.jobs.get(head.rank.job)?.id,
-                    gate: managed.awaited_gate(head),
+                    head: &self.jobs.get(head)?.id,
+                    gate: managed
+                        .get(head)
+                        .map_or(gate, |it| managed.awaited_gate(it)),
                 })
             })
     }

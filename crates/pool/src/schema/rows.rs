@@ -202,4 +202,12 @@ rows! {
     Nesting(JobNumber, Cow<'a, Nesting>) since PARENT_LIMITS;
     /// The separate overrides of a quota's `max` and first rate (S141).
     SplitOverride(ScopeNumber, Cow<'a, SplitOverride>) since LIMIT_OVERRIDES;
+    /// The account in an ancestor from which a queued job has had its tag (S144).
+    HeadAccount(JobNumber, (ScopeNumber, i8, Option<Arc<str>>)) since PARENT_LIMITS;
+    /// A rate whose pace shares it with a backlog of negative priority (S146).
+    BatchPace(ScopeNumber) since PARENT_LIMITS;
+    /// A queue whose head is not evaluated until an edit is over (S147).
+    DormantQueue(QueueKey) since PARENT_LIMITS;
+    /// When the dormant queues of a pool begin to wake (S147).
+    DormantUntil(ScopeNumber, Instant) since PARENT_LIMITS;
 }

@@ -172,6 +172,7 @@ fn add_rate(pool: &Pool, subject: &Subject<'_>, at: Instant, shown: &mut GateSta
         // The gate's own maximum saturates at 32 bits.
         *max = rate.rate.capacity();
         shown.reserved_by = rate.reserved_by.as_deref().map(Into::into);
+        shown.paced_until = rate.paced_until.map(time);
         shown.reserve = Some(rate.reserve).filter(|reserve| *reserve > 0);
         // A capacity of 0 is a hold, which blocks every cost alike.
         shown.oversized = *max > 0 && cost + rate.reserve > *max;

@@ -1,6 +1,7 @@
 //! Explains why a queue has no room for a launch or take (S16, S80, S84).
 
 use fermata_pool::Pool;
+use fermata_pool::named_quota::{QUEUE_DEFAULT, Quota};
 
 use crate::convert::names;
 use crate::convert::visibility::Visibility;
@@ -19,17 +20,52 @@ pub(crate) fn cause(
     tenant: Option<&str>,
     visibility: &Visibility,
 ) -> Cause {
-    let of_tenant = tenant.and_then(|tenant| tenant_limit(pool, name, tenant));
+    let limited =
+        |tenant| limiting_quotas(pool, name).find_map(|quota| tenant_limit(pool, quota, tenant));
+    let of_tenant = tenant.and_then(limited);
     let field = of_tenant.is_some().then(|| "tenant".to_owned());
     let detail = of_tenant.unwrap_or_else(|| {
+        if let Some(ancestor) = full_ancestor(pool, name) {
+            return format!("the queue of quota \"{}\" is full", ancestor.name);
+        }
         let largest = largest_backlog(pool, name, visibility).unwrap_or_default();
         format!("the queue of {} is full{largest}", names::owner(pool, name))
     });
     Cause { detail, field }
 }
 
-fn tenant_limit(pool: &Pool, name: &str, tenant: &str) -> Option<String> {
-    let quota = pool.quota_of_pool(name)?;
+/// The quota of a pool, and the ancestors whose queue limits cover it (S145).
+pub(crate) fn limiting_quotas<'a>(
+    pool: &'a Pool,
+    name: &str,
+) -> impl Iterator<Item = &'a Quota> + use<'a> {
+    let own = pool.quota_of_pool(name).into_iter();
+    let levels = if pool.features().limits_queues_of_descendants() {
+        usize::MAX
+    } else {
+        1
+    };
+    own.flat_map(|quota| pool.quota_lineage(&quota.name))
+        .take(levels)
+}
+
+/// The ancestor whose queue has the least room, if that is less than the pool's own has. The work's
+/// priority is not known here, so each counts without its reserve.
+fn full_ancestor<'a>(pool: &'a Pool, name: &str) -> Option<&'a Quota> {
+    let own = pool.quota_of_pool(name)?;
+    let room = |quota: &&Quota| {
+        let usage = pool.quota_usage(&quota.name, None, pool.stamp().at);
+        let places = quota.queue - quota.reserve(quota.queue, -1);
+        places.saturating_sub(usage.map_or(0, |usage| usage.queued))
+    };
+    let limiting =
+        limiting_quotas(pool, name).filter(|it| it.name == own.name || it.queue != QUEUE_DEFAULT);
+    limiting
+        .min_by_key(room)
+        .filter(|quota| quota.name != own.name)
+}
+
+fn tenant_limit(pool: &Pool, quota: &Quota, tenant: &str) -> Option<String> {
     let (quota, limit) = (&quota.name, pool.tenant_limits(quota, tenant).queue?);
     let usage = pool.quota_usage(quota, Some(tenant), pool.stamp().at)?;
     (usage.queued >= limit)

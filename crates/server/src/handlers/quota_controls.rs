@@ -103,6 +103,9 @@ pub(crate) async fn clear_overrides(
                 .collect(),
         )
     })?;
+    for command in &commands {
+        app.prepare(deadline, command).await?;
+    }
     app.propose_all(deadline, commands).await?;
     Ok(no_content())
 }

@@ -383,7 +383,8 @@ impl AppState {
     fn deny_wait(&self, request: &QuotaUse, visibility: &Visibility) -> ProblemDetails {
         let name = pool_of(&request.quota);
         let cause = self.replica.read(|pool| {
-            let has_queue = pool.quota_of_pool(&name)?.queue > 0;
+            pool.quota_of_pool(&name)?;
+            let has_queue = full_queue::limiting_quotas(pool, &name).all(|quota| quota.queue > 0);
             has_queue.then(|| full_queue::cause(pool, &name, request.tenant.as_deref(), visibility))
         });
         let Some(cause) = cause else {

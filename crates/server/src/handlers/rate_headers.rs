@@ -118,6 +118,15 @@ pub(crate) fn blocking(
             names::quota_rate(pool, &rate.window)?
         ))
     });
+    let shared = rates
+        .iter()
+        .find(|rate| rate.paced_until.is_some())
+        .and_then(|rate| {
+            let name = names::quota_rate(pool, &rate.window)?;
+            Some(format!(
+                "{name} spreads its starts evenly while tenants compete for it"
+            ))
+        });
     let short = rates.into_iter().filter_map(|rate| {
         let cost = rate.cost;
         let period = rate
@@ -146,7 +155,11 @@ pub(crate) fn blocking(
         })
     };
     let short = short.min_by_key(|(slack, _)| *slack).map(|(_, text)| text);
-    short.or_else(pool_backoff).or(reserved).or(slowed)
+    short
+        .or_else(pool_backoff)
+        .or(reserved)
+        .or(slowed)
+        .or(shared)
 }
 
 /// The cost and reserve by which a rate is compared. One without a unit compares by its units left.

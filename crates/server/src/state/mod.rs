@@ -28,7 +28,7 @@ use fermata_pool::time::{Boundaries, Instant};
 use fermata_replica::{Proposed, Replica};
 use http::{HeaderMap, HeaderValue};
 use tokio::sync::watch;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use crate::config::{Config, Options};
 use crate::convert::rejections::{refusal, unknown_job};
@@ -176,7 +176,21 @@ impl AppState {
             actor: actor.into_name(),
             command: Box::new(command),
         };
+        self.prepare(deadline, &command).await?;
         self.propose(deadline, command).await
+    }
+
+    /// Commits the steps that keep an edit of a quota with very many waiting tenants from stalling other
+    /// quotas (S147). If time runs short, the edit does the rest at once.
+    pub(crate) async fn prepare(&self, deadline: Deadline, edit: &Command) -> Result<(), ApiError> {
+        let now = Instant::now();
+        let give_up_at = now + deadline.at.saturating_duration_since(now) * 3 / 4;
+        while Instant::now() < give_up_at
+            && let Some(step) = self.replica.read(|pool| pool.preparation_for(edit))
+        {
+            self.propose(deadline, step).await?;
+        }
+        Ok(())
     }
 
     /// Waits until a quorum confirms that this node is the leader.

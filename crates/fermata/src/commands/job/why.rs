@@ -201,6 +201,8 @@ fn quota(gate: &GateStatus) -> String {
         gate.oversized
             .then(|| "; the cost exceeds the capacity".to_owned()),
         gate.backoff_until.map(|at| format!("; backoff until {at}")),
+        gate.paced_until
+            .map(|at| format!("; starts are spread evenly, and its turn is at {at}")),
         gate.reserved_by
             .as_ref()
             .map(|job| format!("; reserved by {job}")),

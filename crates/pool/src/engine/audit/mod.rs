@@ -239,6 +239,7 @@ impl Pool {
             | Command::Take(_)
             | Command::UseQuota(_)
             | Command::SetCalendar(_)
+            | Command::PrepareEdit { .. }
             | Command::Dismiss(_)
             | Command::AuditBulk(_)
             | Command::OverrideQuota(_)

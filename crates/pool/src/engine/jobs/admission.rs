@@ -23,7 +23,7 @@ impl Pool {
         self.waiters.count_arrival(job, decision, self.now());
         match decision {
             Decision::Start(server) => {
-                self.waiters.account_for_start(job);
+                self.scheduler().account_for_start(job);
                 self.start(job, server, context);
             }
             Decision::Abort(reason) => {

@@ -89,7 +89,7 @@ impl Pool {
             for cost in costs {
                 self.settle(number, &windows, cost, costs);
             }
-            self.waiters
+            self.scheduler()
                 .account_for_settlement(&windows.job, &report.costs);
             self.record_report(&windows.job, report);
             self.follow_vendor(&windows.job, attributes);

@@ -51,7 +51,7 @@ impl Pool {
             .check_gates(job, context.place(), self.now())
         {
             Ok(server) => {
-                self.waiters.account_for_start(job);
+                self.scheduler().account_for_start(job);
                 self.dequeue(number, job.pool);
                 self.start(job, server, context);
                 Verdict::Started

@@ -1,8 +1,8 @@
 //! Keeps a *confined* key, one with `tenants` or `groups`, from using more of a quota's shared rates
-//! than its tenant's rates allow (S118).
+//! than its tenant's rates allow, or more of an ancestor's than its own quota's do (S118).
 //!
-//! Takes and permits wait for the tenant's rates. Charges and overruns wait for nothing, so they
-//! count in full against the tenant, and against the shared rates only as far as the tenant has room.
+//! Takes and permits wait for those *inner* rates. Charges and overruns wait for nothing, so they count
+//! in full against the innermost rates, and against the others only as far as those have room.
 
 use alloc::borrow::Cow;
 use alloc::format;
@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::model::access::ApiKey;
+use crate::model::job::ScopeNumber;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::quota::{Cost, LaunchOptions};
@@ -41,8 +42,9 @@ impl Pool {
         let mut costs = costs.iter().filter(|_| is_confined);
         match costs.find_map(|cost| Some((cost, self.required_unit(cost)?))) {
             Some((cost, unit)) => {
-                let allowed =
-                    format!("the unit {unit:?}, because the key is limited to its tenants");
+                let allowed = format!(
+                    "the unit {unit:?}, because the key is limited to its tenants or groups"
+                );
                 Err(InvalidField::new(
                     "cost",
                     format!("{:?}", cost.window),
@@ -53,22 +55,38 @@ impl Pool {
         }
     }
 
-    /// The unit that a confined key must name instead of this window, so that its tenant pays too.
+    /// The unit that a confined key must name instead of this window, so that all inner rates count it too.
     fn required_unit(&self, cost: &Cost) -> Option<&str> {
         let (quota, rate, is_tenants) = self.definitions.quota_window(&cost.window)?;
-        let is_budget = rate.settings().window_s >= BUDGET_S_MIN;
-        if !is_tenants && !is_budget {
+
+        let pool = self.definitions.pool_of_quota(&quota.name)?;
+        if !is_tenants && self.guards_a_budget(pool, rate) {
+            return Some(&rate.unit);
+        }
+        if !is_tenants && !is_budget(rate) {
             return None;
         }
-        let family = self
-            .definitions
-            .family(self.definitions.pool_of_quota(&quota.name)?);
+        let family = self.definitions.family(pool);
         let mut family = family
             .into_iter()
             .filter_map(|pool| self.definitions.quota_at(pool));
         family
             .any(|stored| limits_tenants(&stored.quota, rate))
             .then_some(&rate.unit)
+    }
+
+    /// Whether a quota's rate is a budget over a descendant's rate of its unit, or is such a rate.
+    fn guards_a_budget(&self, pool: ScopeNumber, rate: &QuotaRate) -> bool {
+        let rates_of = |pool| {
+            let stored = self.definitions.quota_at(pool).into_iter();
+            stored
+                .flat_map(|it| &it.quota.rates)
+                .filter(|other| other.unit == rate.unit)
+        };
+        let mut below = self.definitions.subtree(pool).skip(1).flat_map(rates_of);
+        let mut above = self.definitions.lineage(pool).skip(1).flat_map(rates_of);
+        self.features().confines_to_child()
+            && ((is_budget(rate) && below.next().is_some()) || above.any(is_budget))
     }
 
     /// Lowers what a confined key's charge adds to the shared rates.
@@ -78,10 +96,7 @@ impl Pool {
         }
         let mut options = charge.options().clone();
         for need in charge.quota_needs() {
-            if let Some(room) = self
-                .tenant_room(charge, need.rate)
-                .filter(|it| *it < need.cost)
-            {
+            if let Some(room) = self.inner_room(charge, &need).filter(|it| *it < need.cost) {
                 set_cost(&mut options.costs, &need, room);
             }
         }
@@ -102,9 +117,7 @@ impl Pool {
         costs.retain(|cost| self.required_unit(cost).is_none());
         for need in job.quota_needs() {
             let actual = LaunchOptions::named_cost(&costs, &need.window(), &need.rate.unit);
-            let most = self
-                .tenant_room(job, need.rate)
-                .map(|room| need.cost + room);
+            let most = self.inner_room(job, &need).map(|room| need.cost + room);
             if let Some(most) = most.filter(|most| actual > Some(*most)) {
                 set_cost(&mut costs, &need, most);
             }
@@ -112,9 +125,8 @@ impl Pool {
         Cow::Owned(costs)
     }
 
-    /// How much the tenant may add to a shared rate without waiting. `None` if it has no rate of
-    /// that unit.
-    fn tenant_room(&self, job: &Applicant, shared: &QuotaRate) -> Option<u64> {
+    /// How much a job may add to a shared rate without waiting. `None` if no inner rate has that unit.
+    fn inner_room(&self, job: &Applicant, shared: &Need<'_>) -> Option<u64> {
         let now = self.now();
         let room = |need: Need<'_>| {
             let (rate, r#override) = (need.rate.settings(), self.gates().override_of(&need));
@@ -123,19 +135,30 @@ impl Pool {
                 .read(&need, now)
                 .map_or(0, |window| window.used(now));
             // An honest overrun of a short rate must still reach a longer one, which tracks the bill.
-            let limits = if rate.window_s < shared.settings().window_s {
+            let limits = if rate.window_s < shared.rate.settings().window_s {
                 2
             } else {
                 1
             };
             (limits * rate.under(r#override).capacity()).saturating_sub(used)
         };
-        let needs = self.gates().tenant_needs_of(job);
+        let of_descendants = job.quota_needs().filter(|need| {
+            self.features().confines_to_child()
+                && self
+                    .definitions
+                    .ancestors_of(need.pool)
+                    .contains(&shared.pool)
+        });
+        let needs = self.gates().tenant_needs_of(job).chain(of_descendants);
         needs
-            .filter(|need| need.rate.unit == shared.unit)
+            .filter(|need| need.rate.unit == shared.rate.unit)
             .map(room)
             .min()
     }
+}
+
+fn is_budget(rate: &QuotaRate) -> bool {
+    rate.settings().window_s >= BUDGET_S_MIN
 }
 
 fn limits_tenants(quota: &Quota, rate: &QuotaRate) -> bool {

@@ -7,12 +7,15 @@ use alloc::vec::Vec;
 use crate::engine::Pool;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::calendar::ZoneCalendar;
+use crate::model::change::Change;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{QUOTAS_MAX, Quota, pool_of};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::preconditions::{check_count, check_revision};
 use crate::schema::header::StoredQuota;
+use alloc::collections::BTreeSet;
+use core::iter::successors;
 
 impl Pool {
     pub(crate) fn put_quota(
@@ -36,7 +39,7 @@ impl Pool {
             .next_revision(old.as_ref().map(|it| it.revision), if_revision)?;
         check_count(old.is_some(), self.definitions.quota_count(), QUOTAS_MAX)?;
         self.check_edit(old.as_deref(), quota)?;
-        let mut affected = self
+        let family = self
             .definitions
             .check_parents(quota)
             .map_err(Refusal::Invalid)?;
@@ -57,8 +60,20 @@ impl Pool {
             windows,
         });
         self.definitions.pin_scopes(pool, &stored);
-        affected.insert(pool);
+        let resized = old
+            .as_deref()
+            .filter(|old| self.features().bounds_edits() && old.quota.has_shape_of(quota));
+        let affected = match resized {
+            Some(_) => BTreeSet::new(),
+            None if self.features().bounds_edits() => self.definitions.subtree(pool).collect(),
+            None => family.into_iter().chain([pool]).collect(),
+        };
         let suspended = self.scheduler().suspend_heads(affected, None);
+        let has_moved = resized.is_none()
+            && old
+                .as_ref()
+                .is_none_or(|old| old.quota.options.parents != quota.options.parents);
+        let former_ancestors = self.definitions.ancestors_of(pool).to_vec();
         if let Some(old) = old.as_ref().filter(|old| {
             (&old.quota.rates, old.quota.options.follow_vendor)
                 != (&quota.rates, quota.options.follow_vendor)
@@ -80,13 +95,9 @@ impl Pool {
             }
         }
         self.definitions.store_quota(pool, stored);
-        if old
-            .as_ref()
-            .is_none_or(|old| old.quota.options.parents != quota.options.parents)
-        {
-            for member in Vec::from_iter(self.definitions.subtree(pool)) {
-                self.expand_waiting_tenants(member);
-            }
+        if has_moved {
+            self.expand_waiting_tenants(pool, &suspended);
+            self.leave_ancestors(pool, &former_ancestors);
         }
         self.touch_quota(pool);
         self.move_windows(old.as_ref().map(|it| &it.quota), quota);
@@ -94,12 +105,39 @@ impl Pool {
             self.recount_periods(pool, (&old.quota, quota), starts);
         }
         self.scheduler().resume_heads(suspended);
+        if let Some(old) = resized.filter(|old| old.quota != *quota) {
+            self.scheduler().quota_resized(pool, old);
+        }
         self.recheck_nested_waits();
         self.move_backoffs_to_pool(old.as_ref().map(|it| &it.quota), quota);
         if let Some(old) = old {
             self.drop_old_quota(pool, &old);
         }
         Ok(Outcome::Stored { revision })
+    }
+
+    /// Frees the slots and clocks that a quota's jobs used in its former ancestors.
+    fn leave_ancestors(&mut self, quota: ScopeNumber, ancestors: &[ScopeNumber]) {
+        if !self.features().bounds_edits() {
+            return;
+        }
+        let states = self.jobs.states();
+        let tenants_in = |pool| {
+            successors(states.tenant_after(pool, &Arc::default()), move |it| {
+                states.tenant_after(pool, it)
+            })
+        };
+        let tenants = BTreeSet::from_iter(self.definitions.subtree(quota).flat_map(tenants_in));
+        for tenant in tenants.into_iter().map(Some).chain([None]) {
+            self.jobs.changes.extend(
+                ancestors
+                    .iter()
+                    .map(|pool| Change::SlotFreed(*pool, tenant.clone())),
+            );
+        }
+        for pool in ancestors {
+            self.scheduler().close_clocks(*pool);
+        }
     }
 
     fn check_edit(&self, old: Option<&StoredQuota>, quota: &Quota) -> Result<(), Refusal> {
@@ -162,12 +200,10 @@ impl Pool {
             .for_each(|scope| self.windows.remove_pace(scope));
         self.waiters.forget_quota(pool);
         self.touch_quota(pool);
-        // A parent may lose its last relative, which changes what its heads hold.
-        let ancestors = self
-            .definitions
-            .ancestors_of(pool)
-            .iter()
-            .copied()
+        // Before format 5, what a parent's heads hold changes when it loses its last relative.
+        let ancestors = self.definitions.ancestors_of(pool).iter().copied();
+        let ancestors = ancestors
+            .filter(|_| !self.features().bounds_edits())
             .collect();
         let suspended = self.scheduler().suspend_heads(ancestors, None);
         self.definitions.remove_quota(pool, &mut self.header);

@@ -14,6 +14,7 @@ mod loans;
 mod overrides;
 mod paces;
 mod plans;
+mod preparation;
 mod receipts;
 mod recount;
 mod tenants;

@@ -129,10 +129,11 @@ impl Pool {
         let (Some(scope), declared, now) = (need.scope, need.rate.settings(), self.now()) else {
             return;
         };
+        // Urgent work must not use its lead to pass a stop that the vendor has asked for.
+        let lead_us = self.gates().urgent_lead_us(need);
         self.windows.change_pace(scope, declared, now, |pace, _| {
-            pace.spent_until = pace
-                .spent_until
-                .max(learn(&mut pace.vendor, &declared).unwrap_or_default());
+            let stop = learn(&mut pace.vendor, &declared).map(|until| until.plus_us(lead_us));
+            pace.spent_until = pace.spent_until.max(stop.unwrap_or_default());
         });
     }
 }

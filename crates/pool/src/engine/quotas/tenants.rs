@@ -11,6 +11,7 @@ use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::outcome::Refusal;
 use crate::model::window::meter::Charge;
 use crate::parts::gates::{Applicant, Level};
+use crate::parts::waiters::Suspended;
 
 impl Pool {
     /// What the tenants of a quota take of the memory budget. `None` before format 4 (S121).
@@ -118,7 +119,7 @@ impl Pool {
     }
 
     fn is_waiting(&self, pool: ScopeNumber, tenant: &Arc<str>) -> bool {
-        self.waiters_view().waiting_under(pool, Some(tenant)) > 0
+        self.waiters_view().is_awake(pool, tenant)
     }
 
     /// Must precede a job's entry into a queue, because heads wait at scopes.
@@ -130,7 +131,7 @@ impl Pool {
         }
     }
 
-    fn expand_tenant(&mut self, pool: ScopeNumber, tenant: &str) {
+    pub(super) fn expand_tenant(&mut self, pool: ScopeNumber, tenant: &str) {
         for stored in self
             .definitions
             .lineage(pool)
@@ -143,25 +144,36 @@ impl Pool {
 
     pub(crate) fn release_tenant_of(&mut self, job: JobNumber, pool: ScopeNumber) {
         if self.windows.has_tenant_scopes()
-            && let Some(tenant) = &self.jobs.launch_options(job).tenant
+            && let Some(tenant) = self.jobs.launch_options(job).tenant.clone()
         {
-            for stored in self
-                .definitions
-                .lineage(pool)
-                .filter_map(|pool| self.definitions.quota_at(pool))
-            {
-                self.windows.mark_for_packing(&stored.quota.name, tenant);
-            }
+            self.release_tenant(pool, &tenant);
+        }
+    }
+
+    pub(super) fn release_tenant(&mut self, pool: ScopeNumber, tenant: &str) {
+        for stored in self
+            .definitions
+            .lineage(pool)
+            .filter_map(|pool| self.definitions.quota_at(pool))
+        {
+            self.windows.mark_for_packing(&stored.quota.name, tenant);
         }
     }
 
     /// A new quota may find both queued jobs and the rows that a deleted one left. So may a new parent.
-    pub(super) fn expand_waiting_tenants(&mut self, pool: ScopeNumber) {
-        let waiting = self
-            .waiters
-            .largest_backlogs(pool, None)
-            .map(|(tenant, _)| Arc::clone(tenant));
-        for tenant in Vec::from_iter(waiting) {
+    pub(super) fn expand_waiting_tenants(&mut self, quota: ScopeNumber, suspended: &Suspended) {
+        let waiting = if self.features().bounds_edits() {
+            let queues = suspended.queues().iter();
+            Vec::from_iter(queues.filter_map(|key| key.owner.pool().zip(key.tenant.clone())))
+        } else {
+            let of_pool = |pool| {
+                self.waiters
+                    .largest_backlogs(pool, None)
+                    .map(move |it| (pool, Arc::clone(it.0)))
+            };
+            Vec::from_iter(self.definitions.subtree(quota).flat_map(of_pool))
+        };
+        for (pool, tenant) in waiting {
             self.expand_tenant(pool, &tenant);
         }
     }

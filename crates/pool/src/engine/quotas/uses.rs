@@ -207,9 +207,9 @@ impl Pool {
 
     fn charge_use(&mut self, request: &QuotaUse, job: &Applicant, context: &mut ApplyContext) {
         if request.is_charge {
-            self.waiters.account_for_charge(job);
+            self.scheduler().account_for_charge(job);
         } else {
-            self.waiters.account_for_start(job);
+            self.scheduler().account_for_start(job);
         }
         self.charge_start(job, context);
     }

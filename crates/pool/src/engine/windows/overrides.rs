@@ -144,11 +144,11 @@ impl Pool {
         limit: Option<OverriddenLimit>,
         new: Option<FullOverride>,
     ) {
-        let count_before = self.windows.override_count_at(scope);
+        let before = self.windows.rate_override_at(scope);
         self.windows
             .set_override(scope, limit, new, &self.header, &self.definitions);
         self.touch_window(scope);
-        self.scheduler().override_changed(scope, count_before);
+        self.scheduler().override_changed(scope, before);
         self.recheck_nested_waits();
     }
 }

@@ -263,6 +263,37 @@ impl Features {
         self.format >= PARENT_LIMITS
     }
 
+    /// A parent's rates and slots are shared by tenant, whichever descendant the tenant uses (S144).
+    pub(crate) fn shares_across_children(self) -> bool {
+        self.format >= PARENT_LIMITS
+    }
+
+    /// The order in which a quota lists its parents changes nothing (S131).
+    pub(crate) fn sorts_parents(self) -> bool {
+        self.format >= PARENT_LIMITS
+    }
+
+    /// A parent's queue limits cover its descendants (S145).
+    #[must_use]
+    pub fn limits_queues_of_descendants(self) -> bool {
+        self.format >= PARENT_LIMITS
+    }
+
+    /// A child's rates bound what a confined key adds to those of its ancestors (S118).
+    pub(crate) fn confines_to_child(self) -> bool {
+        self.format >= PARENT_LIMITS
+    }
+
+    /// Work of negative priority cannot use up a pace for urgent work (S146).
+    pub(crate) fn paces_by_priority(self) -> bool {
+        self.format >= PARENT_LIMITS
+    }
+
+    /// An edit visits only the heads that it concerns, and can be prepared in steps (S147).
+    pub(crate) fn bounds_edits(self) -> bool {
+        self.format >= PARENT_LIMITS
+    }
+
     /// A throttle can concern one tenant (S128).
     #[must_use]
     pub fn backs_off_tenants(self) -> bool {

@@ -186,6 +186,7 @@ impl Command {
             Command::AssignPlan(_) => QUOTA_OPTIONS,
             Command::SetTime(_) => TIME_CHANGES,
             Command::ClearQuotaOverride(_) => LIMIT_OVERRIDES,
+            Command::PrepareEdit { .. } => PARENT_LIMITS,
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
             Command::EndSession { .. } => SEPARATE_SENDERS,
             Command::LaunchWith { .. }

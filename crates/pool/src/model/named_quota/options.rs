@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Quota, QuotaRate, TenantLimits, check_limits};
 use crate::model::id::{check_id, check_key};
 use crate::model::limits::{InvalidField, within};
+use alloc::collections::BTreeSet;
 
 /// Maximum number of a quota's parents, their parents, and so on.
 pub const ANCESTORS_MAX: usize = 4;
@@ -128,6 +129,21 @@ impl Quota {
             }
         }
         rates
+    }
+
+    /// Whether jobs need the same gates under both definitions, and their tenants' gates are the same size.
+    pub(crate) fn has_shape_of(&self, other: &Quota) -> bool {
+        let tenant_gates =
+            |quota| Quota::tenant_limits(quota).map(|(plan, it)| (plan, it.max, &it.rates));
+        let parents = |quota: &Quota| BTreeSet::from_iter(quota.options.parents.clone());
+        parents(self) == parents(other)
+            && tenant_gates(self).eq(tenant_gates(other))
+            && self.rates.len() == other.rates.len()
+            && self
+                .rates
+                .iter()
+                .zip(&other.rates)
+                .all(|(one, other)| one.has_window_of(other))
     }
 
     pub(crate) fn has_tenant_rates(&self) -> bool {

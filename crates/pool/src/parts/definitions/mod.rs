@@ -35,6 +35,8 @@ use crate::parts::definitions::tables::DefinitionsTables;
 #[derive(Debug, Default)]
 pub(crate) struct Definitions {
     tables: DefinitionsTables,
+    /// Whether equally near ancestors go by name, instead of by the order of `parents`.
+    sorts_parents: bool,
     /// The pool of each quota.
     quota_names: SortedMap<Box<str>, ScopeNumber>,
     /// The pools and buckets of quotas, which exist even while they are idle.

@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use super::Definitions;
+use crate::model::format::Features;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{ANCESTORS_MAX, DESCENDANTS_MAX, Quota};
@@ -36,24 +37,32 @@ impl Definitions {
             .collect()
     }
 
+    pub(crate) fn descendant_count(&self, pool: ScopeNumber) -> usize {
+        self.descendants.get(&pool).map_or(0, |pools| pools.len())
+    }
+
     pub(crate) fn has_relatives(&self, pool: ScopeNumber) -> bool {
         self.ancestors.get(&pool).is_some() || self.descendants.get(&pool).is_some()
     }
 
     /// The ancestors of a quota, nearest first, as if `edited` were stored. The list is cut once it is too long.
     fn find_ancestors<'a>(&'a self, quota: &'a Quota, edited: &'a Quota) -> Vec<&'a str> {
-        let mut names = Vec::from_iter(quota.options.parents.iter().map(|name| &**name));
+        let parents_of = |quota: &'a Quota| {
+            let mut parents = Vec::from_iter(quota.options.parents.iter().map(|name| &**name));
+            if self.sorts_parents {
+                parents.sort_unstable();
+            }
+            parents
+        };
+        let mut names = parents_of(quota);
         for position in 0..ANCESTORS_MAX {
             let ancestor = match names.get(position) {
                 Some(name) if **name == *edited.name => Some(edited),
                 Some(name) => self.quota_named(name).ok().map(|(_, stored)| &stored.quota),
                 None => break,
             };
-            for parent in ancestor
-                .iter()
-                .flat_map(|ancestor| &ancestor.options.parents)
-            {
-                if !names.contains(&&**parent) {
+            for parent in ancestor.into_iter().flat_map(parents_of) {
+                if !names.contains(&parent) {
                     names.push(parent);
                 }
             }
@@ -117,6 +126,17 @@ impl Definitions {
             affected.extend(others);
         }
         Ok(affected)
+    }
+
+    /// Orders each quota's ancestors as the format requires. It follows a restore, and a rise of the format.
+    pub(crate) fn order_ancestors(&mut self, features: Features) {
+        if core::mem::replace(&mut self.sorts_parents, features.sorts_parents())
+            != self.sorts_parents
+        {
+            for pool in Vec::from_iter(self.ancestors.iter().map(|(pool, _)| *pool)) {
+                self.index_ancestors(pool);
+            }
+        }
     }
 
     pub(super) fn index_ancestors(&mut self, pool: ScopeNumber) {

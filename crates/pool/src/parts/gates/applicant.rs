@@ -35,9 +35,7 @@ pub(crate) struct Applicant {
     pub(crate) plan: Option<usize>,
     /// The quota's ancestors, nearest first.
     pub(crate) ancestors: Vec<Ancestor>,
-    /// Whether the format lets a new account go first (S135). A head's copy may predate a rise of the
-    /// format, but its tag is fixed by then.
-    pub(crate) wins_ties: bool,
+
     /// The slots that a nested permit has borrowed.
     pub(crate) borrowed: Option<Arc<[Slot]>>,
 }
@@ -126,7 +124,7 @@ impl Gates<'_> {
         Applicant {
             plan: quota.and_then(|stored| plan(pool, stored)),
             ancestors,
-            wins_ties: self.header.features().shares_evenly(),
+
             pool,
             interned,
             options,

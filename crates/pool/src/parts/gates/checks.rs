@@ -134,35 +134,6 @@ impl<'a> Gates<'a> {
         }
     }
 
-    /// When the pace of a rate has earned the need's cost, if that is after `at`.
-    pub(crate) fn paced_until(self, need: &Need<'_>, at: Instant) -> Option<Instant> {
-        let pace = self.windows.pace(need.scope?, at)?;
-        Some(pace.opens_at(
-            &need.rate.settings().under(self.override_of(need)),
-            need.cost,
-        ))
-        .filter(|opens_at| *opens_at > at)
-    }
-
-    /// What the job needs from a rate that has a pace.
-    pub(crate) fn paced_need(
-        self,
-        job: &'a Applicant,
-        scope: ScopeNumber,
-        at: Instant,
-    ) -> Option<Need<'a>> {
-        self.windows
-            .pace(scope, at)
-            .and_then(|_| self.need_at(job, scope))
-    }
-
-    /// The largest cost that the pace of a rate allows. `None` means any.
-    pub(crate) fn pace_credit(self, need: &Need<'_>, at: Instant) -> Option<u64> {
-        self.windows
-            .pace(need.scope?, at)?
-            .credit(&need.rate.settings().under(self.override_of(need)), at)
-    }
-
     pub(crate) fn blocked_at(self, job: &Applicant, gate: Gate) -> Blocked {
         let mode = self.mode_at(job, gate);
         Blocked { gate, mode }

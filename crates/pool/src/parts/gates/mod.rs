@@ -11,6 +11,7 @@ mod costs;
 mod levels;
 mod loans;
 mod needs;
+mod paces;
 mod servers;
 mod slots;
 

@@ -37,8 +37,8 @@ pub(crate) struct Need<'a> {
     pub(crate) rate: &'a QuotaRate,
     pub(crate) cost: u64,
 
-    quota: &'a Quota,
-    priority: i8,
+    pub(super) quota: &'a Quota,
+    pub(super) priority: i8,
     /// The pool of the quota that has the rate.
     pub(crate) pool: ScopeNumber,
 }

@@ -91,6 +91,12 @@ impl Gates<'_> {
         under.map(|(_, jobs)| jobs).sum()
     }
 
+    /// The running jobs without a tenant in one pool, without its descendants.
+    pub(crate) fn slots_without_tenant(self, pool: ScopeNumber) -> u64 {
+        let running = self.windows.scope(pool).map_or(0, |scope| scope.running);
+        u64::from(running).saturating_sub(self.jobs.states().slots_of_tenants(pool))
+    }
+
     /// The slots that a tenant holds, or the jobs without one.
     pub(crate) fn slots_of(self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> u64 {
         let (pools, states) = (self.definitions.subtree(pool), self.jobs.states());

@@ -4,11 +4,12 @@
 
 use crate::model::job::{ScopeNumber, ServerNumber};
 use crate::model::limits::Mode;
+use crate::model::named_quota::QUEUE_DEFAULT;
 use crate::model::outcome::Reason;
 use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
-use crate::parts::gates::{Applicant, Blocked};
+use crate::parts::gates::{Applicant, Blocked, Level};
 use crate::parts::waiters::WaitersView;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,10 +57,9 @@ impl WaitersView<'_> {
         let chooses_to_wait = own_queue.is_some()
             || job.interned.names_quota
             || blocked.or_else(&mut head_blocker).is_some_and(is_at_wait);
-        let has_queue = job
-            .quota
-            .as_ref()
-            .is_none_or(|stored| stored.quota.queue > 0);
+        let has_queue = self
+            .queue_levels(job)
+            .all(|level| level.stored.quota.queue > 0);
         if !(chooses_to_wait && has_queue && job.may_wait) {
             let blocked = blocked.or_else(head_blocker);
             let reason = blocked.map_or(Reason::ConcurrencyLimited, Blocked::reason);
@@ -105,19 +105,40 @@ impl WaitersView<'_> {
         }
     }
 
-    /// Whether the queue of a job's quota, or its tenant's share of it, is full (S80, S84).
+    /// The quotas whose queue limits apply to a job.
+    fn queue_levels(self, job: &Applicant) -> impl Iterator<Item = Level<'_>> {
+        let has_all = self.gates.header.features().limits_queues_of_descendants();
+        job.levels()
+            .filter(move |level| has_all || level.pool == job.pool)
+    }
+
+    /// Whether the queue of one of a job's quotas, or its tenant's share of it, is full (S80, S84, S145).
     pub(crate) fn is_quota_queue_full(self, job: &Applicant) -> bool {
-        job.own_level().is_some_and(|level| {
-            let quota = &level.stored.quota;
-            let reserve = if self.gates.header.features().reserves_queue() {
-                quota.reserve(quota.queue, job.priority())
+        let features = self.gates.header.features();
+        let covers_descendants = features.limits_queues_of_descendants();
+        self.queue_levels(job).any(|level| {
+            let (pool, quota) = (level.pool, &level.stored.quota);
+            let priority = if features.reserves_queue() {
+                job.priority()
             } else {
                 0
             };
+            let places = quota.queue - quota.reserve(quota.queue, priority);
+            // Nobody chose the default, so it must not cut the longer queue of a child.
+            let is_full = if covers_descendants && quota.queue != QUEUE_DEFAULT {
+                self.waiting_under(pool, None) >= places
+            } else {
+                pool == job.pool && self.waiters.waiting_in(pool) as u64 >= places
+            };
+            let waiting_of = |tenant| {
+                if covers_descendants {
+                    self.waiting_under(pool, Some(tenant))
+                } else {
+                    self.waiters.waiting_of(pool, tenant)
+                }
+            };
             let limited = level.tenant_limits().queue.zip(job.queue.tenant.as_ref());
-            self.waiters.waiting_in(job.pool) as u64 >= quota.queue - reserve
-                || limited
-                    .is_some_and(|(max, tenant)| self.waiters.waiting_of(job.pool, tenant) >= max)
+            is_full || limited.is_some_and(|(max, tenant)| waiting_of(tenant) >= max)
         })
     }
 

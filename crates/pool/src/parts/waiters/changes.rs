@@ -6,11 +6,14 @@ use alloc::vec::Vec;
 
 use crate::collections::violations::Required;
 use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::named_quota::QuotaRate;
 use crate::model::queue::QueueKey;
+use crate::model::rate::RateOverride;
 use crate::model::resource::Resource;
 use crate::model::scope::{Gate, Waits};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::Scheduler;
+use crate::schema::header::StoredQuota;
 
 /// The queues of a quota whose heads are out of the index during an edit.
 #[must_use]
@@ -18,6 +21,12 @@ pub(crate) struct Suspended {
     pools: BTreeSet<ScopeNumber>,
     tenant: Option<Arc<str>>,
     queues: Vec<QueueKey>,
+}
+
+impl Suspended {
+    pub(crate) fn queues(&self) -> &[QueueKey] {
+        &self.queues
+    }
 }
 
 impl Scheduler<'_> {
@@ -75,8 +84,69 @@ impl Scheduler<'_> {
     }
 
     /// Wakes the heads that wait for a scope's rate or slots after its override was set or removed (S33).
-    pub(crate) fn override_changed(&mut self, scope: ScopeNumber, count_before: Option<u64>) {
+    pub(crate) fn override_changed(&mut self, scope: ScopeNumber, before: RateOverride) {
+        // Waking the last waiter removes an unused scope.
+        let window = self.gates().quota_of_window(scope);
         self.recheck_own_gates(scope);
+        self.wake_all_waiters(scope);
+        let after = self.windows.rate_override_at(scope);
+        let is_resized = before.count.or(after.count).is_some();
+        match window.filter(|_| is_resized) {
+            Some((quota, Some(tenant))) => {
+                for pool in self.definitions.subtree(quota) {
+                    self.refit_queues(pool, Some(&tenant));
+                }
+            }
+            Some((quota, None)) => {
+                // Under a count of 0, no job is oversized.
+                let applying = [before, after].into_iter().filter(|it| it.count != Some(0));
+                self.refit_rate(quota, scope, |rate| {
+                    applying
+                        .map(|it| rate.settings().under(it).capacity())
+                        .min()
+                });
+            }
+            None => {}
+        }
+    }
+
+    /// Wakes the holders of a quota's shared gates after an edit that changed only numbers (S147).
+    pub(crate) fn quota_resized(&mut self, pool: ScopeNumber, old: &StoredQuota) {
+        old.scopes(pool)
+            .for_each(|scope| self.wake_all_waiters(scope));
+        for (before, (scope, _)) in old.quota.rates.iter().zip(&old.windows) {
+            let r#override = self.windows.rate_override_at(*scope);
+            let capacity = |rate: &QuotaRate| rate.settings().under(r#override).capacity();
+            let usable_before = capacity(before) - old.quota.reserve(capacity(before), -1);
+            self.refit_rate(pool, *scope, |after| {
+                (r#override.count != Some(0)).then(|| usable_before.min(capacity(after)))
+            });
+        }
+    }
+
+    /// Chooses the heads again in the pools where a job may exceed the lowest capacity that a rate had or has.
+    fn refit_rate(
+        &mut self,
+        quota: ScopeNumber,
+        scope: ScopeNumber,
+        lowest: impl FnOnce(&QuotaRate) -> Option<u64>,
+    ) -> Option<()> {
+        let stored = self.definitions.quota_at(quota)?;
+        let position = stored.windows.iter().position(|(of, _)| *of == scope)?;
+        let rate = &stored.quota.rates[position];
+        let capacity = lowest(rate)?;
+        for pool in self.definitions.subtree(quota) {
+            if self
+                .view()
+                .may_exceed(pool, (&stored.quota, rate), capacity)
+            {
+                self.refit_queues(pool, None);
+            }
+        }
+        Some(())
+    }
+
+    fn wake_all_waiters(&mut self, scope: ScopeNumber) {
         self.wake_rate_waiters(scope);
         let head = self.windows.head(scope);
         if head.is_some_and(|head| head.waits == Waits::Alone(Gate::Slot)) {
@@ -85,12 +155,6 @@ impl Scheduler<'_> {
         for resource in [Resource::Slots(scope), Resource::Takes(scope)] {
             if let Some(holder) = self.waiters.managed.lines.holder(&resource) {
                 self.make_due(holder.job);
-            }
-        }
-        let is_resized = count_before.is_some() || self.windows.override_count_at(scope).is_some();
-        if is_resized && let Some((quota, tenant)) = self.gates().quota_of_window(scope) {
-            for pool in self.definitions.subtree(quota) {
-                self.refit_queues(pool, tenant.as_ref());
             }
         }
     }

@@ -134,18 +134,31 @@ impl WaitersView<'_> {
             return Err(format!("{key:?} has no head"));
         }
         let managed = &self.waiters.managed;
-        if managed.iter().count() != self.waiters.tables.queues.len() {
+        let dormant = self.waiters.dormant.iter().count();
+        if dormant != self.waiters.tables.dormant_queues.len()
+            || managed.iter().count() + dormant != self.waiters.tables.queues.len()
+        {
             return Err("the managed heads do not match their queues".into());
         }
-        for (key, queue) in self.waiters.tables.queues.iter() {
+        for (key, queue) in self
+            .waiters
+            .tables
+            .queues
+            .iter()
+            .filter(|(key, _)| !self.waiters.is_dormant(key))
+        {
             let first = self.find_head(key, &mut Passed::new());
             let head = managed.get(queue.head).filter(|head| {
                 (&head.job.queue, Some(head.job.order)) == (key, first)
-                    && head.rank == self.waiters.rank_of(&head.job)
+                    && head.rank == self.rank_of(&head.job)
                     && head.status == self.status_at(&head.job, queue.gate)
             });
             let Some(head) = head else {
-                return Err(format!("the head of {key:?} is indexed wrongly"));
+                let head = managed.get(queue.head).map(|it| (it.rank, &it.status));
+                return Err(format!(
+                    "{key:?} begins at {:?}, but has {queue:?} and {head:?}",
+                    first.map(job_of)
+                ));
             };
             let mut holds = head.holds();
             if self.has_opened_for(head)
@@ -153,7 +166,7 @@ impl WaitersView<'_> {
             {
                 return Err(format!("the head of {key:?} must not hold its gates"));
             }
-            self.check_is_blocked(&head.job)?;
+            self.check_is_blocked(&self.current(&head.job))?;
         }
         Ok(())
     }
@@ -163,11 +176,18 @@ impl WaitersView<'_> {
         let managed = &self.waiters.managed;
         let governed = managed.iter().filter(|head| head.job.quota.is_some());
         let tagged = self.waiters.tables.head_tags.iter().map(|(job, _)| *job);
-        if !governed.map(|head| head.rank.job).eq(tagged) {
+        let heads = governed
+            .map(|head| head.rank.job)
+            .chain(self.waiters.dormant.iter());
+        if !BTreeSet::from_iter(heads).into_iter().eq(tagged) {
             return Err("the tags do not match the heads of quotas".into());
         }
         let mut reservations = BTreeSet::new();
+        let dormant = BTreeSet::from_iter(self.waiters.dormant.iter());
         for (job, stored) in self.waiters.tables.head_gates.iter() {
+            if dormant.contains(job) && !self.waiters.keeps_gates(*job) {
+                continue;
+            }
             let head = managed.get(*job);
             let Some(head) = head.filter(|it| it.kept.iter().map(|it| &it.0).eq(&stored.kept))
             else {
@@ -181,7 +201,7 @@ impl WaitersView<'_> {
         let tables = &self.waiters.tables;
         let accounts = tables.share_accounts.iter().map(|(key, _)| (key.0, key.1));
         let mut clocks = accounts.chain(tables.share_clocks.iter().map(|(key, _)| *key));
-        if !clocks.all(|key| self.waiters.has_queued_at(key)) {
+        if !clocks.all(|(pool, priority)| self.has_clock(pool, priority)) {
             return Err("a clock or account outlived its queued jobs".into());
         }
         Ok(())

@@ -4,6 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use crate::collections::merge::merge;
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;
@@ -77,10 +78,17 @@ impl Waiters {
         })
     }
 
-    /// The queues of a tenant in a pool, or else all of the pool's.
+    /// The queues of a tenant in a pool, or else all of the pool's that are not dormant.
     pub(super) fn queues_in(&self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> Vec<QueueKey> {
         if tenant.is_some() {
             return self.queues_of(pool, tenant).collect();
+        }
+        if self.has_dormant_heads(pool) {
+            return Vec::from_iter(
+                self.managed
+                    .heads_in(pool)
+                    .map(|head| head.job.queue.clone()),
+            );
         }
         let mut queues = Vec::new();
         for key in queues_of(pool, None) {
@@ -102,11 +110,7 @@ impl Waiters {
 
     /// The queued jobs of a pool, of all tenants, by priority and launch order.
     pub(crate) fn queued_in(&self, pool: ScopeNumber) -> impl Iterator<Item = JobNumber> {
-        let merged = self
-            .scopes
-            .get(&pool)
-            .map(|known| merge(known.queue.iter(), known.tenant_jobs.iter()));
-        merged.into_iter().flatten().map(job_of)
+        merge(self.orders_in(pool).map(Ranked::iter)).map(job_of)
     }
 
     /// The non-empty queues of the same owner, for tenants with a greater name.
@@ -131,6 +135,7 @@ impl Waiters {
             self.queue_deadlines.next_deadline(),
             self.openings.next_deadline(),
             self.managed.next_fit(),
+            self.tables.dormant_until.iter().map(|(_, at)| *at).min(),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -255,13 +260,4 @@ fn borrower_queue((pool, tenant, job): &(ScopeNumber, Option<Arc<str>>, JobNumbe
         owner: QueueOwner::Borrower(*pool, *job),
         tenant: tenant.clone(),
     }
-}
-
-/// Merges two ascending sequences.
-fn merge<I: Iterator<Item = u64>>(one: I, other: I) -> impl Iterator<Item = u64> {
-    let (mut one, mut other) = (one.peekable(), other.peekable());
-    core::iter::from_fn(move || {
-        let is_first = |it: &u64| other.peek().is_none_or(|other| it < other);
-        one.next_if(is_first).or_else(|| other.next())
-    })
 }

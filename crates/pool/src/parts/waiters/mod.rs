@@ -59,6 +59,7 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::QueueKey;
+use crate::model::share::AccountKey;
 use crate::model::time::Instant;
 use crate::parts::definitions::Definitions;
 use crate::parts::fleet::Fleet;
@@ -77,6 +78,7 @@ use crate::parts::windows::Windows;
 use crate::schema::header::Header;
 
 pub(crate) use admission::Decision;
+pub(crate) use changes::Suspended;
 pub(crate) use managed::holds::last_to_open;
 pub(crate) use managed::index::{ManagedHead, Status};
 pub(crate) use pass::Verdict;
@@ -104,6 +106,9 @@ pub(crate) struct Waiters {
     /// Rates with waiters, by the time that they open.
     openings: SortedSet<(Instant, ScopeNumber)>,
     managed: ManagedHeads,
+    /// The rows of `head_accounts`, by account.
+    guests: SortedSet<(AccountKey, JobNumber)>,
+    dormant: managed::dormant::DormantHeads,
     classes: WaiterClasses,
     /// Lone plain heads and class representatives that wait for a rate, as (rate, order, pool).
     rate_waiters: SortedSet<(ScopeNumber, u64, ScopeNumber)>,
@@ -130,6 +135,8 @@ struct ScopeWaiters {
     tenant_jobs: Ranked,
     /// The number of tenant queues that the pool owns.
     tenants: u64,
+    /// The same including its queues of takes and borrowers.
+    queues: u64,
     /// The scope's entry in `openings`.
     opening: Option<Instant>,
     /// Not derived from the tables, so a restore starts it afresh.

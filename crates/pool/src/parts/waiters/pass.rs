@@ -50,6 +50,7 @@ impl Scheduler<'_> {
             {
                 self.unpark_all(pass, rank.order_bound());
                 self.visit(budget);
+                self.update_job(rank.job);
                 if let Some(head) = self.waiters.managed.get(rank.job).required() {
                     return Some(DueHead {
                         job: head.job.clone(),

@@ -37,11 +37,8 @@ impl Scheduler<'_> {
         if self.definitions.quota_at(pool).is_some()
             && let Some(job) = self.jobs.get(number).required()
         {
-            self.waiters.close_accounts(
-                pool,
-                self.jobs.launch_options(number).tenant.as_ref(),
-                job.priority,
-            );
+            let tenant = self.jobs.launch_options(number).tenant.clone();
+            self.close_accounts(number, &(pool, job.priority, tenant));
         }
         left.is_some()
     }
@@ -168,10 +165,16 @@ impl Waiters {
             self.borrowers
                 .toggle((pool, queue.tenant.clone(), job), waits);
         }
-        if let QueueOwner::Pool(pool) = queue.owner
-            && let Some(known) = self.scopes.get_mut(&pool)
+        if let Some(known) = queue
+            .owner
+            .pool()
+            .and_then(|pool| self.scopes.get_mut(&pool))
         {
-            known.tenants = known.tenants + u64::from(was_empty) - u64::from(first.is_none());
+            let added = i64::from(was_empty) - i64::from(first.is_none());
+            known.queues = known.queues.saturating_add_signed(added);
+            if matches!(queue.owner, QueueOwner::Pool(_)) {
+                known.tenants = known.tenants.saturating_add_signed(added);
+            }
         }
         first
     }

@@ -31,6 +31,10 @@ impl Scheduler<'_> {
             }
         }
         self.restore_segments();
+        let guests = self.waiters.tables.head_accounts.iter();
+        self.waiters.guests = guests
+            .map(|(job, account)| (account.clone(), *job))
+            .collect();
         for queue in self.waiters.managed_queues() {
             self.index_head(&queue);
         }
@@ -68,6 +72,8 @@ impl Waiters {
             rows.extend(accounts.map(|(key, balance)| Row::ShareAccount(key.clone(), *balance)));
         }
         for &job in jobs {
+            let account = tables.head_accounts.get(&job);
+            rows.extend(account.map(|account| Row::HeadAccount(job, account.clone())));
             if let Some(head) = self.managed.get(job)
                 && let Some(queue) = tables.queues.get(&head.job.queue).required()
             {
@@ -78,6 +84,7 @@ impl Waiters {
                         .get(&job)
                         .map(|tag| Row::HeadTag(job, *tag)),
                 );
+
                 let gates = tables.head_gates.get(&job);
                 rows.extend(gates.map(|gates| Row::HeadGates(job, Cow::Borrowed(gates))));
             }

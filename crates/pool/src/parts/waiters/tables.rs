@@ -1,13 +1,12 @@
 //! The stored rows of this part. Its indexes also derive from the rows of jobs and scopes.
 
 use alloc::borrow::Cow;
-use alloc::sync::Arc;
 
 use crate::collections::table::Table;
 use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
 use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::scope::Gate;
-use crate::model::share::ShareClock;
+use crate::model::share::{AccountKey, ShareClock};
 use crate::model::time::Instant;
 use crate::parts::waiters::Waiters;
 use crate::schema::tables::tables;
@@ -39,10 +38,22 @@ tables! {
         write |(pool, priority), row| (*pool, *priority, Cow::Borrowed(row)),
         read ((pool, priority), clock.into_owned());
 
-    share_accounts: Table<(ScopeNumber, i8, Option<Arc<str>>), u64> as ShareAccount(key, balance),
+    share_accounts: Table<AccountKey, u64> as ShareAccount(key, balance),
         write |key, balance| (key.clone(), *balance),
         read (key, balance);
     scarce_rates: Table<ScopeNumber, Instant> as ScarceRates(pool, until),
+        write |pool, until| (*pool, *until),
+        read (pool, until);
+
+    head_accounts: Table<JobNumber, AccountKey> as HeadAccount(job, account),
+        write |job, account| (*job, account.clone()),
+        read (job, account);
+
+    dormant_queues: Table<QueueKey, ()> as DormantQueue(key),
+        write |key, ()| (key.clone()),
+        read (key, ());
+
+    dormant_until: Table<ScopeNumber, Instant> as DormantUntil(pool, until),
         write |pool, until| (*pool, *until),
         read (pool, until);
 }

@@ -79,7 +79,7 @@ pub(crate) struct Windows {
     expiries: SortedSet<(Instant, ScopeNumber)>,
     /// The numbers of closed sliding windows whose history rows are not swept yet.
     closed_windows: SortedSet<u64>,
-    override_total: usize,
+    override_names: SortedMap<Box<str>, ScopeNumber>,
     override_ends: SortedSet<(Instant, ScopeNumber)>,
     backoff_ends: SortedSet<(Instant, ScopeNumber)>,
     backoff_names: SortedMap<Box<str>, ScopeNumber>,
@@ -94,7 +94,7 @@ impl Windows {
         for (number, scope) in self.tables.scopes.iter() {
             self.scope_names.insert(Arc::from(&*scope.name), *number);
             if scope.sizes.is_some() {
-                self.override_total += 1;
+                self.override_names.insert(scope.name.clone(), *number);
                 let ends_at = self.first_override_end(*number);
                 self.override_ends.reschedule(*number, None, ends_at);
             }
@@ -139,6 +139,7 @@ impl Windows {
                 .get(&number)
                 .map(|pace| Row::Pace(number, *pace)),
         );
+        rows.extend(self.is_batch_pace(number).then_some(Row::BatchPace(number)));
         rows.extend(
             large_overrides
                 .get(&number)
@@ -184,7 +185,7 @@ impl Windows {
             }
         }
         if !self.expiries.iter().eq(&expiries)
-            || self.override_total != overrides
+            || self.override_names.len() != overrides
             || self.backoff_ends.len() != self.tables.backoffs.len()
         {
             return Err("the windows, overrides or backoffs do not match their indexes".into());

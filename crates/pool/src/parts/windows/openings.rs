@@ -85,7 +85,7 @@ impl Windows {
 
     pub(crate) fn rate_override_at(&self, number: ScopeNumber) -> RateOverride {
         let found = || Some(self.rate_override(number, self.scope(number)?));
-        (self.override_total > 0)
+        (!self.override_names.is_empty())
             .then(found)
             .flatten()
             .unwrap_or_default()
@@ -93,7 +93,7 @@ impl Windows {
 
     pub(crate) fn named_rate_override(&self, name: &str) -> RateOverride {
         let found = || Some(self.rate_override_at(self.number(name)?));
-        (self.override_total > 0)
+        (!self.override_names.is_empty())
             .then(found)
             .flatten()
             .unwrap_or_default()

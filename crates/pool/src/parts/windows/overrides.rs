@@ -20,6 +20,7 @@ use crate::parts::definitions::Definitions;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
 use alloc::sync::Arc;
+use core::ops::Bound;
 
 /// An override with what its scope's row cannot hold.
 #[derive(Clone)]
@@ -112,6 +113,16 @@ impl Windows {
         self.named_rate_override(name).count
     }
 
+    /// The scopes with an override and a greater name, in name order.
+    pub(crate) fn overridden_after(
+        &self,
+        name: &str,
+    ) -> impl Iterator<Item = (&str, ScopeNumber)> + use<'_> {
+        let later = (Bound::Excluded(name), Bound::Unbounded);
+        let names = self.override_names.range::<str, _>(later);
+        names.map(|(name, number)| (&**name, *number))
+    }
+
     /// Checks that there is room for overrides of all these scopes.
     pub(crate) fn check_override_room<'a>(
         &self,
@@ -123,7 +134,7 @@ impl Windows {
             .count();
         check_count(
             added == 0,
-            self.override_total + added.saturating_sub(1),
+            self.override_names.len() + added.saturating_sub(1),
             OVERRIDES_MAX,
         )
     }
@@ -187,13 +198,16 @@ impl Windows {
         if let Some(split) = split {
             self.tables.split_overrides.insert(number, split);
         }
-        self.override_total += usize::from(r#override.is_some());
-        let old = self
-            .change_scope(number, |scope| {
-                core::mem::replace(&mut scope.sizes, r#override)
-            })
-            .flatten();
-        self.override_total -= usize::from(old.is_some());
+        let name = self
+            .scope(number)
+            .map(|scope| scope.name.clone())
+            .unwrap_or_default();
+        if r#override.is_some() {
+            self.override_names.insert(name, number);
+        } else {
+            self.override_names.remove(&name);
+        }
+        self.change_scope(number, |scope| scope.sizes = r#override);
         let ends_at = self.first_override_end(number);
         self.override_ends.reschedule(number, ended_at, ends_at);
         self.set_window(number, window);

@@ -36,8 +36,22 @@ impl Windows {
         self.changes.push(Change::Rate(scope));
     }
 
+    /// Whether the pace shares the rate only with work of negative priority.
+    pub(crate) fn is_batch_pace(&self, scope: ScopeNumber) -> bool {
+        self.tables.batch_paces.get(&scope).is_some()
+    }
+
+    pub(crate) fn set_batch_pace(&mut self, scope: ScopeNumber, is_for_batch: bool) {
+        if is_for_batch {
+            self.tables.batch_paces.insert(scope, ());
+        } else {
+            self.tables.batch_paces.remove(&scope);
+        }
+    }
+
     pub(crate) fn remove_pace(&mut self, scope: ScopeNumber) {
         self.tables.paces.remove(&scope);
+        self.tables.batch_paces.remove(&scope);
         self.changes.push(Change::Rate(scope));
     }
 }

@@ -65,4 +65,8 @@ tables! {
     split_overrides: Table<ScopeNumber, SplitOverride> as SplitOverride(scope, split),
         write |scope, split| (*scope, Cow::Borrowed(split)),
         read (scope, split.into_owned());
+
+    batch_paces: Table<ScopeNumber, ()> as BatchPace(scope),
+        write |scope, ()| (*scope),
+        read (scope, ());
 }

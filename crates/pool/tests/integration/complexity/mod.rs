@@ -2,6 +2,7 @@
 
 mod backfill;
 mod backlog;
+mod edits;
 mod estimates;
 mod filters;
 mod named_quotas;

@@ -73,6 +73,8 @@ pub(crate) struct Callers {
     pub(crate) count: usize,
     pub(crate) run_ms: i64,
     pub(crate) pause_ms: i64,
+    pub(crate) cost: u64,
+    pub(crate) priority: i8,
 }
 
 pub(crate) const BACKLOG: Callers = Callers {
@@ -81,6 +83,8 @@ pub(crate) const BACKLOG: Callers = Callers {
     count: 120,
     run_ms: 10,
     pause_ms: 0,
+    cost: 1,
+    priority: 0,
 };
 
 /// Returns each group's starts per window, after the first `warm_up` windows. `respond` gets the
@@ -97,8 +101,8 @@ pub(crate) fn run(
         permit(
             &(group_of.len() - 1).to_string(),
             (groups[group].quota, groups[group].tenant),
-            1,
-            0,
+            groups[group].cost,
+            groups[group].priority,
         )
     };
     for (group, callers) in groups.iter().enumerate() {

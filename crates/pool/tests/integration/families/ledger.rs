@@ -109,6 +109,15 @@ impl Ledger {
         (quota.options.plans, quota.options.follow_vendor) =
             (gold(3, plan_rates), random.below(2) == 0);
         quota.options.plans[0].limits.max = plan_max;
+        // Half of the edits change only numbers, which leaves most heads as they are.
+        if let Some(old) = self
+            .quotas
+            .get(NAMES[position])
+            .filter(|_| least < 6 && random.below(2) == 0)
+        {
+            (quota.per_tenant, quota.options) = (old.per_tenant.clone(), old.options.clone());
+        }
+        quota.reserve_percent = if least < 6 { 25 * random.below(2) } else { 0 };
         self.quotas.insert(NAMES[position], quota.clone());
         put(&quota)
     }
@@ -122,7 +131,10 @@ impl Ledger {
             1 + random.below(6),
         );
         let named = Some(tenant).filter(|tenant| !tenant.is_empty());
-        match random.below(24) {
+        match random.below(25) {
+            24 => Command::PrepareEdit {
+                quota: quota.into(),
+            },
             0 => self.edit(position, 3, random),
             1 => Command::Takeover,
             2 => Command::BackOff {
@@ -185,7 +197,7 @@ impl Ledger {
                     &format!("job{step}"),
                     (quota, tenant),
                     cost,
-                    i8::from(random.below(8) == 0),
+                    [-1, 0, 0, 0, 0, 1][random.below(6) as usize],
                 )
             }
         }

@@ -2,8 +2,11 @@
 
 mod callers;
 mod examples;
+mod laws;
 mod ledger;
+pub(crate) mod long_line;
 mod nesting;
+mod shares;
 mod targets;
 
 use crate::quotas::harness;

@@ -53,6 +53,11 @@ function RateUsage({
           Backoff ends in <Countdown at={backoff_until} />
         </small>
       )}
+      {gate.paced_until && (
+        <small>
+          Starts are spread evenly. The next is due in <Countdown at={gate.paced_until} />
+        </small>
+      )}
       {reserved_by && <Jobs label="Reserved by" ids={[reserved_by]} />}
       <Jobs label="Behind" ids={ahead?.filter((job) => job !== reserved_by)} />
     </>

@@ -84,3 +84,44 @@ async fn cost_by_window_cannot_bypass_the_tenants_rate() {
     }
     assert_eq!(shared_use(&node).await, 0);
 }
+
+#[tokio::test]
+async fn childs_rate_confines_what_reaches_its_parent() {
+    let node = secured().await;
+    let monthly = |count: u64| json!([{"unit": "tokens", "count": count, "period": "month"}]);
+    node.expect(
+        200,
+        ROOT,
+        "PUT /v1/quotas/q",
+        json!({"rates": monthly(200_000_000)}),
+    )
+    .await;
+    for team in ["a", "b"] {
+        let child = json!({"parents": ["q"], "rates": monthly(1_000_000)});
+        node.expect(200, ROOT, &format!("PUT /v1/quotas/{team}"), child)
+            .await;
+    }
+    let key = json!({"role": "submitter", "capacity_keys": ["a"], "tenants": []});
+    let a = node.create_key("a", key).await;
+
+    let permit = json!({"id": "p", "quota": "a", "executor": "caller", "confirm": true, "cost": {"tokens": 100}});
+    node.expect(201, &a, "POST /v1/jobs", permit).await;
+    for cost in [
+        json!({"cap:q": 1_000_000}),
+        json!({"tokens": 1_000_000, "cap:a": 0}),
+    ] {
+        node.expect(400, &a, "POST /v1/quotas/a/take", json!({"cost": cost}))
+            .await;
+    }
+    let report = json!({"attempt": 1, "code": 0, "cost": {"tokens": 1_790_000_000}});
+    node.expect(200, &a, "POST /v1/jobs/p/completed", report)
+        .await;
+    node.expect(200, &a, "POST /v1/quotas/a/charge", tokens(1_790_000_000))
+        .await;
+
+    assert_eq!(shared_use(&node).await, 1_000_000);
+    node.expect(429, &a, "POST /v1/quotas/a/take", tokens(1))
+        .await;
+    node.expect(200, ROOT, "POST /v1/quotas/b/take", tokens(1_000))
+        .await;
+}

@@ -34,10 +34,10 @@ impl<'a> WaitersView<'a> {
             let holder = managed.get(hold.holder.job)?;
             // A job that goes to the front of its queue ends the holds of that queue's head.
             let is_displaced = holder.job.queue == job.queue
-                && (job.order < holder.job.order || self.gates.is_passed_over(&holder.job));
+                && (job.order < holder.job.order || self.is_passed_over(holder.job.order));
             let blocks = hold.gate != Gate::Server
                 && !is_displaced
-                && holder.rank < *rank.get_or_insert_with(|| self.waiters.rank_of(job))
+                && holder.rank < *rank.get_or_insert_with(|| self.rank_of(job))
                 && !self.passes_hold(hold, size, at);
             blocks.then_some((holder, job.gate_for(hold.gate, &resource)))
         });
@@ -160,7 +160,7 @@ impl<'a> WaitersView<'a> {
         let credit = self
             .gates
             .paced_need(job, number, now)
-            .and_then(|need| self.gates.pace_credit(&need, now));
+            .and_then(|need| self.gates.pace_credit(&need.at_priority(priority), now));
         Some(left.map_or(Size::Nothing, |left| {
             Size::Units(credit.unwrap_or(left).min(left))
         }))
@@ -180,7 +180,7 @@ impl<'a> WaitersView<'a> {
         let now = self.now();
         let paced = self.gates.paced_need(job, scope, now).and_then(|mut need| {
             need.cost = cost;
-            self.gates.paced_until(&need, now)
+            self.gates.paced_until(&need.at_priority(priority), now)
         });
         let opening = self.gates.windows.rate_opening(
             scope,

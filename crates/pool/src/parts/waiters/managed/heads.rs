@@ -8,8 +8,11 @@ use crate::model::job::JobNumber;
 use crate::model::queue::{ManagedQueue, QueueKey, Rank};
 use crate::model::queue_order::{job_of, priority_of};
 use crate::model::scope::Gate;
-use crate::parts::waiters::Scheduler;
+
+use crate::parts::gates::{Applicant, Level};
 use crate::parts::waiters::managed::index::ManagedHead;
+use crate::parts::waiters::{Scheduler, WaitersView};
+use alloc::borrow::Cow;
 
 impl Scheduler<'_> {
     /// Updates a queue's row after its jobs changed. `first` is `None` unless it has a managed head.
@@ -21,6 +24,7 @@ impl Scheduler<'_> {
     ) {
         let Some(first) = self.pass_oversized(key, first) else {
             if let Some(queue) = self.waiters.tables.queues.remove(key) {
+                self.waiters.tables.dormant_queues.remove(key);
                 self.remove_head(queue.head);
             }
             return;
@@ -41,16 +45,16 @@ impl Scheduler<'_> {
     pub(super) fn store_queue(&mut self, key: &QueueKey, mut queue: ManagedQueue) {
         if let Some(old) = self.waiters.tables.queues.get(key) {
             let head = self.waiters.managed.get(old.head);
-            match head.filter(|_| old.head == queue.head) {
-                Some(head) if self.keeps_rank(head, old, &queue) => {
-                    if old.turns != queue.turns {
-                        let queues = &mut self.waiters.tables.queues;
-                        queues.change(key, |old| old.turns = queue.turns);
-                    }
-                    return;
+            if old.head != queue.head {
+                self.remove_head(old.head);
+            } else if head.is_none_or(|head| self.keeps_rank(head, old, &queue)) {
+                if old.turns != queue.turns {
+                    let queues = &mut self.waiters.tables.queues;
+                    queues.change(key, |old| old.turns = queue.turns);
                 }
-                Some(_) => self.unindex_head(queue.head),
-                None => self.remove_head(old.head),
+                return;
+            } else {
+                self.unindex_head(queue.head);
             }
         }
         queue.gate = Gate::Due;
@@ -62,7 +66,7 @@ impl Scheduler<'_> {
     fn keeps_rank(&self, head: &ManagedHead, old: &ManagedQueue, new: &ManagedQueue) -> bool {
         let turn = new.turn_at(head.rank.priority());
         old.turn_at(head.rank.priority()) == turn
-            || self.waiters.rank_at(&head.job, turn) == head.rank
+            || self.view().rank_at(&head.job, turn) == head.rank
     }
 
     /// Indexes a head as its rows describe it.
@@ -74,6 +78,11 @@ impl Scheduler<'_> {
             Some(tagged) => Rank::tagged(*tagged, queue.head),
             None => Rank::new(job.order, queue.turn_at(priority_of(job.order))),
         };
+        if self.waiters.is_dormant(&job.queue) {
+            return self.waiters.dormant.insert(job.pool, rank);
+        }
+        let account = self.waiters.tables.head_accounts.get(&queue.head);
+        let clock = account.map_or(job.pool, |account| account.0);
         let stored = self.waiters.tables.head_gates.get(&queue.head);
         let kept = stored.into_iter().flat_map(|it| &it.kept);
         let kept = kept.filter_map(|gate| Some((*gate, self.view().resource_at(&job, *gate)?)));
@@ -85,6 +94,7 @@ impl Scheduler<'_> {
         let head = ManagedHead {
             job,
             rank,
+            clock,
             status,
             kept,
             next_fit: None,
@@ -96,6 +106,7 @@ impl Scheduler<'_> {
     /// Ends a head's holds and takes it out of the index.
     pub(in crate::parts::waiters) fn unindex_head(&mut self, job: JobNumber) {
         self.drop_kept_rows(job);
+        self.waiters.dormant.remove(job);
         if let Some(head) = self.waiters.managed.remove(job) {
             self.after_holding(head.status.gate(), &head.kept);
         }
@@ -104,8 +115,8 @@ impl Scheduler<'_> {
     /// Forgets a job that is no longer the head.
     fn remove_head(&mut self, job: JobNumber) {
         self.unindex_head(job);
-        self.waiters.tables.head_tags.remove(&job);
         self.waiters.tables.head_gates.remove(&job);
+        self.waiters.tables.head_tags.remove(&job);
     }
 
     /// Indexes all heads again, because a new format has changed what they need or hold (S91, S142).
@@ -127,7 +138,28 @@ impl Scheduler<'_> {
     pub(in crate::parts::waiters) fn place_head(&mut self, queue: &ManagedQueue) {
         let head = (self.definitions.quota_count() > 0).then(|| self.gates().applicant(queue.head));
         if let Some(job) = head.flatten().filter(|job| job.quota.is_some()) {
-            self.waiters.tag_head(&job, queue);
+            self.tag_head(&job, queue);
+        }
+    }
+}
+
+impl WaitersView<'_> {
+    /// A head's job under the current numbers of its quotas. An edit of those visits only the holders.
+    pub(crate) fn current(self, job: &Applicant) -> Cow<'_, Applicant> {
+        let is_current = |level: Level<'_>| {
+            let stored = self.gates.definitions.quota_at(level.pool);
+            stored.is_none_or(|stored| stored.revision == level.stored.revision)
+        };
+        let fresh = (!job.levels().all(is_current)).then(|| self.gates.applicant(job.number()));
+        fresh.flatten().map_or(Cow::Borrowed(job), Cow::Owned)
+    }
+}
+
+impl Scheduler<'_> {
+    pub(in crate::parts::waiters) fn update_job(&mut self, job: JobNumber) {
+        let head = self.waiters.managed.get(job);
+        if let Some(Cow::Owned(job)) = head.map(|head| self.view().current(&head.job)) {
+            self.waiters.managed.set_job(job);
         }
     }
 }

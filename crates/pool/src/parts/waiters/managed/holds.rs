@@ -218,6 +218,7 @@ impl Scheduler<'_> {
     pub(in crate::parts::waiters) fn recheck_holders(&mut self) -> bool {
         let mut has_woken = false;
         while let Some(job) = self.waiters.managed.to_recheck.pop_first() {
+            self.update_job(job);
             let Some(head) = self.waiters.managed.get(job) else {
                 continue;
             };

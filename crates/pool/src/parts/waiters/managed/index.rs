@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::collections::merge::merge;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber};
 use crate::model::queue::{Place, Rank};
@@ -31,6 +32,8 @@ pub(crate) enum Status {
 pub(crate) struct ManagedHead {
     pub(crate) job: Applicant,
     pub(crate) rank: Rank,
+    /// The pool whose clock its tag belongs to.
+    pub(crate) clock: ScopeNumber,
     pub(crate) status: Status,
     /// The slots and rates that it holds besides the awaited gate (S93).
     pub(crate) kept: Vec<(Gate, Resource)>,
@@ -50,7 +53,7 @@ impl ManagedHead {
     }
 
     fn by_tag(&self) -> Option<((ScopeNumber, i8), u64, Rank)> {
-        let key = (self.job.pool, self.rank.priority());
+        let key = (self.clock, self.rank.priority());
         self.job
             .quota
             .as_ref()
@@ -63,7 +66,7 @@ pub(crate) struct ManagedHeads {
     heads: SortedMap<JobNumber, Box<ManagedHead>>,
     by_pool: SortedSet<(ScopeNumber, Rank)>,
     by_tenant: SortedSet<(Arc<str>, Rank)>,
-    /// The heads of quotas, by pool and priority.
+    /// The heads of quotas, by the pool and priority of their clock.
     by_tag: SortedSet<((ScopeNumber, i8), u64, Rank)>,
     rate_holders: SortedMap<ScopeNumber, JobNumber>,
     /// Holders of the server gate: by target, then weight.
@@ -316,10 +319,34 @@ impl ManagedHeads {
 
     /// The heads of a pool, by rank.
     pub(crate) fn heads_in(&self, pool: ScopeNumber) -> impl Iterator<Item = &ManagedHead> {
-        self.by_pool
-            .range((pool, Rank::default())..)
-            .take_while(move |(of, _)| *of == pool)
-            .filter_map(|(_, rank)| self.get(rank.job))
+        self.ranks_in(pool, Rank::default())
+            .filter_map(|rank| self.get(rank.job))
+    }
+
+    pub(super) fn ranks_in(
+        &self,
+        pool: ScopeNumber,
+        from: Rank,
+    ) -> impl DoubleEndedIterator<Item = Rank> {
+        let all = (pool, from)..(ScopeNumber(pool.0 + 1), Rank::default());
+        self.by_pool.range(all).map(|(_, rank)| *rank)
+    }
+
+    /// The heads of several pools, in one order.
+    pub(super) fn heads_from(
+        &self,
+        pools: impl Iterator<Item = ScopeNumber>,
+        from: Rank,
+    ) -> impl Iterator<Item = &ManagedHead> {
+        merge(pools.map(move |pool| self.ranks_in(pool, from)))
+            .filter_map(|rank| self.get(rank.job))
+    }
+
+    /// Replaces a head's copy of its quotas, after an edit that changed only their numbers.
+    pub(in crate::parts::waiters) fn set_job(&mut self, job: Applicant) {
+        if let Some(head) = self.heads.get_mut(&job.number()) {
+            head.job = job;
+        }
     }
 
     /// Whether a head waits for a quota's shared rate, or did until this entry.

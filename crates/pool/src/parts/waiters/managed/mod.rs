@@ -7,7 +7,7 @@
 //! Take a quota of 10,000 tokens per fixed second, where tenant A has a backlog of cost 4,000 and B
 //! one of cost 1,000. Three rules decide among the heads:
 //!
-//! 1. **The lowest rank goes next** (`shares`, `turns`). Priority comes first. Within a quota, the lowest
+//! 1. **The lowest rank goes next** (`shares`, `accounts`, `turns`). Priority comes first. Within a quota, the lowest
 //!    *tag* then wins: a virtual finish time that grows with the tenant's total cost, this job included.
 //!    B's tags grow by 0.1 s and A's by 0.4 s, so A starts once while B starts four times. Outside quotas,
 //!    a tenant goes to the back after each start.
@@ -24,9 +24,12 @@
 //!
 //! Tags, passing and keeping began with format 3 (`schedules_fairly`). Before it, a hold stops every later job.
 //!
-//! `heads` stores the heads, `index` finds them, and `lines` skips those that are held back.
+//! `heads` stores the heads, `index` finds them, `lines` skips those that are held back, and `dormant`
+//! keeps most of a long line out of the index during an edit.
 
+mod accounts;
 mod backfill;
+pub(super) mod dormant;
 mod heads;
 pub(super) mod holds;
 pub(super) mod index;

@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
 use crate::model::job::ScopeNumber;
+use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::queue_order::{job_of, priority_of};
 use crate::parts::gates::Applicant;
@@ -43,12 +44,26 @@ impl WaitersView<'_> {
 
     pub(crate) fn is_passed_over(self, order: u64) -> bool {
         match self.waiters.managed.get(job_of(order)) {
-            Some(head) => self.gates.is_passed_over(&head.job),
+            Some(head) => self.gates.is_passed_over(&self.current(&head.job)),
             None => self
                 .gates
                 .applicant(job_of(order))
                 .is_some_and(|job| self.gates.is_passed_over(&job)),
         }
+    }
+
+    /// Whether a job that waits in a pool may be oversized for a rate of `quota` with this capacity.
+    pub(crate) fn may_exceed(
+        self,
+        pool: ScopeNumber,
+        (quota, rate): (&Quota, &QuotaRate),
+        capacity: u64,
+    ) -> bool {
+        let usable = capacity - quota.reserve(capacity, -1);
+        let names = [&*rate.unit, &quota.window_id(rate, None)];
+        names
+            .into_iter()
+            .any(|name| self.waiters.costs.largest(pool, name) > usable)
     }
 
     /// The order of the head that a job may not overtake (S17). Jobs with their own pools share a queue only
@@ -60,7 +75,7 @@ impl WaitersView<'_> {
             .as_ref()
             .and_then(|_| self.waiters.managed_head_of(&job.queue))
         {
-            first = (!self.gates.is_passed_over(&head.job)).then_some(head.job.order)?;
+            first = (!self.is_passed_over(head.job.order)).then_some(head.job.order)?;
         }
         (!matches!(job.queue.owner, QueueOwner::Spec(_)) && first < job.order).then_some(first)
     }
@@ -78,7 +93,8 @@ impl Scheduler<'_> {
         }
         let mut passed = self.waiters.passed.remove(key).unwrap_or_default();
         let head = self.view().find_head(key, &mut passed)?;
-        if !passed.is_empty() {
+        // No edit clears this for a dormant queue.
+        if !passed.is_empty() && !self.waiters.is_dormant(key) {
             self.waiters.passed.insert(key.clone(), passed);
         }
         Some(head)
@@ -92,10 +108,14 @@ impl Scheduler<'_> {
         let mut queues = self.waiters.queues_in(pool, tenant);
         queues.sort_by(|one, other| one.tenant.cmp(&other.tenant));
         for key in queues {
-            self.waiters.passed.remove(&key);
-            let first = self.waiters.jobs_in(&key).and_then(|jobs| jobs.first());
-            self.refresh_managed(&key, first, true);
+            self.refit_queue(&key);
         }
+    }
+
+    pub(super) fn refit_queue(&mut self, key: &QueueKey) {
+        self.waiters.passed.remove(key);
+        let first = self.waiters.jobs_in(key).and_then(|jobs| jobs.first());
+        self.refresh_managed(key, first, true);
     }
 }
 

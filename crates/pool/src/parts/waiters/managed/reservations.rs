@@ -64,7 +64,7 @@ impl<'a> WaitersView<'a> {
     pub(crate) fn reserved_server_for(self, job: &Applicant) -> Option<ServerNumber> {
         let mut reservations = self.waiters.managed.reservations().rev().peekable();
         reservations.peek()?;
-        let rank = self.waiters.rank_of(job);
+        let rank = self.rank_of(job);
         let later = reservations.take_while(|(reserver, _)| *reserver >= rank);
         later.take(SCANNED_MAX).map(|(_, it)| it).find(|number| {
             let server = self.gates.fleet.get(*number);

@@ -8,7 +8,9 @@ use crate::model::queue::{Rank, Tagged};
 use crate::model::scope::Gate;
 use crate::model::time::SECOND_US;
 use crate::parts::gates::Applicant;
-use crate::parts::waiters::{Scheduler, Waiters};
+use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
+use alloc::borrow::Cow;
+use alloc::vec::Vec;
 
 /// How many of a quota's first heads each rule looks at. Part of the format, like the others.
 const HEADS_MAX: usize = 64;
@@ -45,7 +47,10 @@ impl Scheduler<'_> {
                 .windows
                 .pace(scope, now)
                 .is_some_and(|pace| now < pace.shared_until);
-            if (has_waited || is_paced) && self.has_other_backlog(job, need.pool) {
+            let backlog = (has_waited || is_paced).then(|| self.other_backlog(job, need.pool));
+            if let Some(backlog) = backlog.flatten() {
+                let is_for_batch = backlog.is_low() && self.header.features().paces_by_priority();
+                self.windows.set_batch_pace(scope, is_for_batch);
                 self.windows
                     .change_pace(scope, declared, now, |pace, rate| {
                         if has_waited {
@@ -57,21 +62,34 @@ impl Scheduler<'_> {
         }
     }
 
-    fn has_other_backlog(&self, job: &Applicant, pool: ScopeNumber) -> bool {
-        let heads = self
-            .definitions
-            .subtree(pool)
-            .flat_map(|pool| self.waiters.managed.heads_in(pool));
-        let mut others = heads.take(HEADS_MAX).filter(|head| {
-            (head.job.pool, &head.job.queue.tenant) != (job.pool, &job.queue.tenant)
-        });
-        others.any(|head| {
+    /// The rank of the first long queue of another tenant that competes for a quota's rates.
+    fn other_backlog(&self, job: &Applicant, pool: ScopeNumber) -> Option<Rank> {
+        let (managed, pools) = (&self.waiters.managed, self.definitions.subtree(pool));
+        let is_long = |head: &&ManagedHead| {
+            let jobs = self.waiters.jobs_in(&head.job.queue);
             !matches!(head.status, Status::Aside(_))
-                && self
-                    .waiters
-                    .jobs_in(&head.job.queue)
-                    .is_some_and(|jobs| jobs.len() >= BACKLOG_MIN)
-        })
+                && jobs.is_some_and(|jobs| jobs.len() >= BACKLOG_MIN)
+        };
+        let is_other = |head: &&ManagedHead| {
+            let is_other_pool = head.job.pool != job.pool;
+            let is_by_pool =
+                job.queue.tenant.is_none() || !self.header.features().shares_across_children();
+            head.job.queue.tenant != job.queue.tenant || (is_by_pool && is_other_pool)
+        };
+        let found = if self.header.features().shares_across_children() {
+            managed
+                .heads_from(pools, Rank::default())
+                .take(HEADS_MAX)
+                .filter(is_other)
+                .find(is_long)
+        } else {
+            pools
+                .flat_map(|pool| managed.heads_in(pool))
+                .take(HEADS_MAX)
+                .filter(is_other)
+                .find(is_long)
+        };
+        found.map(|head| head.rank)
     }
 
     /// Follows the opening of the gate that a head waited for.
@@ -79,39 +97,84 @@ impl Scheduler<'_> {
         let (head, now) = (self.waiters.managed.get(holder)?, self.header.now());
         let job = Some(&head.job)
             .filter(|job| job.quota.is_some() && self.header.features().shares_evenly())?;
-        let scarce_until = self
-            .waiters
-            .tables
-            .scarce_rates
-            .get(&job.pool)
-            .copied()
-            .unwrap_or_default();
+        let spans_children = self.header.features().shares_across_children();
         if let Gate::Rate(scope) = gate {
             let need = job.quota_needs().find(|need| need.scope == Some(scope))?;
             let until = now.plus_us(need.rate.settings().length_us().min(WINDOW_US_MAX));
-            self.waiters
-                .tables
-                .scarce_rates
-                .insert(job.pool, until.max(scarce_until));
-        } else if scarce_until < now {
-            // While a rate is the bottleneck, equal slots would undo the equal shares of that rate.
-            let (lightest, rank) = (
-                self.lightest_head(head, gate.slots_of(job.pool)?)?,
-                head.rank,
+            let (pool, rows) = (
+                if spans_children { need.pool } else { job.pool },
+                &mut self.waiters.tables.scarce_rates,
             );
-            self.move_before(&lightest, rank);
+            rows.insert(
+                pool,
+                rows.get(&pool).map_or(until, |before| until.max(*before)),
+            );
+        } else if !self.view().lacks_rates(job) {
+            // While a rate is the bottleneck, equal slots would undo the equal shares of that rate.
+            let lightest = self.view().lightest_head(head, gate.slots_of(job.pool)?)?;
+            self.move_before(&lightest, head.rank, head.clock);
         }
         Some(())
     }
 
-    /// The later head whose tenant holds the fewest slots by weight, if fewer than the holder's.
-    fn lightest_head(&self, holder: &ManagedHead, pool: ScopeNumber) -> Option<Applicant> {
-        let held = |job: &Applicant| self.gates().slots_of(pool, job.queue.tenant.as_ref());
-        let (mut lightest, mut fewest) = (&holder.job, held(&holder.job));
+    /// The tenant's account follows its head, or its many short jobs would count against it later.
+    fn move_before(&mut self, job: &Applicant, rank: Rank, clock: ScopeNumber) {
+        let account = self.view().account_of(job);
+        let share_us = self.view().share_us(job, account.0, &[]);
+        self.unindex_head(job.number());
+        let tables = &mut self.waiters.tables;
+        if account.0 == clock {
+            let (place, tag) = (rank.place, rank.tag.saturating_sub(1));
+            tables.head_tags.insert(job.number(), Tagged { place, tag });
+            let most = tag.saturating_sub(share_us);
+            tables
+                .share_accounts
+                .change(&account, |balance| *balance = most.min(*balance));
+        } else {
+            tables
+                .head_tags
+                .change(&job.number(), |it| it.place = rank.place.previous());
+        }
+        if let Some(queue) = tables.queues.get(&job.queue).cloned().required() {
+            self.index_head(&queue);
+        }
+    }
+}
+
+impl WaitersView<'_> {
+    /// Whether one of a quota's shared rates opened for a waiting head within its last window.
+    pub(super) fn has_scarce_rates(self, pool: ScopeNumber) -> bool {
+        let until = self.waiters.tables.scarce_rates.get(&pool);
+        until.is_some_and(|until| *until >= self.now())
+    }
+
+    fn lacks_rates(self, job: &Applicant) -> bool {
+        // Before format 5, the row is that of the waiting head's own quota.
+        let spans_children = self.gates.header.features().shares_across_children();
+        job.pools()
+            .any(|pool| (spans_children || pool == job.pool) && self.has_scarce_rates(pool))
+    }
+
+    /// The later head whose tenant holds the fewest of a pool's slots by weight, if fewer than the holder's.
+    fn lightest_head(self, holder: &ManagedHead, pool: ScopeNumber) -> Option<Applicant> {
+        let (gates, spans_children) = (
+            self.gates,
+            self.gates.header.features().shares_across_children(),
+        );
+        let held = |job: &Applicant| match &job.queue.tenant {
+            None if spans_children => gates.slots_without_tenant(job.pool),
+            tenant => gates.slots_of(pool, tenant.as_ref()),
+        };
+        let (pools, from) = if spans_children {
+            (Vec::from_iter(gates.definitions.subtree(pool)), holder.rank)
+        } else {
+            (Vec::from([holder.job.pool]), Rank::default())
+        };
+        let (mut lightest, mut fewest) = (Cow::Borrowed(&holder.job), held(&holder.job));
         for head in self
             .waiters
             .managed
-            .heads_in(holder.job.pool)
+            .heads_from(pools.into_iter(), from)
             .take(HEADS_MAX)
         {
             if fewest == 0 {
@@ -121,33 +184,19 @@ impl Scheduler<'_> {
                 && head.rank.priority() == holder.rank.priority()
                 && head.status == Status::Due
                 && head.job.acquires_slot(pool, None);
-            if competes
-                && held(&head.job) * lightest.plan_weight() < fewest * head.job.plan_weight()
-            {
-                (lightest, fewest) = (&head.job, held(&head.job));
+            if !competes {
+                continue;
+            }
+            let job = self.current(&head.job);
+            let is_lighter = held(&job) * lightest.plan_weight() < fewest * job.plan_weight();
+            // A relative that its own limits hold back would waste the turn.
+            let can_use_slot =
+                || !self.lacks_rates(&job) && gates.check_own_gates(&job, self.now()).is_ok();
+            if is_lighter && (job.pool == holder.job.pool || can_use_slot()) {
+                (fewest, lightest) = (held(&job), job);
             }
         }
-        (lightest.order != holder.job.order).then(|| lightest.clone())
-    }
-
-    /// The tenant's account follows its head, or its many short jobs would count against it later.
-    fn move_before(&mut self, job: &Applicant, rank: Rank) {
-        let tag = rank.tag.saturating_sub(1);
-        self.unindex_head(job.number());
-        let tables = &mut self.waiters.tables;
-        tables.head_tags.insert(
-            job.number(),
-            Tagged {
-                place: rank.place,
-                tag,
-            },
-        );
-        tables.share_accounts.change(&job.account_key(), |balance| {
-            *balance = tag.saturating_sub(job.share_us(&[])).min(*balance);
-        });
-        if let Some(queue) = tables.queues.get(&job.queue).cloned().required() {
-            self.index_head(&queue);
-        }
+        (lightest.order != holder.job.order).then(|| lightest.into_owned())
     }
 }
 

@@ -63,7 +63,7 @@ impl Scheduler<'_> {
                 && head.interned.shared.iter().any(is_contended)
                 && self
                     .view()
-                    .check_gates(head, 0, self.header.now())
+                    .check_gates(&self.view().current(head), 0, self.header.now())
                     .err()
                     .is_none_or(|it| {
                         let blocking = self.view().resource_at(head, it.gate);

@@ -35,6 +35,11 @@ impl Waiters {
         self.scopes.get(&pool).map_or(0, |known| known.tenants)
     }
 
+    /// The number of a pool's queues of jobs, takes and borrowers, other than its jobs without a tenant.
+    pub(crate) fn waiting_queues(&self, pool: ScopeNumber) -> u64 {
+        self.scopes.get(&pool).map_or(0, |known| known.queues)
+    }
+
     /// The tenant with the most queued jobs and takes, and their number. The last name wins a tie.
     pub(crate) fn largest_backlog(&self, pool: ScopeNumber) -> Option<(&str, u64)> {
         let (of, waiting, tenant) = self

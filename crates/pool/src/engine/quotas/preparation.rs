@@ -1,0 +1,146 @@
+//! Spreads the cost of editing a quota with very many waiting tenants over several entries (S147).
+//!
+//! The edit itself stays one command, and is correct without preparation. It then merely takes longer.
+
+use crate::engine::Pool;
+use crate::model::attribute::find_attribute;
+use crate::model::command::Command;
+use crate::model::job::ScopeNumber;
+use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::rate::RateOverride;
+
+/// How long dormant heads wait for the next step or the edit, which a failover may lose. Part of the format.
+const DORMANT_S: u64 = 2;
+
+impl Pool {
+    /// The command to commit first, if this one would visit a long line of heads. Ask again after each.
+    #[must_use]
+    pub fn preparation_for(&self, command: &Command) -> Option<Command> {
+        let (command, attributes) = match command {
+            Command::By { command, .. } => return self.preparation_for(command),
+            Command::With {
+                command,
+                attributes,
+            } => (&**command, &attributes[..]),
+            other => (other, &[][..]),
+        };
+        let (pool, quota) = self.edited_quota(command)?;
+        if !self.features().bounds_edits() || !self.waiters_view().has_long_line(pool) {
+            return None;
+        }
+        let exceeds = |quota: &Quota, rate: &QuotaRate, count: u64| {
+            let capacity = count.min(rate.settings().capacity());
+            let mut pools = self.definitions.subtree(pool);
+            count > 0
+                && pools.any(|pool| {
+                    self.waiters_view()
+                        .may_exceed(pool, (quota, rate), capacity)
+                })
+        };
+        let has_oversized = |quota: &Quota| {
+            quota.rates.iter().any(|rate| {
+                let RateOverride { count, .. } = self
+                    .windows
+                    .named_rate_override(&quota.window_id(rate, None));
+                exceeds(quota, rate, count.unwrap_or(rate.count))
+            })
+        };
+        let visits_all = match command {
+            Command::PutQuota {
+                quota: new,
+                if_revision,
+                ..
+            } => {
+                let new = new.with_options_of(attributes);
+                let revision = self.definitions.quota_at(pool)?.revision;
+                let is_valid = new.check().is_ok() && if_revision.is_none_or(|it| it == revision);
+                let changes_heads =
+                    !quota.has_shape_of(&new) || has_oversized(quota) || has_oversized(&new);
+                is_valid && new != *quota && changes_heads
+            }
+            Command::ResetQuota(request) => {
+                !request.rates_of_all_tenants(quota).is_empty() || has_oversized(quota)
+            }
+            Command::Reset { .. } => quota.has_tenant_rates() || has_oversized(quota),
+            // A pause must not wait.
+            Command::OverrideQuota(request) if request.max == Some(0) => false,
+            Command::OverrideQuota(request) => {
+                let lowers = |named: &QuotaRate| {
+                    let mut rates = quota.rates.iter().filter(|rate| rate.has_window_of(named));
+                    rates.any(|rate| exceeds(quota, rate, named.count))
+                };
+                request.rates.iter().any(lowers) || has_oversized(quota)
+            }
+            Command::PutOverride { scope, sizes } => {
+                let count = find_attribute!(attributes, Count)
+                    .copied()
+                    .or(sizes.count.map(u64::from));
+                let rate = self.definitions.quota_rate_of(scope).zip(count);
+                sizes.amount != Some(0)
+                    && rate.is_some_and(|(rate, count)| exceeds(quota, rate, count))
+            }
+            _ => has_oversized(quota),
+        };
+        visits_all.then(|| Command::PrepareEdit {
+            quota: quota.name.clone(),
+        })
+    }
+
+    /// The quota of which a command changes a limit that concerns all tenants.
+    fn edited_quota(&self, command: &Command) -> Option<(ScopeNumber, &Quota)> {
+        let name = match command {
+            Command::PutQuota { quota, .. } => &quota.name,
+            Command::ResetQuota(request) if request.tenant.is_none() => &request.quota,
+            Command::OverrideQuota(request) if request.tenant.is_none() => &request.quota,
+            Command::ClearQuotaOverride(request) if request.tenant.is_none() => &request.quota,
+            Command::Reset { scope }
+            | Command::PutOverride { scope, .. }
+            | Command::DeleteOverride { scope } => {
+                let shared = self
+                    .definitions
+                    .quota_window(scope)
+                    .filter(|(.., is_tenants)| !is_tenants);
+                let quota = self.definitions.quota_of_pool(scope);
+                &quota.or(shared.map(|(quota, ..)| quota))?.name
+            }
+            _ => return None,
+        };
+        let (pool, stored) = self.definitions.quota_named(name).ok()?;
+        Some((pool, &stored.quota))
+    }
+
+    pub(crate) fn prepare_edit(&mut self, quota: &str) -> Result<Outcome, Refusal> {
+        let (pool, _) = self.definitions.quota_named(quota)?;
+        for key in self.scheduler().put_to_sleep(pool) {
+            if let Some((pool, tenant)) = key.owner.pool().zip(key.tenant) {
+                self.release_tenant(pool, &tenant);
+            }
+        }
+        for pool in self.definitions.subtree(pool) {
+            self.waiters
+                .wake_at(pool, self.header.now().plus_s(DORMANT_S));
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Lets the heads that were put to sleep for this command wake, whether or not it succeeded.
+    pub(crate) fn end_preparation(&mut self, command: &Command) {
+        if let Some((pool, _)) = self.edited_quota(command) {
+            for pool in self.definitions.subtree(pool) {
+                self.waiters.wake_at(pool, self.header.now());
+            }
+        }
+    }
+
+    /// One entry's share of waking.
+    pub(crate) fn wake_dormant_heads(&mut self) {
+        for job in self.waiters.heads_to_wake(self.now()) {
+            if let Some(pool) = self.jobs.get(job).and_then(|job| job.pool) {
+                self.expand_tenant_of(job, pool);
+                self.scheduler().wake(job);
+            }
+        }
+        self.scheduler().finish_waking();
+    }
+}

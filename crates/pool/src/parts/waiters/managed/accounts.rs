@@ -1,0 +1,175 @@
+//! Opens, charges and closes the accounts and clocks that `shares` describes (S95, S144).
+//!
+//! An account lasts while its tenant has queued work in that quota, or a *guest*: a queued job of a
+//! descendant that has had its tag from the account.
+
+use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::queue::ManagedQueue;
+use crate::model::quota::Cost;
+use crate::model::share::{AccountKey, SHARE_US_MAX, ShareClock};
+use crate::parts::gates::Applicant;
+use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
+use alloc::vec::Vec;
+
+impl Scheduler<'_> {
+    /// Stores a head's tag, and opens its tenant's account if it has none.
+    pub(super) fn tag_head(&mut self, job: &Applicant, queue: &ManagedQueue) {
+        let account = self.view().account_of(job);
+        let tagged = self
+            .view()
+            .tagged_at(job, &account, queue.turn_at(job.priority()));
+        let waiters = &mut *self.waiters;
+        waiters.tables.head_tags.insert(queue.head, tagged);
+        if account.0 != job.pool && waiters.guests.insert((account.clone(), queue.head)) {
+            waiters
+                .tables
+                .head_accounts
+                .insert(queue.head, account.clone());
+        }
+        if waiters.tables.share_accounts.get(&account).is_none() {
+            let balance = waiters.balance_of(&account);
+            waiters.change_clock(&account, |clock| clock.remember(&account.2, 0));
+            waiters.tables.share_accounts.insert(account, balance);
+        }
+    }
+
+    /// Accounts for a start, while the job is still in its queue if it has waited.
+    pub(crate) fn account_for_start(&mut self, job: &Applicant) {
+        let Some(account) = self.account_with_clock(job) else {
+            return;
+        };
+        let tag = self.view().tag_of(job, &account);
+        self.waiters
+            .change_clock(&account, |clock| clock.advance(tag));
+        if self.waiters.tables.share_accounts.get(&account).is_some() {
+            self.add_to_account(job, &account, None);
+        }
+    }
+
+    pub(crate) fn account_for_charge(&mut self, job: &Applicant) {
+        if let Some(account) = self.account_with_clock(job) {
+            self.add_to_account(job, &account, None);
+        }
+    }
+
+    pub(crate) fn account_for_settlement(&mut self, job: &Applicant, actual: &[Cost]) {
+        if !actual.is_empty()
+            && let Some(account) = self.account_with_clock(job)
+        {
+            self.add_to_account(job, &account, Some(actual));
+        }
+    }
+
+    /// Closes the accounts and clocks that only a job which has left its queue kept open.
+    pub(in crate::parts::waiters) fn close_accounts(&mut self, job: JobNumber, own: &AccountKey) {
+        if let Some(account) = self.waiters.tables.head_accounts.remove(&job) {
+            self.waiters.guests.remove(&(account.clone(), job));
+            self.close_account(&account);
+        }
+        self.close_account(own);
+        for &ancestor in self.definitions.ancestors_of(own.0) {
+            self.close_clock(ancestor, own.1);
+        }
+    }
+
+    /// Follows a quota's departure from this ancestor.
+    pub(crate) fn close_clocks(&mut self, pool: ScopeNumber) {
+        let clocks = self
+            .waiters
+            .tables
+            .share_clocks
+            .range((pool, i8::MIN)..=(pool, i8::MAX));
+        for priority in Vec::from_iter(clocks.map(|((_, priority), _)| *priority)) {
+            self.close_clock(pool, priority);
+        }
+    }
+
+    fn close_account(&mut self, account: &AccountKey) {
+        let (waiters, (pool, priority, tenant)) = (&mut *self.waiters, account);
+        if waiters.first_guest_from(account) == Some(account)
+            || waiters
+                .queues_of(*pool, tenant.as_ref())
+                .any(|it| waiters.has_priority(&it, *priority))
+        {
+            return;
+        }
+        if let Some(balance) = waiters.tables.share_accounts.remove(account) {
+            waiters.change_clock(account, |clock| clock.remember(tenant, balance));
+        }
+        self.close_clock(*pool, *priority);
+    }
+
+    fn close_clock(&mut self, pool: ScopeNumber, priority: i8) {
+        if !self.view().has_clock(pool, priority) {
+            self.waiters.tables.share_clocks.remove(&(pool, priority));
+        }
+    }
+
+    fn account_with_clock(&self, job: &Applicant) -> Option<AccountKey> {
+        let may_have_clock = job.quota.is_some() && self.waiters.has_managed_heads();
+        let account = may_have_clock.then(|| self.view().account_of(job));
+        account.filter(|account| self.view().has_clock(account.0, account.1))
+    }
+
+    /// Adds the job's share, or the difference that its actual costs make.
+    fn add_to_account(&mut self, job: &Applicant, account: &AccountKey, actual: Option<&[Cost]>) {
+        let (view, pool) = (self.view(), account.0);
+        let clock = self.waiters.tables.share_clocks.get(&(pool, account.1));
+        let clock = clock.map_or(0, |it| it.now);
+        let added = view.share_us(job, pool, actual.unwrap_or_default());
+        let returned = actual.map_or(0, |_| view.share_us(job, pool, &[]));
+        let balance = self
+            .waiters
+            .balance_of(account)
+            .saturating_add(added)
+            .saturating_sub(returned);
+        let lowest = clock.saturating_sub(view.credit_us_max(job, pool));
+        let balance = balance.clamp(lowest, clock.saturating_add(SHARE_US_MAX));
+        let accounts = &mut self.waiters.tables.share_accounts;
+        if accounts.change(account, |it| *it = balance).is_none() {
+            self.waiters
+                .change_clock(account, |clock| clock.remember(&account.2, balance));
+        }
+    }
+}
+
+impl WaitersView<'_> {
+    /// A clock lasts while work of its priority waits for the quota, or it has a guest.
+    pub(in crate::parts::waiters) fn has_clock(self, pool: ScopeNumber, priority: i8) -> bool {
+        let spans_children = self.gates.header.features().shares_across_children();
+        let mut pools = self
+            .gates
+            .definitions
+            .subtree(pool)
+            .take_while(|it| spans_children || *it == pool);
+        let guest = || self.waiters.first_guest_from(&(pool, priority, None));
+        pools.any(|pool| self.waiters.has_queued_at((pool, priority)))
+            || guest().is_some_and(|it| (it.0, it.1) == (pool, priority))
+    }
+}
+
+impl Waiters {
+    /// The amount in an account, or the one at which it would open.
+    pub(super) fn balance_of(&self, account: &AccountKey) -> u64 {
+        let balance = self.tables.share_accounts.get(account).copied();
+        balance.unwrap_or_else(|| {
+            let clock = self.tables.share_clocks.get(&(account.0, account.1));
+            clock.map_or(0, |clock| clock.opening_balance(&account.2))
+        })
+    }
+
+    fn first_guest_from(&self, account: &AccountKey) -> Option<&AccountKey> {
+        let mut guests = self.guests.range((account.clone(), JobNumber(0))..);
+        guests.next().map(|(account, _)| account)
+    }
+
+    /// A clock at 0 without debts has no row.
+    fn change_clock(&mut self, account: &AccountKey, change: impl FnOnce(&mut ShareClock)) {
+        let key = (account.0, account.1);
+        let mut clock = self.tables.share_clocks.remove(&key).unwrap_or_default();
+        change(&mut clock);
+        if clock != ShareClock::default() {
+            self.tables.share_clocks.insert(key, clock);
+        }
+    }
+}
