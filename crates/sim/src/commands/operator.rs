@@ -22,6 +22,12 @@ pub(super) async fn run(client: Client) {
     for action in (client.draw(0..ACTIONS)..).take_while(|_| client.continues()) {
         client.pause(100..500).await;
         let tenant = client.pick(&TENANTS);
+        // The server prepares only for long lines, but the command acts on short ones too. If no edit of
+        // that quota follows, as after a failover, its heads must wake by themselves (S147).
+        if client.one_in(4) {
+            let quota = client.pick(&[PARENT, PARENT, CHAT]).into();
+            client.commit(Command::PrepareEdit { quota }).await;
+        }
         match action % ACTIONS {
             0 => pause(&client).await,
             1 => {
