@@ -74,12 +74,8 @@ impl Pool {
                 .as_ref()
                 .is_none_or(|old| old.quota.options.parents != quota.options.parents);
         let former_ancestors = self.definitions.ancestors_of(pool).to_vec();
-        if let Some(old) = old.as_ref().filter(|old| {
-            (&old.quota.rates, old.quota.options.follow_vendor)
-                != (&quota.rates, quota.options.follow_vendor)
-        }) {
-            old.scopes(pool)
-                .for_each(|scope| self.windows.remove_pace(scope));
+        if let Some(old) = &old {
+            self.move_paces(pool, old, &stored);
         }
         if old.is_some() {
             self.touch_ancestors(pool);
@@ -196,8 +192,9 @@ impl Pool {
         {
             self.windows.reset_tenants(name);
         }
-        old.scopes(pool)
-            .for_each(|scope| self.windows.remove_pace(scope));
+        for scope in old.scopes(pool) {
+            self.windows.remove_pace(scope);
+        }
         self.waiters.forget_quota(pool);
         self.touch_quota(pool);
         // Before format 5, what a parent's heads hold changes when it loses its last relative.

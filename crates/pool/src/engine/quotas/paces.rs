@@ -11,6 +11,7 @@ use crate::model::time::Instant;
 use crate::model::vendor::{Call, Vendor, VendorLimit, VendorReading};
 use crate::model::window::meter::Charge;
 use crate::parts::gates::{Applicant, Need};
+use crate::schema::header::StoredQuota;
 
 /// Vendors that name no window count by the minute.
 const WINDOW_S_DEFAULT: u64 = 60;
@@ -35,6 +36,30 @@ impl Pool {
             .vendor
             .limit()
             .filter(|limit| at < limit.until)
+    }
+
+    /// Ends the paces of a quota whose rates or `follow_vendor` change. If its rates are only reordered, each
+    /// keeps its pace.
+    pub(super) fn move_paces(&mut self, pool: ScopeNumber, old: &StoredQuota, new: &StoredQuota) {
+        let (before, after) = (&old.quota.rates, &new.quota.rates);
+        let keeps_following = old.quota.options.follow_vendor == new.quota.options.follow_vendor;
+        if keeps_following && before == after {
+            return;
+        }
+        let is_reordered = self.features().ignores_order()
+            && keeps_following
+            && before.len() == after.len()
+            && before.iter().all(|rate| after.contains(rate));
+        let paces = Vec::from_iter(
+            old.scopes(pool)
+                .map(|scope| self.windows.remove_pace(scope)),
+        );
+        for (rate, pace) in before.iter().zip(paces).filter(|_| is_reordered) {
+            let position = after.iter().position(|other| other == rate);
+            if let Some((position, pace)) = position.zip(pace) {
+                self.windows.restore_pace(new.windows[position].0, pace);
+            }
+        }
     }
 
     pub(crate) fn spend_pace(&mut self, scope: ScopeNumber, charge: &Charge) {

@@ -268,8 +268,8 @@ impl Features {
         self.format >= PARENT_LIMITS
     }
 
-    /// The order in which a quota lists its parents changes nothing (S131).
-    pub(crate) fn sorts_parents(self) -> bool {
+    /// The order of a quota's parents changes nothing, and a pace outlasts a new order of rates (S131, S134).
+    pub(crate) fn ignores_order(self) -> bool {
         self.format >= PARENT_LIMITS
     }
 

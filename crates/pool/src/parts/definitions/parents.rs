@@ -130,7 +130,7 @@ impl Definitions {
 
     /// Orders each quota's ancestors as the format requires. It follows a restore, and a rise of the format.
     pub(crate) fn order_ancestors(&mut self, features: Features) {
-        if core::mem::replace(&mut self.sorts_parents, features.sorts_parents())
+        if core::mem::replace(&mut self.sorts_parents, features.ignores_order())
             != self.sorts_parents
         {
             for pool in Vec::from_iter(self.ancestors.iter().map(|(pool, _)| *pool)) {

@@ -49,9 +49,15 @@ impl Windows {
         }
     }
 
-    pub(crate) fn remove_pace(&mut self, scope: ScopeNumber) {
-        self.tables.paces.remove(&scope);
-        self.tables.batch_paces.remove(&scope);
+    /// Returns the pace, and whether it was one for batch work.
+    pub(crate) fn remove_pace(&mut self, scope: ScopeNumber) -> Option<(Pace, bool)> {
         self.changes.push(Change::Rate(scope));
+        let is_for_batch = self.tables.batch_paces.remove(&scope).is_some();
+        Some((self.tables.paces.remove(&scope)?, is_for_batch))
+    }
+
+    pub(crate) fn restore_pace(&mut self, scope: ScopeNumber, (pace, is_for_batch): (Pace, bool)) {
+        self.tables.paces.insert(scope, pace);
+        self.set_batch_pace(scope, is_for_batch);
     }
 }

@@ -373,3 +373,23 @@ fn count_of_zero_does_not_pause_a_child_without_rates() {
     );
     assert_eq!(cluster.pool.next_deadline(), Some(cluster.now.plus_s(5)));
 }
+
+#[test]
+fn pace_follows_its_rate_through_a_new_order() {
+    let mut cluster = following();
+    let mut quota = cluster.pool.quota("q").expect("a quota").definition.clone();
+    let mut requests = quota.rates[0].clone();
+    requests.unit = "requests".into();
+    quota.rates.push(requests);
+    cluster.apply_all(vec![put(&quota), permit("a", ("q", ""), 1, 0)]);
+    let mut reading = VendorReading::default();
+    (reading.unit, reading.limit) = ("tokens".into(), 50);
+    cluster.apply(completion(&cluster, "a").with(vec![Attribute::Vendor(vec![reading])]));
+    let before = cluster.pool.vendor_limit("cap:q", cluster.now);
+    assert!(before.is_some());
+
+    quota.rates.reverse();
+    cluster.apply(put(&quota));
+    let after = ["cap:q", "quota:q/tokens/5s"].map(|id| cluster.pool.vendor_limit(id, cluster.now));
+    assert_eq!(after, [None, before]);
+}
