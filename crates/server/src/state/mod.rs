@@ -28,7 +28,7 @@ use fermata_pool::time::{Boundaries, Instant};
 use fermata_replica::{Proposed, Replica};
 use http::{HeaderMap, HeaderValue};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout_at;
 
 use crate::config::{Config, Options};
 use crate::convert::rejections::{refusal, unknown_job};
@@ -183,9 +183,9 @@ impl AppState {
     /// Commits the steps that keep an edit of a quota with very many waiting tenants from stalling other
     /// quotas (S147). If time runs short, the edit does the rest at once.
     pub(crate) async fn prepare(&self, deadline: Deadline, edit: &Command) -> Result<(), ApiError> {
-        let now = Instant::now();
-        let give_up_at = now + deadline.at.saturating_duration_since(now) * 3 / 4;
-        while Instant::now() < give_up_at
+        let now = tokio::time::Instant::now;
+        let give_up_at = now() + deadline.at.saturating_duration_since(now()) * 3 / 4;
+        while now() < give_up_at
             && let Some(step) = self.replica.read(|pool| pool.preparation_for(edit))
         {
             self.propose(deadline, step).await?;
