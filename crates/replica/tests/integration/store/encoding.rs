@@ -190,6 +190,7 @@ fn ordinal(command: &Command) -> usize {
         Command::AssignPlan(_) => 54,
         Command::SetTime(_) => 55,
         Command::ClearQuotaOverride(_) => 56,
+        Command::PrepareEdit { .. } => 57,
     }
 }
 
