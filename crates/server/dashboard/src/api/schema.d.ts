@@ -2137,6 +2137,7 @@ export interface components {
              *     capacity of every matching server.
              */
             oversized?: boolean;
+            paced_until?: components["schemas"]["Timestamp"] | null;
             period?: components["schemas"]["Period"] | null;
             /**
              * Format: int64
@@ -2190,6 +2191,7 @@ export interface components {
              *     capacity of every matching server.
              */
             oversized?: boolean;
+            paced_until?: components["schemas"]["Timestamp"] | null;
             period?: components["schemas"]["Period"] | null;
             /**
              * Format: int64
@@ -2235,6 +2237,7 @@ export interface components {
              *     capacity of every matching server.
              */
             oversized?: boolean;
+            paced_until?: components["schemas"]["Timestamp"] | null;
             period?: components["schemas"]["Period"] | null;
             /**
              * Format: int64
@@ -3469,7 +3472,8 @@ export interface components {
         QuotaResetView: {
             /**
              * Format: int64
-             * @description How many of them start at once. Absent if the quota has more than 20,000 unfinished jobs.
+             * @description How many of them start at once. Absent if the quota has more than 20,000 unfinished jobs, or
+             *     more than 1,000 waiting tenants.
              */
             may_start?: number | null;
             /**
