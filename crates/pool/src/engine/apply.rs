@@ -276,10 +276,7 @@ impl Pool {
                 settings_revision,
             } => self.acknowledge_settings(worker, *settings_revision),
             Command::DrainServer { server } => self.drain_server(server, context),
-            Command::ServerDraining(holder) => {
-                let number = self.fleet.check_incarnation(holder)?;
-                Ok(self.drain(number, context))
-            }
+            Command::ServerDraining(holder) => self.server_draining(holder, context),
             // The takeover ran before the commands, and Raft applies membership changes.
             Command::Takeover | Command::MembersChanged(_) => Ok(Outcome::Done),
             Command::By { .. } => Err(nested("two actors", "one actor")),

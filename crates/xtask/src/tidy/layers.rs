@@ -48,6 +48,7 @@ const CRATES: &[Crate] = &[
         layers: &[
             "config",
             "convert",
+            "compat",
             "idempotency",
             "protocol",
             "state",

@@ -167,7 +167,7 @@ impl Pool {
         attributes: &'a [Attribute],
     ) -> Option<Audited<'a>> {
         let category_of = |id| self.definitions.category(id).map(|stored| &stored.category);
-        let server_of = |id: &str| Some(&self.fleet.server_named(id).ok()?.1.definition);
+
         Some(match command {
             Command::PutEvent { event, .. } => {
                 let old = self.audited_event(&event.id);
@@ -198,22 +198,9 @@ impl Pool {
             Command::SetMemoryBudget { .. } | Command::SetFailedRetention { .. } => {
                 self.setting_change(command)?
             }
-            Command::PutServer { server, .. } => {
-                let old = server_of(&server.id);
-                if old == Some(server) {
-                    return None;
-                }
-                let change = Change::Server(old, Some(server));
-                (Action::PutServer, Box::from(&*server.id), change)
-            }
-            Command::DeleteServer { server, .. } => {
-                let change = Change::Server(server_of(server), None);
-                (Action::DeleteServer, server.clone(), change)
-            }
-            Command::DrainServer { server } => {
-                let change = Change::Drain(server_of(server)?);
-                (Action::DrainServer, server.clone(), change)
-            }
+            Command::PutServer { .. }
+            | Command::DeleteServer { .. }
+            | Command::DrainServer { .. } => self.server_change(command)?,
             Command::PutOverride {
                 scope,
                 sizes: r#override,
@@ -262,6 +249,29 @@ impl Pool {
             | Command::By { .. }
             | Command::With { .. }
             | legacy_command!() => return None,
+        })
+    }
+
+    fn server_change<'a>(&'a self, command: &'a Command) -> Option<Audited<'a>> {
+        let server_of = |id: &str| Some(&self.fleet.server_named(id).ok()?.1.definition);
+        Some(match command {
+            Command::PutServer { server, .. } => {
+                let old = server_of(&server.id);
+                if old == Some(server) {
+                    return None;
+                }
+                let change = Change::Server(old, Some(server));
+                (Action::PutServer, Box::from(&*server.id), change)
+            }
+            Command::DeleteServer { server, .. } => {
+                let change = Change::Server(server_of(server), None);
+                (Action::DeleteServer, server.clone(), change)
+            }
+            Command::DrainServer { server } => {
+                let change = Change::Drain(server_of(server)?);
+                (Action::DrainServer, server.clone(), change)
+            }
+            _ => return None,
         })
     }
 

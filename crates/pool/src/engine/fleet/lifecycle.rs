@@ -27,8 +27,17 @@ impl Pool {
         Ok(self.drain(number, context))
     }
 
+    pub(crate) fn server_draining(
+        &mut self,
+        holder: &Holder,
+        context: &mut ApplyContext,
+    ) -> Result<Outcome, Refusal> {
+        let number = self.fleet.check_incarnation(holder)?;
+        Ok(self.drain(number, context))
+    }
+
     /// Stops new assignments and requeues unconfirmed jobs.
-    pub(crate) fn drain(&mut self, number: ServerNumber, context: &mut ApplyContext) -> Outcome {
+    fn drain(&mut self, number: ServerNumber, context: &mut ApplyContext) -> Outcome {
         self.fleet.apply(number, ServerChange::Drain, &self.header);
         self.requeue_starting(number, RequeueCause::ServerDraining, context);
         Outcome::Done
