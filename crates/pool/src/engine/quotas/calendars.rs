@@ -76,9 +76,13 @@ impl Pool {
             );
             for (plan, TenantLimits { rates, .. }) in stored.quota.tenant_limits() {
                 if rates.iter().any(has_period) {
+                    // An edit of the other rates would extend those whose calendar has run out.
+                    let edits_all = !self.header.features().moves_only_own_period();
+                    let edited = rates.iter().filter(|rate| edits_all || has_period(rate));
+                    let edited = Vec::from_iter(edited.cloned());
                     self.windows.edit_tenants(
                         (name, plan),
-                        (rates, rates),
+                        (&edited, &edited),
                         &mut self.header,
                         &self.definitions,
                     );

@@ -294,6 +294,11 @@ impl Features {
         self.format >= PARENT_LIMITS
     }
 
+    /// A calendar moves only the windows of its own zone and period in tenant rows (S120).
+    pub(crate) fn moves_only_own_period(self) -> bool {
+        self.format >= PARENT_LIMITS
+    }
+
     /// A throttle can concern one tenant (S128).
     #[must_use]
     pub fn backs_off_tenants(self) -> bool {
