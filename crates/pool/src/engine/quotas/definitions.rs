@@ -93,7 +93,7 @@ impl Pool {
         self.definitions.store_quota(pool, stored);
         if has_moved {
             self.expand_waiting_tenants(pool, &suspended);
-            self.leave_ancestors(pool, &former_ancestors);
+            self.change_ancestors(pool, &former_ancestors);
         }
         self.touch_quota(pool);
         self.move_windows(old.as_ref().map(|it| &it.quota), quota);
@@ -112,8 +112,9 @@ impl Pool {
         Ok(Outcome::Stored { revision })
     }
 
-    /// Frees the slots and clocks that a quota's jobs used in its former ancestors.
-    fn leave_ancestors(&mut self, quota: ScopeNumber, ancestors: &[ScopeNumber]) {
+    /// Frees the slots and clocks that a quota's jobs used in its former ancestors, and rechecks the
+    /// holders in the new ones, where its running jobs now count.
+    fn change_ancestors(&mut self, quota: ScopeNumber, ancestors: &[ScopeNumber]) {
         if !self.features().bounds_edits() {
             return;
         }
@@ -124,6 +125,11 @@ impl Pool {
             })
         };
         let tenants = BTreeSet::from_iter(self.definitions.subtree(quota).flat_map(tenants_in));
+        let mut joined = self.definitions.ancestors_of(quota).to_vec();
+        joined.retain(|pool| !ancestors.contains(pool));
+        for pool in joined {
+            self.scheduler().slots_joined(pool, &tenants);
+        }
         for tenant in tenants.into_iter().map(Some).chain([None]) {
             self.jobs.changes.extend(
                 ancestors

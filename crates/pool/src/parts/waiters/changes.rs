@@ -189,6 +189,16 @@ impl Scheduler<'_> {
         self.waiters.managed.to_recheck.extend(waiting);
     }
 
+    /// Follows the arrival of a descendant whose running jobs, of these tenants, use the pool's slots.
+    pub(crate) fn slots_joined(&mut self, pool: ScopeNumber, tenants: &BTreeSet<Arc<str>>) {
+        let managed = &mut self.waiters.managed;
+        let holder = managed.lines.holder(&Resource::Slots(pool));
+        managed.to_recheck.extend(holder.map(|head| head.job));
+        for tenant in tenants {
+            self.recheck_tenant(pool, tenant);
+        }
+    }
+
     /// Follows a start or charge in a quota, once the job has left its queue.
     pub(crate) fn quota_charged(&mut self, job: &Applicant) {
         if let Some(tenant) = &job.queue.tenant {
