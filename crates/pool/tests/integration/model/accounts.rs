@@ -1,17 +1,17 @@
-//! The model's turns by cost: shares, clocks, accounts, tags and places (S95).
+//! The model's turns by cost: shares, clocks, accounts, tags and places (S95, S144).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fermata_pool::command::Command;
 use fermata_pool::named_quota::QuotaRate;
 use fermata_pool::quota::Cost;
 
 use super::coverage::Case;
-use super::history::{Fact, Gate, Job, Model, Number, Scope};
+use super::families::lineage;
+use super::history::{Fact, Job, Model, Number, Scope};
 use super::job_spec;
-use super::named_quotas::{rates_of, settings_of};
+use super::named_quotas::{pool_id, rates_of, settings_of};
 use super::turns::{Head, Place, Queue, queue_of};
 
 const AHEAD_US_MAX: i64 = 32 * 86_400 * 1_000_000;
@@ -19,7 +19,16 @@ const DEBTS_MAX: usize = 16;
 
 /// A quota's pool and a priority.
 pub(crate) type Ledger = (Scope, i8);
-type Tenant = Option<Arc<str>>;
+
+/// Whom an account belongs to.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Tenant {
+    /// The quota's own work without a tenant.
+    Unnamed,
+    /// A descendant's work without a tenant.
+    Descendant(Scope),
+    Named(Arc<str>),
+}
 
 /// A change of a ledger.
 #[derive(Clone, Debug)]
@@ -109,58 +118,102 @@ impl Balances {
     }
 }
 
-fn ledger_of(job: &Job<'_>) -> Ledger {
-    (job_spec::pool_of(job), job.plan.priority)
-}
-
-fn shared_rates<'a>(job: &Job<'a>) -> Vec<(Scope, &'a QuotaRate)> {
-    job.levels
-        .iter()
-        .flat_map(|level| rates_of(level.quota, None))
-        .collect()
+/// A job's account in one of its quotas.
+fn account_in(job: &Job<'_>, pool: &Scope) -> (Ledger, Tenant) {
+    let own = job_spec::pool_of(job);
+    let tenant = match &job.plan.options.tenant {
+        Some(name) => Tenant::Named(name.clone()),
+        None if own == *pool => Tenant::Unnamed,
+        None => Tenant::Descendant(own),
+    };
+    ((pool.clone(), job.plan.priority), tenant)
 }
 
 /// The time that the slowest rate needs to supply a cost, given for each window and rate.
-fn supply_us(job: &Job<'_>, cost: impl Fn(&str, &QuotaRate) -> u64) -> i64 {
-    let times = shared_rates(job).into_iter().map(|(scope, rate)| {
+fn supply_us(rates: &[(Scope, &QuotaRate)], cost: impl Fn(&str, &QuotaRate) -> u64) -> i64 {
+    let times = rates.iter().map(|(scope, rate)| {
         let length_us = u128::from(settings_of(rate).window_s) * 1_000_000;
-        (u128::from(cost(&scope, rate)) * length_us).div_ceil(rate.count.into())
+        (u128::from(cost(scope, rate)) * length_us).div_ceil(rate.count.into())
     });
     times.max().unwrap_or(0).try_into().unwrap_or(i64::MAX)
 }
 
-/// The share of the job's costs, or of the `actual` ones where given.
-fn share_us(job: &Job<'_>, actual: &[Cost]) -> i64 {
-    let mut time_us = supply_us(job, |scope, _| {
-        job_spec::amount_for(job, actual, scope).unwrap_or(job_spec::cost(job, scope))
-    });
-    if job
-        .levels
-        .iter()
-        .any(|level| !level.quota.options.plans.is_empty())
-        && shared_rates(job).is_empty()
-    {
-        time_us = 1_000_000;
-    }
-    ((time_us as u64).div_ceil(job.plan_weight()) as i64).clamp(1, AHEAD_US_MAX)
-}
-
-fn added(job: &Job<'_>, tag: Option<i64>, share_us: i64) -> Fact {
-    let period_us = supply_us(job, |_, rate| {
-        let rates = job.levels.iter().flat_map(|level| &level.quota.rates);
-        let of_unit = rates.filter(|it| it.unit == rate.unit);
-        of_unit.map(|it| it.count).fold(rate.count, u64::min)
-    });
-    let booking = Booking::Added {
-        tenant: job.plan.options.tenant.clone(),
-        tag,
-        share_us,
-        period_us,
-    };
-    Fact::Booked(ledger_of(job), booking)
+/// The place directly before another.
+fn place_before((job, turn): Place) -> Place {
+    turn.checked_sub(1)
+        .map_or_else(|| (job - 1, usize::MAX), |turn| (job, turn))
 }
 
 impl Model {
+    /// The job's shared rates in this pool's quota and in that quota's ancestors.
+    fn rates_from<'a>(&self, job: &Job<'a>, pool: &str) -> Vec<(Scope, &'a QuotaRate)> {
+        let mut levels = job.levels.clone();
+        if *job_spec::pool_of(job) != *pool {
+            let quotas = self.quotas();
+            let quota = quotas.iter().find(|it| *pool_id(it) == *pool);
+            let counted = quota.map_or(Vec::new(), |it| lineage(&quotas, it, true));
+            levels.retain(|level| counted.contains(&level.quota));
+        }
+        Vec::from_iter(levels.iter().flat_map(|it| rates_of(it.quota, None)))
+    }
+
+    /// The share of the job's costs, or of the `actual` ones where given.
+    fn share_us(&self, job: &Job<'_>, pool: &str, actual: &[Cost]) -> i64 {
+        let rates = self.rates_from(job, pool);
+        let mut time_us = supply_us(&rates, |scope, _| {
+            job_spec::amount_for(job, actual, scope).unwrap_or(job_spec::cost(job, scope))
+        });
+        let has_plans = (job.levels.iter()).any(|level| !level.quota.options.plans.is_empty());
+        if rates.is_empty() && (has_plans || (job.has_relatives && self.has_format(5))) {
+            time_us = 1_000_000;
+        }
+        ((time_us as u64).div_ceil(job.plan_weight()) as i64).clamp(1, AHEAD_US_MAX)
+    }
+
+    fn added(&self, job: &Job<'_>, pool: &Scope, tag: Option<i64>, share_us: i64) -> Fact {
+        let rates = self.rates_from(job, pool);
+        let period_us = supply_us(&rates, |_, rate| {
+            let of_unit = rates.iter().filter(|it| it.1.unit == rate.unit);
+            of_unit.map(|it| it.1.count).fold(rate.count, u64::min)
+        });
+        let (ledger, tenant) = account_in(job, pool);
+        let booking = Booking::Added {
+            tenant,
+            tag,
+            share_us,
+            period_us,
+        };
+        Fact::Booked(ledger, booking)
+    }
+
+    /// The ancestor from whose account a job has had a tag since it entered its queue.
+    fn host_of(&self, job: &Job<'_>) -> Option<Scope> {
+        if !job.in_queue {
+            return None;
+        }
+        let enters = |fact: &Fact| match fact {
+            Fact::Queued(number) | Fact::Requeued { job: number, .. } => *number == job.number,
+            _ => false,
+        };
+        let mut since = self.facts.iter().rev().take_while(|fact| !enters(fact));
+        let last = since.find_map(|fact| match fact {
+            Fact::Placed(it) if it.job == job.number => Some(it.ledger.0.clone()),
+            _ => None,
+        });
+        last.filter(|pool| *pool != job_spec::pool_of(job))
+    }
+
+    /// The pool of the account that a job has, or would use now.
+    fn account_pool(&self, job: &Job<'_>, starting: Option<Number>) -> Scope {
+        let placement = self
+            .placements()
+            .into_iter()
+            .find(|it| it.job == job.number);
+        let pool = placement.map(|it| it.ledger.0.clone());
+        pool.or_else(|| self.host_of(job))
+            .unwrap_or_else(|| self.bottleneck(job, starting))
+    }
+
     /// The ledgers that have a clock.
     fn ledgers(&self) -> BTreeMap<&Ledger, Balances> {
         let mut ledgers = BTreeMap::new();
@@ -181,6 +234,17 @@ impl Model {
         ledgers
     }
 
+    /// The pool, priority, tenant and amount of each open account.
+    pub(crate) fn balances(&self) -> Vec<(Scope, i8, Tenant, i64)> {
+        let mut found = Vec::new();
+        for ((pool, priority), balances) in self.ledgers() {
+            let accounts = balances.accounts.into_iter();
+            found
+                .extend(accounts.map(|(tenant, amount)| (pool.clone(), *priority, tenant, amount)));
+        }
+        found
+    }
+
     fn placements(&self) -> Vec<&Placement> {
         let mut placements: Vec<&Placement> = Vec::new();
         for fact in &self.facts {
@@ -198,93 +262,59 @@ impl Model {
 
     /// The place and tag that a governed job has as a head with this turn, or would get.
     pub(crate) fn place_and_tag(&self, job: &Job<'_>, turn: Place) -> (Place, i64) {
-        let (ledger, mut others) = (ledger_of(job), self.placements());
-        let tag = match others.iter().find(|it| it.job == job.number) {
-            Some(own) if own.turn == turn => return (own.place, own.tag),
-            Some(own) => own.tag,
+        let placement = self.placement(job, turn, None);
+        (placement.place, placement.tag)
+    }
+
+    fn placement(&self, job: &Job<'_>, turn: Place, starting: Option<Number>) -> Placement {
+        let mut others = self.placements();
+        let (ledger, tag) = match others.iter().find(|it| it.job == job.number) {
+            Some(own) if own.turn == turn => return (*own).clone(),
+            Some(own) => (own.ledger.clone(), own.tag),
             None => {
+                let (ledger, tenant) = account_in(job, &self.account_pool(job, starting));
                 let balances = self.ledgers().remove(&ledger).unwrap_or_default();
-                let tenant = &job.plan.options.tenant;
-                let is_new = self.has_format(4) && !balances.accounts.contains_key(tenant);
-                balances.of(tenant) + (share_us(job, &[]) - i64::from(is_new)).max(1)
+                let is_new = self.has_format(4) && !balances.accounts.contains_key(&tenant);
+                let share_us = self.share_us(job, &ledger.0, &[]) - i64::from(is_new);
+                (ledger, balances.of(&tenant) + share_us.max(1))
             }
         };
         others.retain(|it| it.ledger == ledger);
-        let place = others.iter().fold(turn, |place, other| match other.tag {
-            lower if lower < tag => place.max(other.place),
-            higher if higher > tag => place.min(other.place),
-            _ => place,
-        });
-        (place, tag)
+        others.sort_by_key(|it| (it.tag, it.place));
+        let lower = others.iter().rfind(|it| it.tag < tag);
+        let higher = others.iter().find(|it| it.tag > tag);
+        let place = lower.map_or(turn, |it| turn.max(it.place));
+        Placement {
+            job: job.number,
+            ledger,
+            tag,
+            turn,
+            place: higher.map_or(place, |it| place.min(it.place)),
+        }
     }
 
     pub(crate) fn booking_of_start(&self, job: &Job<'_>) -> Option<Fact> {
         job.quota?;
         let is_charge = job.plan.take.as_ref().is_some_and(|it| it.is_charge);
         let tag = (!is_charge).then(|| self.rank(job).2);
-        Some(added(job, tag, share_us(job, &[])))
+        let pool = self.account_pool(job, None);
+        Some(self.added(job, &pool, tag, self.share_us(job, &pool, &[])))
     }
 
-    /// Notes a scarce rate, or gives a free slot to the tenant that holds the fewest (S136).
-    pub(crate) fn sharing(&self, holder: Head, gate: &Gate) -> Option<Vec<Fact>> {
-        let jobs = self.jobs();
-        let (job, pool) = (&jobs[holder.job], job_spec::pool_of(&jobs[holder.job]));
-        let quota = job.quota.filter(|_| self.has_format(4))?;
-        if let Gate::Rate(scope) = gate {
-            let (_, rate) = shared_rates(job).into_iter().find(|(id, _)| id == scope)?;
-            return Some(vec![Fact::ScarceRates(
-                pool,
-                self.now()
-                    .plus_s(settings_of(rate).window_s.min(3_600).into()),
-            )]);
+    /// The facts that put a head in front of a holder (S136, S144).
+    pub(crate) fn move_before(&self, job: &Job<'_>, holder: Head) -> Vec<Fact> {
+        let mut moved = self.placement(job, self.turn(job), None);
+        let (_, place, tag, _) = holder.rank;
+        let pool = self.account_pool(&self.job(holder.job), None);
+        if moved.ledger.0 != pool {
+            moved.place = place_before(place);
+            return vec![Fact::Placed(moved)];
         }
-        let Gate::Slot(slots) = gate else { return None };
-        let is_deletion = |fact: &Fact| match fact {
-            Fact::Configured(Command::DeleteQuota { quota: name, .. }) => *name == quota.name,
-            _ => false,
-        };
-        let is_scarce = |fact: &Fact| match fact {
-            Fact::ScarceRates(of, until) => *of == pool && self.now() <= *until,
-            _ => false,
-        };
-        let mut facts = self
-            .facts
-            .iter()
-            .rev()
-            .take_while(|fact| !is_deletion(fact));
-        if facts.any(is_scarce) {
-            return None;
-        }
-        // The scenarios' weights all divide this.
-        let held = |job: &&Job<'_>| self.slots_of_tenant(job, slots) * 60 / job.plan_weight();
-        let later = self
-            .heads()
-            .into_iter()
-            .filter(|head| head.rank > holder.rank)
-            .map(|head| &jobs[head.job]);
-        let rivals = later.filter(|other| {
-            ledger_of(other) == ledger_of(job)
-                && !other.is_take()
-                && self.waits_for(other.number).is_none()
-        });
-        let lightest = rivals
-            .min_by_key(held)
-            .filter(|other| held(other) < held(&job))?;
-        let (place, tag) = (holder.rank.1, (holder.rank.2 - 1).max(0));
-        let lowered = Booking::Lowered(
-            lightest.plan.options.tenant.clone(),
-            (tag - share_us(lightest, &[])).max(0),
-        );
-        Some(vec![
-            Fact::Placed(Placement {
-                job: lightest.number,
-                ledger: ledger_of(job),
-                tag,
-                turn: self.turn(lightest),
-                place,
-            }),
-            Fact::Booked(ledger_of(job), lowered),
-        ])
+        (moved.place, moved.tag) = (place, (tag - 1).max(0));
+        let most = (moved.tag - self.share_us(job, &pool, &[])).max(0);
+        let (ledger, tenant) = account_in(job, &pool);
+        let lowered = Fact::Booked(ledger, Booking::Lowered(tenant, most));
+        vec![Fact::Placed(moved), lowered]
     }
 
     /// Books the difference between the actual and the charged share.
@@ -293,85 +323,98 @@ impl Model {
         if job.quota.is_none() || actual.is_empty() {
             return;
         }
-        let difference = share_us(&job, actual) - share_us(&job, &[]);
-        let has_clock = self.ledgers().contains_key(&ledger_of(&job));
-        self.facts.push(added(&job, None, difference));
+        let pool = self.account_pool(&job, None);
+        let difference = self.share_us(&job, &pool, actual) - self.share_us(&job, &pool, &[]);
+        let has_clock = self.ledgers().contains_key(&account_in(&job, &pool).0);
+        self.facts.push(self.added(&job, &pool, None, difference));
         self.reach_if(has_clock && difference != 0, Case::Settlement);
     }
 
+    /// The accounts and the clocks that the queued jobs keep open.
+    fn accounts_in_use(&self) -> (Vec<(Ledger, Tenant)>, Vec<Ledger>) {
+        let (mut accounts, mut clocks) = (Vec::new(), Vec::new());
+        let spans_children = self.has_format(5);
+        for job in self
+            .jobs()
+            .iter()
+            .filter(|it| it.in_queue && it.quota.is_some())
+        {
+            let pools = [job_spec::pool_of(job)]
+                .into_iter()
+                .chain(self.host_of(job));
+            accounts.extend(pools.map(|pool| account_in(job, &pool)));
+            let levels = job.levels.iter().filter(|_| spans_children);
+            clocks.extend(levels.map(|level| (pool_id(level.quota), job.plan.priority)));
+        }
+        clocks.extend(accounts.iter().map(|it| it.0.clone()));
+        (accounts, clocks)
+    }
+
     /// Brings clocks, accounts and tags in line with the queues. Heads are placed in the order of
-    /// the queues that have just `turned`, or else by tenant.
-    pub(crate) fn update_accounts(&mut self, turned: &[Queue]) {
+    /// the queues that have just `turned`, or else by quota and tenant.
+    pub(crate) fn update_accounts(&mut self, turned: &[Queue], starting: Option<Number>) {
         if self.quotas().is_empty() {
             return;
         }
         let (jobs, mut heads, ledgers) = (self.jobs(), self.heads(), self.ledgers());
-        heads.sort_by_key(|head| {
+        heads.sort_by_cached_key(|head| {
             let queue = queue_of(&jobs[head.job]);
-            (turned.iter().position(|it| *it == queue), queue.1)
+            let position = turned.iter().position(|it| *it == queue);
+            (position, self.creation_of(&queue.0), queue.1)
         });
-        let queued = jobs.iter().filter(|it| it.in_queue && it.quota.is_some());
-        let queued: Vec<_> = queued
-            .map(|it| (ledger_of(it), &it.plan.options.tenant))
-            .collect();
-        let mut facts = Vec::new();
-        for (ledger, _) in queued.iter().filter(|it| !ledgers.contains_key(&it.0)) {
-            facts.push(Fact::Booked(ledger.clone(), Booking::ClockStarted));
-        }
-        for (&ledger, balances) in &ledgers {
-            for tenant in balances.accounts.keys() {
-                if !queued.contains(&(ledger.clone(), tenant)) {
-                    facts.push(Fact::Booked(
-                        ledger.clone(),
-                        Booking::Closed(tenant.clone()),
-                    ));
-                }
-            }
-            if queued.iter().all(|it| it.0 != *ledger) {
-                facts.push(Fact::Booked(ledger.clone(), Booking::ClockStopped));
-            }
-        }
+        let (_, mut clocks) = self.accounts_in_use();
+        clocks.retain(|ledger| !ledgers.contains_key(ledger));
+        let started = |ledger| Fact::Booked(ledger, Booking::ClockStarted);
+        let mut facts = Vec::from_iter(clocks.into_iter().map(started));
         let placed = self.placements().into_iter().map(|it| it.job);
         let deposed = placed.filter(|job| heads.iter().all(|head| head.job != *job));
         facts.extend(deposed.map(Fact::Deposed));
         self.facts.extend(facts);
         for head in heads {
-            let facts = self.place(&self.job(head.job));
+            let facts = self.place(&self.job(head.job), starting);
             self.facts.extend(facts);
         }
+        // A new head may continue the account of the job that has left.
+        self.close_accounts();
+    }
+
+    fn close_accounts(&mut self) {
+        let ((accounts, clocks), mut facts) = (self.accounts_in_use(), Vec::new());
+        for (ledger, balances) in self.ledgers() {
+            for tenant in balances.accounts.into_keys() {
+                if !accounts.contains(&(ledger.clone(), tenant.clone())) {
+                    facts.push(Fact::Booked(ledger.clone(), Booking::Closed(tenant)));
+                }
+            }
+            if !clocks.contains(ledger) {
+                facts.push(Fact::Booked(ledger.clone(), Booking::ClockStopped));
+            }
+        }
+        self.facts.extend(facts);
     }
 
     /// The facts that fix the tag and place of a head, if it is new or has a new turn.
-    fn place(&self, job: &Job<'_>) -> Vec<Fact> {
+    fn place(&self, job: &Job<'_>, starting: Option<Number>) -> Vec<Fact> {
         let turn = self.turn(job);
         let is_current = |it: &&Placement| it.job == job.number && it.turn == turn;
         if job.quota.is_none() || self.placements().iter().any(is_current) {
             return Vec::new();
         }
-        let (ledger, tenant) = (ledger_of(job), &job.plan.options.tenant);
-        let (place, tag) = self.place_and_tag(job, turn);
+        let placement = self.placement(job, turn, starting);
+        let (ledger, tenant) = account_in(job, &placement.ledger.0);
         let balances = &self.ledgers()[&ledger];
         let has_debt =
-            !balances.accounts.contains_key(tenant) && balances.of(tenant) > balances.clock;
+            !balances.accounts.contains_key(&tenant) && balances.of(&tenant) > balances.clock;
         let cases = [
-            (place < turn, Case::PlaceBeforeTurn),
-            (place > turn, Case::PlaceAfterTurn),
+            (placement.place < turn, Case::PlaceBeforeTurn),
+            (placement.place > turn, Case::PlaceAfterTurn),
             (has_debt, Case::Debt),
             (balances.debts.len() == DEBTS_MAX, Case::MostDebts),
         ];
         let cases = cases.into_iter().filter(|it| it.0);
         let mut facts: Vec<Fact> = cases.map(|it| Fact::Reached(it.1)).collect();
-        facts.push(Fact::Booked(
-            ledger.clone(),
-            Booking::Opened(tenant.clone()),
-        ));
-        facts.push(Fact::Placed(Placement {
-            job: job.number,
-            ledger,
-            tag,
-            turn,
-            place,
-        }));
+        facts.push(Fact::Booked(ledger, Booking::Opened(tenant)));
+        facts.push(Fact::Placed(placement));
         facts
     }
 }

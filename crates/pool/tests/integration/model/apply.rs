@@ -140,8 +140,7 @@ impl Model {
         let start = job.start.expect("a starting job").clone();
         let rates = job_spec::rates(&job);
         for (scope, window, units) in start.taken {
-            let is_open = self.window(&scope).is_some_and(|it| it.number == window);
-            if is_open && rates.iter().any(|it| it.0 == scope) {
+            if self.is_refundable(number, &scope, window) && rates.iter().any(|it| it.0 == scope) {
                 self.push(Fact::Refunded {
                     job: number,
                     attempt: start.attempt,

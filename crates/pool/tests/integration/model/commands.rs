@@ -205,7 +205,7 @@ impl Model {
     ) -> Job<'a> {
         let mut job = Job::launched(self.jobs().len(), launch, plan, Lease::default());
         job.limits = Some(limits);
-        job.govern(&self.facts, &self.quotas());
+        job.govern(&self.facts, &self.quotas(), self.has_format(5));
         job
     }
 

@@ -4,12 +4,14 @@ use std::fmt::Debug;
 
 use fermata_pool::command::Override;
 use fermata_pool::command::{Claim, Command, Executor};
-use fermata_pool::job::Note;
+use fermata_pool::job::{Note, ScopeNumber};
 use fermata_pool::outcome::{Move, NotLeader, Outcome, Reason};
 use fermata_pool::query::{JobResult, JobSelector};
+use fermata_pool::snapshot::Row;
 use fermata_pool::time::Instant;
 use fermata_pool::{Pool, scope as pool_scope};
 
+use super::accounts::Tenant;
 use super::commands::Response;
 use super::families::seen_by;
 use super::history::{Fact, Gate, Job, Lease, Model, Scope};
@@ -261,6 +263,31 @@ fn queues(model: &Model, pool: &Pool) -> Check {
         }
     }
     Ok(())
+}
+
+/// Compares the accounts (S95, S144), where a difference can take long to change the order of starts.
+pub(crate) fn accounts(model: &Model, pool: &mut Pool) -> Check {
+    if model.quotas().is_empty() {
+        return Ok(());
+    }
+    let mut rows = Vec::new();
+    pool.begin_walk().map_err(|error| error.to_string())?;
+    while pool.walk(1_000, &mut |row: &Row<'_>| {
+        if let Row::ShareAccount(key, amount) = row {
+            rows.push((key.clone(), *amount as i64));
+        }
+    }) {}
+    let name = |number| Scope::from(pool.scope_name(number).unwrap_or_default());
+    let mut found = Vec::new();
+    for ((number, priority, tenant), amount) in rows {
+        let tenant = tenant.map_or(Tenant::Unnamed, |it| match it.strip_prefix('\0') {
+            Some(child) => Tenant::Descendant(name(ScopeNumber(child.parse().expect("a number")))),
+            None => Tenant::Named(it),
+        });
+        found.push((name(number), priority, tenant, amount));
+    }
+    found.sort();
+    same("accounts", model.balances(), found)
 }
 
 fn windows(model: &Model, pool: &Pool) -> Check {

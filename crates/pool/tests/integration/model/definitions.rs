@@ -98,10 +98,15 @@ impl Model {
             Command::DeleteOverride { scope } if self.override_of(scope).is_none() => {
                 Response::Done
             }
-            Command::PutOverride { .. }
-            | Command::DeleteOverride { .. }
-            | Command::ResetStats
-            | Command::RaiseFormat { .. } => self.acknowledge(command),
+            Command::PutOverride { .. } | Command::DeleteOverride { .. } | Command::ResetStats => {
+                self.acknowledge(command)
+            }
+            Command::RaiseFormat { .. } => {
+                self.configure(command);
+                // Ancestors get their clocks on format 5 (S144).
+                self.update_accounts(&[], None);
+                Response::Done
+            }
             other => self.presence_command(other),
         };
         self.schedule();

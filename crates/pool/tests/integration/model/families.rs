@@ -1,4 +1,6 @@
-//! The model's parents and plans (S131, S132).
+//! The model's parents and plans (S131, S132), and the heads that an edit concerns (S147).
+
+use std::collections::BTreeSet;
 
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::Command;
@@ -7,7 +9,9 @@ use fermata_pool::named_quota::{Assignment, Plan, Quota, TenantLimits};
 use super::commands::Response;
 use super::history::{Fact, Gate, Job, Model, Scope};
 use super::job_spec;
-use super::named_quotas::{pool_id, rates_of};
+use super::named_quotas::{bucket_id, pool_id, rates_of, reserve_at};
+
+pub(crate) const QUEUE_DEFAULT: u64 = 10_000;
 
 /// A quota that a job must pass, with its tenant's plan there.
 #[derive(Clone, Copy, Debug)]
@@ -72,10 +76,14 @@ pub(crate) fn seen_by(facts: &[Fact], quota: &Quota, tenant: Option<&str>) -> Qu
 }
 
 /// A quota and then its ancestors, nearest first.
-fn lineage<'a>(quotas: &[&'a Quota], quota: &'a Quota) -> Vec<&'a Quota> {
+pub(crate) fn lineage<'a>(quotas: &[&'a Quota], quota: &'a Quota, by_name: bool) -> Vec<&'a Quota> {
     let (mut found, mut next) = (vec![quota], 0);
     while let Some(child) = found.get(next).copied() {
-        for parent in &child.options.parents {
+        let mut parents = Vec::from_iter(&child.options.parents);
+        if by_name {
+            parents.sort();
+        }
+        for parent in parents {
             if found.iter().all(|known| known.name != *parent) {
                 found.extend(quotas.iter().find(|quota| quota.name == *parent));
             }
@@ -85,12 +93,29 @@ fn lineage<'a>(quotas: &[&'a Quota], quota: &'a Quota) -> Vec<&'a Quota> {
     found
 }
 
+/// Whether an edit changes only numbers (S147).
+fn keeps_shape(before: &Quota, after: &Quota) -> bool {
+    let shape = |quota: &Quota| {
+        let parents = BTreeSet::from_iter(quota.options.parents.clone());
+        let rates = Vec::from_iter(quota.rates.iter().map(|rate| bucket_id("", rate, None)));
+        let plans = quota.options.plans.iter();
+        let plans = plans.map(|plan| (Some(plan.name.clone()), &plan.limits));
+        let limits = plans.chain([(None, &quota.per_tenant)]);
+        let limits = Vec::from_iter(limits.map(|(name, it)| (name, it.max, it.rates.clone())));
+        (parents, rates, limits)
+    };
+    shape(before) == shape(after)
+}
+
 impl<'a> Job<'a> {
-    pub(crate) fn govern(&mut self, facts: &[Fact], quotas: &[&'a Quota]) {
+    pub(crate) fn govern(&mut self, facts: &[Fact], quotas: &[&'a Quota], by_name: bool) {
         self.quota = job_spec::governing(quotas, self.limits);
         let Some(own) = self.quota else { return };
         let level = |quota| Level::new(facts, quota, self.tenant());
-        self.levels = lineage(quotas, own).into_iter().map(level).collect();
+        self.levels = lineage(quotas, own, by_name)
+            .into_iter()
+            .map(level)
+            .collect();
         self.has_relatives = self.levels.len() > 1
             || quotas
                 .iter()
@@ -129,23 +154,42 @@ impl Model {
     pub(crate) fn has_valid_parents(&self, quota: &Quota) -> bool {
         quota.options.parents.iter().all(|parent| {
             self.quota(parent).is_some_and(|(parent, _)| {
-                lineage(&self.quotas(), parent)
+                lineage(&self.quotas(), parent, true)
                     .iter()
                     .all(|it| it.name != quota.name)
             })
         })
     }
 
-    /// The pools whose jobs are evaluated again after an edit, including those of their descendants.
-    pub(crate) fn pools_of_edit(&self, before: &Quota, after: &Quota) -> Vec<Scope> {
-        if before.options.parents == after.options.parents {
-            return vec![pool_id(after)];
+    /// Makes the heads due that the edit or creation of a quota concerns (S82, S147).
+    pub(crate) fn follow_edit(&mut self, before: Option<&Quota>, after: &Quota) {
+        let mut pools = vec![pool_id(after)];
+        if self.has_format(5) {
+            if let Some(before) = before.filter(|before| keeps_shape(before, after)) {
+                return self.follow_resize(before, after);
+            }
+        } else if before.map_or(&[][..], |it| &it.options.parents) != after.options.parents {
+            let (quotas, versions) = (self.quotas(), before.into_iter().chain([after]));
+            pools.extend(
+                versions
+                    .flat_map(|it| lineage(&quotas, it, true))
+                    .map(pool_id),
+            );
         }
-        [before, after]
-            .into_iter()
-            .flat_map(|quota| lineage(&self.quotas(), quota))
-            .map(pool_id)
-            .collect()
+        self.reconsider(&pools, |_| true);
+    }
+
+    fn follow_resize(&mut self, before: &Quota, after: &Quota) {
+        if before == after {
+            return;
+        }
+        self.update_accounts(&[], None);
+        let gates = Level::new(&self.facts, after, None).gates();
+        let holders = self.waits().into_iter().filter(|(_, wait)| {
+            gates.contains(&wait.gate) || wait.kept.iter().any(|gate| gates.contains(gate))
+        });
+        let due = Vec::from_iter(holders.map(|(head, _)| Fact::Due(head.job)));
+        self.facts.extend(due);
     }
 
     /// Orders the pools of quotas by age.
@@ -168,19 +212,46 @@ impl Model {
         let earlier = self.earlier_rates(&quota, tenant);
         self.configure(command);
         self.carry_over(&earlier, &quota, tenant);
-        self.reconsider(|job| job.tenant() == tenant && job.is_under(&pool_id(&quota)));
+        self.reconsider(&[pool_id(&quota)], |job| job.tenant() == tenant);
         Response::Done
     }
 
-    /// Makes the heads that an edit concerns due.
-    pub(crate) fn reconsider(&mut self, is_affected: impl Fn(&Job<'_>) -> bool) {
-        self.drop_lost_turns();
-        self.update_accounts(&[]);
+    /// Makes the affected heads of these pools and their descendants due.
+    fn reconsider(&mut self, pools: &[Scope], is_affected: impl Fn(&Job<'_>) -> bool) {
+        let is_under = |job: &Job<'_>| pools.iter().any(|pool| job.is_under(pool));
+        let jobs = self.jobs();
+        let edited = Vec::from_iter(jobs.iter().filter(|it| is_under(it)).map(job_spec::pool_of));
+        self.drop_lost_turns(|pool| edited.contains(pool));
+        self.update_accounts(&[], None);
         for head in self.heads() {
-            if is_affected(&self.job(head.job)) {
+            let job = self.job(head.job);
+            if is_under(&job) && is_affected(&job) {
                 self.push(Fact::Due(head.job));
             }
         }
+    }
+
+    /// The quotas whose queue limits apply to a job (S145).
+    pub(crate) fn queue_levels<'a>(&self, job: &Job<'a>) -> Vec<Level<'a>> {
+        let count = if self.has_format(5) { usize::MAX } else { 1 };
+        job.levels.iter().copied().take(count).collect()
+    }
+
+    /// Whether one of a job's quotas has no room for it, or for its tenant (S84, S137, S145).
+    pub(crate) fn is_queue_full(&self, job: &Job<'_>, level: Level<'_>) -> bool {
+        let (jobs, pool, max) = (self.jobs(), pool_id(level.quota), level.quota.queue);
+        let is_own = |other: &Job<'_>| other.quota == Some(level.quota);
+        let mut waiting = Vec::from_iter(jobs.iter().filter(|it| it.in_queue));
+        waiting.retain(|it| is_own(it) || (self.has_format(5) && it.is_under(&pool)));
+        let of_tenant = waiting.iter().filter(|it| it.tenant() == job.tenant());
+        let tenant_max = job.tenant().and(level.limits().queue);
+        if tenant_max.is_some_and(|max| of_tenant.count() as u64 >= max) {
+            return true;
+        }
+        let counts = |other: &Job<'_>| max != QUEUE_DEFAULT || is_own(other);
+        waiting.retain(|other| counts(other));
+        let reserve = u64::from(self.has_format(4)) * reserve_at(job, &pool, max);
+        counts(job) && waiting.len() as u64 + reserve >= max
     }
 
     /// Whether a job waits for an ancestor's rate while a nearer quota is paused.

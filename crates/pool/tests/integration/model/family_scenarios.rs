@@ -2,7 +2,6 @@
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor, Launch};
-use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::limits::Limit;
 use fermata_pool::named_quota::{
     Assignment, Length, Plan, Quota, QuotaRate, QuotaUse, TenantLimits,
@@ -13,6 +12,7 @@ use proptest::sample::{select, subsequence};
 
 use super::fair_openings::step_after;
 use super::fair_scenarios::{completion, priority};
+use super::families::QUEUE_DEFAULT;
 use super::named_quota_scenarios::{QuotaOperation, Usage, window_operation};
 use super::override_scenarios::control;
 use super::scenarios::{Advance, Leader, Operation, Scenario, Sender, Step};
@@ -51,26 +51,58 @@ fn tenant_limits() -> impl Strategy<Value = TenantLimits> {
         })
 }
 
-fn put_quota(name: &'static str, parents: &[&'static str]) -> BoxedStrategy<Operation> {
+fn quota(name: &'static str, parents: &[&'static str]) -> BoxedStrategy<Quota> {
     let parents = subsequence(parents.to_vec(), 0..=parents.len().min(2)).prop_shuffle();
     let rates = (
         weighted(0.4, rate("requests", 2..6)),
         weighted(0.7, rate("tokens", 4..12)),
     );
-    let own = (weighted(0.5, 1_u64..5), select(vec![0_u64, 0, 25]));
+    // The first two quotas get too little work of their own for a long queue.
+    let longest = if NAMES[..2].contains(&name) {
+        QUEUE_DEFAULT
+    } else {
+        QUEUE
+    };
+    let queue = prop_oneof![20 => Just(longest), 9 => Just(QUEUE), 1 => Just(0)];
+    let own = (weighted(0.5, 1_u64..5), queue, select(vec![0_u64, 0, 25]));
     let tenants = (tenant_limits(), tenant_limits(), 1_u64..4);
-    let operation =
-        (parents, rates, own, tenants).prop_map(move |(parents, rates, own, tenants)| {
-            let (mut quota, mut plan) = (Quota::new(name), Plan::default());
-            (quota.max, quota.reserve_percent) = own;
-            (quota.per_tenant, plan.limits, plan.weight) = tenants;
-            (quota.queue, plan.name) = (QUEUE, "gold".into());
-            quota.rates = rates.0.into_iter().chain(rates.1).collect();
-            quota.options.parents = parents.into_iter().map(Box::from).collect();
-            quota.options.plans = vec![plan];
-            Operation::Plain(Command::put_quota(quota, None, Vec::new(), Vec::new()))
-        });
-    operation.boxed()
+    let quota = (parents, rates, own, tenants).prop_map(move |(parents, rates, own, tenants)| {
+        let (mut quota, mut plan) = (Quota::new(name), Plan::default());
+        (quota.max, quota.queue, quota.reserve_percent) = own;
+        (quota.per_tenant, plan.limits, plan.weight) = tenants;
+        plan.name = "gold".into();
+        quota.rates = rates.0.into_iter().chain(rates.1).collect();
+        quota.options.parents = parents.into_iter().map(Box::from).collect();
+        quota.options.plans = vec![plan];
+        quota
+    });
+    quota.boxed()
+}
+
+fn put(quota: Quota) -> Command {
+    Command::put_quota(quota, None, Vec::new(), Vec::new())
+}
+
+fn put_quota(name: &'static str, parents: &[&'static str]) -> BoxedStrategy<Operation> {
+    quota(name, parents)
+        .prop_map(|quota| Operation::Plain(put(quota)))
+        .boxed()
+}
+
+/// An edit that keeps the quota's shape (S147). It may change nothing.
+pub(crate) fn resize(stored: &Quota, new: &Quota, part: u8) -> Command {
+    let mut quota = stored.clone();
+    let rates = quota.rates.iter_mut();
+    match part {
+        0 | 1 => quota.max = new.max,
+        2 => (quota.queue, quota.per_tenant.queue) = (new.queue, new.per_tenant.queue),
+        3 => quota.reserve_percent = 25 - quota.reserve_percent,
+        4 => rates.for_each(|rate| rate.count = rate.count.div_ceil(2)),
+        5 => rates.for_each(|rate| rate.count *= 2),
+        6 => quota.options.plans[0].weight = new.options.plans[0].weight,
+        _ => quota.options.parents.reverse(),
+    }
+    put(quota)
 }
 
 fn name() -> impl Strategy<Value = &'static str> {
@@ -127,6 +159,8 @@ fn step() -> impl Strategy<Value = Step> {
         2 => any::<u8>().prop_map(move |job| Operation::Started { job, attempt, from }),
         2 => assignment(),
         2 => name().prop_flat_map(|name| put_quota(name, &NAMES[..3])),
+        3 => (select(&NAMES[..]).prop_flat_map(|name| quota(name, &[])), 0_u8..8)
+            .prop_map(|(new, part)| Operation::Named(QuotaOperation::Resize(Box::new(new), part))),
         3 => on_window.boxed(),
         3 => control().boxed(),
         1 => any::<u8>().prop_map(Operation::Cancel),
@@ -165,7 +199,7 @@ pub(crate) fn scenario() -> impl Strategy<Value = Scenario> {
             Scenario {
                 zone: "UTC",
                 begins_us: 1_772_452_790_000_000,
-                setup: vec![Command::RaiseFormat { to: FORMAT_LATEST }],
+                setup: vec![Command::RaiseFormat { to: 4 }],
                 steps: opening.into_iter().chain(rest).collect(),
             }
         })

@@ -377,22 +377,15 @@ impl Model {
         let waits = own_max.is_some()
             || job_spec::quota_name(limits).is_some()
             || blocked().mode == Some(Mode::Wait);
-        let max = job.quota.map(|quota| quota.queue).or(own_max);
-        if !waits || max == Some(0) {
+        let levels = self.queue_levels(job);
+        let own_max = own_max.filter(|_| job.quota.is_none());
+        if !waits || own_max == Some(0) || levels.iter().any(|level| level.quota.queue == 0) {
             return Some(blocked().reason());
         }
-        let (jobs, pool) = (self.jobs(), job_spec::pool_of(job));
-        let of_tenant =
-            members(&jobs, &pool).filter(|it| it.in_queue && it.tenant() == job.tenant());
-        let waiting = self.queue(&pool);
+        let waiting = self.queue(&job_spec::pool_of(job));
         let waiting = waiting.iter().filter(|other| **other != job.number).count();
-        let tenant_max = job
-            .tenant()
-            .and(job.levels.first())
-            .and_then(|level| level.limits().queue);
-        let is_full = max.is_some_and(|max| {
-            waiting as u64 + u64::from(self.has_format(4)) * reserve_at(job, &pool, max) >= max
-        }) || tenant_max.is_some_and(|max| of_tenant.count() as u64 >= max);
+        let is_full = own_max.is_some_and(|max| waiting as u64 >= max)
+            || levels.iter().any(|level| self.is_queue_full(job, *level));
         is_full.then_some(Reason::QueueFull)
     }
 

@@ -177,6 +177,8 @@ pub(crate) enum Fact {
     Calendar(ZoneCalendar),
     /// An edit or a job gave a window a new state, or moved it away (S82, S89).
     Rewritten(Scope, Option<Box<Window>>),
+    /// An edit left nothing under the `quota:` ID of a shared rate (S82).
+    Vacated(Scope),
     /// A job had to wait for a rate (S44).
     Throttled,
     /// A window opened. Windows are numbered in this order.
@@ -453,8 +455,7 @@ impl Model {
     pub(crate) fn jobs(&self) -> Vec<Job<'_>> {
         let mut jobs: Vec<Job<'_>> = Vec::new();
         let mut quotas: Vec<&Quota> = Vec::new();
-        let mut now = Instant::EPOCH;
-        let mut takeovers = 0;
+        let (mut now, mut takeovers, mut format) = (Instant::EPOCH, 0, 0);
         for fact in &self.facts {
             match fact {
                 Fact::Entry { at, .. } => now = *at,
@@ -464,6 +465,7 @@ impl Model {
                         job.lease.take_over(now, takeovers);
                     }
                 }
+                Fact::Configured(Command::RaiseFormat { to }) => format = format.max(*to),
                 Fact::Configured(command) => update_quotas(&mut quotas, command),
                 Fact::CallerSeen(job) => jobs[*job].lease.hear(now, takeovers),
                 Fact::Launched { job, request, plan } => {
@@ -525,7 +527,7 @@ impl Model {
         }
         if !quotas.is_empty() {
             for job in &mut jobs {
-                job.govern(&self.facts, &quotas);
+                job.govern(&self.facts, &quotas, format >= 5);
             }
         }
         jobs

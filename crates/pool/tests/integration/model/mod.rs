@@ -6,13 +6,13 @@
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
 //! [`turns`], [`holds`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
-//! [`families`], [`overrides`], [`apply`], [`retention`], [`commands`] and [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`],
+//! [`families`], [`sharing`], [`overrides`], [`apply`], [`retention`], [`commands`] and [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`],
 //! [`named_quota_scenarios`], [`family_scenarios`], [`override_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
 //! [`proposer`] turns them into entries, and [`run`] applies those. [`compare`], [`invariants`] and
 //! [`predictions`] check the results, and [`coverage`] checks that rare cases occurred.
 //!
 //! Generated scenarios start on format 1 or 2, and [`Upgrade`] takes two thirds of those that reach
-//! format 2 on to the newest format.
+//! format 2 on to the newest format. Those with families start on format 4 or the newest.
 //!
 //! `FERMATA_MODEL_CASES` sets the number of scenarios and `FERMATA_MODEL_SEED` their seed. A
 //! failure is shrunk and prints how to reproduce it.
@@ -47,6 +47,7 @@ mod retention;
 mod rewind;
 mod run;
 mod scenarios;
+mod sharing;
 mod strategies;
 mod turns;
 mod windows;
@@ -76,7 +77,7 @@ const NAMED_QUOTA_SCENARIOS: u64 = 120;
 /// Default number of scenarios in which heads compete for several gates.
 const FAIR_SCENARIOS: u64 = 35;
 /// Default number of scenarios with parents and plans.
-const FAMILY_SCENARIOS: u64 = 30;
+const FAMILY_SCENARIOS: u64 = 40;
 /// Default number of scenarios with jobs that keep failing.
 const RETRY_SCENARIOS: u64 = 60;
 /// How often the predictions for all waiting jobs are checked.
@@ -96,6 +97,12 @@ enum Upgrade {
 }
 
 const UPGRADES: [Upgrade; 3] = [Upgrade::Never, Upgrade::AtOnce, Upgrade::Midway(2)];
+const FAMILY_UPGRADES: [Upgrade; 4] = [
+    Upgrade::AtOnce,
+    Upgrade::Midway(4),
+    Upgrade::AtOnce,
+    Upgrade::Never,
+];
 
 impl Upgrade {
     /// Edits the entry at `position` of `length`, which is applied to a state on `format`.
@@ -177,6 +184,7 @@ fn run_scenarios(
             .insert(0, Command::RaiseFormat { to: format });
         let upgrade = match test {
             "fixed_seed_upgrades" => Upgrade::Midway(3),
+            "random_families" => FAMILY_UPGRADES[passed.get() % FAMILY_UPGRADES.len()],
             _ => UPGRADES[passed.get() % UPGRADES.len()],
         };
         let was_shrinking = is_shrinking.replace(true);

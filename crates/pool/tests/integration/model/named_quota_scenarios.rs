@@ -4,6 +4,7 @@
 //! that carry their own numbers. Calendars are made up, with periods of a few seconds.
 
 use super::definitions::is_pool;
+use super::family_scenarios::resize;
 use super::history::Model;
 use super::named_quotas::{governed_rates, rates_of};
 use super::override_scenarios::{Control, control};
@@ -44,6 +45,8 @@ pub(crate) enum QuotaOperation {
     Put(Box<Quota>, Option<u64>, Rhythm),
     /// Replaces one part of the stored quota with that of this one.
     Edit(Box<Quota>, u8, Rhythm),
+    /// Replaces one of the stored quota's numbers with that of this one (S147).
+    Resize(Box<Quota>, u8),
     Calendar(&'static str, Period, Rhythm),
     Launch(Box<Operation>, Usage, Vec<Attribute>),
     /// A completion with actual costs and a time to retry after.
@@ -205,6 +208,7 @@ impl QuotaOperation {
                 let (stored, _) = model.quota(&new.name)?;
                 put(edited(stored, new, *part), None, *rhythm, now)
             }
+            Self::Resize(new, part) => resize(model.quota(&new.name)?.0, new, *part),
             Self::Calendar(zone, period, rhythm) => {
                 Command::SetCalendar(calendar(zone, *period, *rhythm, now))
             }

@@ -337,8 +337,7 @@ impl Model {
             self.push(Fact::Backoff(pool, until));
             self.push(Fact::Backoff(bucket, None));
         }
-        let pools = self.pools_of_edit(&before, quota);
-        self.reconsider(|job| pools.iter().any(|pool| job.is_under(pool)));
+        self.follow_edit((revision > 0).then_some(&before), quota);
         response
     }
 
@@ -433,6 +432,20 @@ impl Model {
         for (scope, window) in windows {
             self.rewrite(&scope, Some(window));
         }
+        for Earlier { scope, .. } in earlier.iter().filter(|it| it.scope == it.bucket) {
+            let is_used = rates.iter().any(|it| it.0 == *scope) || self.window(scope).is_some();
+            if tenant.is_none() && !is_used {
+                self.facts.push(Fact::Vacated(scope.clone()));
+            }
+        }
+    }
+
+    /// Whether the window that a job's latest start was charged to is open, and has stayed under its ID (S82).
+    pub(crate) fn is_refundable(&self, job: Number, scope: &Scope, window: usize) -> bool {
+        let is_start = |fact: &Fact| matches!(fact, Fact::Started(start) if start.job == job);
+        let mut since = self.facts.iter().rev().take_while(|fact| !is_start(fact));
+        self.window(scope).is_some_and(|it| it.number == window)
+            && !since.any(|fact| matches!(fact, Fact::Vacated(it) if it == scope))
     }
 
     pub(crate) fn charge_all(&mut self, charges: Vec<(Scope, Rate, u64)>) {

@@ -197,7 +197,6 @@ impl Model {
         let job = self.job(number);
         let charged = job_spec::cost(&job, &scope);
         let start = job.start.expect("an active job");
-        let open = self.window(&scope).map(|window| window.number);
         if actual > charged {
             self.claim_windows(number);
             self.prepare_window(&scope, settings, number);
@@ -209,7 +208,7 @@ impl Model {
         } else if start
             .taken
             .iter()
-            .any(|it| it.0 == scope && Some(it.1) == open)
+            .any(|it| it.0 == scope && self.is_refundable(number, &scope, it.1))
         {
             self.push(Fact::Surplus {
                 job: number,

@@ -62,6 +62,7 @@ impl Run {
             .and(same_digest)
             .and_then(|()| compare::responses(&responses, &applied.outcomes))
             .and_then(|()| compare::states(&self.model, &self.pool))
+            .and_then(|()| compare::accounts(&self.model, &mut self.pool))
             .and_then(|()| compare::moves(&applied.moves, &self.pool))
             .and_then(|()| compare::openings(&mut self.openings, &self.model, &self.pool))
             .map_err(|error| format!("{error}\n{}", self.transcript()))

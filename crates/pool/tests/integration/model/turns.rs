@@ -10,9 +10,9 @@ use super::job_spec;
 /// A pool or a snapshot, a tenant, and whether the queue is that of takes (S86).
 pub(crate) type Queue = (Scope, Option<Arc<str>>, bool);
 
-/// The last job launched before a turn, and the turn's position in the history. Without a turn,
-/// the job stands for itself.
-pub(crate) type Place = (Number, usize);
+/// How many jobs and turns there had been once a turn was taken. Without a turn, the job stands for
+/// itself.
+pub(crate) type Place = (usize, usize);
 
 /// Priority, place, tag (S95) and launch order.
 pub(crate) type Rank = (i16, Place, i64, Number);
@@ -23,7 +23,7 @@ type Turn = (Queue, i8, Place);
 fn turn_of(turns: &[Turn], job: &Job<'_>) -> Place {
     let (queue, priority) = (queue_of(job), job.plan.priority);
     let turn = turns.iter().find(|it| it.1 == priority && it.0 == queue);
-    turn.map_or((job.number, 0), |it| it.2)
+    turn.map_or((job.number + 1, 0), |it| it.2)
 }
 
 /// Whether the job shares its queue with jobs of other pools.
@@ -101,10 +101,16 @@ impl Model {
             Fact::Turn(queues, _) => queues.clone(),
             _ => Vec::new(),
         };
-        let before = self.heads();
+        let starting = match &fact {
+            Fact::Started(start) => Some(start.job),
+            _ => None,
+        };
+        let (before, queued) = (self.heads(), self.queued_pools());
         self.push_waking(fact);
-        self.drop_lost_turns();
-        self.update_accounts(&turned);
+        let still_queued = self.queued_pools();
+        let size = |pools: &[Scope], pool: &Scope| pools.iter().filter(|it| *it == pool).count();
+        self.drop_lost_turns(|pool| size(&queued, pool) != size(&still_queued, pool));
+        self.update_accounts(&turned, starting);
         let after = self.heads();
         for head in before.into_iter().filter(|head| !after.contains(head)) {
             self.facts.push(Fact::Due(head.job));
@@ -114,8 +120,17 @@ impl Model {
         }
     }
 
-    pub(crate) fn drop_lost_turns(&mut self) {
+    /// The pool of each queued job.
+    fn queued_pools(&self) -> Vec<Scope> {
+        let jobs = self.jobs();
+        Vec::from_iter(jobs.iter().filter(|it| it.in_queue).map(job_spec::pool_of))
+    }
+
+    /// From format 5, a quota that loses its last child keeps its turns until it has changed itself (S147).
+    pub(crate) fn drop_lost_turns(&mut self, has_changed: impl Fn(&Scope) -> bool) {
         let (jobs, mut lost) = (self.jobs(), self.turns());
+        let is_quota = |pool: &Scope| self.bucket_prefix_of_pool(pool).is_some();
+        lost.retain(|((pool, ..), ..)| has_changed(pool) || !self.has_format(5) || !is_quota(pool));
         lost.retain(|(queue, priority, ..)| !takes_turns(&jobs, queue, *priority));
         self.facts.extend(
             lost.into_iter()
@@ -142,11 +157,12 @@ impl Model {
 
     fn turns(&self) -> Vec<Turn> {
         let mut turns: Vec<Turn> = Vec::new();
-        let mut launched = 0;
-        for (place, fact) in self.facts.iter().enumerate() {
+        let (mut launched, mut place) = (0, 0);
+        for fact in &self.facts {
             match fact {
-                Fact::Launched { job, .. } => launched = *job,
+                Fact::Launched { job, .. } => launched = *job + 1,
                 Fact::Turn(queues, priority) => {
+                    place += usize::from(!queues.is_empty());
                     turns.retain(|it| !(queues.contains(&it.0) && it.1 == *priority));
                     let taken = queues.iter().cloned();
                     turns.extend(taken.map(|queue| (queue, *priority, (launched, place))));
