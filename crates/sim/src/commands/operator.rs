@@ -36,7 +36,7 @@ pub(super) async fn run(client: Client) {
                     client.pick(&[PARENT, CHAT, EMBED]),
                     client.draw(0..6),
                 )
-                .await
+                .await;
             }
             2 => override_max(&client, client.pick(&QUOTAS), client.draw(1..6)).await,
             3 => override_rates(&client, None).await,

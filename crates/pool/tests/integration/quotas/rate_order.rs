@@ -139,14 +139,14 @@ impl Generator {
 /// The usage and override of each limit, without window IDs.
 fn observe(cluster: &Cluster) -> Vec<String> {
     let pool = &cluster.pool;
-    let quota = pool.quota("q").unwrap().definition;
+    let quota = pool.quota("q").expect("a quota").definition;
     let details = |it: &Override| (it.expires_at, it.note.clone());
     let max = pool.override_of_max("cap:q");
     let max = max.map(|it| (it.amount, details(it), pool.max_override_author("cap:q")));
     let mut lines = vec![format!("max: {max:?}"), format!("{:?}", cluster.starts)];
     let mut overridden = 0;
     for tenant in TENANTS {
-        let usage = pool.quota_usage("q", tenant, cluster.now).unwrap();
+        let usage = pool.quota_usage("q", tenant, cluster.now).expect("a quota");
         lines.push(format!("{tenant:?}: {:?}", (usage.running, usage.queued)));
         let rates = tenant.map_or(&quota.rates, |_| &quota.per_tenant.rates);
         for (rate, usage) in rates.iter().zip(&usage.rates) {
