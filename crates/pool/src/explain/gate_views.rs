@@ -14,6 +14,7 @@ use crate::model::job::ScopeNumber;
 use crate::model::job_spec::Bucket;
 use crate::model::limits::Mode;
 use crate::model::named_quota::pool_of;
+use crate::model::nesting::Slot;
 use crate::model::rate::{RateOverride, saturate};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
@@ -22,6 +23,9 @@ use crate::parts::windows::OverriddenLimit;
 
 /// Bounds the scan for servers to list. A server counts once per matching target.
 const SCANNED_SERVERS_MAX: usize = 4 * SHOWN_MAX;
+
+/// Bounds the scan for a slot's holders, which skips the permits that have borrowed it.
+const SCANNED_HOLDERS_MAX: usize = 4 * SHOWN_MAX;
 
 impl Pool {
     pub(super) fn gate_views(
@@ -126,10 +130,17 @@ impl Pool {
     fn slot_of(&self, pool: ScopeNumber, own_amount: u32) -> What<'_> {
         let scope = self.windows.scope(pool);
         let own = Some(own_amount).filter(|amount| *amount > 0);
+        let slot = Slot { pool, tenant: None };
         let holders = self
             .definitions
             .subtree(pool)
             .flat_map(|pool| self.jobs.states().running_in(pool))
+            .take(SCANNED_HOLDERS_MAX)
+            .filter(|job| {
+                self.jobs
+                    .nesting(*job)
+                    .is_none_or(|it| it.loan_of(&slot).is_none())
+            })
             .take(SHOWN_MAX);
         let holders = holders.filter_map(|number| self.jobs.get(number));
         let r#override = self.windows.override_at(pool, OverriddenLimit::Max);

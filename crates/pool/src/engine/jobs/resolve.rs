@@ -342,7 +342,7 @@ impl Pool {
     }
 
     /// Builds the job spec from the current definitions (S7).
-    pub(super) fn resolve_spec(
+    pub(crate) fn resolve_spec(
         &self,
         submission: &Submission<'_>,
         definition: &Definition<'_>,

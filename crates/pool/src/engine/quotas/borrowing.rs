@@ -10,6 +10,7 @@ use crate::model::limits::InvalidField;
 use crate::model::submission::Submission;
 use alloc::collections::BTreeSet;
 use alloc::format;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Pool {
@@ -37,6 +38,37 @@ impl Pool {
             }
         }
         found
+    }
+
+    /// The tenant that a nested permit without one gets: its lender's, if a quota limits them both (S142).
+    #[must_use]
+    pub fn inherited_tenant(&self, submission: &Submission<'_>) -> Option<Arc<str>> {
+        let lender = self
+            .jobs
+            .number_of_job(find_attribute!(submission.attributes, Borrows)?)?;
+        let may_inherit =
+            self.features().lends_single_slots() && submission.options.tenant.is_none();
+        let tenant = self
+            .jobs
+            .launch_options(lender)
+            .tenant
+            .clone()
+            .filter(|_| may_inherit)?;
+        // The lender's owner is checked with the launch.
+        let definition = self.definition_of(submission.launch, None).ok()?;
+        let spec = self
+            .jobs
+            .interner()
+            .describe(self.resolve_spec(submission, &definition).ok()?);
+        let (own, lenders) = (
+            self.windows.number(spec.pool_name.as_deref()?)?,
+            self.jobs.get(lender)?.pool?,
+        );
+        let mut shared = self
+            .definitions
+            .lineage(own)
+            .filter(|pool| self.definitions.is_under(lenders, *pool));
+        shared.next().map(|_| tenant)
     }
 
     /// Before format 5: whether the quotas are related, and the lender's permit counts against every `max` of the borrower.

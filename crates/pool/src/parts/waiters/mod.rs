@@ -105,6 +105,8 @@ pub(crate) struct Waiters {
     queue_deadlines: SortedSet<(Instant, JobNumber)>,
     /// Rates with waiters, by the time that they open.
     openings: SortedSet<(Instant, ScopeNumber)>,
+    /// The scopes whose backoff ended in this entry.
+    ended_backoffs: SortedSet<ScopeNumber>,
     managed: ManagedHeads,
     /// The rows of `head_accounts`, by account.
     guests: SortedSet<(AccountKey, JobNumber)>,

@@ -2,6 +2,7 @@
 //!
 //! A plain head becomes a *candidate*, and a holder is marked for a *recheck*.
 
+use crate::collections::sorted::SortedSet;
 use crate::model::change::Change;
 use crate::model::job::{ScopeNumber, ServerNumber};
 use crate::model::queue_order::job_of;
@@ -17,10 +18,8 @@ impl Scheduler<'_> {
             Change::Rate(scope) => self.refresh_rate(scope),
             Change::RateClosed(scope) => self.recheck_own_gates(scope),
             Change::BackoffEnded(scope) => {
-                if self.windows.is_whole_tenant(scope) {
-                    self.wake_rate_waiters(scope);
-                }
-                self.refresh_rate(scope);
+                self.waiters.ended_backoffs.insert(scope);
+                self.reopen(scope);
             }
             Change::SlotFreed(pool, tenant) => self.offer_slot(pool, tenant.as_ref()),
             Change::Server(server) => {
@@ -42,9 +41,17 @@ impl Scheduler<'_> {
             if let Some(known) = self.waiters.scopes.get_mut(&number) {
                 known.opening = None;
             }
-            self.consume(Change::BackoffEnded(number));
+            self.reopen(number);
         }
         self.waiters.managed.expire_spares(now);
+    }
+
+    fn reopen(&mut self, scope: ScopeNumber) {
+        // The heads of a tenant that backs off hold nothing, so none of them would be rechecked.
+        if self.windows.is_whole_tenant(scope) {
+            self.wake_rate_waiters(scope);
+        }
+        self.refresh_rate(scope);
     }
 
     /// Updates when the rate opens, and wakes the first waiters if it is open for them.
@@ -137,9 +144,10 @@ impl Scheduler<'_> {
 }
 
 impl Waiters {
-    /// Forgets which gates were contended in the previous entry.
+    /// Forgets which gates were contended, and which backoffs ended, in the previous entry.
     pub(crate) fn begin_entry(&mut self) {
         self.managed.contended = Contended::default();
+        self.ended_backoffs = SortedSet::default();
     }
 }
 

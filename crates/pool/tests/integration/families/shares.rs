@@ -1,7 +1,8 @@
 //! Tenants get the same shares of a limit through sibling children as through one quota (S144).
 
+use fermata_pool::command::Command;
 use fermata_pool::limits::Style;
-use fermata_pool::named_quota::Quota;
+use fermata_pool::named_quota::{Length, Quota};
 
 use super::callers::{BACKLOG, Callers, assign, gold, put, run, tokens};
 use super::harness::{Cluster, LATEST};
@@ -113,6 +114,30 @@ fn more_children_gain_a_tenant_nothing_and_each_has_its_own_work_without_one() {
             "three users",
         );
     }
+}
+
+#[test]
+fn backoff_leaves_the_slots_shared_by_time() {
+    let (mut cluster, mut quota) = (Cluster::new(LATEST), limited(Some(8), None, Style::Sliding));
+    let (per_seconds, style, burst) = (3_600, Style::Sliding, None);
+    quota.rates[0].length = Length::Seconds {
+        per_seconds,
+        style,
+        burst,
+    };
+    let (scope, for_s) = ("cap:q".into(), 2);
+    cluster.apply_all(vec![put(&quota), Command::BackOff { scope, for_s }]);
+    let groups = [("a", 100), ("b", 2_000)].map(|(tenant, run_ms)| Callers {
+        run_ms,
+        ..callers("q", tenant)
+    });
+    let starts = run(&mut cluster, &groups, (2, 6), |_| Vec::new());
+    // Four slots serve 200 short calls in a window, or 10 long ones.
+    assert_near(
+        &[starts[0] / 4.0, starts[1] * 5.0],
+        &[50.0; 2],
+        "after a backoff",
+    );
 }
 
 #[test]

@@ -8,6 +8,13 @@ use fermata_pool::command::{Command, Holder, Override};
 use fermata_pool::outcome::Reason;
 
 impl Model {
+    /// A quota's pool stands for all its windows.
+    fn reset_scope(&mut self, scope: &str) -> Response {
+        let prefix = self.bucket_prefix_of_pool(scope);
+        let is_bucket = |name: &str| prefix.as_ref().is_some_and(|it| name.starts_with(it));
+        self.reset(|name| name == scope || is_bucket(name))
+    }
+
     /// Executes a command and runs the scheduler.
     pub(crate) fn non_job_command(&mut self, command: &Command) -> Response {
         let response = match command {
@@ -83,11 +90,7 @@ impl Model {
             {
                 Response::Refused("invalid_request")
             }
-            Command::Reset { scope } => {
-                let prefix = self.bucket_prefix_of_pool(scope);
-                let is_bucket = |name: &str| prefix.as_ref().is_some_and(|it| name.starts_with(it));
-                self.reset(|name| *name == **scope || is_bucket(name))
-            }
+            Command::Reset { scope } => self.reset_scope(scope),
             Command::ResetAll => self.reset(|_| true),
             Command::PutOverride { scope, sizes }
                 if !is_valid_override(scope, sizes) || self.resizes_fixed_rate(scope, sizes) =>

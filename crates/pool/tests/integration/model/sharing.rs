@@ -25,6 +25,25 @@ impl Model {
         )
     }
 
+    /// Whether a scope has had a backoff since the previous entry.
+    fn had_backoff(&self, scope: &str) -> bool {
+        let (mut current, mut until, mut had) = (None, None, false);
+        for fact in &self.facts {
+            match fact {
+                Fact::Entry { at, .. } => {
+                    let previous = current.replace(*at);
+                    had = until > previous;
+                }
+                Fact::Backoff(of, end) if **of == *scope => {
+                    until = *end;
+                    had |= end.is_some();
+                }
+                _ => {}
+            }
+        }
+        had
+    }
+
     fn lacks_rates(&self, job: &Job<'_>) -> bool {
         let count = if self.has_format(5) { usize::MAX } else { 1 };
         let mut levels = job.levels.iter().take(count);
@@ -66,6 +85,7 @@ impl Model {
         let job = self.job(holder.job);
         let own = job.quota.filter(|_| self.has_format(4))?;
         match gate {
+            Gate::Rate(scope) if self.has_format(5) && self.had_backoff(scope) => None,
             Gate::Rate(scope) => {
                 let quota = job.levels[job.depth_of(gate)?].quota;
                 let (_, rate) = rates_of(quota, None)

@@ -3,6 +3,7 @@
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
 use fermata_pool::access::ApiKey;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::limits::InvalidField;
 
 use crate::convert::rejections;
@@ -27,6 +28,19 @@ impl Runner<'_> {
             let mut parts = Vec::from_iter(launches.iter_mut().flatten().map(NewJob::parts_mut));
             app.replica
                 .read(|pool| pool.restrict_launches(key, &mut parts));
+        }
+
+        let restrictions = principal.restrictions.as_ref();
+        let may_name_any_tenant = restrictions.is_none_or(|it| it.tenants.is_none());
+        for job in launches
+            .iter_mut()
+            .flatten()
+            .filter(|job| may_name_any_tenant && job.borrows())
+        {
+            let tenant = app
+                .replica
+                .read(|pool| pool.inherited_tenant(&job.submission()));
+            job.parts_mut().1.extend(tenant.map(Attribute::Tenant));
         }
 
         let find_hidden = |pool: &Pool| hidden_items(pool, visibility, launches);

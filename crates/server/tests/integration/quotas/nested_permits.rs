@@ -55,6 +55,34 @@ async fn borrower_keeps_the_slot_of_a_lender_that_ends() {
     assert_eq!(active(&node).await, ["next"]);
 }
 
+#[tokio::test]
+async fn related_permit_inherits_the_tenant_and_is_explained_without_borrowers() {
+    let node = node().await;
+    define(&node, "org", json!({"max": 1})).await;
+    for (name, parents) in [
+        ("chat", json!(["org"])),
+        ("embed", json!(["org"])),
+        ("db", json!([])),
+    ] {
+        define(&node, name, json!({"parents": parents})).await;
+    }
+    let outer = json!({"quota": "chat", "tenant": "acme", "confirm": true, "lease_s": 3600});
+    ok(launch(&node, "outer", outer).await);
+    for (quota, tenant) in [("embed", json!("acme")), ("db", Value::Null)] {
+        assert_eq!(
+            ok(permit(&node, quota, quota, Some("outer")).await)["tenant"],
+            tenant
+        );
+    }
+    ok(permit(&node, "waiting", "embed", Some("outer")).await);
+    let why = get(&node, "jobs/waiting/why").await;
+    let mut gates = why["gates"].as_array().expect("gates").iter();
+    let closed = gates
+        .find(|gate| gate["open"] == false)
+        .expect("a closed gate");
+    assert_eq!(closed["holders"], json!(["outer"]));
+}
+
 #[track_caller]
 fn assert_deadlock(response: &Response, quota: &str) {
     let problem = response.json();

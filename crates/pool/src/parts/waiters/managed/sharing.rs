@@ -99,6 +99,10 @@ impl Scheduler<'_> {
             .filter(|job| job.quota.is_some() && self.header.features().shares_evenly())?;
         let spans_children = self.header.features().shares_across_children();
         if let Gate::Rate(scope) = gate {
+            // A wait for a backoff says nothing about which limit is the bottleneck.
+            if spans_children && self.waiters.ended_backoffs.contains(&scope) {
+                return None;
+            }
             let need = job.quota_needs().find(|need| need.scope == Some(scope))?;
             let until = now.plus_us(need.rate.settings().length_us().min(WINDOW_US_MAX));
             let (pool, rows) = (
