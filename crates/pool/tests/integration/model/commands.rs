@@ -6,6 +6,7 @@ use super::job_spec;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Algo, Command, EventKind, Executor, Holder, Launch, ResolveLimits};
 use fermata_pool::limits::{DURATION_S_MAX, Limit};
+use fermata_pool::named_quota::QuotaUse;
 use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::quota::{LaunchOptions, Report};
 
@@ -38,14 +39,7 @@ impl Model {
                 code,
                 from,
                 ..
-            } => self.completed(
-                job,
-                *attempt,
-                *code,
-                from.as_ref(),
-                &Report::default(),
-                false,
-            ),
+            } => self.completed(job, *attempt, *code, from.as_ref(), &Report::default(), &[]),
             Command::CompletedWithReport {
                 job,
                 attempt,
@@ -53,7 +47,7 @@ impl Model {
                 from,
                 report,
                 ..
-            } => self.completed(job, *attempt, *code, from.as_ref(), report, false),
+            } => self.completed(job, *attempt, *code, from.as_ref(), report, &[]),
             Command::With {
                 command,
                 attributes,
@@ -76,6 +70,7 @@ impl Model {
                 Command::PutQuota { .. } => {
                     return self.command(&with_options(command, attributes));
                 }
+                Command::UseQuota(request) => return self.use_command(request, attributes),
                 Command::PutServer { server, .. } => return self.register(&server.id, command),
                 Command::Completed {
                     job,
@@ -90,19 +85,11 @@ impl Model {
                             .unwrap_or_default(),
                         throttle: find_attribute!(attributes, Throttle).cloned(),
                     };
-                    let is_interrupted = attributes.contains(&Attribute::Interrupted);
-                    self.completed(job, *attempt, *code, from.as_ref(), &report, is_interrupted)
+                    self.completed(job, *attempt, *code, from.as_ref(), &report, attributes)
                 }
                 other => panic!("the model knows no attributes of {other:?}"),
             },
-            Command::UseQuota(request) => {
-                let repeated = request.id.iter().any(|id| self.receipt(id).is_some());
-                let Some(result) = self.use_quota(request).transpose() else {
-                    self.schedule();
-                    return super::receipts::response(request, repeated);
-                };
-                result
-            }
+            Command::UseQuota(request) => return self.use_command(request, &[]),
             Command::Cancel { job } => self.cancel(job),
             Command::AttemptMissing { job, attempt, from } => {
                 self.attempt_missing(job, *attempt, from)
@@ -114,6 +101,20 @@ impl Model {
             Command::CallerSeen { job } => self.caller_seen(job),
             _ => return self.non_job_command(command),
         };
+        self.respond(result)
+    }
+
+    fn use_command(&mut self, request: &QuotaUse, attributes: &[Attribute]) -> Response {
+        let repeated = request.id.iter().any(|id| self.receipt(id).is_some());
+        let Some(result) = self.use_quota(request, attributes).transpose() else {
+            self.schedule();
+            return super::receipts::response(request, repeated);
+        };
+        self.respond(result)
+    }
+
+    /// Runs the scheduler, and describes the job as it is then.
+    fn respond(&mut self, result: JobResult) -> Response {
         self.schedule();
         match result {
             Err(code) => Response::Refused(code),
@@ -312,7 +313,7 @@ impl Model {
         code: i32,
         from: Option<&Holder>,
         report: &Report,
-        is_interrupted: bool,
+        attributes: &[Attribute],
     ) -> JobResult {
         let job = self.known(id)?;
         self.check_sender(&job, from)?;
@@ -325,7 +326,7 @@ impl Model {
             Phase::Delayed(_) | Phase::Queued => Err("stale_attempt"),
             Phase::Starting => Err("not_active"),
             Phase::Active => {
-                self.report(number, code, report, is_interrupted);
+                self.report(number, code, report, attributes);
                 Ok((number, false))
             }
         }
@@ -395,7 +396,7 @@ impl Model {
             return Err("final");
         }
         Some(job)
-            .filter(|job| job.plan.executor == Executor::Caller && !job.is_take())
+            .filter(|job| job.lease_s().is_some())
             .ok_or("unknown_job")
     }
 

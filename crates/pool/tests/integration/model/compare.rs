@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use fermata_pool::command::Override;
-use fermata_pool::command::{Claim, Command, Executor};
+use fermata_pool::command::{Claim, Command};
 use fermata_pool::job::{Note, ScopeNumber};
 use fermata_pool::outcome::{Move, NotLeader, Outcome, Reason};
 use fermata_pool::query::{JobResult, JobSelector};
@@ -419,14 +419,13 @@ fn leases(model: &Model, pool: &Pool) -> Check {
         .jobs()
         .iter()
         .filter(|job| !job.is_final())
-        .filter(|job| job.plan.executor == Executor::Caller && !job.is_take())
-        .map(|job| {
+        .filter_map(|job| {
             let Lease {
                 heard_at,
                 seen_under,
             } = job.lease;
             let id = job.id().to_string();
-            (id, job.plan.lease_s, heard_at, seen_under == takeovers)
+            Some((id, job.lease_s()?, heard_at, seen_under == takeovers))
         })
         .collect();
     let found: Vec<_> = pool

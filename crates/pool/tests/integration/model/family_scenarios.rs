@@ -164,6 +164,12 @@ fn step() -> impl Strategy<Value = Step> {
         3 => on_window.boxed(),
         3 => control().boxed(),
         1 => any::<u8>().prop_map(Operation::Cancel),
+        1 => any::<u8>().prop_map(Operation::CallerSeen),
+        1 => any::<u8>().prop_map(Operation::LeaseExpired),
+        3 => (any::<u8>(), 1_u64..4).prop_map(move |(job, retry_after_s)| {
+            let completed = Box::new(Operation::Completed { job, attempt, code: 1, from });
+            Operation::Named(QuotaOperation::Report(completed, Usage::default(), Some(retry_after_s)))
+        }),
     ];
     let advance = select(vec![
         Advance::Us(0),

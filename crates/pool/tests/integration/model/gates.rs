@@ -6,12 +6,15 @@ use fermata_pool::outcome::Reason;
 use fermata_pool::time::Instant;
 
 use super::coverage::Case;
+use super::families::Level;
 use super::history::{
     Fact, Gate, Job, Model, Number, Phase, Plan, Scope, Start, Wait, override_change,
 };
 use super::holds::Hold;
 use super::job_spec;
-use super::named_quotas::{is_tenant_window, pool_id, reserve_at};
+use super::named_quotas::{
+    is_tenant_backoff, is_tenant_window, pool_id, reserve_at, tenant_backoff_id,
+};
 use super::turns::{Head, queue_of};
 use super::windows::Opening;
 
@@ -34,7 +37,8 @@ impl Blocked {
 pub(crate) fn blocked_at(job: &Job<'_>, gate: Gate) -> Blocked {
     let mut rates = job_spec::rates(job).into_iter();
     let rate = rates.find(|(scope, ..)| gate == Gate::Rate(scope.clone()));
-    let is_backoff = job.quota.is_some() && gate == Gate::Rate(job_spec::pool_of(job));
+    let is_backoff = job.quota.is_some()
+        && (gate == Gate::Rate(job_spec::pool_of(job)) || is_tenant_backoff(&gate));
     let mode = match rate {
         None if is_backoff => job_spec::pool_mode(job.limits.expect("resolved")),
         rate => rate.and_then(|(_, _, mode)| mode),
@@ -53,6 +57,8 @@ pub(crate) fn gates_of(job: &Job<'_>) -> Vec<Gate> {
             .iter()
             .map(|level| Gate::TenantSlot(pool_id(level.quota))),
     );
+    let backoff = |level: &Level<'_>| Some(tenant_backoff_id(level.quota, job.tenant()?));
+    gates.extend(job.levels.iter().filter_map(backoff).map(Gate::Rate));
     gates.extend(of_tenant.into_iter().map(Gate::Rate));
     if job.quota.is_none() {
         gates.extend([Gate::Slot(pool.clone()), Gate::Rate(pool)]);

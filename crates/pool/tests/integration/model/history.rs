@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::overrides::Overrides;
-use fermata_pool::attribute::Attribute;
+use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{
     Algo, Category, Claim, Command, Event, Executor, Launch, Node, Override, ServerDefinition,
     Settings,
@@ -61,7 +61,7 @@ pub(crate) struct Plan {
     pub(crate) workflow: bool,
     pub(crate) lease_s: u32,
     pub(crate) options: LaunchOptions,
-    /// The launch's `Confirm` and `QueueTimeout`.
+    /// The launch's `Confirm` and `QueueTimeout`, or the take's `Lease`.
     pub(crate) attributes: Vec<Attribute>,
     pub(crate) queue_timeout_s: Option<u64>,
     /// The request, if this is a take or a charge (S86).
@@ -336,6 +336,14 @@ impl<'a> Job<'a> {
 
     pub(crate) fn is_take(&self) -> bool {
         self.plan.take.is_some()
+    }
+
+    /// The length of the caller's lease. A take has one only if it asks for it (S116).
+    pub(crate) fn lease_s(&self) -> Option<u32> {
+        if self.is_take() {
+            return find_attribute!(&self.plan.attributes, Lease).copied();
+        }
+        (self.plan.executor == Executor::Caller).then_some(self.plan.lease_s)
     }
 
     pub(crate) fn tenant(&self) -> Option<&str> {

@@ -7,7 +7,7 @@ use super::coverage::Case;
 use super::gates::{blocked_at, gates_of, wakes};
 use super::history::{Fact, Gate, Job, Model, Number, Wait, override_change};
 use super::job_spec;
-use super::named_quotas::{is_tenant_window, reserve_at};
+use super::named_quotas::{is_tenant_backoff, is_tenant_window, reserve_at};
 use super::turns::{Head, queue_of};
 use super::windows::Opening;
 
@@ -86,7 +86,8 @@ impl Model {
     pub(crate) fn holds(&self) -> Vec<Hold> {
         let mut holds = Vec::new();
         for (head, wait) in self.waits() {
-            if !self.is_oversized(&self.job(head.job), &wait.gate) {
+            if !self.is_oversized(&self.job(head.job), &wait.gate) && !is_tenant_backoff(&wait.gate)
+            {
                 let gates = std::iter::once(&wait.gate).chain(&wait.kept);
                 holds.extend(gates.map(|gate| (head, gate.clone())));
             }
@@ -227,6 +228,9 @@ impl Model {
         let Gate::Rate(scope) = first else {
             return first.clone();
         };
+        if is_tenant_backoff(first) {
+            return first.clone();
+        }
         let depth = |gate: &Gate| job.depth_of(gate).or(job.levels.len().checked_sub(1));
         let mut last = (self.opening_for(job, scope), first.clone());
         for gate in gates_of(job) {
@@ -327,6 +331,7 @@ impl Model {
             let clears = self.is_fair()
                 && match gate {
                     Gate::TenantSlot(_) => false,
+                    Gate::Rate(_) if is_tenant_backoff(&gate) => false,
                     Gate::Server => has_opened || self.reservation_is_stale(&job, wait),
                     Gate::Slot(_) | Gate::Rate(_) => has_opened,
                 };

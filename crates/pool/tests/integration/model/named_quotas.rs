@@ -8,6 +8,7 @@ use super::history::{
 use super::job_spec;
 use super::receipts::Receipt;
 use super::windows::Window;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Executor, Launch, Override};
 use fermata_pool::limits::{Align, Limit, Style};
 use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate, QuotaUse, ZoneCalendar};
@@ -69,6 +70,15 @@ pub(crate) fn tenant_of<'a>(quota: &str, scope: &'a str) -> Option<&'a str> {
 
 pub(crate) fn is_tenant_window(scope: &str) -> bool {
     scope.starts_with("quota:") && scope.matches('/').count() >= 3
+}
+
+/// The ID of a tenant's own backoff (S128).
+pub(crate) fn tenant_backoff_id(quota: &Quota, tenant: &str) -> Scope {
+    format!("{}*/*/{tenant}", bucket_prefix(&quota.name)).into()
+}
+
+pub(crate) fn is_tenant_backoff(gate: &Gate) -> bool {
+    matches!(gate, Gate::Rate(scope) if is_tenant_window(scope) && scope.contains("/*/*/"))
 }
 
 /// The quota's own rates or those of one tenant, with their window IDs.
@@ -464,6 +474,7 @@ impl Model {
     pub(crate) fn use_quota(
         &mut self,
         request: &QuotaUse,
+        attributes: &[Attribute],
     ) -> Result<Option<(Number, bool)>, &'static str> {
         request.check().map_err(|_| "invalid_request")?;
         let mut identity = request.clone();
@@ -496,6 +507,7 @@ impl Model {
         };
         let mut plan = self.plan(&launch, &options)?;
         (plan.params, plan.take) = (None, Some(identity.clone()));
+        plan.attributes = attributes.to_vec();
         plan.queue_timeout_s = Some(request.timeout_s);
         let job = self.applicant(&launch, &plan, &launch.limits);
         if !job_spec::costs_are_known(&job) || !(request.is_charge || self.costs_fit(&job)) {

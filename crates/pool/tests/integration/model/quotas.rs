@@ -5,6 +5,7 @@ use super::coverage::Case;
 use super::history::{Fact, Gate, Model, Number, Scope};
 use super::holds::Hold;
 use super::job_spec;
+use super::named_quotas::tenant_backoff_id;
 use super::windows::Opening;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::Command;
@@ -156,8 +157,9 @@ impl Model {
         number: Number,
         code: i32,
         report: &Report,
-        is_interrupted: bool,
+        attributes: &[Attribute],
     ) {
+        let is_interrupted = attributes.contains(&Attribute::Interrupted);
         self.settle_account(number, &report.costs);
         for (scope, settings, _) in job_spec::rates(&self.job(number)) {
             if let Some(actual) = job_spec::amount_for(&self.job(number), &report.costs, &scope) {
@@ -179,6 +181,11 @@ impl Model {
             }
             _ if scopes.is_empty() => scopes = vec![pool],
             _ => {}
+        }
+        if let Some((quota, tenant)) = job.quota.zip(job.tenant())
+            && attributes.contains(&Attribute::TenantOnly)
+        {
+            scopes = vec![tenant_backoff_id(quota, tenant)];
         }
         for scope in scopes {
             self.back_off(&scope, throttle.retry_after_s);

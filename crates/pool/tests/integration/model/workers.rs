@@ -7,6 +7,7 @@ use super::strategies::id;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Algo, Command, Event, Launch, ServerDefinition, Settings};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit, RetryLimit};
+use fermata_pool::named_quota::VendorReading;
 use fermata_pool::time::Instant;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -133,8 +134,8 @@ impl Model {
     }
 }
 
-/// Marks some completions as interrupted and most servers as self-registered, from the point where
-/// the format allows it. `position` is that of the entry.
+/// Adds attributes to some completions, takes and servers, from the point where the format allows
+/// it. `position` is that of the entry.
 pub(crate) fn add_attributes(commands: &mut [Command], mut format: u32, position: usize) {
     for (place, command) in (position..).zip(commands) {
         let attribute = match command {
@@ -143,6 +144,15 @@ pub(crate) fn add_attributes(commands: &mut [Command], mut format: u32, position
                 continue;
             }
             _ if format < 3 => continue,
+            Command::UseQuota(_) if format >= 4 && !place.is_multiple_of(3) => Attribute::Lease(10),
+            _ if format >= 4 && place.is_multiple_of(2) && is_throttle(command) => {
+                Attribute::TenantOnly
+            }
+            Command::Completed { .. } | Command::CompletedWithReport { .. }
+                if format >= 4 && place % 5 == 1 =>
+            {
+                exhausted_vendor()
+            }
             Command::PutServer { .. } if !place.is_multiple_of(4) => Attribute::SelfRegistered,
             Command::Completed { .. } | Command::CompletedWithReport { .. }
                 if place.is_multiple_of(5) =>
@@ -162,6 +172,19 @@ pub(crate) fn add_attributes(commands: &mut [Command], mut format: u32, position
             plain => plain.with(vec![attribute]),
         };
     }
+}
+
+fn is_throttle(command: &Command) -> bool {
+    let is_throttle = |it: &Attribute| matches!(it, Attribute::Throttle(_));
+    matches!(command, Command::With { attributes, .. } if attributes.iter().any(is_throttle))
+}
+
+/// A reading that must change nothing, since no generated quota has `follow_vendor` (S134).
+fn exhausted_vendor() -> Attribute {
+    let mut reading = VendorReading::default();
+    (reading.unit, reading.limit) = ("tokens".into(), 1);
+    (reading.remaining, reading.reset_ms) = (Some(0), Some(5_000));
+    Attribute::Vendor(vec![reading])
 }
 
 fn failing_event() -> impl Strategy<Value = Event> {
