@@ -48,10 +48,8 @@ impl Model {
         for scope in self.scopes() {
             self.expire_overrides(&scope);
         }
-        for number in self.unfinished() {
-            let job = self.job(number);
-            let deadline = job.start.map(|start| start.deadline);
-            if job.phase == Phase::Starting && deadline.is_some_and(|it| it <= at) {
+        for number in self.starting() {
+            if self.job(number).start.is_some_and(|it| it.deadline <= at) {
                 self.time_out(number);
             }
         }
@@ -66,6 +64,14 @@ impl Model {
         let jobs = self.jobs();
         let unfinished = jobs.iter().filter(|job| !job.is_final());
         unfinished.map(|job| job.number).collect()
+    }
+
+    /// The starting jobs, in the order in which they are requeued (S36, S39).
+    fn starting(&self) -> Vec<Number> {
+        let mut jobs = self.jobs();
+        jobs.retain(|job| job.phase == Phase::Starting);
+        jobs.sort_by_key(|job| job.start.map(|start| start.deadline));
+        jobs.iter().map(|job| job.number).collect()
     }
 
     pub(crate) fn has_format(&self, format: u32) -> bool {
@@ -213,10 +219,8 @@ impl Model {
     }
 
     fn take_over(&mut self, claim: Claim) {
-        for number in self.unfinished() {
-            if self.job(number).phase == Phase::Starting {
-                self.requeue(number, false);
-            }
+        for number in self.starting() {
+            self.requeue(number, false);
         }
         self.push(Fact::Takeover(claim));
     }
