@@ -110,7 +110,7 @@ async fn childs_rate_confines_what_reaches_its_parent() {
         json!({"cap:q": 1_000_000}),
         json!({"tokens": 1_000_000, "cap:a": 0}),
     ] {
-        node.expect(400, &a, "POST /v1/quotas/a/take", json!({"cost": cost}))
+        node.expect(403, &a, "POST /v1/quotas/a/take", json!({"cost": cost}))
             .await;
     }
     let report = json!({"attempt": 1, "code": 0, "cost": {"tokens": 1_790_000_000}});
