@@ -108,7 +108,7 @@ async fn childs_rate_confines_what_reaches_its_parent() {
     node.expect(201, &a, "POST /v1/jobs", permit).await;
     for cost in [
         json!({"cap:q": 1_000_000}),
-        json!({"tokens": 1_000_000, "cap:a": 0}),
+        json!({"tokens": 1_000_000, "cap:a": 1}),
     ] {
         node.expect(403, &a, "POST /v1/quotas/a/take", json!({"cost": cost}))
             .await;
