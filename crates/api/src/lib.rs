@@ -38,6 +38,7 @@ pub mod bounds;
 pub mod cluster;
 mod compat;
 mod costs;
+pub mod credits;
 pub mod decode;
 pub mod events;
 pub mod excerpt;

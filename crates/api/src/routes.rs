@@ -88,6 +88,10 @@ pub const QUOTA_OVERRIDES: &str = "/v1/quotas/{id}/overrides";
 pub const QUOTA_OVERRIDES_CLEAR: &str = "/v1/quotas/{id}/overrides/clear";
 /// `POST`: discards what some rates of a quota have counted.
 pub const QUOTA_RESET: &str = "/v1/quotas/{id}/reset";
+/// `POST`: add to budgets of a quota or of one tenant, for the current period.
+pub const QUOTA_CREDITS: &str = "/v1/quotas/{id}/credits";
+/// `POST`: withdraw the credits of the current period.
+pub const QUOTA_CREDITS_CLEAR: &str = "/v1/quotas/{id}/credits/clear";
 /// `POST`, `DELETE`: the backoff of a quota or of one of its tenants.
 pub const QUOTA_BACKOFF: &str = "/v1/quotas/{id}/backoff";
 /// `GET`: failed jobs, grouped by their error.

@@ -19,7 +19,7 @@ use crate::limits::Style;
 use crate::priority::Priority;
 use crate::{integer, object};
 
-pub use usage::{QuotaUsage, RateUsage, TenantMemory, TenantUsage};
+pub use usage::{BillingCalendar, QuotaUsage, RateUsage, TenantMemory, TenantUsage};
 
 /// The queue length of a quota that sets none.
 pub const QUEUE_DEFAULT: u64 = 10_000;
@@ -76,6 +76,9 @@ pub struct Quota {
     /// Whether reports of the vendor's limits may slow its rates for a while (S134).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follow_vendor: bool,
+    /// Up to 16 units that it accepts and records although no rate limits them (S149).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub units: Vec<String>,
     /// The current revision. In a `PUT`, the expected revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
@@ -99,6 +102,7 @@ impl Default for Quota {
             parents: Vec::new(),
             plans: BTreeMap::new(),
             follow_vendor: false,
+            units: Vec::new(),
             revision: None,
             pool: None,
             usage: None,
@@ -121,6 +125,7 @@ impl Quota {
     #[must_use]
     pub fn normalized(mut self) -> Self {
         self.per_tenant.take_if(|it| *it == TenantLimits::default());
+        self.units.sort();
         let of_tenants = self.per_tenant.iter_mut().flat_map(|it| &mut it.rates);
         let of_plans = self.plans.values_mut().flat_map(|plan| &mut plan.rates);
         for rate in self.rates.iter_mut().chain(of_tenants).chain(of_plans) {
@@ -228,13 +233,22 @@ impl Default for Plan {
     }
 }
 
-/// The body of `PUT /v1/quotas/{id}/tenants/{tenant}`.
+/// The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. It needs at least one field, and an absent one
+/// keeps its value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 #[serde(deny_unknown_fields, expecting = "an object with `plan`")]
 pub struct PlanAssignment {
     /// One of the quota's plans.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub plan: String,
+    /// The day on which the tenant's months begin, or the last day of a shorter month (S152).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 1, 31>"
+    )]
+    pub starts_on: Option<u8>,
 }
 
 /// One rate of a quota. It has either `per_seconds` or `period`.

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::flow::{Flow, PoolStatus};
 use crate::integer;
+use crate::quota_controls::LimitOverride;
 use crate::time::Timestamp;
 use crate::vendor::VendorLimit;
 
@@ -45,6 +46,25 @@ pub struct QuotaUsage {
     /// A queued job that exceeds one of the rates, and which others pass (S138).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oversized_job: Option<String>,
+    /// Every unit that a cost may name, including those whose last rate was removed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub units: Vec<String>,
+    /// The calendar that its reports follow. Absent if neither it nor an ancestor has a budget.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calendar: Option<BillingCalendar>,
+    /// Its takes, permits and jobs that a limit denied in about the last minute.
+    #[serde(default, skip_serializing_if = "integer::is_zero")]
+    pub recent_denials: u64,
+}
+
+/// The days and months of the budget that governs a quota, which may be an ancestor's (S153).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct BillingCalendar {
+    /// An IANA time zone.
+    pub time_zone: String,
+    /// The day on which a month begins, or the last day of a shorter one.
+    pub starts_on: u8,
 }
 
 /// What the tenants of a quota take of the memory budget (S121).
@@ -69,8 +89,11 @@ pub struct RateUsage {
     pub unit: String,
     /// The units in use. Charges and overruns can take this beyond `limit`.
     pub used: u64,
-    /// The capacity in effect, including an override; the burst for a token bucket.
+    /// The capacity in effect, including an override and credits; the burst for a token bucket.
     pub limit: u64,
+    /// What credits add to a budget until it resets.
+    #[serde(default, skip_serializing_if = "integer::is_zero")]
+    pub credit: u64,
     /// The units that are left.
     pub remaining: u64,
     /// When a fixed window or period ends, a sliding window empties or a token bucket is full. Null
@@ -106,4 +129,10 @@ pub struct TenantUsage {
     /// Its plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
+    /// Its own billing day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub starts_on: Option<u8>,
+    /// In the response to an assignment: the overrides that apply instead of its plan's counts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overrides: Vec<LimitOverride>,
 }

@@ -8,13 +8,17 @@ const MONTHS: [&str; 12] = [
 
 impl UsageHistory {
     /// One row per point, or per tenant if the history has tenants. The row of everything else has
-    /// the kind `other` and no name.
+    /// the kind `other` and no name. The last column has the reasons why the history is incomplete.
     #[must_use]
     pub fn to_csv(&self) -> String {
-        let rows = match &self.tenants {
+        let mut rows = match &self.tenants {
             Some(_) => self.tenant_rows(),
             None => self.point_rows(),
         };
+        let gaps = Vec::from_iter(self.incomplete.iter().map(|gap| gap.as_str())).join(" ");
+        for (position, row) in rows.iter_mut().enumerate() {
+            row.push(if position == 0 { "incomplete" } else { &gaps }.to_owned());
+        }
         rows.iter().map(|row| row.join(",") + "\r\n").collect()
     }
 
@@ -23,6 +27,7 @@ impl UsageHistory {
         let mut header = self.header(&["at"]);
         header.extend(["peak_running".into(), "peak_queued".into()]);
         header.extend(rates().flat_map(|it| [format!("peak:{it}"), format!("limit:{it}")]));
+        header.push("denials".into());
         let mut rows = vec![header];
         for point in &self.points {
             let figures = &point.figures;
@@ -33,18 +38,39 @@ impl UsageHistory {
                 let cells = peak.map(|it| [it.used.to_string(), it.limit.to_string()]);
                 row.extend(cells.unwrap_or_default());
             }
+            row.push(figures.counts.denials.to_string());
             rows.push(row);
         }
         rows
     }
 
     fn tenant_rows(&self) -> Vec<Vec<String>> {
-        let mut rows = vec![self.header(&["tenant", "kind"])];
+        let mut header = self.header(&["tenant", "kind"]);
+        header.extend(["denials", "since", "until"].map(String::from));
+        let row = |name, kind: &str, counts: &UsageCounts, range: Option<_>| {
+            let (since, until) = range.unwrap_or((self.since, self.until));
+            let mut row = self.row([name, kind.into()], counts);
+            row.extend([
+                counts.denials.to_string(),
+                since.to_string(),
+                until.to_string(),
+            ]);
+            row
+        };
         let tenants = self.tenants.iter().flatten();
-        rows.extend(tenants.map(|it| self.row([text(&it.tenant), "tenant".into()], &it.counts)));
-        let other = self.other.iter();
-        rows.extend(other.map(|it| self.row([String::new(), "other".into()], it)));
-        rows
+        let tenants = tenants.map(|it| {
+            row(
+                text(&it.tenant),
+                "tenant",
+                &it.counts,
+                it.since.zip(it.until),
+            )
+        });
+        let other = self
+            .other
+            .iter()
+            .map(|it| row(String::new(), "other", it, None));
+        [header].into_iter().chain(tenants).chain(other).collect()
     }
 
     fn header(&self, first: &[&str]) -> Vec<String> {

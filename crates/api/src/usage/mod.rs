@@ -1,6 +1,7 @@
 //! The usage history of a pool, bucket or quota (S102–S104).
 
 mod csv;
+mod month;
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,9 @@ use crate::named_quotas::RateUsage;
 use crate::query::Consistency;
 use crate::time::Timestamp;
 
-/// The most tenants that a history lists.
+pub use month::Month;
+
+/// The largest `limit` of a history.
 pub const USAGE_TENANTS_MAX: u64 = 20_000;
 
 /// The query of `GET /v1/usage/{id}`.
@@ -44,7 +47,7 @@ pub struct UsageQuery {
     /// Days follow the quota's time zone, and the range is not widened to whole days.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_days: Option<bool>,
-    /// How many tenants to list, up to 20,000; 100 by default.
+    /// How many tenants to list, up to 20,000. By default 100, or all in CSV.
     #[schema(minimum = 1, maximum = 20_000)]
     #[serde(
         default,
@@ -52,6 +55,39 @@ pub struct UsageQuery {
         deserialize_with = "crate::integer::optional_text::<_, _, 1, USAGE_TENANTS_MAX>"
     )]
     pub limit: Option<u64>,
+    /// A quota's billing month that begins in this month, in place of `since` and `until`. It implies
+    /// `local_days`, and a `step` of a day by default. Needs format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, pattern = "^[0-9]{4}-(0[1-9]|1[0-2])$")]
+    pub month: Option<Month>,
+}
+
+/// Why a history is incomplete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum UsageGap {
+    /// Part of the range is no longer kept in this form, so the total is too low.
+    Expired,
+    /// The ledger was at one of its limits, so some tenants are too low or missing.
+    LedgerFull,
+    /// Outside a quota's whole days, only the largest tenants of each period are known.
+    LargestOnly,
+    /// There are more tenants than `limit`. The others count as `other`.
+    Limit,
+}
+
+impl UsageGap {
+    /// Returns its JSON string.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Expired => "expired",
+            Self::LedgerFull => "ledger_full",
+            Self::LargestOnly => "largest_only",
+            Self::Limit => "limit",
+        }
+    }
 }
 
 /// The length of a point.
@@ -101,13 +137,13 @@ pub struct UsageHistory {
     pub step: UsageStep,
     /// The same in seconds.
     pub step_s: u64,
-    /// The start of the first point, or the requested start if there is none.
+    /// The start of the range that the total covers, or the requested start if nothing is recorded.
     pub since: Timestamp,
-    /// The end of the last point, or the requested end if there is none.
+    /// The end of that range, or the requested end if nothing is recorded.
     pub until: Timestamp,
     /// Nothing is known at this step before this time. Null if the pool has no history.
     pub recorded_since: Option<Timestamp>,
-    /// All points together.
+    /// The whole range. A billing month has a total for longer than it has points.
     pub total: UsageFigures,
     /// Every recorded period that overlaps the range, oldest first. At most 1,441.
     pub points: Vec<UsagePoint>,
@@ -120,12 +156,15 @@ pub struct UsageHistory {
     pub other: Option<UsageCounts>,
     /// The current usage of the quota's rates. Empty without a quota.
     pub rates: Vec<RateUsage>,
-    /// The zone of the quota's first calendar period.
+    /// The zone of the budget that governs the quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<String>,
     /// With `by=tenant`: the unit of the scarcest rate, by which tenants are sorted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ranked_by: Option<String>,
+    /// Why the total or the tenants are incomplete. Absent if they are exact.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incomplete: Vec<UsageGap>,
 }
 
 /// One period of a history.
@@ -173,6 +212,9 @@ pub struct UsageCounts {
     pub wait_mean_ms: u64,
     /// The longest time that one of them was queued.
     pub wait_max_ms: u64,
+    /// Takes, permits and jobs of a quota that a limit denied.
+    #[serde(default)]
+    pub denials: u64,
 }
 
 /// The usage of a rate when it was closest to its limit (S103).
@@ -201,4 +243,11 @@ pub struct TenantCounts {
     /// For the first 8 tenants, the amount of `ranked_by` in each point.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub amounts: Vec<u64>,
+    /// With `month`: the start of the tenant's month, if it has its own billing day. Its sums then cover
+    /// that month instead of the quota's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<Timestamp>,
+    /// The end of that month.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<Timestamp>,
 }
