@@ -55,7 +55,7 @@
 //!
 //! [`Client::put_quota`] stores a named set of limits, under which a launch or permit
 //! [runs](SubmitBuilder::quota). [`Client::take_quota`] and [`Client::charge_quota`] use its rates
-//! without a job.
+//! without a job, and [`Client::credit_quota`] adds to a budget for its current period.
 //!
 //! A launch can have a [cost](SubmitBuilder::cost) and a [tenant](SubmitBuilder::tenant). A
 //! [`Report`] gives an attempt's actual cost, or says that it was throttled. [`Client::back_off`]
@@ -102,6 +102,7 @@ pub use batches::split_batches;
 pub use compat::{PermitError, PermitOutcome, batches, batches_extended};
 pub use endpoints::attempts::CompleteBuilder;
 pub use endpoints::batch::BatchBuilder;
+pub use endpoints::credits::CreditBuilder;
 pub use endpoints::jobs::ListJobsBuilder;
 pub use endpoints::long_poll::WaitBuilder;
 pub use endpoints::quota_use::{ChargeBuilder, TakeBuilder, TakeOutcome};

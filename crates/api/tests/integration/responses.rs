@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use fermata_api::audit::AuditRecord;
 use fermata_api::auth::{CreatedKey, SessionView};
 use fermata_api::cluster::{ClusterView, NetworkView};
+use fermata_api::credits::CreditView;
 use fermata_api::jobs::{BatchResponse, Job, MinimalBatchResponse};
 use fermata_api::named_quotas::{Quota, QuotaReceipt, TenantUsage};
 use fermata_api::pools::{Pool, Window};
@@ -16,6 +17,7 @@ use fermata_api::servers::{PollResponse, ServerView};
 use fermata_api::settings::MemoryView;
 use fermata_api::stats::StatsView;
 use fermata_api::time::Timestamp;
+use fermata_api::usage::UsageHistory;
 use fermata_api::why::{DryRunResponse, Explanation};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -65,6 +67,25 @@ fn responses_round_trip() {
     round_trip::<Job>(&named["job"]);
     round_trip::<Pool>(&named["pool"]);
     round_trip::<Explanation>(&named["why"]);
+    let ledger = &documents["ledger"];
+    round_trip::<Quota>(&ledger["quota"]);
+    round_trip::<CreditView>(&ledger["credit"]);
+    round_trip::<TenantUsage>(&ledger["assignment"]);
+    round_trip::<UsageHistory>(&ledger["usage"]);
+}
+
+#[test]
+fn tenant_csv_has_each_range_and_the_gaps() {
+    let documents: Value =
+        serde_json::from_str(include_str!("../data/answers.json")).expect("JSON");
+    let history: UsageHistory =
+        serde_json::from_value(documents["ledger"]["usage"][0].clone()).expect("a history");
+    let expected = [
+        "tenant,kind,starts,units:microusd,failures,throttles,backoffs,wait_mean_ms,wait_max_ms,denials,since,until,incomplete",
+        "\"acme\",tenant,1,70,0,0,0,0,0,98,2026-11-17T00:00:00.000Z,2026-12-17T00:00:00.000Z,ledger_full limit",
+        ",other,0,0,0,0,0,0,0,0,2026-11-01T00:00:00.000Z,2026-12-01T00:00:00.000Z,ledger_full limit",
+    ];
+    assert_eq!(Vec::from_iter(history.to_csv().lines()), expected);
 }
 
 #[test]

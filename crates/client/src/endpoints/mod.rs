@@ -3,6 +3,7 @@
 pub(crate) mod attempts;
 pub(crate) mod batch;
 mod cluster;
+pub(crate) mod credits;
 mod definitions;
 mod incidents;
 pub(crate) mod jobs;

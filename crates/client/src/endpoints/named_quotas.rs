@@ -12,6 +12,7 @@ use crate::transport::request::ApiRequest;
 
 /// The first format with named quotas.
 pub(super) const FORMAT: u32 = 3;
+const UNITS_FORMAT: u32 = 5;
 
 /// Named quotas. Below format 3, these requests fail with `membership_conflict`.
 impl Client {
@@ -24,7 +25,12 @@ impl Client {
         let target = routes::path(routes::QUOTA, name);
         self.check_replace::<Quota>(&target, quota.revision).await?;
         let response = self.put(target, quota).await;
-        self.explain_old_nodes(FORMAT, response).await
+        let format = if quota.units.is_empty() {
+            FORMAT
+        } else {
+            UNITS_FORMAT
+        };
+        self.explain_old_nodes(format, response).await
     }
 
     /// Returns a quota and its usage.

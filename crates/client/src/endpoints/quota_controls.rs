@@ -15,6 +15,7 @@ use crate::transport::request::ApiRequest;
 
 const FORMAT: u32 = 4;
 const CLEAR_LIMITS_FORMAT: u32 = 5;
+const BILLING_DAY_FORMAT: u32 = 5;
 
 /// Operating a quota. Below format 4, these requests fail with `membership_conflict`.
 impl Client {
@@ -100,7 +101,8 @@ impl Client {
             .await
     }
 
-    /// Assigns a tenant to one of the quota's plans, or with `None` ends its assignment.
+    /// Assigns a tenant to one of the quota's plans, or with `None` ends its assignment, which
+    /// includes its billing day.
     ///
     /// # Errors
     /// Codes include `invalid_request` and `unknown_pool`.
@@ -110,8 +112,7 @@ impl Client {
         tenant: &str,
         plan: Option<&str>,
     ) -> Result<(), ClientError> {
-        let target =
-            routes::path(routes::QUOTA_TENANT, name).replace("{tenant}", &routes::encode(tenant));
+        let target = tenant_path(name, tenant);
         let response = match plan {
             Some(plan) => {
                 let mut request = PlanAssignment::default();
@@ -121,6 +122,22 @@ impl Client {
             None => self.delete(target).await,
         };
         self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Sets a tenant's plan, its billing day or both; a field that is unset keeps its value. The
+    /// response lists the overrides that take precedence over the plan. A billing day needs format 5.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request` and `unknown_pool`.
+    pub async fn assign_tenant(
+        &self,
+        name: &str,
+        tenant: &str,
+        assignment: &PlanAssignment,
+    ) -> Result<TenantUsage, ClientError> {
+        let format = assignment.starts_on.map_or(FORMAT, |_| BILLING_DAY_FORMAT);
+        let response = self.put(tenant_path(name, tenant), assignment).await;
+        self.explain_old_nodes(format, response).await
     }
 
     async fn clear(&self, mut target: String, tenant: Option<&str>) -> Result<(), ClientError> {
@@ -151,4 +168,8 @@ impl Client {
         let response = self.send(&call).await?.value();
         self.explain_old_nodes(FORMAT, response).await
     }
+}
+
+fn tenant_path(quota: &str, tenant: &str) -> String {
+    routes::path(routes::QUOTA_TENANT, quota).replace("{tenant}", &routes::encode(tenant))
 }

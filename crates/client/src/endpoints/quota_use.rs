@@ -271,7 +271,8 @@ impl TakeOutcome {
     }
 }
 
-fn keyed(
+/// A `POST` to a route of the quota, with this idempotency key or a new one.
+pub(super) fn keyed(
     route: &str,
     quota: &str,
     body: &impl Serialize,

@@ -1,24 +1,51 @@
 //! The usage history of pools, buckets and quotas (S102).
 
 use fermata_api::routes;
-use fermata_api::usage::{UsageHistory, UsageQuery};
+use fermata_api::usage::{UsageFormat, UsageHistory, UsageQuery};
+use http::Method;
 
 use super::named_quotas::FORMAT;
 use super::query_string;
 use crate::error::ClientError;
 use crate::transport::Client;
+use crate::transport::request::ApiRequest;
+
+const BILLING_MONTHS_FORMAT: u32 = 5;
 
 impl Client {
     /// Returns the history of `cap:KEY`, `event:ID` or `rate:KEY`. That of a quota is `cap:NAME`.
-    /// The query's `format` is ignored; use [`UsageHistory::to_csv`].
+    /// The query's `format` is ignored; use [`Client::usage_csv`] or [`UsageHistory::to_csv`].
     ///
     /// # Errors
-    /// Codes include `unknown_pool`, and `membership_conflict` below format 3.
+    /// Codes include `unknown_pool`, and `membership_conflict` below format 3, or with `month` below
+    /// format 5.
     pub async fn usage(&self, pool: &str, query: &UsageQuery) -> Result<UsageHistory, ClientError> {
-        let mut query = *query;
-        query.format = None;
-        let target = routes::path(routes::USAGE, pool) + &query_string(&query)?;
-        let response = self.get(target).await;
-        self.explain_old_nodes(FORMAT, response).await
+        let response = self.get(target(pool, *query, None)?).await;
+        self.explain_old_nodes(format_for(query), response).await
     }
+
+    /// Like [`Client::usage`], as the node's CSV. By tenant and without a `limit`, it lists every
+    /// tenant; releases before 0.5.0 list 100.
+    ///
+    /// # Errors
+    /// As [`Client::usage`].
+    pub async fn usage_csv(&self, pool: &str, query: &UsageQuery) -> Result<String, ClientError> {
+        let call = ApiRequest::new(Method::GET, target(pool, *query, Some(UsageFormat::Csv))?);
+        let response = self.send(&call).await?.text();
+        self.explain_old_nodes(format_for(query), response).await
+    }
+}
+
+fn target(
+    pool: &str,
+    mut query: UsageQuery,
+    format: Option<UsageFormat>,
+) -> Result<String, ClientError> {
+    query.format = format;
+    Ok(routes::path(routes::USAGE, pool) + &query_string(&query)?)
+}
+
+/// The cluster format that the query needs.
+fn format_for(query: &UsageQuery) -> u32 {
+    query.month.map_or(FORMAT, |_| BILLING_MONTHS_FORMAT)
 }

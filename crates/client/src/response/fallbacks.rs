@@ -15,6 +15,7 @@ use fermata_api::pools::{Gate, Override, RateInForce, Window};
 use fermata_api::problem::{ErrorCode, RetryWith};
 use fermata_api::servers::StopReason;
 use fermata_api::settings::UniversalLimits;
+use fermata_api::usage::UsageGap;
 use fermata_api::why::GateStatus;
 use serde_json::Result;
 use serde_json::value::RawValue;
@@ -65,6 +66,8 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
             object.optional::<PoolStatus>("status")?;
         }
         "QuotaUsage" => object.optional::<PoolStatus>("status")?,
+        // Omitting the reason would make the report look exact. This one doubts even the total.
+        "UsageHistory" => object.replace_in_set("incomplete", UsageGap::Expired)?,
         "Flow" => object.optional::<Drain>("drain")?,
         "PoolView" => {
             object.optional::<PoolStatus>("status")?;

@@ -66,6 +66,29 @@ impl Object {
         Ok(())
     }
 
+    /// As [`Object::replace`], for each item of a list without duplicates.
+    pub(super) fn replace_in_set<T: Copy + PartialEq + DeserializeOwned + Serialize>(
+        &mut self,
+        field: &str,
+        fallback: T,
+    ) -> Result<()> {
+        let Some(names) = self.get::<Vec<String>>(field) else {
+            return Ok(());
+        };
+        let outcome = format!("read as {}", to_raw_value(&fallback)?);
+        let mut values = Vec::new();
+        for name in names {
+            let value = serde_json::from_value(name.as_str().into()).unwrap_or_else(|_| {
+                self.warn(field, &name, &outcome);
+                fallback
+            });
+            if !values.contains(&value) {
+                values.push(value);
+            }
+        }
+        self.set(field, &values)
+    }
+
     /// Rewrites an optional field as a plain `T`, or omits it if an unknown value prevents that.
     pub(super) fn optional<T: DeserializeOwned + Serialize>(&mut self, field: &str) -> Result<()> {
         if let Some(json) = self.fields.remove(field)

@@ -19,6 +19,7 @@ mod trace;
 mod url;
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
@@ -138,6 +139,12 @@ impl ApiResponse {
         decode(&self.body).map_err(|error| self.unexpected(&error))
     }
 
+    /// Returns a body that is not JSON, or the server's error.
+    pub(crate) fn text(&self) -> Result<String, ClientError> {
+        self.accepted()?;
+        String::from_utf8(self.body.to_vec()).map_err(|error| self.unexpected(&error))
+    }
+
     /// Checks for success without decoding a value.
     pub(crate) fn accepted(&self) -> Result<(), ClientError> {
         if self.status.is_success() {
@@ -170,7 +177,7 @@ impl ApiResponse {
         }
     }
 
-    fn unexpected(&self, error: &serde_json::Error) -> ClientError {
+    fn unexpected(&self, error: &impl Display) -> ClientError {
         let start = &self.body[..self.body.len().min(QUOTE_BYTES_MAX)];
         ClientError::Unexpected {
             url: self.url.clone(),

@@ -53,6 +53,13 @@ async fn read(kind: &str, body: &Value) -> Result<Value, ClientError> {
         "category" => client.category("c").await.map(json),
         "settings" => client.settings().await.map(json),
         "quota" => client.get_quota("q").await.map(json),
+        "ledger_quota" => client.get_quota("q").await.map(json),
+        "credit" => client.credit_quota("q").send().await.map(json),
+        "assignment" => client
+            .assign_tenant("q", "t", &Default::default())
+            .await
+            .map(json),
+        "usage" => client.usage("cap:q", &Default::default()).await.map(json),
         "override" => client.override_of("p").await.map(json),
         _ => panic!("no call returns {kind}"),
     };
@@ -78,6 +85,11 @@ pub(crate) fn samples() -> Value {
     remove(&mut samples, "/quotas");
     samples["quota"] = samples["named_quotas"]["quota"].take();
     remove(&mut samples, "/named_quotas");
+    samples["ledger_quota"] = samples["ledger"]["quota"].take();
+    for kind in ["credit", "assignment", "usage"] {
+        samples[kind] = samples["ledger"][kind].take();
+    }
+    remove(&mut samples, "/ledger");
     // The client never asks for minimal responses.
     remove(&mut samples, "/minimal_batch");
     samples
@@ -105,8 +117,8 @@ pub(crate) fn add_fields(value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(add_fields),
         Value::Object(fields) => {
             for (name, field) in &mut *fields {
-                // These two hold user data, where every key is valid.
-                if name != "params" && name != "headers" {
+                // These hold user data, where every key is valid.
+                if !["params", "headers", "units"].contains(&name.as_str()) {
                     add_fields(field);
                 }
             }
@@ -199,6 +211,7 @@ async fn required_values_have_safe_fallbacks() {
         ("poll", 0, "/completed/0/error", "unknown_outcome"),
         ("batch", 0, "/results/1/problem/code", "not_found"),
         ("cluster", 0, "/nodes/1/role", "follower"),
+        ("usage", 0, "/incomplete/0", "expired"),
     ] {
         let body = with(&samples[kind][index], pointer, "novel");
         let decoded = read(kind, &body).await.expect(pointer);
