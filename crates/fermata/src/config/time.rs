@@ -99,26 +99,41 @@ impl Past {
         })
     }
 
-    /// The same midnight in the zone of the quota's first period, if it has one. `month` is the quota's own.
+    /// The same midnight in the calendar of the budget that governs the quota, if there is one.
     pub(crate) fn of_quota(&self, quota: &Quota) -> Timestamp {
+        let start = self.calendar(quota).and_then(|(zone, billing_day)| {
+            if self.text == "month" {
+                month_start(billing_day, now(), &zone)
+            } else {
+                midnight(&self.text, now(), &zone)
+            }
+        });
+        start.unwrap_or(self.local)
+    }
+
+    /// The zone and billing day. Older nodes report none, so the quota's own rates decide.
+    fn calendar(&self, quota: &Quota) -> Option<(TimeZone, u8)> {
+        if let Some(calendar) = quota.usage.as_ref().and_then(|it| it.calendar.as_ref()) {
+            return Some((TimeZone::get(&calendar.time_zone).ok()?, calendar.starts_on));
+        }
         let rates = || quota.rates.iter().chain(quota.tenant_rates());
         let month = rates().find(|rate| self.text == "month" && rate.period == Some(Period::Month));
         let zone = month
             .into_iter()
             .chain(rates())
-            .find_map(|rate| TimeZone::get(rate.time_zone.as_ref()?).ok());
-        let start = zone.and_then(|zone| match month.and_then(|rate| rate.starts_on) {
-            Some(day) => {
-                let today = zone.to_datetime(jiff::Timestamp::now()).date();
-                let mut dates = today.series(jiff::Span::new().days(-1));
-                let first =
-                    dates.find(|date| date.day() == date.days_in_month().min(day.cast_signed()))?;
-                midnight(&first.to_string(), now(), &zone)
-            }
-            None => midnight(&self.text, now(), &zone),
-        });
-        start.unwrap_or(self.local)
+            .find_map(|rate| TimeZone::get(rate.time_zone.as_ref()?).ok())?;
+        Some((zone, month.and_then(|rate| rate.starts_on).unwrap_or(1)))
     }
+}
+
+/// The start of the billing month that contains `now`.
+fn month_start(billing_day: u8, now: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
+    let instant = jiff::Timestamp::from_millisecond(now.unix_ms()).ok()?;
+    let today = zone.to_datetime(instant).date();
+    let mut dates = today.series(jiff::Span::new().days(-1)).take(31);
+    let day = billing_day.cast_signed();
+    let first = dates.find(|date| date.day() == date.days_in_month().min(day))?;
+    midnight(&first.to_string(), now, zone)
 }
 
 /// The start of the named day.
@@ -254,6 +269,20 @@ mod tests {
         }
         for text in ["30", "2026-03-02T14:00", "2026-02-30"] {
             assert!(past(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn billing_month_starts_on_its_day_or_the_last_one() {
+        let kolkata = TimeZone::posix("IST-5:30").expect("a zone");
+        for (day, now, expected) in [
+            (1, "2026-03-31T18:29:59Z", "2026-02-28T18:30:00Z"),
+            (1, "2026-03-31T18:30:00Z", "2026-03-31T18:30:00Z"),
+            (15, "2026-01-14T12:00:00Z", "2025-12-14T18:30:00Z"),
+            (31, "2026-03-30T12:00:00Z", "2026-02-27T18:30:00Z"),
+        ] {
+            let now = Timestamp::parse(now).expect("a time");
+            assert_eq!(month_start(day, now, &kolkata), Timestamp::parse(expected));
         }
     }
 
