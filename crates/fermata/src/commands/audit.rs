@@ -14,8 +14,8 @@ use crate::text::printable;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The audit log records every change to a quota, event, category, server or setting, and every
-override, window reset and membership change. The newest come first. The cluster keeps the last
-10000 records.
+override, credit, assignment, pause, reset and membership change. The newest come first. The cluster
+keeps the last 10000 records.
 
 Examples:
   fermata audit
@@ -86,6 +86,9 @@ fn action(entry: &AuditEntry) -> &'static str {
         (Some("assign_plan"), _) => "plan assigned",
         (Some("put_quota"), _) => "quota put",
         (Some("delete_quota"), _) => "quota deleted",
+        (Some("credit_quota"), _) => "credit added",
+        (Some("clear_credits"), _) => "credits cleared",
+        (Some("back_off"), _) => "backoff set",
         (Some("clear_backoff"), _) => "backoff cleared",
         (_, AuditAction::ResetWindow) if entry.quota.is_some() => "quota reset",
         (_, action) => action.words(),

@@ -12,7 +12,7 @@ use fermata_client::{Client, ClientError};
 use fermata_server::normalize::{BUDGET_BYTES_DEFAULT, FAILED_RETENTION_S_DEFAULT};
 use serde::Serialize;
 
-use crate::config::definitions::Syntax;
+use crate::config::definitions::{Assigned, Syntax};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::logging::warn;
@@ -21,12 +21,14 @@ use crate::process::runtime::block_on;
 
 /// What the server shows instead of a query or header value, except to admins.
 pub(super) const REDACTED: &str = "<redacted>";
+/// The first format with declared units, and with billing days of tenants.
+pub(super) const LEDGER_FORMAT: u32 = 5;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The output has the settings, quotas, plan assignments, categories and events, without revisions. It
-includes the headers of start actions, which may be secrets. Use `fermata backup` to save jobs,
-overrides and keys too.
+The output has the settings, quotas, tenants' plans and billing days, categories and events, without
+revisions. It includes the headers of start actions, which may be secrets. Use `fermata backup` to
+save jobs, usage, credits, overrides and keys too.
 
 Examples:
   fermata export > cluster.json
@@ -39,7 +41,7 @@ pub(crate) struct ExportArgs {
     remote: RemoteArgs,
 }
 
-pub(super) type PlanByTenant = BTreeMap<String, String>;
+pub(super) type AssignedByTenant = BTreeMap<String, Assigned>;
 
 #[derive(Serialize)]
 struct Export {
@@ -53,7 +55,7 @@ struct Export {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     quotas: Vec<Quota>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    assignments: BTreeMap<String, PlanByTenant>,
+    assignments: BTreeMap<String, AssignedByTenant>,
     categories: Vec<Category>,
     events: Vec<EventDefinition>,
 }
@@ -74,8 +76,10 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
             assignments: BTreeMap::new(),
         };
         for_each_quota(&client, |quota| export.quotas.push(quota.normalized())).await?;
-        let with_plans = export.quotas.iter().filter(|quota| !quota.plans.is_empty());
-        for name in with_plans.filter_map(|quota| quota.name.clone()) {
+        let has_billing_days = has_billing_days(&client).await?;
+        let quotas = export.quotas.iter();
+        let assignable = quotas.filter(|it| !it.plans.is_empty() || has_billing_days);
+        for name in assignable.filter_map(|quota| quota.name.clone()) {
             let assignments = assignments_of(&client, &name).await?;
             if !assignments.is_empty() {
                 export.assignments.insert(name, assignments);
@@ -140,17 +144,35 @@ pub(super) async fn for_each_quota(
     }
 }
 
+/// Whether even a quota without plans may have assignments.
+pub(super) async fn has_billing_days(client: &Client) -> Result<bool, ClientError> {
+    if let Some(format) = client.last_seen_format() {
+        return Ok(format >= LEDGER_FORMAT);
+    }
+    // The node is older, or a proxy has dropped the header.
+    match client.cluster_format().await {
+        Err(error) if is_unsupported(&error) => Ok(false),
+        view => Ok(view?.format >= LEDGER_FORMAT),
+    }
+}
+
 pub(super) async fn assignments_of(
     client: &Client,
     quota: &str,
-) -> Result<PlanByTenant, ClientError> {
-    let mut plans = PlanByTenant::new();
+) -> Result<AssignedByTenant, ClientError> {
+    let mut assignments = AssignedByTenant::new();
     let tenants = async |page: PageQuery| client.quota_tenants(quota, &page).await;
     for_each_item(tenants, |usage| {
-        plans.extend(usage.plan.map(|plan| (usage.tenant, plan)));
+        let assigned = Assigned {
+            plan: usage.plan,
+            starts_on: usage.starts_on,
+        };
+        if !assigned.is_empty() {
+            assignments.insert(usage.tenant, assigned);
+        }
     })
     .await?;
-    Ok(plans)
+    Ok(assignments)
 }
 
 /// Whether the node or the cluster's format is too old for the request.

@@ -34,6 +34,16 @@ pub(crate) fn overriding_rate(text: &str) -> Result<QuotaRate, String> {
     }
 }
 
+/// Parses a rate whose count is a credit.
+pub(crate) fn credited_rate(text: &str) -> Result<QuotaRate, String> {
+    let (rate, options) = split_options(text, 1)?;
+    if options.is_empty() {
+        Ok(rate)
+    } else {
+        Err("a credit takes no options; it follows the budget's own calendar".to_owned())
+    }
+}
+
 fn split_options(text: &str, least: u64) -> Result<(QuotaRate, Vec<&str>), String> {
     let (size, mut rest) = split_rate(text)
         .ok_or("expected [UNIT=]COUNT/LENGTH, such as 500/1m or tokens=50M/month")?;

@@ -49,6 +49,7 @@ impl CommandError {
             Self::Client(error)
             | Self::Item { source: error, .. }
             | Self::RerunGone { source: error }
+            | Self::CreditUnknown { source: error, .. }
             | Self::LaunchUnknown { source: error, .. }
             | Self::SomeNotLaunched { source: error, .. } => client_exit_code(error),
             Self::Worker(error) => worker_exit_code(error),

@@ -87,6 +87,11 @@ pub(crate) enum CommandError {
         count: u32,
         source: Box<ClientError>,
     },
+    #[error("the credit may or may not have been added; retry with --id {id}")]
+    CreditUnknown {
+        id: String,
+        source: Box<ClientError>,
+    },
     #[error("cannot listen for clients on {address}")]
     Listen {
         address: SocketAddr,

@@ -6,7 +6,7 @@ use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
 
-use crate::commands::export::{PlanByTenant, assignments_of};
+use crate::commands::export::{AssignedByTenant, assignments_of, has_billing_days};
 use crate::config::definitions::{Assignment, Definition, Entry};
 
 #[derive(Default)]
@@ -14,7 +14,7 @@ pub(super) struct Assignments {
     /// The plans of every quota.
     plans: BTreeMap<String, BTreeSet<String>>,
     /// The cluster's assignments, for the quotas where the files depend on them.
-    stored: BTreeMap<String, PlanByTenant>,
+    stored: BTreeMap<String, AssignedByTenant>,
 }
 
 impl Assignments {
@@ -28,18 +28,23 @@ impl Assignments {
     }
 
     /// Call this while it knows only the cluster's plans. A quota may have a million tenants, so it
-    /// reads only those where the files assign or remove a plan.
+    /// reads only those where the files have assignments or remove a plan.
     pub(super) async fn read(
         &mut self,
         client: &Client,
         entries: &[Entry],
     ) -> Result<(), ClientError> {
+        let has_billing_days = has_billing_days(client).await?;
         for entry in entries {
             let name = entry.definition.name().id.unwrap_or_default();
-            let mut plans = self.plans.get(&name).into_iter().flatten();
+            let Some(plans) = self.plans.get(&name) else {
+                continue;
+            };
             let is_needed = match &entry.definition {
-                Definition::Quota(quota) => plans.any(|plan| !quota.plans.contains_key(plan)),
-                Definition::Assignment(_) => plans.next().is_some(),
+                Definition::Quota(quota) => {
+                    plans.iter().any(|plan| !quota.plans.contains_key(plan))
+                }
+                Definition::Assignment(_) => !plans.is_empty() || has_billing_days,
                 _ => false,
             };
             if is_needed && !self.stored.contains_key(&name) {
@@ -55,14 +60,13 @@ impl Assignments {
         let Definition::Assignment(new) = definition else {
             return None;
         };
-        let plan = self
-            .stored
-            .get(&new.quota)
-            .and_then(|plans| plans.get(&new.tenant))
-            .cloned();
-        (plan.is_some() || new.plan.is_none()).then(|| {
+        let stored = self.stored.get(&new.quota);
+        let old = stored.and_then(|tenants| tenants.get(&new.tenant));
+        let old = old.cloned().unwrap_or_default();
+        (!old.is_empty() || new.assigned().is_empty()).then(|| {
             Definition::Assignment(Assignment {
-                plan,
+                plan: old.plan,
+                starts_on: old.starts_on,
                 ..new.clone()
             })
         })
@@ -78,7 +82,9 @@ impl Assignments {
     fn find_error(&self, definition: &Definition) -> Option<(&'static str, String)> {
         match definition {
             Definition::Quota(quota) => {
-                let mut assigned = self.stored.get(quota.name.as_ref()?)?.iter();
+                let tenants = self.stored.get(quota.name.as_ref()?)?.iter();
+                let mut assigned =
+                    tenants.filter_map(|(tenant, it)| Some((tenant, it.plan.as_ref()?)));
                 let (tenant, plan) = assigned.find(|(_, plan)| !quota.plans.contains_key(*plan))?;
                 let detail = format!(
                     "plan {plan:?} still has tenants, such as {tenant:?}; move them first, and \

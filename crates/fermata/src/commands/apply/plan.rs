@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::stored::Stored;
 use super::write::stage;
+use crate::commands::export::LEDGER_FORMAT;
 use crate::config::definitions::{Definition, Entry, all_valid};
 use crate::error::CommandError;
 use crate::output::printer::Format;
@@ -68,6 +69,7 @@ pub(super) async fn plan(
         let old = stored.replaced.remove(&definition.name());
         let old = old.or_else(|| stored.assignments.replaced_by(&definition));
         let change = check_counts(&definition, state_format)
+            .and_then(|()| check_ledger_fields(&definition, state_format))
             .and_then(|()| stored.parents.check(&definition, state_format))
             .and_then(|()| stored.assignments.check(&definition))
             .and_then(|()| compare(old, definition));
@@ -156,6 +158,17 @@ fn check_counts(definition: &Definition, state_format: u32) -> Result<(), Proble
         return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail));
     }
     Ok(())
+}
+
+fn check_ledger_fields(definition: &Definition, state_format: u32) -> Result<(), ProblemDetails> {
+    let field = match definition {
+        _ if state_format >= LEDGER_FORMAT => return Ok(()),
+        Definition::Quota(quota) if !quota.units.is_empty() => "units",
+        Definition::Assignment(assignment) if assignment.starts_on.is_some() => "starts_on",
+        _ => return Ok(()),
+    };
+    let detail = format!("{field} needs format {LEDGER_FORMAT}; see `fermata cluster status`");
+    Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field))
 }
 
 fn needs_quotas(what: &str) -> ProblemDetails {

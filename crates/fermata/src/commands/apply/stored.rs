@@ -63,7 +63,7 @@ impl Stored {
         {
             add(Definition::Retention(retention));
         }
-        for_each_quota(client, |it| add(Definition::Quota(it))).await?;
+        for_each_quota(client, |it| add(Definition::Quota(Box::new(it)))).await?;
         let categories = async |page: PageQuery| client.categories(&page).await;
         for_each_item(categories, |it| add(Definition::Category(it))).await?;
         let events = async |page: PageQuery| client.list_events(&page).await;

@@ -8,6 +8,7 @@ use fermata_client::{Client, ClientError};
 use futures_util::{StreamExt, stream};
 
 use super::plan::{Change, Outcome};
+use crate::commands::quota::assign;
 use crate::config::definitions::{Definition, ERRORS_MAX, Kind};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
@@ -94,9 +95,9 @@ async fn write(client: &Client, change: &Change) -> Result<(), ClientError> {
         Definition::Retention(retention) => client.put_retention(retention).await.map(drop),
         Definition::Quota(quota) => client.put_quota(&id, quota).await.map(drop),
         Definition::Assignment(assignment) => {
-            client
-                .assign_plan(&id, &assignment.tenant, assignment.plan.as_deref())
+            assign::replace(client, &id, &assignment.tenant, &assignment.assigned())
                 .await
+                .map(drop)
         }
         Definition::Category(category) => client.put_category(&id, category).await.map(drop),
         Definition::Event(event) => client.save_event(&id, event).await.map(drop),

@@ -30,7 +30,11 @@ pub(super) fn changes(old: Option<&Quota>, new: &Quota) -> Vec<String> {
         };
         lines.extend(changed.iter().map(|line| format!("{name}: {line}")));
     }
-    let (before, after) = (old.map(options).unwrap_or_default(), options(new));
+    let listed = |quota: &Quota| {
+        let units = quota.units.iter().map(|unit| ("unit", unit.clone()));
+        Vec::from_iter(options(quota).into_iter().chain(units))
+    };
+    let (before, after) = (old.map(listed).unwrap_or_default(), listed(new));
     for (from, to, what) in [(&after, &before, "removed"), (&before, &after, "added")] {
         lines.extend(
             to.iter()

@@ -1,7 +1,8 @@
 //! `fermata quota`: manages named quotas, and takes from them (S78-S86).
 
-mod assign;
+pub(super) mod assign;
 mod changes;
+mod credit;
 pub(super) mod overrides;
 pub(super) mod reset;
 mod set;
@@ -50,8 +51,10 @@ enum QuotaAction {
         #[command(flatten)]
         tenants: ListArgs,
     },
-    /// Give tenants a plan, or take it away
+    /// Give tenants a plan or a billing day, or take them away
     Assign(assign::AssignArgs),
+    /// Add to a daily, weekly or monthly budget for its current period only
+    Credit(credit::CreditArgs),
     /// Discard what a quota's rates have counted, keeping days, weeks and months unless named
     Reset(reset::ResetArgs),
     /// Delete quotas that no event or unfinished job uses
@@ -85,6 +88,7 @@ pub(crate) fn run(args: &QuotaArgs, printer: Printer) -> Result<(), CommandError
                 .await
             }
             QuotaAction::Assign(args) => assign::run(&client, args, printer).await,
+            QuotaAction::Credit(args) => credit::run(&client, args, printer).await,
             QuotaAction::Reset(args) => reset::run(&client, args, printer).await,
             QuotaAction::Take(args) => take::take(&client, args, printer).await,
             QuotaAction::Charge(args) => take::charge(&client, args, printer).await,

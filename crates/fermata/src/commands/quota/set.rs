@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::changes::{changes, find};
 use super::warnings;
 use crate::commands::apply::{Outcome, found};
-use crate::config::arguments::{id, key, number};
+use crate::config::arguments::{id, key, number, unit};
 use crate::config::quota_rate::{
     format_rate, format_rate_name, is_same_rate, quota_rate, rate_name,
 };
@@ -32,12 +32,16 @@ A count may be written as 90000, 90,000, 90k or 1.5M, and a rate as '100 per min
 An existing quota keeps whatever the flags do not mention. A rate updates the one with the same unit
 and length, or else is added. Changes also apply to queued jobs, and keep what was used.
 
+A cost may name the unit of a rate, or one that --unit declares. A quota goes on recording a unit
+after its last rate is removed.
+
 Examples:
   fermata quota set crm --max 5 --tenant-max 2 --rate 100/1m
   fermata quota set openai --rate tokens=90k/1m,burst=20k
   fermata quota set openai --rate tokens=50M/month,time_zone=America/Los_Angeles
   fermata quota set openai-big --parent openai --rate tokens=90k/1m --follow-vendor
   fermata quota set openai --plan gold --tenant-max 10 --tenant-rate 600/1m --weight 3
+  fermata quota set openai --unit images
   fermata quota set openai --max none --remove-rate tokens/month")]
 pub(super) struct SetArgs {
     /// Quota name
@@ -55,6 +59,12 @@ pub(super) struct SetArgs {
     /// Remove a rate, such as 1m or tokens/month; may be repeated
     #[arg(long, value_name = "[UNIT/]LENGTH", value_parser = rate_name)]
     remove_rate: Vec<QuotaRate>,
+    /// Accept and record a unit that no rate limits, such as tokens; may be repeated
+    #[arg(long, value_name = "UNIT", value_parser = unit)]
+    unit: Vec<String>,
+    /// Remove a unit that --unit declared; may be repeated
+    #[arg(long, value_name = "UNIT", value_parser = unit)]
+    remove_unit: Vec<String>,
     /// Share of --max and of each rate that work of negative priority leaves unused
     #[arg(long, value_name = "NUMBER", value_parser = number(0..=RESERVE_PERCENT_MAX))]
     reserve_percent: Option<u64>,
@@ -89,7 +99,7 @@ pub(super) struct SetArgs {
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "true|false")]
     follow_vendor: Option<bool>,
     /// Reset whatever the flags do not mention to its default
-    #[arg(long, conflicts_with_all = ["remove_rate", "remove_tenant_rate"])]
+    #[arg(long, conflicts_with_all = ["remove_rate", "remove_tenant_rate", "remove_unit"])]
     replace: bool,
 }
 
@@ -121,6 +131,13 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     reject_duplicates("--rate", &args.rate, &args.remove_rate)?;
     reject_duplicates("--tenant-rate", &args.tenant_rate, &args.remove_tenant_rate)?;
+    if let Some(unit) = args.unit.iter().find(|it| args.remove_unit.contains(it)) {
+        return Err(CommandError::Setting {
+            name: "--unit",
+            given: unit.clone(),
+            allowed: "but --remove-unit names it too".to_owned(),
+        });
+    }
     let mut attempt = 1;
     let (old, quota) = loop {
         match write(client, args).await {
@@ -143,6 +160,14 @@ pub(super) async fn run(
             let message = format!("quota {name} has no {what} {rate} to remove");
             warn(printer.format, &message);
         }
+    }
+    for unit in args
+        .remove_unit
+        .iter()
+        .filter(|it| !before.units.contains(it))
+    {
+        let message = format!("quota {name} has no declared unit {unit} to remove");
+        warn(printer.format, &message);
     }
     for plan in quota.plans.keys() {
         if args.plan.as_ref() == Some(plan) || before.per_tenant != quota.per_tenant {
@@ -205,14 +230,8 @@ fn merge(mut quota: Quota, args: &SetArgs) -> Quota {
     quota.reserve_percent = args.reserve_percent.unwrap_or(quota.reserve_percent);
     merge_rates(&mut quota.rates, &args.rate, &args.remove_rate);
     quota.follow_vendor = args.follow_vendor.unwrap_or(quota.follow_vendor);
-    quota
-        .parents
-        .retain(|parent| !args.remove_parent.contains(parent));
-    for parent in &args.parent {
-        if !quota.parents.contains(parent) {
-            quota.parents.push(parent.clone());
-        }
-    }
+    merge_names(&mut quota.units, &args.unit, &args.remove_unit);
+    merge_names(&mut quota.parents, &args.parent, &args.remove_parent);
     quota
         .plans
         .retain(|plan, _| !args.remove_plan.contains(plan));
@@ -227,6 +246,15 @@ fn merge(mut quota: Quota, args: &SetArgs) -> Quota {
     (*max, *queue) = (or(args.tenant_max, *max), or(args.tenant_queue, *queue));
     merge_rates(rates, &args.tenant_rate, &args.remove_tenant_rate);
     quota.normalized()
+}
+
+fn merge_names(names: &mut Vec<String>, given: &[String], removed: &[String]) {
+    names.retain(|name| !removed.contains(name));
+    for name in given {
+        if !names.contains(name) {
+            names.push(name.clone());
+        }
+    }
 }
 
 fn merge_rates(rates: &mut Vec<QuotaRate>, given: &[QuotaRate], removed: &[QuotaRate]) {

@@ -1,9 +1,10 @@
 //! `fermata quota list` and `show`: quotas with their usage by rate and tenant.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use fermata_api::named_quotas::{
-    Quota, QuotaRate, QuotaUsage, RateUsage, TenantLimits, TenantUsage,
+    Quota, QuotaRate, QuotaUsage, RateUsage, TenantLimits, TenantUsage, UNIT_DEFAULT,
 };
 use fermata_api::pools::OverrideView;
 use fermata_api::query::Page;
@@ -13,7 +14,7 @@ use serde::Serialize;
 use super::changes::options;
 use super::overrides::Overrides;
 use crate::commands::pagination::{ListArgs, show_next_cursor, show_page};
-use crate::config::quota_rate::format_rate;
+use crate::config::quota_rate::{format_rate, format_rate_name};
 use crate::config::time::after_s;
 use crate::error::CommandError;
 use crate::output::flow;
@@ -140,11 +141,13 @@ fn rates_in_use(rates: &[QuotaRate], usage: &[RateUsage]) -> Cell {
     let rates = rates.map(|(rate, usage)| {
         let is_overridden = usage.limit != rate.burst.unwrap_or(rate.count);
         let limit = is_overridden.then(|| format!(" of {}", usage.limit));
+        let credit = (usage.credit > 0).then(|| format!(", credit {}", usage.credit));
         format!(
-            "{} ({}{} used)",
+            "{} ({}{} used{})",
             format_rate(rate),
             usage.used,
-            limit.unwrap_or_default()
+            limit.unwrap_or_default(),
+            credit.unwrap_or_default()
         )
     });
     joined(rates)
@@ -177,6 +180,17 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
         arrivals,
         starts,
         drain,
+        (
+            "recent denials",
+            (usage.recent_denials > 0).then(|| cell(usage.recent_denials)),
+        ),
+        (
+            "billing day",
+            usage
+                .calendar
+                .as_ref()
+                .map(|it| cell(format!("{} ({})", it.starts_on, it.time_zone))),
+        ),
         ("reserve", reserve),
         ("tenant max", each.max.map(cell)),
         ("tenant queue", each.queue.map(cell)),
@@ -223,6 +237,7 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
             "RATES",
             "PLAN",
             "BACKOFF UNTIL",
+            "BILLING DAY",
         ];
         parts.push(table(printer, heading, &rows));
     }
@@ -234,6 +249,8 @@ fn further_lines(
     usage: &QuotaUsage,
 ) -> impl Iterator<Item = (&'static str, Option<Cell>)> {
     let mut lines = options(quota);
+    lines.extend(units(quota, usage).map(|text| ("unit", text)));
+    lines.extend(quota.rates.iter().zip(&usage.rates).filter_map(credit));
     lines.extend(usage.children.iter().map(|name| ("child", name.clone())));
     lines.extend(usage.oversized_job.clone().map(|id| ("oversized job", id)));
     lines.extend(
@@ -262,6 +279,34 @@ fn further_lines(
         .map(|(label, text)| (label, Some(cell(text))))
 }
 
+/// The declared units, and the others that it accepts without having a rate for them.
+fn units<'a>(quota: &'a Quota, usage: &'a QuotaUsage) -> impl Iterator<Item = String> {
+    let has_rate = |unit: &str| {
+        let mut rates = quota.rates.iter().chain(quota.tenant_rates());
+        rates.any(|rate| rate.unit == unit)
+    };
+    let accepted = usage.units.iter();
+    let unlimited = accepted.filter(|unit| *unit != UNIT_DEFAULT && !has_rate(unit));
+    let units = BTreeSet::from_iter(quota.units.iter().chain(unlimited));
+    units.into_iter().map(move |unit| {
+        if has_rate(unit) {
+            unit.clone()
+        } else if quota.parents.is_empty() {
+            format!("{unit} (recorded, not limited)")
+        } else {
+            format!("{unit} (recorded, not limited by this quota)")
+        }
+    })
+}
+
+fn credit((rate, usage): (&QuotaRate, &RateUsage)) -> Option<(&'static str, String)> {
+    (usage.credit > 0).then(|| {
+        let mut text = format!("{}: +{}", format_rate_name(rate), usage.credit);
+        text.extend(usage.resets_at.map(|end| format!(" until {end}")));
+        ("credit", text)
+    })
+}
+
 fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 6] {
     [
         cell(format_rate(rate)),
@@ -273,7 +318,7 @@ fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 6] {
     ]
 }
 
-fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 6] {
+fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 7] {
     [
         cell(&usage.tenant),
         of(usage.running, limits.max),
@@ -281,5 +326,6 @@ fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 6] {
         rates_in_use(&limits.rates, &usage.rates),
         maybe(usage.plan.as_ref()),
         maybe(usage.backoff_until),
+        maybe(usage.starts_on),
     ]
 }

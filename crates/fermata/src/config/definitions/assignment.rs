@@ -1,22 +1,78 @@
-//! The section `assignments`, which maps quotas to tenants, and those to plans.
+//! The section `assignments`, which maps quotas to tenants, and those to plans and billing days.
 
 use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use serde::{Deserialize, Serialize};
+use serde::de::Error;
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
 
 use super::tree::{Content, Tree};
 use crate::config::arguments;
 
-/// The plan of one tenant.
+/// The fields of a tenant that is written as an object.
+const FIELDS: [&str; 2] = ["plan", "starts_on"];
+
+/// The plan and billing day of one tenant. With neither, its assignment ends.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Assignment {
     pub(crate) quota: String,
     pub(crate) tenant: String,
-    /// `None` ends the assignment.
     pub(crate) plan: Option<String>,
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "billing_day"
+    )]
+    pub(crate) starts_on: Option<u8>,
+}
+
+fn billing_day<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u8>, D::Error> {
+    let Some(value) = Option::<Value>::deserialize(deserializer)? else {
+        return Ok(None);
+    };
+    let given = value.to_string();
+    let day = arguments::number(1..=31)(&given);
+    day.map(Some)
+        .map_err(|allowed| D::Error::custom(format!("got {}, {allowed}", excerpt(&given))))
+}
+
+/// What is assigned to a tenant.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Assigned {
+    pub(crate) plan: Option<String>,
+    pub(crate) starts_on: Option<u8>,
+}
+
+impl Assigned {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.plan.is_none() && self.starts_on.is_none()
+    }
+}
+
+/// Without a billing day it is only the plan's name, which released versions of `apply` can read.
+impl Serialize for Assigned {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Some(day) = self.starts_on else {
+            return self.plan.serialize(serializer);
+        };
+        let mut fields = serializer.serialize_map(None)?;
+        if let Some(plan) = &self.plan {
+            fields.serialize_entry("plan", plan)?;
+        }
+        fields.serialize_entry("starts_on", &day)?;
+        fields.end()
+    }
 }
 
 impl Assignment {
+    pub(crate) fn assigned(&self) -> Assigned {
+        Assigned {
+            plan: self.plan.clone(),
+            starts_on: self.starts_on,
+        }
+    }
+
     pub(super) fn normalize(mut self) -> Result<Self, ProblemDetails> {
         arguments::key(&self.tenant).map_err(|allowed| {
             let detail = format!("invalid tenant: got {:?}, {allowed}", excerpt(&self.tenant));
@@ -42,15 +98,24 @@ pub(super) fn flatten(quotas: Vec<(String, Tree)>) -> Result<Vec<Tree>, String> 
             ));
         };
         for (tenant, Tree { line, content }) in tenants {
-            let fields = [
-                ("quota", Content::scalar(quota.as_str())),
-                ("tenant", Content::scalar(tenant)),
-                ("plan", content),
-            ];
-            let fields = fields.map(|(name, content)| (name.to_owned(), Tree { line, content }));
+            let field = |name: &str, content| (name.to_owned(), Tree { line, content });
+            let mut fields = match content {
+                Content::Map(fields) => fields,
+                plan => vec![field("plan", plan)],
+            };
+            if let Some((name, value)) = fields.iter().find(|it| !FIELDS.contains(&&*it.0)) {
+                return Err(format!(
+                    "invalid field `{}` of tenant {:?} at line {}, expected `plan` or `starts_on`",
+                    excerpt(name),
+                    excerpt(&tenant),
+                    value.line
+                ));
+            }
+            fields.push(field("quota", Content::scalar(quota.as_str())));
+            fields.push(field("tenant", Content::scalar(tenant)));
             assignments.push(Tree {
                 line,
-                content: Content::Map(fields.into()),
+                content: Content::Map(fields),
             });
         }
     }

@@ -60,7 +60,7 @@ pub(crate) enum Definition {
     Settings(Settings),
     Memory(MemoryBudget),
     Retention(Retention),
-    Quota(Quota),
+    Quota(Box<Quota>),
     Assignment(Assignment),
     Category(Category),
     Event(EventDefinition),
@@ -99,7 +99,9 @@ impl Definition {
             Self::Settings(settings) => normalize::cluster_settings(settings).map(Self::Settings),
             Self::Memory(_) | Self::Retention(_) => Ok(self),
             Self::Assignment(assignment) => assignment.normalize().map(Self::Assignment),
-            Self::Quota(quota) => normalize::quota_definition(quota).map(Self::Quota),
+            Self::Quota(quota) => normalize::quota_definition(*quota)
+                .map(Box::new)
+                .map(Self::Quota),
             Self::Category(category) => {
                 normalize::category_definition(category).map(Self::Category)
             }
@@ -134,8 +136,8 @@ impl Definition {
     pub(crate) fn replace_revision(&mut self, new: Option<u64>) -> Option<u64> {
         match self {
             Self::Settings(Settings { revision, .. })
-            | Self::Quota(Quota { revision, .. })
             | Self::Category(Category { revision, .. }) => std::mem::replace(revision, new),
+            Self::Quota(quota) => std::mem::replace(&mut quota.revision, new),
             Self::Event(event) => std::mem::replace(&mut event.revision, new),
             Self::Memory(_) | Self::Retention(_) | Self::Assignment(_) => None,
         }

@@ -51,7 +51,9 @@ pub(super) fn nulls_that_change_limits(definition: &Tree) -> Vec<(String, &'stat
     };
     let of_definition = |field: &str| match field {
         "max" | "queue" => Some(UNLIMITED),
+        "plan" if definition.get("starts_on").is_some() => Some("removes the tenant's plan"),
         "plan" => Some("ends the tenant's assignment"),
+        "starts_on" => Some("removes the tenant's billing day"),
         "per_tenant" => Some(NO_TENANT_LIMITS),
         "category" | "event" | "inherit_rates" | "queue_timeout_s" | "quota" => Some(UNSET),
         _ => None,

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 
-pub(crate) use self::assignment::Assignment;
+pub(crate) use self::assignment::{Assigned, Assignment};
 pub(crate) use self::definition::{Definition, Kind, Name};
 pub(crate) use self::files::read_text;
 pub(crate) use self::keys::Keys;
