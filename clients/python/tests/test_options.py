@@ -70,6 +70,7 @@ def test_stored_definition_can_be_defined_again(node):
     stored = {
         "max": 1,
         "rates": [{"count": 1, "per_seconds": 2}],
+        "units": ["tokens"],
         "revision": 3,
         "pool": "cap:q",
         "usage": {},

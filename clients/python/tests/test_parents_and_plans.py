@@ -46,7 +46,7 @@ def test_limits_are_reported_only_for_a_shared_account(node, quota, tenant_accou
 
 
 def test_unused_fields_are_not_sent(node):
-    Fermata().define_quota("q", parents=[], plans={}, follow_vendor=False)
+    Fermata().define_quota("q", parents=[], units=[], plans={}, follow_vendor=False)
     assert node.bodies("quotas/q") == [{}]
 
 

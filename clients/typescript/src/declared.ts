@@ -10,6 +10,7 @@ interface Limits {
   rates?: Record<string, unknown>[];
   per_tenant?: Limits;
   parents?: string[];
+  units?: string[];
   plans?: Record<string, Limits>;
   weight?: number;
   follow_vendor?: boolean;
@@ -99,8 +100,9 @@ function differences(declared: Limits, stored: Limits): string[] {
     fields.push("perTenant");
   }
   if (declared.follow_vendor && !stored.follow_vendor) fields.push("followVendor");
-  if (declared.parents && !areSameNames(declared.parents, stored.parents ?? []))
-    fields.push("parents");
+  for (const name of ["parents", "units"] as const) {
+    if (declared[name] && !areSameNames(declared[name], stored[name] ?? [])) fields.push(name);
+  }
   if (declared.plans && !areSamePlans(declared.plans, stored.plans ?? {})) fields.push("plans");
   return fields;
 }

@@ -28,6 +28,8 @@ export interface QuotaDefinition extends QuotaLimits {
   plans?: Readonly<Record<string, QuotaPlan>>;
   /** Whether reports of the vendor's limits may lower the rates for a while. */
   followVendor?: boolean;
+  /** Units that it accepts and records although no rate limits them. */
+  units?: string | readonly string[];
 }
 
 const LIMITS = ["max", "queue", "rate"];
@@ -51,13 +53,13 @@ const ZEROS: Record<string, number> = { k: 3, K: 3, M: 6, B: 9, G: 9 };
 /** @internal */
 export function encodeDefinition(definition: QuotaDefinition) {
   // No default, because an empty definition would remove the limits of an existing quota.
-  const { perTenant, reservePercent, parents, plans, followVendor, ...limits } = checkObject(
+  const { perTenant, reservePercent, parents, plans, followVendor, units, ...limits } = checkObject(
     "definition",
     definition,
   );
   checkNames(
     definition,
-    [...LIMITS, "perTenant", "reservePercent", "parents", "plans", "followVendor"],
+    [...LIMITS, "perTenant", "reservePercent", "parents", "plans", "followVendor", "units"],
     API_FIELDS,
   );
   if (perTenant) checkNames(checkObject("perTenant", perTenant), LIMITS, ["rates"], "perTenant.");
@@ -65,17 +67,18 @@ export function encodeDefinition(definition: QuotaDefinition) {
     per_tenant: perTenant && encodeLimits(perTenant, "perTenant."),
     reserve_percent: reservePercent,
     // Older nodes reject these fields, so they are sent only when used.
-    parents: encodeParents(parents),
+    parents: encodeNames("parents", parents, "quotas"),
+    units: encodeNames("units", units, "units"),
     plans: encodePlans(plans),
     follow_vendor: checkBoolean("followVendor", followVendor) || undefined,
     ...encodeLimits(limits),
   };
 }
 
-function encodeParents(parents: QuotaDefinition["parents"]) {
-  const names = [parents ?? []].flat();
+function encodeNames(field: string, value: string | readonly string[] | undefined, kind: string) {
+  const names = [value ?? []].flat();
   if (names.some((name) => typeof name !== "string")) {
-    throw new TypeError(`invalid parents: got ${shown(parents)}, expected names of quotas`);
+    throw new TypeError(`invalid ${field}: got ${shown(value)}, expected names of ${kind}`);
   }
   return names.length > 0 ? names : undefined;
 }
@@ -113,7 +116,8 @@ function encodeLimits({ rate = [], ...rest }: QuotaLimits, prefix = "") {
   return { rates: [rate].flat().map(parseRate), ...rest };
 }
 
-function parseRate(text: string) {
+/** @internal */
+export function parseRate(text: string) {
   const invalid = () =>
     new RangeError(
       `invalid rate ${JSON.stringify(text)}: expected [UNIT=]COUNT/LENGTH, such as 500/1m or ` +

@@ -1,4 +1,5 @@
 /// <reference lib="esnext.disposable" preserve="true" />
+export type { AssignOptions, CreditOptions, UsageOptions } from "./budgets";
 export { Fermata } from "./client";
 export type { FermataOptions } from "./config";
 export type { Context } from "./context";
@@ -13,4 +14,13 @@ export { presets } from "./presets";
 export type { Preset, PresetChoice, PresetName } from "./presets";
 export type { Price } from "./prices";
 export type { Cost, FencingToken, JobResult, JobState } from "./protocol";
+export type {
+  Assignment,
+  Credits,
+  LimitOverride,
+  RateUsage,
+  TenantCounts,
+  UsageCounts,
+  UsageReport,
+} from "./views";
 export type { ChargeOptions, PermitOptions, Quota, TakeOptions, TakeResult } from "./quota";

@@ -1,3 +1,12 @@
+import {
+  assignBody,
+  type AssignOptions,
+  clearCreditsBody,
+  type CreditOptions,
+  creditRequest,
+  type UsageOptions,
+  usagePath,
+} from "./budgets";
 import { inContext } from "./context";
 import { checkCost } from "./cost";
 import { type FetchOptions, limitedFetch } from "./fetch";
@@ -16,6 +25,7 @@ import {
 } from "./protocol";
 import type { Session } from "./session";
 import { checkMs, now } from "./time";
+import { type Assignment, type Credits, toView, type UsageReport } from "./views";
 
 const LEASE_MS_DEFAULT = 30_000;
 const SHARED_OPTIONS = ["tenant", "priority", "timeoutMs", "cost"];
@@ -151,6 +161,37 @@ export class Quota {
     await this.#send("POST", "/backoff", { for_s: seconds, tenant: options.tenant });
   }
 
+  /** Adds to a budget for this period only, such as `"microusd=5M/month"`. Needs an admin key. */
+  async credit(rate: string | readonly string[], options: CreditOptions = {}): Promise<Credits> {
+    return toView(await this.#request(creditRequest(this.name, rate, options)));
+  }
+
+  /** Withdraws this period's credits of a budget, such as `"microusd/month"`. Needs an admin key. */
+  async clearCredits(
+    rate: string | readonly string[],
+    options: { tenant?: string } = {},
+  ): Promise<Credits> {
+    return toView(await this.#send("POST", "/credits/clear", clearCreditsBody(rate, options)));
+  }
+
+  /** Reads a billing month. The report has `incomplete` unless it is exact. */
+  async usage(options: UsageOptions): Promise<UsageReport> {
+    return toView(await this.#request({ method: "GET", path: usagePath(this.name, options) }));
+  }
+
+  /** Sets a tenant's plan, its billing day or both, and keeps the other. Needs an admin key. */
+  async assign(tenant: string, options: AssignOptions): Promise<Assignment> {
+    const body = await this.#send("PUT", tenantPath(tenant), assignBody(options));
+    return toView({ overrides: [], ...body });
+  }
+
+  /** Removes a tenant's plan and billing day. Needs an admin key. */
+  unassign(tenant: string): Promise<void>;
+  async unassign(tenant: string, options?: unknown): Promise<void> {
+    checkNoOptions(options);
+    await this.#send("DELETE", tenantPath(tenant));
+  }
+
   /** Gives a tenant one of the quota's plans. Needs an admin key. */
   assignPlan(tenant: string, plan: string): Promise<void>;
   async assignPlan(tenant: string, plan: string, options?: unknown): Promise<void> {
@@ -158,7 +199,7 @@ export class Quota {
     await this.#send("PUT", tenantPath(tenant), { plan });
   }
 
-  /** Returns a tenant to the limits of `perTenant`. Needs an admin key. */
+  /** The same as `unassign`. */
   unassignPlan(tenant: string): Promise<void>;
   async unassignPlan(tenant: string, options?: unknown): Promise<void> {
     checkNoOptions(options);
@@ -189,8 +230,17 @@ export class Quota {
   }
 
   #send(method: ApiRequest["method"], suffix: string, body?: object) {
-    const request = { method, path: quotaPath(this.name) + suffix, body: JSON.stringify(body) };
-    return this.#session.declared.withQuota(this.name, () => this.#session.request(request));
+    return this.#request({
+      method,
+      path: quotaPath(this.name) + suffix,
+      body: JSON.stringify(body),
+    });
+  }
+
+  #request(request: ApiRequest) {
+    return this.#session.declared.withQuota(this.name, () =>
+      this.#session.request<object>(request),
+    );
   }
 
   #takeNow({ cost, tenant, priority }: Demand, signal: AbortSignal | undefined) {

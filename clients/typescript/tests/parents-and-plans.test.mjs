@@ -55,9 +55,14 @@ for (const tenantAccounts of [false, true]) {
 test("unused fields are not sent, and invalid ones are named", async (t) => {
   const cluster = await node(t);
   const fermata = new Fermata(cluster.url);
-  await fermata.defineQuota("q", { parents: [], plans: {}, followVendor: false });
+  await fermata.defineQuota("q", { parents: [], units: [], plans: {}, followVendor: false });
   assert.deepEqual(cluster.bodies("/v1/quotas/q"), [{ rates: [] }]);
-  for (const [field, value] of Object.entries({ parents: [1], plans: [], followVendor: 1 })) {
+  for (const [field, value] of Object.entries({
+    parents: [1],
+    units: [1],
+    plans: [],
+    followVendor: 1,
+  })) {
     assert.throws(() => fermata.quota("q", { [field]: value }), new RegExp(`invalid ${field}`));
   }
 });
@@ -69,6 +74,7 @@ test("declared fields are compared", async (t) => {
     url: cluster.url,
     logger: { warn: (text) => warnings.push(text) },
   });
-  await fermata.quota("q", { followVendor: true, parents: "org", plans: { gold: {} } }).take();
-  assert.match(await eventually(() => warnings[0]), /followVendor and parents and plans/);
+  const declared = { followVendor: true, parents: "org", units: "tokens", plans: { gold: {} } };
+  await fermata.quota("q", declared).take();
+  assert.match(await eventually(() => warnings[0]), /followVendor and parents and units and plans/);
 });

@@ -42,6 +42,8 @@ class Definition(TypedDict, total=False):
     """Named replacements for `per_tenant`, which may also have a `weight`."""
     follow_vendor: bool | None
     """Whether reports of the vendor's limits may lower the rates for a while."""
+    units: str | Sequence[str] | None
+    """Units that it accepts and records although no rate limits them."""
 
 
 class StoredDefinition(Definition, total=False):
@@ -62,8 +64,10 @@ def _limits(definition: Mapping[str, Any]) -> Json:
     if "per_tenant" in body:
         body["per_tenant"] = _tenant_limits("per_tenant", body["per_tenant"])
     # Older nodes reject these fields, so they are sent only when used.
-    if parents := _parents(body.pop("parents", [])):
+    if parents := _names("parents", body.pop("parents", []), "quotas"):
         body["parents"] = parents
+    if units := _names("units", body.pop("units", []), "units"):
+        body["units"] = units
     if plans := _plans(body.pop("plans", {})):
         body["plans"] = plans
     if boolean("follow_vendor", body.pop("follow_vendor", False)):
@@ -78,10 +82,10 @@ def _tenant_limits(field: str, limits: object, *other_names: str) -> Json:
     return _limits(limits)
 
 
-def _parents(parents: object) -> list[str]:
-    names = [parents] if isinstance(parents, str) else parents
+def _names(field: str, value: object, kind: str) -> list[str]:
+    names = [value] if isinstance(value, str) else value
     if not (isinstance(names, Sequence) and all(isinstance(name, str) for name in names)):
-        raise TypeError(f"parents: expected names of quotas, got {parents!r}")
+        raise TypeError(f"{field}: expected names of {kind}, got {value!r}")
     return list(names)
 
 

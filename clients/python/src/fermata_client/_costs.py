@@ -9,6 +9,8 @@ from ._call import Json
 from ._errors import ApiError
 
 COST_MAX = 10**12
+# The most units and windows that one cost may name.
+COST_NAMES_MAX = 16
 MONEY = "microusd"
 # A shorter rate stands for the vendor's limiter, and any other for a budget.
 SHORT_TERM_S = 86400
@@ -52,8 +54,8 @@ def is_rejection(error: ApiError) -> bool:
 
 
 def counted(preset_cost: PresetCost, definition: Json) -> Amounts:
-    """Drops the units that no rate counts, and gives each short rate its amount by window ID."""
-    known = units(definition) | {"requests"}
+    """Drops the units that the quota rejects, and gives each short rate its amount by window ID."""
+    known = accepted_units(definition) | {"requests"}
     cost = {unit: amount for unit, amount in preset_cost.units.items() if unit in known or ":" in unit}
     for window, rate, _ in _windows(definition):
         amount = preset_cost.short_term.get(rate["unit"])
@@ -82,10 +84,21 @@ def fitted(
 
 def refunded(preset_cost: PresetCost, definition: Json) -> Amounts:
     """Includes the units that a launch did not name, which cost 1 each."""
-    return dict.fromkeys([*preset_cost.units, *sorted(units(definition))], 0)
+    # A quota can accept more units than one cost may name, so those with a limit come first.
+    names = [*preset_cost.units, *sorted(limited_units(definition)), *sorted(accepted_units(definition))]
+    return dict.fromkeys(list(dict.fromkeys(names))[:COST_NAMES_MAX], 0)
 
 
-def units(definition: Json) -> set[str]:
+def accepted_units(definition: Json) -> set[str]:
+    """Includes the units whose last rate was removed. Older nodes do not list `usage.units`."""
+    return defined_units(definition).union((definition.get("usage") or {}).get("units", []))
+
+
+def defined_units(definition: Json) -> set[str]:
+    return limited_units(definition).union(*(quota.get("units", []) for quota in lineage(definition)))
+
+
+def limited_units(definition: Json) -> set[str]:
     return {rate["unit"] for quota in lineage(definition) for rate in _rates(quota) + tenant_rates(quota)}
 
 

@@ -70,8 +70,9 @@ def _differences(declared: Json, stored: Json) -> list[str]:
     tenants = [limits.get("per_tenant") or {} for limits in (declared, stored)]
     if any(tenants) and _differences(*tenants):
         fields.append("per_tenant")
-    if "parents" in declared and set(declared["parents"]) != set(stored.get("parents", [])):
-        fields.append("parents")
+    for name in ("parents", "units"):
+        if name in declared and set(declared[name]) != set(stored.get(name, [])):
+            fields.append(name)
     if "plans" in declared and not _are_same_plans(declared["plans"], stored.get("plans", {})):
         fields.append("plans")
     return fields

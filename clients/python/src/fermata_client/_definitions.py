@@ -79,8 +79,10 @@ async def _refresh(cluster: Cluster, quota: str) -> None:
 
 def check_units(cluster: Cluster, quota: str, estimate: PresetCost) -> None:
     """A limit that the preset cannot count must not look enforced."""
-    units = _costs.units(cluster.definitions.get(quota, (0, {}))[1]) - {"requests"}
-    if estimate.unpriced and _costs.MONEY in units:
+    _, definition = cluster.definitions.get(quota, (0, {}))
+    # No edit removes a unit that has lost its last rate, so a warning about it would never end.
+    units = _costs.defined_units(definition) - {"requests"}
+    if estimate.unpriced and _costs.MONEY in _costs.limited_units(definition):
         detail = f"quota {quota!r} counts {_costs.MONEY}, but {estimate.unpriced}"
         raise ApiError(400, {"code": "no_price", "detail": detail, "field": "prices"})
     if estimate.unmetered and not units.isdisjoint(estimate.units):

@@ -2,24 +2,26 @@
 
 from __future__ import annotations
 
+import copy
 import math
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 import httpx2
 
-from . import _declared, _options, _takes
+from . import _budgets, _declared, _options, _takes
 from ._call import Call, Json, path, present, segment
 from ._cluster import Cluster
 from ._limiter import Limiter
 from ._options import HttpOptions, Options, PermitOptions, TakeOptions, TryTakeOptions
 from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
+from ._rates import Rates
 from ._strict import strict, tolerates
 from ._takes import TakeResult
 from ._transport import AsyncTransport, Transport
 from .presets import Preset
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Mapping
+    from collections.abc import Callable, Coroutine, Mapping, Sequence
 
     from typing_extensions import Unpack
 
@@ -47,9 +49,11 @@ class _Quota:
         return _declared.with_quota(self._cluster, self.name, lambda: operation(self._cluster, options))
 
     def _send(self, method: str, suffix: str = "", body: Json | None = None) -> Coroutine[Any, Any, Json]:
-        return _declared.with_quota(
-            self._cluster, self.name, lambda: self._cluster.send(Call(method, self._path + suffix, body))
-        )
+        return self._request(Call(method, self._path + suffix, body))
+
+    def _request(self, call: Call) -> Coroutine[Any, Any, Json]:
+        # A call records its attempts, so the repeat after creating the quota gets a fresh copy.
+        return _declared.with_quota(self._cluster, self.name, lambda: self._cluster.send(copy.copy(call)))
 
     def _backoff(self, seconds: float, tenant: str | None) -> Coroutine[Any, Any, Json]:
         if not 0 < _options.seconds("backoff", seconds) < math.inf:
@@ -91,12 +95,51 @@ class Quota(_Quota):
         """Pauses the quota, or only one tenant. A backoff that ends later stays in effect."""
         self._cluster.run(self._backoff(seconds, tenant))
 
+    def credit(
+        self,
+        rate: Rates,
+        *,
+        tenant: str | None = None,
+        note: str | None = None,
+        idempotency_key: str | None = None,
+    ) -> dict[str, Any]:
+        """Adds to a budget for this period only, such as `"microusd=5M/month"`. This needs an admin key.
+
+        A repeat with the same `idempotency_key` adds nothing. The result has the budgets in `rates`.
+        """
+        return self._cluster.run(
+            self._request(_budgets.credit(self.name, rate, tenant, note, idempotency_key))
+        )
+
+    def clear_credits(self, rate: str | Sequence[str], *, tenant: str | None = None) -> dict[str, Any]:
+        """Withdraws this period's credits of a budget, such as `"microusd/month"`. Needs an admin key."""
+        return self._cluster.run(self._request(_budgets.clear_credits(self.name, rate, tenant)))
+
+    def usage(self, *, month: str, by: Literal["tenant"] | None = None) -> dict[str, Any]:
+        """Reads the billing month that begins in `month`, such as `"2026-11"`.
+
+        The report has `incomplete`, a list of reasons, unless it is exact.
+        """
+        return self._cluster.run(self._request(_budgets.usage(self.name, month, by)))
+
+    def assign(self, tenant: str, plan: str | None = None, *, starts_on: int | None = None) -> dict[str, Any]:
+        """Sets a tenant's plan, its billing day or both, and keeps the other. This needs an admin key.
+
+        The result's `overrides` are those that apply instead of the plan's counts.
+        """
+        call = _budgets.assign(self.name, tenant, plan, starts_on)
+        return {"overrides": []} | self._cluster.run(self._request(call))
+
+    def unassign(self, tenant: str) -> None:
+        """Removes a tenant's plan and billing day. This needs an admin key."""
+        self._cluster.run(self._send("DELETE", f"/tenants/{segment(tenant)}"))
+
     def assign_plan(self, tenant: str, plan: str) -> None:
         """Gives a tenant one of the quota's plans. This needs an admin key."""
         self._cluster.run(self._send("PUT", f"/tenants/{segment(tenant)}", {"plan": plan}))
 
     def unassign_plan(self, tenant: str) -> None:
-        """Returns a tenant to the limits of `per_tenant`. This needs an admin key."""
+        """The same as `unassign`."""
         self._cluster.run(self._send("DELETE", f"/tenants/{segment(tenant)}"))
 
     def transport(
@@ -155,12 +198,53 @@ class AsyncQuota(_Quota):
         """Pauses the quota, or only one tenant. A backoff that ends later stays in effect."""
         await self._cluster.arun(self._backoff(seconds, tenant))
 
+    async def credit(
+        self,
+        rate: Rates,
+        *,
+        tenant: str | None = None,
+        note: str | None = None,
+        idempotency_key: str | None = None,
+    ) -> dict[str, Any]:
+        """Adds to a budget for this period only, such as `"microusd=5M/month"`. This needs an admin key.
+
+        A repeat with the same `idempotency_key` adds nothing. The result has the budgets in `rates`.
+        """
+        return await self._cluster.arun(
+            self._request(_budgets.credit(self.name, rate, tenant, note, idempotency_key))
+        )
+
+    async def clear_credits(self, rate: str | Sequence[str], *, tenant: str | None = None) -> dict[str, Any]:
+        """Withdraws this period's credits of a budget, such as `"microusd/month"`. Needs an admin key."""
+        return await self._cluster.arun(self._request(_budgets.clear_credits(self.name, rate, tenant)))
+
+    async def usage(self, *, month: str, by: Literal["tenant"] | None = None) -> dict[str, Any]:
+        """Reads the billing month that begins in `month`, such as `"2026-11"`.
+
+        The report has `incomplete`, a list of reasons, unless it is exact.
+        """
+        return await self._cluster.arun(self._request(_budgets.usage(self.name, month, by)))
+
+    async def assign(
+        self, tenant: str, plan: str | None = None, *, starts_on: int | None = None
+    ) -> dict[str, Any]:
+        """Sets a tenant's plan, its billing day or both, and keeps the other. This needs an admin key.
+
+        The result's `overrides` are those that apply instead of the plan's counts.
+        """
+        call = _budgets.assign(self.name, tenant, plan, starts_on)
+        return {"overrides": []} | await self._cluster.arun(self._request(call))
+
+    async def unassign(self, tenant: str) -> None:
+        """Removes a tenant's plan and billing day. This needs an admin key."""
+        await self._cluster.arun(self._send("DELETE", f"/tenants/{segment(tenant)}"))
+
     async def assign_plan(self, tenant: str, plan: str) -> None:
         """Gives a tenant one of the quota's plans. This needs an admin key."""
         await self._cluster.arun(self._send("PUT", f"/tenants/{segment(tenant)}", {"plan": plan}))
 
     async def unassign_plan(self, tenant: str) -> None:
-        """Returns a tenant to the limits of `per_tenant`. This needs an admin key."""
+        """The same as `unassign`."""
         await self._cluster.arun(self._send("DELETE", f"/tenants/{segment(tenant)}"))
 
     def transport(

@@ -14,6 +14,8 @@ const FRESH_MS = 2000;
 const KEEP_MS = 60_000;
 /** A shorter rate stands for the vendor's limiter, and any other for a budget. */
 const SHORT_TERM_S = 86_400;
+/** The most units and windows that one cost may name. */
+const COST_NAMES_MAX = 16;
 
 interface Rate {
   unit: string;
@@ -33,7 +35,8 @@ export interface Definition extends Limits {
   reserve_percent?: number;
   plans?: Record<string, Limits>;
   follow_vendor?: boolean;
-  usage?: { rates?: { window: string }[]; ancestors?: string[] };
+  units?: string[];
+  usage?: { rates?: { window: string }[]; ancestors?: string[]; units?: string[] };
   ancestorDefinitions?: Definition[];
   /** Whether the API key gives a tenant to work without one. */
   hasDefaultTenant?: boolean;
@@ -117,7 +120,7 @@ export const lineage = (definition: Definition) => [
 const tenantRates = ({ per_tenant, plans = {} }: Definition) =>
   [per_tenant, ...Object.values(plans)].flatMap((plan) => plan?.rates ?? []);
 
-function unitsOf(definition: Definition): string[] {
+function limitedUnits(definition: Definition): string[] {
   const rates = lineage(definition).flatMap((quota) => [
     ...(quota.rates ?? []),
     ...tenantRates(quota),
@@ -125,13 +128,23 @@ function unitsOf(definition: Definition): string[] {
   return [...new Set(rates.map((it) => it.unit))];
 }
 
+function definedUnits(definition: Definition): string[] {
+  const declared = lineage(definition).flatMap((quota) => quota.units ?? []);
+  return [...new Set([...limitedUnits(definition), ...declared])];
+}
+
+/** Includes the units whose last rate was removed. Older nodes do not list `usage.units`. */
+const acceptedUnits = (definition: Definition) => [
+  ...new Set(["requests", ...definedUnits(definition), ...(definition.usage?.units ?? [])]),
+];
+
 /** Each of the quota's own rates, with the ID of its window. */
 const windowsOf = ({ rates = [], usage }: Definition) =>
   rates.map((rate, at) => ({ ...rate, window: usage?.rates?.[at]?.window }));
 
-/** Drops the units that no rate counts, and gives each short rate its amount by window ID. */
+/** Drops the units that the quota rejects, and gives each short rate its amount by window ID. */
 export function counted({ units, shortTerm = {} }: PresetCost, definition: Definition): Cost {
-  const known = ["requests", ...unitsOf(definition)];
+  const known = acceptedUnits(definition);
   const isKnown = ([unit]: [string, number]) => known.includes(unit) || unit.includes(":");
   const cost = Object.fromEntries(Object.entries(units).filter(isKnown));
   const windows = lineage(definition).flatMap(windowsOf);
@@ -144,10 +157,11 @@ export function counted({ units, shortTerm = {} }: PresetCost, definition: Defin
 }
 
 /** The settlement that returns a whole cost. The units that it does not name have cost 1 each. */
-export const refunded = (cost: Cost, definition: Definition): Cost =>
-  Object.fromEntries(
-    ["requests", ...Object.keys(cost), ...unitsOf(definition)].map((unit) => [unit, 0]),
-  );
+export function refunded(cost: Cost, definition: Definition): Cost {
+  // A quota can accept more units than one cost may name. Those with a limit come first.
+  const names = new Set(["requests", ...Object.keys(cost), ...acceptedUnits(definition)]);
+  return Object.fromEntries([...names].slice(0, COST_NAMES_MAX).map((unit) => [unit, 0]));
+}
 
 /** Also lowers each amount to the most that can ever be granted. Settlement charges the rest. */
 export function fit(
@@ -175,8 +189,9 @@ export function fit(
 
 /** A limit that the preset cannot count must not look enforced. Returns warnings, or throws. */
 export function checkUnits(quota: string, estimate: PresetCost, definition: Definition): string[] {
-  const units = unitsOf(definition).filter((unit) => unit !== "requests");
-  if (estimate.unpriced && units.includes(MONEY)) {
+  // No edit removes a unit that has lost its last rate, so a warning about it would never end.
+  const units = definedUnits(definition).filter((unit) => unit !== "requests");
+  if (estimate.unpriced && limitedUnits(definition).includes(MONEY)) {
     throw new ApiError(
       400,
       "no_price",
