@@ -60,7 +60,8 @@ pub struct AuditEntry {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omitted: Vec<String>,
     /// The precise action if [`AuditAction`] has no value for it: `create_key`, `revoke_key`,
-    /// `clear_backoff`, `put_quota`, `delete_quota`, `assign_plan`, `retry_jobs`, `dismiss_jobs` or `cancel_jobs`.
+    /// `back_off`, `clear_backoff`, `put_quota`, `delete_quota`, `assign_plan`, `credit_quota`,
+    /// `clear_credits`, `set_time`, `retry_jobs`, `dismiss_jobs` or `cancel_jobs`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
     /// The quota that it concerns.

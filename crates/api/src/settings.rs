@@ -129,9 +129,9 @@ pub struct MemoryView {
     /// The budget. Absent while the cluster is on format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget_bytes: Option<u64>,
-    /// The size of all jobs, tenants and receipts. Above the budget, finished jobs are evicted.
+    /// The size of all jobs, tenants and receipts, and of the ledger. Above the budget, finished jobs are evicted.
     pub used_bytes: u64,
-    /// The size of unfinished jobs. If they fill what the next two leave, launches get `cluster_full`.
+    /// The size of unfinished jobs. If they fill what the next three leave, launches get `cluster_full`.
     pub unfinished_bytes: u64,
     /// The size of the tenants of all quotas.
     #[serde(default, skip_serializing_if = "crate::integer::is_zero")]
@@ -139,4 +139,7 @@ pub struct MemoryView {
     /// The size of the receipts that make takes and charges safe to repeat.
     #[serde(default, skip_serializing_if = "crate::integer::is_zero")]
     pub receipt_bytes: u64,
+    /// The size of the ledger of what quotas and tenants have spent.
+    #[serde(default, skip_serializing_if = "crate::integer::is_zero")]
+    pub ledger_bytes: u64,
 }

@@ -72,7 +72,7 @@ pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run as rehearsal, outlook, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
-    access, attribute, audit, format, id, job, job_spec, job_spec as terms, limits, memory,
+    access, attribute, audit, format, id, job, job_spec, job_spec as terms, ledger, limits, memory,
     outcome, queue, quota, rerun, scope, series, server, session, time, trace, window,
 };
 

@@ -148,6 +148,7 @@ async fn run(
     let watches = tokio::spawn(app.notifications.watches.clone().expire(replica.clone()));
     let keys = tokio::spawn(middleware::auth::maintain(app.clone()));
     let metrics = tokio::spawn(telemetry::metrics::follow(app.clone()));
+    let denials = tokio::spawn(state::denials::commit_periodically(app.clone()));
     let actions = tokio::spawn(start_actions::run(app));
     let forwarded = router.clone();
     // The replica invokes this on its own threads, so move the work to the server's runtime.
@@ -169,6 +170,7 @@ async fn run(
     watches.abort();
     keys.abort();
     metrics.abort();
+    denials.abort();
     actions.abort();
     drop(stop_audit);
     let _ = audit.await;

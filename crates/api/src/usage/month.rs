@@ -2,8 +2,11 @@
 
 use std::fmt;
 
+use chrono::{DateTime, Datelike, NaiveDate, NaiveTime};
 use serde::de::{Error, Unexpected};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::time::Timestamp;
 
 /// A month of the years 1970 to 9999.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,6 +29,34 @@ impl Month {
         };
         let is_valid = (1970..=9999).contains(&parsed.year) && (1..=12).contains(&parsed.month);
         (is_valid && parsed.to_string() == text).then_some(parsed)
+    }
+
+    /// The month of UTC that contains a time.
+    #[must_use]
+    pub fn of(at: Timestamp) -> Self {
+        let date = DateTime::from_timestamp_millis(at.unix_ms()).unwrap_or_default();
+        Self {
+            year: date.year().try_into().unwrap_or_default(),
+            month: date.month().try_into().unwrap_or_default(),
+        }
+    }
+
+    /// A later or earlier month.
+    #[must_use]
+    pub fn plus(self, months: i32) -> Self {
+        let index = (i32::from(self.year) * 12 + i32::from(self.month) - 1).saturating_add(months);
+        Self {
+            year: index.div_euclid(12).try_into().unwrap_or_default(),
+            month: (index.rem_euclid(12) + 1).try_into().unwrap_or_default(),
+        }
+    }
+
+    /// When it begins in UTC.
+    #[must_use]
+    pub fn start(self) -> Timestamp {
+        let date = NaiveDate::from_ymd_opt(self.year.into(), self.month.into(), 1);
+        let midnight = date.unwrap_or_default().and_time(NaiveTime::MIN);
+        Timestamp::from_unix_ms(midnight.and_utc().timestamp_millis())
     }
 }
 

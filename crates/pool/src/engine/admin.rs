@@ -53,8 +53,10 @@ impl Pool {
         let had_history = self.features().records_usage();
         let was_compact = self.features().compacts_tenants();
         let lent_single_slots = self.features().lends_single_slots();
+        let had_ledger = self.features().has_ledger();
         self.header.format = self.header.format.max(to);
         self.definitions.order_ancestors(self.features());
+        self.access.index_audit_records(self.features());
         if !was_compact && self.features().compacts_tenants() {
             self.windows.begin_migration(&self.header);
             for pool in Vec::from_iter(self.definitions.quotas_by_pool().map(|(pool, _)| pool)) {
@@ -70,6 +72,9 @@ impl Pool {
         }
         if !had_budget && self.features().has_memory_budget() {
             self.jobs.set_first_budget();
+        }
+        if !had_ledger && self.keeps_ledger() {
+            self.begin_ledger();
         }
         Outcome::Done
     }

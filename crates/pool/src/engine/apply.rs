@@ -254,6 +254,8 @@ impl Pool {
             Command::Reset { scope } => self.reset(scope),
             Command::ResetAll => Ok(self.reset_all()),
             Command::ResetQuota(request) => self.reset_quota(request),
+            Command::CreditQuota(request) => self.credit_quota(request),
+            Command::CountDenials(denials) => self.count_denials(denials),
             Command::BackOff { scope, for_s } => {
                 self.back_off(scope, *for_s, find_attribute!(attributes, Key))
             }

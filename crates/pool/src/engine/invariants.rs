@@ -21,6 +21,7 @@ impl Pool {
         self.windows.check_invariants()?;
         self.fleet.check_invariants()?;
         self.usage.check_invariants()?;
+        self.ledger.check_invariants()?;
         self.waiters_view().check_invariants()?;
         if !self.totals_agree() {
             return Err("the counts of jobs by state do not add up".into());
@@ -89,6 +90,7 @@ impl Pool {
         let size = self.jobs.len()
             + self.fleet.len()
             + self.definitions.quota_count()
+            + self.ledger.account_count() / 4
             + self.windows.tenant_count();
         if !self.is_partial && size <= ROWS_MAX && context.budget > 0 {
             let holds = self.check_invariants();

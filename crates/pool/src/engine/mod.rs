@@ -8,6 +8,7 @@ pub(super) mod context;
 mod fleet;
 mod invariants;
 pub(super) mod jobs;
+mod ledger;
 mod quotas;
 pub(super) mod restore;
 pub(super) mod snapshot;
@@ -28,6 +29,7 @@ use crate::parts::definitions::Definitions;
 use crate::parts::fleet::Fleet;
 use crate::parts::gates::Gates;
 use crate::parts::jobs::Jobs;
+use crate::parts::ledger::Ledger;
 use crate::parts::receipts::Receipts;
 use crate::parts::usage::Usage;
 use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
@@ -51,6 +53,7 @@ pub struct Pool {
     // Boxed, because futures hold a `Pool` by value.
     pub(crate) windows: Box<Windows>,
     pub(crate) receipts: Box<Receipts>,
+    pub(crate) ledger: Box<Ledger>,
     /// The nested permits to check for a deadlock. Empty between commands.
     unchecked_waits: Vec<JobNumber>,
     walk: Option<WalkState>,
@@ -95,6 +98,7 @@ impl Pool {
             definitions: &self.definitions,
             fleet: &self.fleet,
             jobs: &self.jobs,
+            ledger: &self.ledger,
             windows: &self.windows,
         }
     }
@@ -114,29 +118,32 @@ impl Pool {
             header: &mut self.header,
             definitions: &self.definitions,
             jobs: &self.jobs,
+            ledger: &self.ledger,
         }
     }
 
-    fn parts(&self) -> [&dyn Tables; 8] {
+    fn parts(&self) -> [&dyn Tables; 9] {
         [
             &self.jobs,
             &*self.receipts,
             &*self.windows,
             &self.waiters,
             &self.usage,
+            &*self.ledger,
             &self.fleet,
             &self.definitions,
             &self.access,
         ]
     }
 
-    fn parts_mut(&mut self) -> [&mut dyn Tables; 8] {
+    fn parts_mut(&mut self) -> [&mut dyn Tables; 9] {
         [
             &mut self.jobs,
             &mut *self.receipts,
             &mut *self.windows,
             &mut self.waiters,
             &mut self.usage,
+            &mut *self.ledger,
             &mut self.fleet,
             &mut self.definitions,
             &mut self.access,

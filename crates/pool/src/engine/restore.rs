@@ -95,11 +95,13 @@ impl Pool {
     /// Derives the indexes of a state whose rows have just been loaded.
     pub(super) fn rebuild_indexes(&mut self) {
         self.access.rebuild_indexes();
+        self.access.index_audit_records(self.features());
         self.definitions.rebuild_indexes();
         self.definitions.order_ancestors(self.features());
         self.fleet.rebuild_indexes();
         self.jobs.rebuild_indexes();
         self.usage.rebuild_indexes();
+        self.ledger.rebuild_indexes();
         self.windows.rebuild_indexes();
         self.receipts.rebuild_indexes();
         self.share_budget();

@@ -4,6 +4,7 @@
 //! into a new state, as installing a snapshot does. It is the only command whose cost grows with the state.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
@@ -40,7 +41,8 @@ impl Pool {
         self.definitions.count_time_change();
         for calendar in calendars {
             if self.definitions.has_calendar(calendar) {
-                self.definitions.put_calendar(calendar, to.at);
+                self.definitions
+                    .put_calendar(calendar, to.at, self.features());
             }
         }
         if to.at < self.now() {
@@ -63,6 +65,8 @@ impl Pool {
                 Ok((_, stored)) => definitions.midnight_after(&stored.quota, at),
                 Err(_) => Stamp::utc(at).boundaries.day,
             });
+        self.ledger
+            .rewind(to.at, |quota| definitions.new_segment(quota, to.at).0);
         let mut copy = Pool {
             header: self.header.clone(),
             records_rate_checks: self.records_rate_checks,
@@ -78,7 +82,9 @@ impl Pool {
         }
         copy.rebuild_indexes();
         self.replace_with(copy);
-        self.recount_resumed_periods(rewind.from);
+        for pool in Vec::from_iter(self.definitions.quotas_by_pool().map(|(pool, _)| pool)) {
+            self.reload_quota(pool);
+        }
     }
 
     fn rewind_row(&self, row: &mut Row<'_>, rewind: Rewind, to: Stamp) {
@@ -166,7 +172,18 @@ impl Pool {
             | Row::Nesting(..)
             | Row::HeadAccount(..)
             | Row::BatchPace(..)
-            | Row::DormantQueue(..) => {}
+            | Row::DormantQueue(..)
+            | Row::Book(..)
+            | Row::Segment(..)
+            | Row::Account(..)
+            | Row::Resets(..)
+            | Row::AttemptCharge(..)
+            | Row::Annotations(..)
+            | Row::Compaction(..)
+            | Row::LedgerMigration(..)
+            | Row::WindowCredit(..)
+            | Row::QuotaUnits(..)
+            | Row::BillingDay(..) => {}
         }
     }
 

@@ -20,9 +20,10 @@ impl Pool {
         self.sweep_backoffs();
         self.sweep_windows();
         self.end_overrides();
+        self.end_credits();
         self.windows.sweep_tenants(now);
         self.sweep_windows();
-
+        self.maintain_ledger();
         self.evict();
         self.fleet.expire_servers(&mut self.header);
         self.time_out_starts(now, context);
@@ -48,8 +49,13 @@ impl Pool {
     }
 
     pub(super) fn share_budget(&mut self) {
-        self.jobs
-            .set_other_bytes(self.windows.tenants_size().bytes + self.receipts.bytes());
+        self.jobs.set_other_bytes(self.other_bytes().iter().sum());
+    }
+
+    /// What the tenants, the receipts and the ledger take of the memory budget.
+    pub(crate) fn other_bytes(&self) -> [u64; 3] {
+        let tenants = self.windows.tenants_size().bytes;
+        [tenants, self.receipts.bytes(), self.ledger.bytes()]
     }
 
     fn time_out_starts(&mut self, now: Instant, context: &mut ApplyContext) {

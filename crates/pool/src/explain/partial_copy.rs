@@ -96,7 +96,25 @@ impl Pool {
         for (scope, gate) in gates {
             pool.scheduler().set_gate(scope, gate);
         }
+        for (quota, tenant) in &touched.tenants {
+            self.copy_unloaded_budgets(&mut pool, quota, tenant);
+        }
         Ok(pool)
+    }
+
+    /// The copy has no ledger to read them from.
+    fn copy_unloaded_budgets(&self, copy: &mut Pool, quota: &str, tenant: &Arc<str>) -> Option<()> {
+        let (pool, stored) = self.definitions.quota_named(quota).ok()?;
+        for rate in self.definitions.rates_of(&stored.quota, Some(tenant)) {
+            if self.stored_count((pool, Some(tenant)), rate).is_none()
+                && let Some(window) = self
+                    .gates()
+                    .unloaded_window((pool, tenant), rate, self.now())
+            {
+                copy.charge_budget((pool, Some(tenant)), rate, window.used(self.now()));
+            }
+        }
+        Some(())
     }
 
     /// The jobs, and the quotas, backoffs and turns that belong to them and to the copied scopes.
@@ -115,10 +133,18 @@ impl Pool {
                 .map(|stored| &stored.quota.options)
                 .filter(|options| **options != QuotaOptions::default());
             rows.extend(options.map(|options| Row::QuotaOptions(scope, Cow::Borrowed(options))));
+            let units = quota.map(|it| [it.quota.units.clone(), it.quota.former_units.clone()]);
+            let units = units.filter(|lists| lists.iter().any(|units| !units.is_empty()));
+            rows.extend(units.map(|units| Row::QuotaUnits(scope, units)));
             rows.extend(self.windows.dependent_rows(scope));
         }
         for (quota, tenant) in &touched.tenants {
             rows.extend(self.windows.rows_of_tenant(quota, tenant));
+            let day = self
+                .definitions
+                .pool_of_quota(quota)
+                .zip(self.billing_day(quota, tenant));
+            rows.extend(day.map(|(pool, day)| Row::BillingDay((pool, Arc::clone(tenant)), day)));
             let assigned = self
                 .definitions
                 .pool_of_quota(quota)

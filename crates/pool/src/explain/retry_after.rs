@@ -36,7 +36,7 @@ impl Pool {
         match self.windows.number(name) {
             Some(number) => self.rate_opens(number, units, at, calendar).next(at),
             None => self
-                .windows
+                .gates()
                 .read_named(name, at)
                 .map_or(Some(at), |window| window.opening(units, at).time(at)),
         }
@@ -109,7 +109,7 @@ impl Pool {
     ) -> Option<Instant> {
         let at = at.max(self.now());
         let Some(number) = self.windows.number(name) else {
-            return self.windows.read_named(name, at)?.replenished_at();
+            return self.gates().read_named(name, at)?.replenished_at();
         };
         let scope = self.windows.scope(number)?;
         let r#override = self.windows.rate_override(number, scope);

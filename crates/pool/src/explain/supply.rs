@@ -59,7 +59,7 @@ impl<'a> Supply<'a> {
         let number = pool.windows.number(&window.name);
         let Some((number, scope)) = number.and_then(|it| Some((it, pool.windows.scope(it)?)))
         else {
-            supply.of_tenant = pool.windows.read_named(&window.name, from);
+            supply.of_tenant = pool.gates().read_named(&window.name, from);
             supply.meter = supply.of_tenant.as_ref().map(|window| window.meter);
             return supply;
         };

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
-    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, NAMED_QUOTAS, PARENT_LIMITS,
+    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, LEDGER, NAMED_QUOTAS, PARENT_LIMITS,
     QUOTA_CONTROLS, QUOTA_OPTIONS, SEPARATE_SENDERS, SHARED_CLUSTERS, WORKER_CHURN,
 };
 use crate::model::job::JobNumber;
@@ -89,6 +89,10 @@ pub enum Attribute {
     TenantOnly,
     /// `Borrows` names the holder of the slot instead of the innermost permit, as clients of 0.4.0 do (S142).
     NamesHolder,
+    /// The units that a stored quota declares (S149).
+    Units(Vec<Box<str>>),
+    /// The billing day that an assignment gives its tenant (S152).
+    BillingDay(u8),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -155,6 +159,8 @@ impl Attribute {
             Self::Vendor(_) => ("vendor", QUOTA_OPTIONS, &[Completion]),
             Self::TenantOnly => ("throttled.tenant", QUOTA_OPTIONS, &[Completion]),
             Self::NamesHolder => ("borrows from the holder", PARENT_LIMITS, &[Launch]),
+            Self::Units(_) => ("units", LEDGER, &[Quota]),
+            Self::BillingDay(_) => ("starts_on", LEDGER, &[Assignment]),
             Self::Force => ("force", ABANDONED_WORK, &[Cancel]),
         }
     }
@@ -236,6 +242,7 @@ pub(crate) fn check_attributes(
             Attribute::Vendor(readings) => VendorReading::check_all(readings)?,
             Attribute::QueueTimeout(seconds) => within(name, *seconds, 0, DURATION_S_MAX)?,
             Attribute::Lease(seconds) => within(name, u64::from(*seconds), 1, DURATION_S_MAX)?,
+            Attribute::BillingDay(day) => within(name, u64::from(*day), 1, 31)?,
             _ => {}
         }
     }
@@ -267,6 +274,9 @@ impl Command {
         if options != QuotaOptions::default() {
             attributes.push(Attribute::QuotaOptions(Box::new(options)));
         }
+        let units = core::mem::take(&mut quota.units);
+        attributes.extend((!units.is_empty()).then_some(Attribute::Units(units)));
+        quota.former_units.clear();
         Command::PutQuota {
             quota: Box::new(quota),
             if_revision,
@@ -300,6 +310,10 @@ impl Quota {
         let options = find_attribute!(attributes, QuotaOptions).map(|options| (**options).clone());
         Quota {
             options: options.unwrap_or_default(),
+            units: find_attribute!(attributes, Units)
+                .cloned()
+                .unwrap_or_default(),
+            former_units: Vec::new(),
             ..self.clone()
         }
     }

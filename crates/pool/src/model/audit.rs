@@ -11,7 +11,8 @@ use crate::model::limits::Limit;
 use crate::model::named_quota::{Plan, QuotaRate};
 use crate::model::time::Instant;
 
-/// Maximum number of admins' records, and of other keys' records. The oldest are dropped first.
+/// Maximum number of records of each kind: assignments, credits, pauses, admins' other records, and other
+/// keys' records. The oldest are dropped first.
 pub const AUDIT_RECORDS_MAX: usize = 10_000;
 
 /// Actor names are truncated to this many bytes.
@@ -72,6 +73,9 @@ pub enum Action {
     DismissJobs,
     AssignPlan,
     SetTime,
+    CreditQuota,
+    ClearCredits,
+    BackOff,
 }
 
 /// The before and after values of the [`AuditRecord`] with the same number. Since format 2.
@@ -165,6 +169,9 @@ pub enum Field {
     FollowVendor,
     Plan,
     Time,
+    Units,
+    StartsOn,
+    Credits,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

@@ -17,6 +17,7 @@ use crate::model::attribute::Attribute;
 use crate::model::calendar::ZoneCalendar;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::job::JobNumber;
+use crate::model::ledger::{Denials, QuotaCredit};
 use crate::model::limits::Limit;
 use crate::model::named_quota::{Assignment, Quota, QuotaUse};
 use crate::model::quota::{LaunchOptions, Report, Take};
@@ -361,6 +362,10 @@ pub enum Command {
         /// The quota.
         quota: Box<str>,
     },
+    /// Adds to budgets for their current period, or withdraws such credits (S151). Since format 5.
+    CreditQuota(Box<QuotaCredit>),
+    /// Counts takes that the leader has denied since its last such command (S154). Since format 5.
+    CountDenials(Vec<Denials>),
 }
 
 /// A change of membership or leadership.

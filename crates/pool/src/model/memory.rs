@@ -70,7 +70,7 @@ const RUN_BYTES: u64 = 64;
 pub struct MemoryUsage {
     /// The budget. Format 1 has none.
     pub budget_bytes: Option<u64>,
-    /// The size of all jobs, tenants and receipts.
+    /// The size of all jobs, tenants and receipts, and of the ledger.
     pub used_bytes: u64,
     /// The size of the unfinished jobs.
     pub unfinished_bytes: u64,
@@ -78,6 +78,8 @@ pub struct MemoryUsage {
     pub tenant_bytes: u64,
     /// The size of the receipts of takes and charges (S119).
     pub receipt_bytes: u64,
+    /// The size of the ledger (S148).
+    pub ledger_bytes: u64,
 }
 
 /// The memory of one quota's tenants (S121).

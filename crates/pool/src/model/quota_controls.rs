@@ -99,6 +99,22 @@ impl QuotaReset {
     }
 }
 
+/// Checks the budgets that a credit names.
+pub(crate) fn check_budgets(
+    rates: &[QuotaRate],
+    tenant: Option<&str>,
+    named: &[QuotaRate],
+) -> Result<(), InvalidField> {
+    if named.is_empty() {
+        return Err(InvalidField::new(
+            "rates",
+            "no value",
+            "at least one budget",
+        ));
+    }
+    check_limits(rates, tenant, None::<u32>, named)
+}
+
 fn check_limits(
     rates: &[QuotaRate],
     tenant: Option<&str>,

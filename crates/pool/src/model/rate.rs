@@ -29,6 +29,8 @@ pub(crate) struct RateOverride {
     is_large: bool,
     /// A quota's override from format 4 keeps a small burst small, and admits larger costs (S125).
     pub(crate) belongs_to_quota: bool,
+    /// What credits add to a budget whose count is not overridden (S151).
+    pub(crate) credit: u64,
 }
 
 /// Narrows a number to 32 bits, saturating.
@@ -44,6 +46,7 @@ impl RateOverride {
             window_s: r#override.window_s,
             is_large: large_count.is_some(),
             belongs_to_quota: false,
+            credit: 0,
         })
     }
 
@@ -52,6 +55,16 @@ impl RateOverride {
             belongs_to_quota,
             ..self
         }
+    }
+
+    /// Adds credits to the count in effect, unless that is a pause.
+    pub(crate) fn with_credit(mut self, credit: u64) -> RateOverride {
+        match &mut self.count {
+            Some(0) => {}
+            Some(count) => *count = count.saturating_add(credit),
+            None => self.credit = credit,
+        }
+        self
     }
 
     pub(crate) fn changes_length_of(self, rate: &Rate) -> bool {
@@ -111,6 +124,7 @@ impl Rate {
                 self.count = count.min(SLIDING_RATE_MAX);
             }
         }
+        self.count = self.count.saturating_add(r#override.credit);
         if let Some(window_s) = r#override.window_s.filter(|it| *it != self.window_s) {
             self.window_s = window_s;
             if !matches!(window_s, 1 | 60 | 3_600 | 86_400) {

@@ -35,6 +35,9 @@ pub const TENANT_ROWS_MAX: usize = 100_000;
 /// The unit of a pool or bucket that has no quota.
 pub const UNIT_UNNAMED: &str = "units";
 
+/// A stored [`Counts`] has its denials among its units, under this name that no unit can have.
+const DENIALS: &str = "#denials";
+
 /// Maximum number of units, and of rates, in a row. Only repeated edits of a quota reach it.
 const LIST_ITEMS_MAX: usize = 32;
 
@@ -105,6 +108,7 @@ pub(crate) struct Activity<'a> {
     pub(crate) failures: u64,
     pub(crate) throttles: u64,
     pub(crate) backoffs: u64,
+    pub(crate) denials: u64,
     pub(crate) wait_us: u64,
     /// Negative if an actual cost is below its estimate.
     pub(crate) units: &'a [(&'a str, i64)],
@@ -128,6 +132,9 @@ pub struct Counts {
     pub wait_max_us: u64,
     /// The costs of the starts, by unit.
     pub units: Vec<(Box<str>, u64)>,
+    /// Takes, permits and jobs of a quota that a limit denied (S154). Encoded apart, because this struct is frozen.
+    #[serde(skip)]
+    pub denials: u64,
 }
 
 /// The value of a unit, which is added if the list has room.
@@ -159,11 +166,30 @@ impl Counts {
         if self.units.is_empty() {
             self.units.reserve_exact(activity.units.len());
         }
-        for (unit, change) in activity.units {
+        let denials = (activity.denials > 0).then_some((DENIALS, activity.denials.cast_signed()));
+        for (unit, change) in activity.units.iter().chain(&denials) {
             if let Some(amount) = slot_of(&mut self.units, unit) {
                 *amount = amount.saturating_add_signed(*change);
             }
         }
+    }
+
+    /// Stored sums as readers see them, with the denials in their own field.
+    pub(crate) fn unpacked(mut self) -> Counts {
+        self.denials += self.units_of(DENIALS);
+        self.units.retain(|(unit, _)| **unit != *DENIALS);
+        self
+    }
+
+    /// Takes other sums, but goes on listing its own units.
+    pub(crate) fn replace(&mut self, other: &Counts) {
+        let mut units = core::mem::take(&mut self.units);
+        units.iter_mut().for_each(|(_, amount)| *amount = 0);
+        *self = Counts {
+            units,
+            ..Counts::default()
+        };
+        self.merge(other);
     }
 
     /// Adds or subtracts other sums. The longest wait is left to the caller.
@@ -172,6 +198,7 @@ impl Counts {
         self.failures = operation(self.failures, other.failures);
         self.throttles = operation(self.throttles, other.throttles);
         self.backoffs = operation(self.backoffs, other.backoffs);
+        self.denials = operation(self.denials, other.denials);
         self.wait_us = operation(self.wait_us, other.wait_us);
         for (unit, change) in &other.units {
             if let Some(amount) = slot_of(&mut self.units, unit) {
@@ -194,7 +221,7 @@ impl Counts {
     /// One size for all sums, which is additive.
     pub(crate) fn weight(&self) -> u64 {
         let units = self.units.iter().map(|(_, amount)| *amount);
-        let events = self.starts + self.failures + self.throttles + self.backoffs;
+        let events = self.starts + self.failures + self.throttles + self.backoffs + self.denials;
         units.fold(events, u64::saturating_add)
     }
 

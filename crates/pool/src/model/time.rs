@@ -105,7 +105,7 @@ impl fmt::Display for Instant {
 
 /// Converts days since 1970 to a proleptic Gregorian date, using 400-year cycles that start on 1
 /// March.
-const fn civil_from_days(days: i64) -> (i64, i64, i64) {
+pub(crate) const fn civil_from_days(days: i64) -> (i64, i64, i64) {
     let shifted = days + 719_468;
     let era = shifted.div_euclid(146_097);
     let day_of_era = shifted.rem_euclid(146_097);

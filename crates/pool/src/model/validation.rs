@@ -20,7 +20,7 @@ pub const PRIORITY_MIN: i8 = -100;
 /// The highest priority (S19).
 pub const PRIORITY_MAX: i8 = 100;
 
-fn check_title(field: &str, title: &str) -> Result<(), InvalidField> {
+pub(crate) fn check_title(field: &str, title: &str) -> Result<(), InvalidField> {
     if title.len() <= TITLE_BYTES_MAX {
         return Ok(());
     }

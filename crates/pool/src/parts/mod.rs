@@ -11,6 +11,7 @@ mod fixtures;
 pub(super) mod fleet;
 pub(super) mod gates;
 pub(super) mod jobs;
+pub(super) mod ledger;
 pub(super) mod receipts;
 pub(super) mod usage;
 pub(super) mod waiters;

@@ -35,6 +35,7 @@ impl Pool {
         let deadlines = [
             self.jobs.states().next_deadline(),
             self.windows.override_ends().next_deadline(),
+            self.windows.next_credit_end(),
             self.fleet.next_deadline(),
             self.waiters.next_deadline(),
         ];
@@ -52,11 +53,11 @@ impl Pool {
         times.into_iter().flatten().min()
     }
 
-    /// Whether tenants are being migrated, removed after a reset, or adjusted to many edits. Each entry
-    /// does a bounded part of that (S120).
+    /// Whether tenants are being migrated, removed after a reset, or adjusted to many edits, or the ledger is
+    /// being migrated or compacted. Each entry does a bounded part of that (S120, S148).
     #[must_use]
     pub fn has_maintenance(&self) -> bool {
-        self.windows.has_urgent_maintenance()
+        self.windows.has_urgent_maintenance() || self.has_ledger_maintenance()
     }
 
     /// The format version of the state and its rules. It starts at

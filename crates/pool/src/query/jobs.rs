@@ -248,11 +248,7 @@ impl Pool {
     /// The memory budget and its use.
     #[must_use]
     pub fn memory(&self) -> MemoryUsage {
-        self.jobs.memory(
-            self.features(),
-            self.windows.tenants_size().bytes,
-            self.receipts.bytes(),
-        )
+        self.jobs.memory(self.features(), self.other_bytes())
     }
 
     /// How long worker jobs that did not succeed are kept. Formats before 3 have no such setting.

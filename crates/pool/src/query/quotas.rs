@@ -38,6 +38,8 @@ pub struct RateUsage {
     pub used: u64,
     /// The count in effect, or the burst of a token bucket.
     pub limit: u64,
+    /// The part of that which credits add (S151).
+    pub credit: u64,
     /// The units left.
     pub remaining: u64,
     /// When all units are available again. `None` if they are, unless the rate has a period.
@@ -111,17 +113,20 @@ impl Pool {
     ) -> RateUsage {
         let r#override = self.windows.named_rate_override(&window);
         let number = self.windows.number(&window).unwrap_or_default();
-        let open = self.windows.read_named(&window, at);
+        let credit = self.windows.credit_at(number);
+        let open = self.gates().read_named(&window, at);
         let used = open.as_ref().map_or(0, |open| open.used(at));
         let limit = rate.settings().under(r#override).capacity();
         let replenished = open.and_then(|open| open.replenished_at());
-        let period_end = || Some(self.definitions.period_end(rate.period()?, at));
+        let period_end = || Some(self.definitions.end_of_window(&window, rate.period()?, at));
+        let resets_at = replenished.filter(|it| *it > at).or_else(period_end);
         RateUsage {
             window,
             used,
             limit,
             remaining: limit.saturating_sub(used),
-            resets_at: replenished.filter(|it| *it > at).or_else(period_end),
+            resets_at,
+            credit: credit.map_or(0, |(amount, _)| amount),
             backoff_until: self
                 .windows
                 .backoff_of(number, at)
@@ -170,6 +175,7 @@ impl Pool {
                     .cloned(),
             )
             .chain(backing_off.map(Arc::from))
+            .chain(self.next_ledger_tenant((pool, quota), after))
             .chain(
                 self.windows
                     .tenant_after(&quota.name, after)

@@ -58,7 +58,7 @@ impl Pool {
     #[must_use]
     pub fn window_usage(&self, name: &str, at: Instant) -> Option<WindowUsage> {
         let at = at.max(self.now());
-        let reading = self.windows.read_named(name, at)?;
+        let reading = self.gates().read_named(name, at)?;
         let (window, r#override) = (reading.meter, reading.r#override);
         let shown = window.summary(r#override, at, reading.history())?;
         Some(WindowUsage {

@@ -1,25 +1,20 @@
 //! Reads the usage history, and projects when a calendar rate runs out (S102–S104).
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::cmp::Reverse;
 use core::ops::Range;
 
 use crate::engine::Pool;
 use crate::model::calendar::Period;
+use crate::model::ledger::Gap;
 use crate::model::named_quota::{UNIT_DEFAULT, pool_of};
 use crate::model::series::{Counts, Peaks, Step, Totals, UNIT_UNNAMED, round_down};
 use crate::model::time::{Instant, SECOND_US};
 use crate::parts::usage::Reader;
 use crate::query::quotas::RateUsage;
 
-/// The default number of tenants in a [`UsageHistory`].
-const TENANTS_LISTED_MAX: usize = 100;
-
-/// How many tenants have [`UsageHistory::amounts`].
-const TENANTS_CHARTED_MAX: usize = 8;
 /// The shortest time over which a pace is measured, so that one early start is not a trend.
 const PACE_US_MIN: i64 = 3_600 * SECOND_US;
 
@@ -49,7 +44,7 @@ impl Resolution {
         }
     }
 
-    fn step(self) -> Step {
+    pub(super) fn step(self) -> Step {
         match self {
             Resolution::Minute => Step::Minute,
             Resolution::Hour | Resolution::Day => Step::Hour,
@@ -75,18 +70,26 @@ pub struct UsageHistory {
     pub recorded_since: Instant,
     /// Every recorded period of the range and its start, oldest first.
     pub points: Vec<(Instant, Figures)>,
-    /// All points together.
+    /// The whole range. The ledger has a quota's total for longer than the history has its points.
     pub total: Figures,
     /// The largest tenants of the range, largest first, if they were requested.
     pub tenants: Vec<(Arc<str>, Counts)>,
     /// The part of the total that `tenants` leaves.
     pub other: Counts,
-    /// The end of the last point.
+    /// The end of the range that the total covers.
     pub until: Instant,
     /// The unit of the scarcest rate, by which the tenants are sorted.
     pub ranked_by: Option<Box<str>>,
     /// For the first tenants, their amount of that unit in each point.
     pub amounts: Vec<Vec<u64>>,
+    /// The start of the range that the total covers.
+    pub since: Instant,
+    /// The requested start, widened to a whole period.
+    pub(super) requested_since: Instant,
+    /// Why the total or the tenants are incomplete.
+    pub incomplete: BTreeSet<Gap>,
+    /// The tenants whose sums cover their own billing month instead of the range, and that month.
+    pub tenant_months: BTreeMap<Arc<str>, Range<Instant>>,
 }
 
 /// The options of [`Pool::usage_history_with`].
@@ -97,6 +100,8 @@ pub struct HistoryOptions {
     pub midnights: Vec<Instant>,
     /// How many tenants to list.
     pub tenants_max: Option<usize>,
+    /// When the quota's billing months begin. Beyond 40 days, only these times divide what was spent.
+    pub month_starts: Vec<Instant>,
 }
 
 impl Reader<'_> {
@@ -110,7 +115,7 @@ impl Reader<'_> {
             let (counts, peaks) = match self.point(at) {
                 Some(point) => {
                     levels = &point.before;
-                    (point.counts.clone(), point.peaks.clone())
+                    (point.counts.clone().unpacked(), point.peaks.clone())
                 }
                 None => (Counts::default(), levels.peaks_from(at)),
             };
@@ -120,35 +125,27 @@ impl Reader<'_> {
 }
 
 impl UsageHistory {
-    fn rank(&mut self, sums: BTreeMap<&Arc<str>, Counts>, tenants_max: usize) {
-        let (mut sums, unit) = (
-            Vec::from_iter(sums),
-            self.ranked_by.as_deref().unwrap_or_default(),
-        );
-        sums.sort_by_cached_key(|(_, counts)| Reverse((counts.units_of(unit), counts.weight())));
-        self.tenants = sums
-            .into_iter()
-            .take(tenants_max)
-            .map(|(name, counts)| (Arc::clone(name), counts))
-            .collect();
+    /// A range without periods.
+    pub(super) fn empty(range: &Range<Instant>, now: Instant) -> Self {
+        Self {
+            recorded_since: now,
+            requested_since: range.start,
+            since: range.start,
+            until: range.end,
+            ..Self::default()
+        }
     }
 
-    fn amounts_by_point(&self, reader: &Reader<'_>) -> Vec<Vec<u64>> {
-        let unit = self.ranked_by.as_deref().unwrap_or_default();
-        let starts = self.points.iter().map(|(at, _)| *at);
-        let ranges = starts.clone().zip(starts.skip(1).chain([self.until]));
-        let amounts_of = |name| {
-            let sums = ranges
-                .clone()
-                .map(|(start, end)| reader.tenants(&(start..end), Some(name)));
-            sums.map(|sums| sums.values().map(|counts| counts.units_of(unit)).sum())
-                .collect()
-        };
-        self.tenants
-            .iter()
-            .take(TENANTS_CHARTED_MAX)
-            .map(|(name, _)| amounts_of(name))
-            .collect()
+    /// Gives it the range of its total. In a zone such as India's, that begins inside the first hour.
+    pub(super) fn clip_to(&mut self, range: &Range<Instant>) {
+        let mut excess = Counts::default();
+        self.points.iter().for_each(|it| excess.merge(&it.1.counts));
+        excess.subtract(&self.total.counts);
+        if let Some((at, first)) = self.points.first_mut().filter(|it| it.0 < range.start) {
+            first.counts.subtract(&excess);
+            *at = range.start;
+        }
+        (self.since, self.until) = (range.start, range.end);
     }
 }
 
@@ -176,10 +173,21 @@ impl Pool {
         options: &HistoryOptions,
         now: Instant,
     ) -> Option<UsageHistory> {
-        let (reader, now) = (
-            self.usage.reader(scope, resolution.step())?,
-            now.max(self.now()),
-        );
+        let mut scan = self.begin_usage(scope, (range, resolution), tenants, options, now)?;
+        while self.continue_usage(&mut scan, tenants.unwrap_or(&|_| true), &mut |_| None) {}
+        scan.rank();
+        Some(self.finish_usage(scan, now.max(self.now())))
+    }
+
+    /// The periods of a range and their total, from the history alone.
+    pub(super) fn read_periods(
+        &self,
+        scope: &str,
+        (range, resolution): (Range<Instant>, Resolution),
+        options: &HistoryOptions,
+        now: Instant,
+    ) -> Option<UsageHistory> {
+        let reader = self.usage.reader(scope, resolution.step())?;
         let has_local_days = !options.midnights.is_empty();
         let whole_s = if has_local_days {
             reader.step.seconds()
@@ -192,6 +200,10 @@ impl Pool {
         };
         let from = round_down(range.start, whole_s);
         let start = from.max(reader.step.start_of(history.recorded_since));
+        (history.requested_since, history.since) = (from, start);
+        if from < start && history.recorded_since > reader.series.created_at {
+            history.incomplete.insert(Gap::Expired);
+        }
         // An hour with a midnight in it belongs to the later day.
         history.until = if options.midnights.contains(&range.end) {
             round_down(range.end, whole_s)
@@ -227,22 +239,11 @@ impl Pool {
                 _ => history.points.push((start_of(at), figures)),
             }
         }
-        if let Some(is_listed) = tenants {
-            let mut sums = reader.tenants(&(start..end), None);
-            sums.retain(|name, _| is_listed(name));
-            history.ranked_by = Some(self.scarcest_unit(scope, &history.total.peaks));
-            history.rank(sums, options.tenants_max.unwrap_or(TENANTS_LISTED_MAX));
-            history.amounts = history.amounts_by_point(&reader);
-        }
-        history.other = history.total.counts.clone();
-        for (_, counts) in &history.tenants {
-            history.other.subtract(counts);
-        }
         Some(history)
     }
 
     /// The unit of the rate that came closest to its limit.
-    fn scarcest_unit(&self, scope: &str, peaks: &Peaks) -> Box<str> {
+    pub(super) fn scarcest_unit(&self, scope: &str, peaks: &Peaks) -> Box<str> {
         let Some(quota) = self.definitions.quota_of_pool(scope) else {
             return UNIT_UNNAMED.into();
         };

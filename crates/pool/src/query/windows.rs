@@ -47,7 +47,7 @@ impl Pool {
             return self.window_view(number, at);
         }
         let at = at.max(self.now());
-        let window = self.windows.read_named(name, at)?;
+        let window = self.gates().read_named(name, at)?;
         view_of(self.windows.intern_window_id(name), &window, at)
     }
 
@@ -57,7 +57,7 @@ impl Pool {
         let at = at.max(self.now());
         match self.windows.number(id) {
             Some(number) => self.window_view(number, at),
-            None => view_of(id, &self.windows.read_named(id, at)?, at),
+            None => view_of(id, &self.gates().read_named(id, at)?, at),
         }
     }
 

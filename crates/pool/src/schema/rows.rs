@@ -5,6 +5,7 @@
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::model::access::{GroupSource, JobOrigin, KeyHash, Restrictions, StoredKey};
 use crate::model::attribute::{Attribute, DefinitionId};
@@ -12,14 +13,17 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
-    FORMAT_FIRST, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS, QUOTA_CONTROLS,
-    QUOTA_OPTIONS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS,
-    TIME_CHANGES, USAGE_HISTORY, WORKER_CHURN,
+    FORMAT_FIRST, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
+    QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS,
+    SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, Job, JobNumber, Params, PastAttempts, ScopeNumber, ServerNumber, SpecNumber,
 };
 use crate::model::job_spec::JobSpec;
+use crate::model::ledger::{
+    AccountKey, Annotations, AttemptCharge, Book, Cells, Compaction, Migration, Reset, Segment,
+};
 use crate::model::named_quota::QuotaOptions;
 use crate::model::nesting::Nesting;
 use crate::model::pace::Pace;
@@ -210,4 +214,26 @@ rows! {
     DormantQueue(QueueKey) since PARENT_LIMITS;
     /// When the dormant queues of a pool begin to wake (S147).
     DormantUntil(ScopeNumber, Instant) since PARENT_LIMITS;
+    /// What a quota has spent itself (S148).
+    Book(u32, Cow<'a, Book>) since LEDGER;
+    /// A day of a book, or part of one, by the book and its sequence number (S148).
+    Segment((u32, u64), Cow<'a, Segment>) since LEDGER;
+    /// The sums of a tenant or total in each segment (S148).
+    Account(AccountKey, Cow<'a, Cells>) since LEDGER;
+    /// The resets that cover an account (S150).
+    Resets(AccountKey, Vec<Reset>) since LEDGER;
+    /// What a running attempt was charged (S149).
+    AttemptCharge(JobNumber, Cow<'a, AttemptCharge>) since LEDGER;
+    /// The credits, former calendars and gaps of a quota, or of one of its tenants (S151, S153).
+    Annotations((Arc<str>, Arc<str>), Cow<'a, Annotations>) since LEDGER;
+    /// The ledger's daily pass (S148).
+    Compaction(Compaction) since LEDGER;
+    /// The ledger's migration, while it lasts (S155).
+    LedgerMigration(Migration) since LEDGER;
+    /// What credits add to a budget's window, and until when (S151).
+    WindowCredit(ScopeNumber, (u64, Instant)) since LEDGER;
+    /// The units that a quota declares, and those that it remembers (S149).
+    QuotaUnits(ScopeNumber, [Vec<Box<str>>; 2]) since LEDGER;
+    /// The billing day of a tenant in a quota (S152).
+    BillingDay((ScopeNumber, Arc<str>), u8) since LEDGER;
 }

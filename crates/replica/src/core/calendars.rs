@@ -4,23 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fermata_calendar::{CalendarError, Zone};
+use fermata_pool::ledger::DAYS_KEPT_US;
 use fermata_pool::named_quota::{BOUNDARIES_MAX, Period, ZoneCalendar, split_calendar_name};
 use fermata_pool::time::Instant;
-
-/// How far a calendar reaches into the past at most. An idle state can be much older.
-const PAST_US_MAX: i64 = 30 * 86_400 * 1_000_000;
 
 /// The zones opened so far. Only existing ones are kept, so the zone database bounds their number.
 #[derive(Debug, Default)]
 pub(crate) struct Zones(Mutex<BTreeMap<Box<str>, Zone>>);
 
 impl Zones {
-    /// A calendar for the time `now`. It also covers the time since `last_stamp`, because the
-    /// timestamp of its entry may be earlier than `now`.
+    /// A calendar for the time `now`. It reaches back as far as the ledger keeps days apart, and so to the
+    /// start of any current period.
     pub(crate) fn calendar(
         &self,
         (name, period): (&str, Period),
-        last_stamp: Instant,
         now: Instant,
     ) -> Result<ZoneCalendar, CalendarError> {
         let (zone, starts_on) = split_calendar_name(name);
@@ -35,12 +32,12 @@ impl Zones {
             // Instants saturate.
             (next > *at).then_some(next)
         };
-        let from = last_stamp.max(now.plus_us(-PAST_US_MAX));
+        let from = now.plus_us(-DAYS_KEPT_US);
         let boundaries = std::iter::successors(next(&from), next).take(BOUNDARIES_MAX);
         Ok(ZoneCalendar::new(name, period, boundaries.collect()))
     }
 
-    fn open(&self, name: &str) -> Result<Zone, CalendarError> {
+    pub(crate) fn open(&self, name: &str) -> Result<Zone, CalendarError> {
         if let Some(zone) = self.lock().get(name) {
             return Ok(zone.clone());
         }

@@ -18,32 +18,31 @@ const UPCOMING_MIN: usize = 64;
 /// Runs from a takeover until it is dropped.
 pub(super) async fn keep_fresh(core: &Core) {
     loop {
+        let format = core.state.summary().format;
         let is_done = propose(core, replacements(core).await).await;
-        tokio::time::sleep(if is_done {
-            CHECK_INTERVAL
-        } else {
-            RETRY_INTERVAL
-        })
-        .await;
+        // A newer format may need further calendars.
+        for _ in 0..CHECK_INTERVAL.as_secs() / RETRY_INTERVAL.as_secs() {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+            if !is_done || core.state.summary().format != format {
+                break;
+            }
+        }
     }
 }
 
 /// Calendars exist only on formats that have the command.
 async fn replacements(core: &Core) -> Vec<Command> {
-    let (stored, last_stamp): (Vec<ZoneCalendar>, _) = core.state.read(|pool| {
+    let stored: Vec<ZoneCalendar> = core.state.read(|pool| {
         let missing = pool
             .missing_calendars()
             .into_iter()
             .map(|(zone, period)| ZoneCalendar::new(&zone, period, Vec::new()));
-        (
-            pool.calendars().cloned().chain(missing).collect(),
-            pool.stamp().at,
-        )
+        pool.calendars().cloned().chain(missing).collect()
     });
     let mut commands = Vec::new();
     for stored in stored {
         let (period, now) = ((&*stored.time_zone, stored.period), core.now());
-        match core.zones.calendar(period, last_stamp, now) {
+        match core.zones.calendar(period, now) {
             Ok(own) if is_outdated(&stored, &own, now) => commands.push(Command::SetCalendar(own)),
             Ok(_) => {}
             Err(error) => tracing::warn!(%error, "cannot extend the calendar of a quota"),
@@ -55,8 +54,12 @@ async fn replacements(core: &Core) -> Vec<Command> {
 }
 
 fn is_outdated(stored: &ZoneCalendar, own: &ZoneCalendar, now: Instant) -> bool {
+    // Releases before the ledger supplied no past boundaries.
+    let lacks_past = stored.boundaries.first() > own.boundaries.first();
     let (stored, own) = (stored.after(now), own.after(now));
-    stored.len() < UPCOMING_MIN || stored.iter().zip(own).any(|(stored, own)| stored != own)
+    lacks_past
+        || stored.len() < UPCOMING_MIN
+        || stored.iter().zip(own).any(|(stored, own)| stored != own)
 }
 
 /// Returns whether all commands were applied.

@@ -11,9 +11,6 @@ use super::replica::Replica;
 use crate::cluster::peer_status;
 use crate::core::clock;
 
-/// Reaches back to the start of any current period.
-const RECENT_US: i64 = 40 * 86_400 * 1_000_000;
-
 impl Replica {
     /// The calendars for a command that stores `quota`, one for each of its zones and periods. The
     /// first use of a zone reads its file.
@@ -22,7 +19,7 @@ impl Replica {
     /// A rate has a time zone that this node cannot open.
     pub fn calendars_for(&self, quota: &Quota) -> Result<Vec<ZoneCalendar>, InvalidField> {
         let core = &self.inner.core;
-        let (last_stamp, now) = (core.state.read(|pool| pool.stamp().at), core.now());
+        let now = core.now();
         let mut calendars: Vec<ZoneCalendar> = Vec::new();
         let of_plans = quota
             .options
@@ -42,7 +39,7 @@ impl Replica {
                 let Some(period) = rate.period().filter(is_new) else {
                     continue;
                 };
-                let calendar = core.zones.calendar(period, last_stamp, now);
+                let calendar = core.zones.calendar(period, now);
                 calendars.push(calendar.map_err(|error| {
                     if matches!(error, CalendarError::Read { .. }) {
                         tracing::warn!(%error, "cannot open a time zone");
@@ -60,7 +57,7 @@ impl Replica {
                 .iter()
                 .all(|known| (&*known.time_zone, known.period) != period)
             {
-                calendars.extend(core.zones.calendar(period, last_stamp, now));
+                calendars.extend(core.zones.calendar(period, now));
             }
         }
         Ok(calendars)
@@ -71,25 +68,30 @@ impl Replica {
         let core = &self.inner.core;
         peer_status::resample_clocks(core).await;
         let to = clock::stamp(&core.zone, core.with_readings(|it| it.agreed_us())?);
-        let from = to.at.plus_us(-RECENT_US);
         let stored = self.read(|pool| Vec::from_iter(pool.calendars().cloned()));
-        let calendars = stored.iter().filter_map(|it| {
-            core.zones
-                .calendar((&it.time_zone, it.period), from, from)
-                .ok()
-        });
+        let calendars = stored
+            .iter()
+            .filter_map(|it| core.zones.calendar((&it.time_zone, it.period), to.at).ok());
         Some(TimeChange::new(to, calendars.collect()))
     }
 
     /// The boundaries of a period from the last 40 days on. Empty if the zone cannot be opened.
     #[must_use]
     pub fn recent_boundaries(&self, period: (&str, Period)) -> Vec<Instant> {
-        let from = self.now().plus_us(-RECENT_US);
         self.inner
             .core
             .zones
-            .calendar(period, from, from)
+            .calendar(period, self.now())
             .map(|calendar| calendar.boundaries)
             .unwrap_or_default()
+    }
+
+    /// When the next month begins after `at`, if months begin on this day. `None` if the zone cannot be opened.
+    #[must_use]
+    pub fn month_after(&self, (zone, starts_on): (&str, u8), at: Instant) -> Option<Instant> {
+        let zone = self.inner.core.zones.open(zone).ok()?;
+        Some(Instant::from_us(
+            zone.day_of_month_after(at.us(), starts_on),
+        ))
     }
 }

@@ -52,9 +52,12 @@ pub(crate) fn record(
             | Action::DeleteQuota
             | Action::RetryJobs
             | Action::AssignPlan
+            | Action::CreditQuota
+            | Action::ClearCredits
             | Action::SetTime
             | Action::DismissJobs
             | Action::CancelJobs => AuditAction::PutSettings,
+            Action::BackOff => AuditAction::PutOverride,
             Action::ClearBackoff => AuditAction::DeleteOverride,
         },
         target: match record.action {
@@ -93,6 +96,9 @@ pub(crate) fn operation(action: Action) -> Option<String> {
         Action::RetryJobs => Some("retry_jobs".to_owned()),
         Action::DismissJobs => Some("dismiss_jobs".to_owned()),
         Action::AssignPlan => Some("assign_plan".to_owned()),
+        Action::CreditQuota => Some("credit_quota".to_owned()),
+        Action::ClearCredits => Some("clear_credits".to_owned()),
+        Action::BackOff => Some("back_off".to_owned()),
         Action::SetTime => Some("set_time".to_owned()),
         Action::CancelJobs => Some("cancel_jobs".to_owned()),
         Action::PutQuota => Some("put_quota".to_owned()),
@@ -108,6 +114,9 @@ pub(crate) fn subject(pool: &Pool, record: &AuditRecord) -> (Option<String>, Opt
         Action::PutOverride
         | Action::DeleteOverride
         | Action::Reset
+        | Action::BackOff
+        | Action::CreditQuota
+        | Action::ClearCredits
         | Action::ClearBackoff
         | Action::AssignPlan => {
             let label = named_quotas::WindowLabel::of(pool, &record.target);
@@ -141,9 +150,10 @@ fn summary(action: Action, values: &AuditValues) -> Option<String> {
             format!("{jobs} matching {}", String::from_utf8_lossy(filter))
         }
         (Action::Reset | Action::ResetAll, Some(_)) => reset_summary(values)?,
-        (Action::AssignPlan, Some((old, new))) => {
-            format!("plan from {} to {}", json(old)?, json(new)?)
-        }
+        (Action::AssignPlan, Some(_)) => assignment_summary(values)?,
+        (Action::CreditQuota, _) => credit_summary("credited", values, AFTER),
+        (Action::ClearCredits, _) => credit_summary("withdrew", values, BEFORE),
+        (Action::BackOff, Some((_, Value::Instant(until)))) => format!("paused until {until}"),
         (Action::SetTime, Some((Value::Instant(old), Value::Instant(new)))) => {
             format!("cluster time from {old} to {new}")
         }
@@ -180,6 +190,28 @@ fn edit_summary(action: Action, values: &AuditValues) -> String {
     }
     let changes: Vec<String> = values.fields.iter().map(describe).collect();
     format!("changed: {}", changes.join(", "))
+}
+
+fn assignment_summary(values: &AuditValues) -> Option<String> {
+    let changes = values.fields.iter().map(|change| {
+        let (old, new) = (json(&change.before)?, json(&change.after)?);
+        Some(format!("{} from {old} to {new}", name(change.field)))
+    });
+    Some(changes.collect::<Option<Vec<_>>>()?.join(", "))
+}
+
+fn credit_summary(verb: &str, values: &AuditValues, side: Side) -> String {
+    let mut parts = Vec::new();
+    for change in &values.fields {
+        match side(change) {
+            Value::Amounts(amounts) => {
+                parts.extend(amounts.iter().map(|(name, it)| format!("{it} of {name}")));
+            }
+            Value::Text(note) => parts.push(format!("note {note:?}")),
+            _ => {}
+        }
+    }
+    format!("{verb} {}", parts.join(", "))
 }
 
 fn reset_summary(values: &AuditValues) -> Option<String> {
@@ -291,6 +323,9 @@ fn name(field: Field) -> &'static str {
         Field::Plans => "plans",
         Field::FollowVendor => "follow_vendor",
         Field::Plan => "plan",
+        Field::StartsOn => "starts_on",
+        Field::Units => "units",
+        Field::Credits => "credits",
         Field::Time => "time",
         Field::Title => "title",
         Field::FailedRetention => "failed_retention_s",

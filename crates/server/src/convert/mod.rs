@@ -4,6 +4,7 @@
 //! on either side does not compile until it is converted.
 
 pub(crate) mod audit;
+pub(crate) mod credits;
 pub(crate) mod from_api;
 pub(crate) mod keys;
 mod meta_log;

@@ -44,6 +44,8 @@ pub(crate) fn stored(body: api::Quota, name: &str) -> Result<Quota, ProblemDetai
     }
     quota.options.parents = body.parents.into_iter().map(Into::into).collect();
     quota.options.follow_vendor = body.follow_vendor;
+    quota.units = body.units.into_iter().map(Into::into).collect();
+    quota.units.sort_unstable();
     for (name, given) in body.plans {
         let mut plan = Plan::default();
         (plan.limits.max, plan.limits.queue, plan.weight) = (given.max, given.queue, given.weight);
@@ -153,6 +155,17 @@ pub(crate) fn view(
         usage.children = pool.quota_children(name).map(str::to_owned).collect();
         usage.oversized_job = pool.oversized_job(&id).map(str::to_owned);
         usage.recent_failures = pool.recent_failures_under(&id, at);
+        usage.recent_denials = pool.recent_denials(name, at);
+        usage.units = pool
+            .quota_units(name)
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
+        usage.calendar = pool.governing_calendar(name).map(|(zone, starts_on)| {
+            let mut shown = api::BillingCalendar::default();
+            (shown.time_zone, shown.starts_on) = (zone.to_owned(), starts_on);
+            shown
+        });
         usage.tenant_memory = pool
             .tenant_memory(name)
             .filter(|memory| memory.tenants > 0)
@@ -186,6 +199,7 @@ pub(super) fn definition(quota: &Quota) -> api::Quota {
         .collect();
     shown.plans = plans(&quota.options.plans);
     shown.follow_vendor = quota.options.follow_vendor;
+    shown.units = quota.units.iter().map(ToString::to_string).collect();
     shown.normalized()
 }
 
@@ -256,6 +270,7 @@ pub(crate) fn tenant(pool: &Pool, name: &str, tenant: &str, at: Instant) -> Opti
     let mut shown = TenantUsage::default();
     shown.tenant = tenant.to_owned();
     shown.plan = pool.tenant_plan(name, tenant).map(str::to_owned);
+    shown.starts_on = pool.billing_day(name, &tenant.into());
     shown.backoff_until = pool
         .backoff_until(&QuotaWindow::whole_tenant(name, tenant), at)
         .map(time);
@@ -265,12 +280,13 @@ pub(crate) fn tenant(pool: &Pool, name: &str, tenant: &str, at: Instant) -> Opti
     Some(shown)
 }
 
-fn rate_usage((rate, usage): (&QuotaRate, query::RateUsage)) -> RateUsage {
+pub(super) fn rate_usage((rate, usage): (&QuotaRate, query::RateUsage)) -> RateUsage {
     let mut shown = RateUsage::default();
     shown.window = usage.window;
     shown.unit = rate.unit.to_string();
     shown.used = usage.used;
     shown.limit = usage.limit;
+    shown.credit = usage.credit;
     shown.remaining = usage.remaining;
     shown.resets_at = usage.resets_at.map(time);
     shown.backoff_until = usage.backoff_until.map(time);

@@ -16,7 +16,7 @@ use super::from_api::{invalid, number};
 use super::named_quotas::{self, WindowLabel, stored_rates};
 use super::to_api::{text, time};
 
-fn named_rate(
+pub(super) fn named_rate(
     unit: String,
     per_seconds: Option<u64>,
     period: Option<Period>,
@@ -81,9 +81,18 @@ pub(crate) fn stored_reset(
 
 /// Omits an override whose ID is that of no rate, which has no effect.
 pub(crate) fn overrides(pool: &Pool, name: &str) -> Option<QuotaOverrides> {
+    overrides_at(pool, name, pool.quota_overrides(name).map(|(id, _)| id))
+}
+
+/// The overrides of some of a quota's windows.
+pub(crate) fn overrides_at<'a>(
+    pool: &Pool,
+    name: &str,
+    ids: impl Iterator<Item = &'a str>,
+) -> Option<QuotaOverrides> {
     let quota = pool.quota(name)?.definition;
     let mut view = QuotaOverrides::default();
-    for (id, _) in pool.quota_overrides(name) {
+    for id in ids {
         let item_of = |r#override: &Override, actor: Option<&str>| {
             let mut item = LimitOverride::default();
             item.tenant = WindowLabel::of(pool, id).tenant;

@@ -18,10 +18,23 @@ const EVENTS_MAX: usize = 16;
 /// The status of a pool or bucket, and the reason unless it is `ok`.
 pub(crate) fn status(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option<String>) {
     let (status, reason) = status_of_work(state, id, at);
-    match (reason, tenant_warning(state, id)) {
-        (reason, None) => (status, reason),
-        (Some(reason), Some(warning)) => (status, Some(format!("{reason}; {warning}"))),
-        (None, warning) => (PoolStatus::AtLimit, warning),
+    let warnings = denial_warning(state, id, at)
+        .into_iter()
+        .chain(tenant_warning(state, id));
+    let reasons = Vec::from_iter(reason.into_iter().chain(warnings));
+    match status {
+        _ if reasons.is_empty() => (status, None),
+        PoolStatus::Ok => (PoolStatus::AtLimit, Some(reasons.join("; "))),
+        _ => (status, Some(reasons.join("; "))),
+    }
+}
+
+/// A tenant at its own limit uses up none of the quota's rates, so nothing else would show it.
+fn denial_warning(state: &Pool, id: &str, at: Instant) -> Option<String> {
+    match state.recent_denials(&state.quota_of_pool(id)?.name, at) {
+        0 => None,
+        1 => Some("1 request was denied in the last minute".to_owned()),
+        denied => Some(format!("{denied} requests were denied in the last minute")),
     }
 }
 

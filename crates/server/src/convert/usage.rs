@@ -5,11 +5,12 @@ use std::ops::Range;
 use fermata_api::named_quotas::RateUsage;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::usage::{
-    RatePeak, TenantCounts, UsageCounts, UsageFigures, UsageHistory, UsagePoint, UsageQuery,
-    UsageStep,
+    RatePeak, TenantCounts, UsageCounts, UsageFigures, UsageGap, UsageHistory, UsagePoint,
+    UsageQuery, UsageStep,
 };
 use fermata_api::vendor::VendorLimit;
 use fermata_pool::Pool;
+use fermata_pool::ledger::Gap;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::query::{self, Figures, Resolution};
 use fermata_pool::series::{Counts, RateSample, Span};
@@ -31,11 +32,16 @@ pub(crate) fn range(
         let allowed = format!("a time later than since ({since})");
         return Err(invalid(InvalidField::new("until", until, allowed)));
     }
+    if let Some(month) = query.month.filter(|_| since.or(until).is_some()) {
+        let allowed = "no value together with since or until";
+        return Err(invalid(InvalidField::new("month", month, allowed)));
+    }
     let until = until.unwrap_or(now.plus_us(1));
     let since = since.unwrap_or(until.plus_us(-24 * HOUR_US));
     let resolution = match query.step {
         Some(UsageStep::Minute) => Resolution::Minute,
         Some(UsageStep::Day) => Resolution::Day,
+        None if query.month.is_some() => Resolution::Day,
         // The extra minute keeps a request for exactly three hours on this side.
         None if now.since_us(since) <= 3 * HOUR_US + 60 * SECOND_US => Resolution::Minute,
         _ => Resolution::Hour,
@@ -60,10 +66,14 @@ pub(crate) fn history(
     shown.step_s = resolution.seconds();
     shown.recorded_since = history.as_ref().map(|it| time(it.recorded_since));
     let history = history.unwrap_or_default();
-    let (first, last) = (history.points.first(), history.points.last());
-    shown.since = time(first.map_or(range.start, |(at, _)| *at));
-    let end = range.end.max(range.start);
-    shown.until = time(last.map_or(end, |_| history.until));
+    let is_empty = history.points.is_empty() && history.total.counts.units.is_empty();
+    let covered = if is_empty {
+        range
+    } else {
+        history.since..history.until
+    };
+    (shown.since, shown.until) = (time(covered.start), time(covered.end.max(covered.start)));
+    shown.incomplete = history.incomplete.iter().map(|it| gap(*it)).collect();
     shown.total = figures(&history.total);
     shown.points = Vec::from_iter(history.points.iter().map(|(at, it)| {
         let mut point = UsagePoint::default();
@@ -75,12 +85,23 @@ pub(crate) fn history(
     let tenants = history.tenants.iter().map(|(name, it)| {
         let mut tenant = TenantCounts::default();
         tenant.amounts = amounts.next().unwrap_or_default();
+        let month = history.tenant_months.get(name);
+        (tenant.since, tenant.until) = month.map(|it| (time(it.start), time(it.end))).unzip();
         (tenant.tenant, tenant.counts) = (name.to_string(), counts(it));
         tenant
     });
     shown.tenants = by_tenant.then(|| tenants.collect());
     shown.other = by_tenant.then(|| counts(&history.other));
     shown
+}
+
+fn gap(gap: Gap) -> UsageGap {
+    match gap {
+        Gap::Full => UsageGap::LedgerFull,
+        Gap::LargestOnly => UsageGap::LargestOnly,
+        Gap::Limit => UsageGap::Limit,
+        _ => UsageGap::Expired,
+    }
 }
 
 fn figures(figures: &Figures) -> UsageFigures {
@@ -100,6 +121,7 @@ fn counts(counts: &Counts) -> UsageCounts {
     shown.failures = counts.failures;
     shown.throttles = counts.throttles;
     shown.backoffs = counts.backoffs;
+    shown.denials = counts.denials;
     shown.wait_mean_ms = counts.wait_us / counts.starts.max(1) / 1_000;
     shown.wait_max_ms = counts.wait_max_us / 1_000;
     shown

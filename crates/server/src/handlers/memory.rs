@@ -45,5 +45,6 @@ fn memory_response(app: &AppState) -> Response {
     view.unfinished_bytes = usage.unfinished_bytes;
     view.tenant_bytes = usage.tenant_bytes;
     view.receipt_bytes = usage.receipt_bytes;
+    view.ledger_bytes = usage.ledger_bytes;
     json(StatusCode::OK, &view)
 }

@@ -46,7 +46,8 @@ pub(crate) async fn put(
     quota_response(&app, &Visibility::ALL, &name)
 }
 
-/// Tells `apply` when each current period began, since it knows no time zones (S129).
+/// Tells `apply` when each current period began, which only format 4 needs (S129). The format may rise
+/// before the command is applied, and then ignores it.
 pub(super) fn period_starts(app: &AppState, quota: &named_quota::Quota) -> Option<Attribute> {
     let now = app.replica.now();
     let starts = quota.periods().map_while(|period| {
@@ -55,7 +56,7 @@ pub(super) fn period_starts(app: &AppState, quota: &named_quota::Quota) -> Optio
             .into_iter()
             .rfind(|at| *at <= now)
     });
-    (app.replica.read(Pool::format) >= QUOTA_CONTROLS)
+    (app.replica.read(Pool::format) == QUOTA_CONTROLS)
         .then(|| Attribute::PeriodStarts(starts.collect()))
 }
 

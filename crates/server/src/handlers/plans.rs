@@ -1,17 +1,20 @@
-//! Assigning tenants to plans (S132).
+//! Assigning tenants to plans and billing days (S132, S152).
 
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::named_quotas::PlanAssignment;
 use fermata_api::query::CallQuery;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
+use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::Assignment;
 use http::StatusCode;
 
 use super::named_quotas::period_starts;
-use crate::convert::named_quotas;
+use crate::convert::from_api::invalid;
 use crate::convert::visibility::Visibility;
+use crate::convert::{named_quotas, quota_controls};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, Query, Tenant};
@@ -27,16 +30,19 @@ pub(crate) async fn assign(
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(body): Json<PlanAssignment>,
 ) -> Result<Response, ApiError> {
-    app.propose_by(
-        actor,
-        deadline,
-        command(&app, &name, &tenant, Some(body.plan)),
-    )
-    .await?;
+    if body.plan.is_empty() && body.starts_on.is_none() {
+        let allowed = "one of the quota's plans, unless starts_on is given";
+        return Err(invalid(InvalidField::new("plan", "no value", allowed)).into());
+    }
+    let command = command(&app, (&name, &tenant), body);
+    app.propose_by(actor, deadline, command).await?;
     let at = app.replica.now();
-    let usage = app
-        .replica
-        .read(|pool| named_quotas::tenant(pool, &name, &tenant, at));
+    let usage = app.replica.read(|pool| {
+        let mut usage = named_quotas::tenant(pool, &name, &tenant, at)?;
+        let windows = usage.rates.iter().map(|rate| rate.window.as_str());
+        usage.overrides = quota_controls::overrides_at(pool, &name, windows)?.items;
+        Some(usage)
+    });
     Ok(json(
         StatusCode::OK,
         &usage.ok_or_else(|| app.unknown_quota(&name, &Visibility::ALL))?,
@@ -51,19 +57,19 @@ pub(crate) async fn unassign(
     Tenant(tenant): Tenant,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    app.propose_by(actor, deadline, command(&app, &name, &tenant, None))
-        .await?;
+    let command = command(&app, (&name, &tenant), PlanAssignment::default());
+    app.propose_by(actor, deadline, command).await?;
     Ok(no_content())
 }
 
-fn command(app: &AppState, name: &str, tenant: &str, plan: Option<String>) -> Command {
+fn command(app: &AppState, (name, tenant): (&str, &str), body: PlanAssignment) -> Command {
     let mut assignment = Box::<Assignment>::default();
-    (assignment.quota, assignment.tenant, assignment.plan) =
-        (name.into(), tenant.into(), plan.map(Into::into));
+    (assignment.quota, assignment.tenant) = (name.into(), tenant.into());
+    assignment.plan = (!body.plan.is_empty()).then(|| body.plan.into());
     let quota = app
         .replica
         .read(|pool| Some(pool.quota(name)?.definition.clone()));
-    Command::AssignPlan(assignment).with(Vec::from_iter(
-        quota.and_then(|quota| period_starts(app, &quota)),
-    ))
+    let starts = quota.and_then(|quota| period_starts(app, &quota));
+    let day = body.starts_on.map(Attribute::BillingDay);
+    Command::AssignPlan(assignment).with(starts.into_iter().chain(day).collect())
 }

@@ -199,7 +199,10 @@ impl Runner<'_> {
         let denial = self.denial(&shared);
         Ok(match it.is_derived {
             true => Step::Verify(it, shared),
-            false => Step::Done(Reply::Denied(shared, denial)),
+            false => {
+                app.denials.add(&shared.request, it.count.unwrap_or(1));
+                Step::Done(Reply::Denied(shared, denial))
+            }
         })
     }
 
@@ -251,7 +254,7 @@ impl Runner<'_> {
     pub(super) fn finish_denial(&self, take: QuotaRequest, shared: Arc<SharedUse>) -> Step {
         match self.is_repeat(&take.request) {
             true => self.propose_use(take, shared),
-            false => self.deny(shared),
+            false => self.deny_unstored(shared, take.count),
         }
     }
 
@@ -276,7 +279,7 @@ impl Runner<'_> {
                 let problem = self.app.deny_use(&shared.request, &self.visibility);
                 Step::Done(Reply::Denied(shared, Arc::new(problem)))
             }
-            Outcome::Refused(Refusal::RateLimited) => self.deny(shared),
+            Outcome::Refused(Refusal::RateLimited) => self.deny_unstored(shared, count),
             Outcome::Refused(refusal) => {
                 let mut problem = self.rejection(refusal);
                 if problem.code == ErrorCode::IdConflict {
@@ -308,6 +311,12 @@ impl Runner<'_> {
             Some(JobStatus::Aborted { .. }) => Ok(self.deny(shared)),
             _ => Err(ApiError::unknown()),
         }
+    }
+
+    /// A take that was stored as a job is counted when it ends, and any other here.
+    fn deny_unstored(&self, shared: Arc<SharedUse>, count: Option<u32>) -> Step {
+        self.app.denials.add(&shared.request, count.unwrap_or(1));
+        self.deny(shared)
     }
 
     fn deny(&self, shared: Arc<SharedUse>) -> Step {

@@ -1,26 +1,35 @@
-//! `GET /v1/usage/{id}`: the history of a pool, bucket or quota (S102–S104).
+//! `GET /v1/usage/{id}`: the history of a pool, bucket or quota (S102–S104, S153).
+
+use std::ops::Range;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_api::usage::{UsageFormat, UsageQuery};
+use fermata_api::usage::{Month, UsageFormat, UsageQuery};
 use fermata_pool::Pool;
-use fermata_pool::format::USAGE_HISTORY;
+use fermata_pool::format::{LEDGER, USAGE_HISTORY};
 use fermata_pool::id::ScopeId;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::Period;
-use fermata_pool::query::{HistoryOptions, TenantFilter};
+use fermata_pool::query::{self, HistoryOptions, TenantFilter, UsageScan};
 use fermata_pool::series::has_history;
 use fermata_pool::time::Instant;
 use http::StatusCode;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use tokio::time::sleep;
 
+use super::billing_months::BillingMonths;
 use crate::convert::from_api::invalid;
+use crate::convert::to_api::time;
 use crate::convert::visibility::Visibility;
 use crate::convert::{named_quotas, usage};
 use crate::protocol::extract::{Query, Scope};
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
+
+/// The lock on the state is not fair, so a mere yield could keep it from the thread that applies entries.
+const STEP_PAUSE: Duration = Duration::from_millis(1);
 
 pub(crate) async fn get(
     State(app): State<AppState>,
@@ -34,30 +43,32 @@ pub(crate) async fn get(
         return Err(invalid(InvalidField::new("id", format!("{id:?}"), allowed)).into());
     }
     let now = app.replica.now();
-    let range = usage::range(&query, now)?;
-    let zone = app
-        .replica
-        .read(|pool| Some(pool.quota_of_pool(&id)?.time_zone()?.to_owned()));
-    let mut options = HistoryOptions::default();
-    options.tenants_max = query.limit.map(|limit| limit as usize);
-    if query.local_days == Some(true) {
-        options.midnights = app
-            .replica
-            .recent_boundaries((zone.as_deref().unwrap_or("UTC"), Period::Day));
+    let (mut range, resolution) = usage::range(&query, now)?;
+    let quota = ScopeId::parse(&id).and_then(ScopeId::capacity_key);
+    let months = quota.map(|it| {
+        app.replica
+            .read(|pool| BillingMonths::of(&app.replica, pool, it))
+    });
+    let mut options = options(&app, &query, months.as_ref());
+    if let Some(month) = query.month {
+        app.require_format(LEDGER).await?;
+        range = months
+            .as_ref()
+            .and_then(|it| it.range(month))
+            .ok_or_else(|| {
+                let allowed = "no value, because only a quota has billing months";
+                invalid(InvalidField::new("month", month, allowed))
+            })?;
+        options.month_starts.extend([range.start, range.end]);
     }
-    let is_listed: TenantFilter<'_> = &|tenant| visibility.sees_tenant(tenant);
-    let (history, quota, rates) = app.replica.read(|pool| {
+    let (scan, quota, rates) = app.replica.read(|pool| {
         if !visibility.sees_scope(pool, &id) {
             return Err(not_found(&id, None));
         }
-        let history = pool.usage_history_with(
-            &id,
-            range.clone(),
-            query.by.map(|_| is_listed),
-            &options,
-            now,
-        );
-        if history.is_none() {
+        let is_listed: TenantFilter<'_> = &|tenant| visibility.sees_tenant(tenant);
+        let tenants = query.by.map(|_| is_listed);
+        let scan = pool.begin_usage(&id, (range.clone(), resolution), tenants, &options, now);
+        if scan.is_none() {
             check_exists(pool, &id, now)?;
         }
         let quota = pool.quota_of_pool(&id).map(|it| it.name.to_string());
@@ -66,10 +77,17 @@ pub(crate) async fn get(
             usage::add_projections(pool, name, now, &mut rates);
             Some(rates)
         });
-        Ok((history, quota, rates))
+        Ok((scan, quota, rates))
     })?;
-    let mut shown = usage::history(&id, range, history, query.by.is_some());
-    shown.time_zone = zone;
+    let history = match scan {
+        Some(scan) => {
+            let month = months.as_ref().zip(query.month);
+            Some(read_tenants(&app, scan, &visibility, month.map(|it| (it, &range))).await)
+        }
+        None => None,
+    };
+    let mut shown = usage::history(&id, (range, resolution), history, query.by.is_some());
+    shown.time_zone = months.and_then(|it| it.time_zone).map(String::from);
     (shown.quota, shown.rates) = (quota, rates.unwrap_or_default());
     if query.format == Some(UsageFormat::Csv) {
         let headers = [
@@ -79,6 +97,52 @@ pub(crate) async fn get(
         return Ok((headers, shown.to_csv()).into_response());
     }
     Ok(json(StatusCode::OK, &shown))
+}
+
+fn options(
+    app: &AppState,
+    query: &UsageQuery,
+    months: Option<&BillingMonths<'_>>,
+) -> HistoryOptions {
+    let mut options = HistoryOptions::default();
+    let all = (query.format == Some(UsageFormat::Csv)).then_some(usize::MAX);
+    options.tenants_max = query.limit.map(|limit| limit as usize).or(all);
+    if query.local_days == Some(true) || query.month.is_some() {
+        let zone = months
+            .and_then(|it| it.time_zone.as_deref())
+            .unwrap_or("UTC");
+        options.midnights = app.replica.recent_boundaries((zone, Period::Day));
+    }
+    let current = Month::of(time(app.replica.now()));
+    options.month_starts = months.map(|it| it.starts(current)).unwrap_or_default();
+    options
+}
+
+/// Finishes a read in steps. With a `month`, a tenant's sums cover its own if that is not the quota's range.
+async fn read_tenants(
+    app: &AppState,
+    mut scan: UsageScan,
+    visibility: &Visibility,
+    month: Option<((&BillingMonths<'_>, Month), &Range<Instant>)>,
+) -> query::UsageHistory {
+    let step = |pool: &Pool, scan: &mut UsageScan| {
+        pool.continue_usage(
+            scan,
+            &|tenant| visibility.sees_tenant(tenant),
+            &mut |tenant| {
+                let ((months, month), of_quota) = month?;
+                months
+                    .of_tenant(pool, tenant, month)
+                    .filter(|own| own != of_quota)
+            },
+        )
+    };
+    while app.replica.read(|pool| step(pool, &mut scan)) {
+        sleep(STEP_PAUSE).await;
+    }
+    scan.rank();
+    let now = app.replica.now();
+    app.replica.read(|pool| pool.finish_usage(scan, now))
 }
 
 /// A pool without a history is reported as empty if it exists, or is that of an idle event.

@@ -1,5 +1,6 @@
 //! Routes of named quotas, takes and charges.
 
+use fermata_api::credits::{ClearCreditsRequest, CreditRequest, CreditView};
 use fermata_api::flow::TenantsQuery;
 use fermata_api::named_quotas::{
     PlanAssignment, Quota, QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery, TenantUsage,
@@ -11,10 +12,10 @@ use fermata_api::quota_controls::{
 };
 use fermata_api::quotas::BackoffView;
 use fermata_api::routes;
-use fermata_pool::format::{LIMIT_OVERRIDES, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTA_OPTIONS};
+use fermata_pool::format::{LEDGER, LIMIT_OVERRIDES, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTA_OPTIONS};
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::{backoffs, named_quotas, plans, quota_controls, quota_use};
+use crate::handlers::{backoffs, credits, named_quotas, plans, quota_controls, quota_use};
 use crate::middleware::auth::policy::Access::{Admin, Submitter, Viewer};
 use crate::openapi::Operation;
 use crate::openapi::schemas::{inline, of, page};
@@ -26,6 +27,9 @@ const COST: &str = r#"{"cost": {"tokens": 1200}, "tenant": "acme"}"#;
 const OVERRIDE: &str =
     r#"{"max": 5, "rates": [{"count": 250, "per_seconds": 60}], "note": "incident 7"}"#;
 const CLEAR: &str = r#"{"max": true, "rates": [{"unit": "tokens", "period": "month"}]}"#;
+const CREDIT: &str =
+    r#"{"rates": [{"unit": "tokens", "period": "month", "count": 5000000}], "note": "ticket 7"}"#;
+const WITHDRAWAL: &str = r#"{"rates": [{"unit": "tokens", "period": "month"}]}"#;
 const RESET: &str = r#"{"rates": [{"unit": "tokens", "period": "month"}], "dry_run": true}"#;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -86,6 +90,7 @@ pub(super) fn routes() -> Vec<Route> {
     ];
     routes.extend(controls());
     routes.extend(assignments());
+    routes.extend(credits());
     routes
 }
 
@@ -165,7 +170,7 @@ fn assignments() -> [Route; 2] {
     [
         put(routes::QUOTA_TENANT, Admin, plans::assign)
             .needs_format(QUOTA_OPTIONS)
-            .describe("assign_plan", "Assign a tenant to a plan", |it| {
+            .describe("assign_plan", "Give a tenant a plan or billing day", |it| {
                 named(it)
                     .body(&[of::<PlanAssignment>], r#"{"plan": "gold"}"#)
                     .ok(&[of::<TenantUsage>])
@@ -175,6 +180,30 @@ fn assignments() -> [Route; 2] {
             .describe("unassign_plan", "End a tenant's assignment", |it| {
                 named(it).no_content()
             }),
+    ]
+}
+
+fn credits() -> [Route; 2] {
+    [
+        post(routes::QUOTA_CREDITS, Admin, credits::grant)
+            .needs_format(LEDGER)
+            .describe("credit_quota", "Add to budgets for this period", |it| {
+                named(it)
+                    .body(&[of::<CreditRequest>], CREDIT)
+                    .ok(&[of::<CreditView>])
+                    .headers(&["Idempotency-Key"], &[])
+            }),
+        post(routes::QUOTA_CREDITS_CLEAR, Admin, credits::clear)
+            .needs_format(LEDGER)
+            .describe(
+                "clear_quota_credits",
+                "Withdraw this period's credits",
+                |it| {
+                    named(it)
+                        .body(&[of::<ClearCreditsRequest>], WITHDRAWAL)
+                        .ok(&[of::<CreditView>])
+                },
+            ),
     ]
 }
 

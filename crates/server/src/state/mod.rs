@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod budget;
 pub(crate) mod capacity;
 mod certificates;
+pub(crate) mod denials;
 pub(crate) mod format;
 pub(crate) mod metrics;
 pub(crate) mod notifications;
@@ -43,6 +44,7 @@ use crate::state::access::Access;
 use crate::state::budget::Share;
 use crate::state::capacity::Capacity;
 use crate::state::certificates::PeerCertificates;
+use crate::state::denials::PendingDenials;
 use crate::state::metrics::Metrics;
 use crate::state::notifications::Notifications;
 use crate::state::polls::Polls;
@@ -63,6 +65,7 @@ pub(crate) struct Shared {
     pub(crate) access: Access,
     pub(crate) notifications: Notifications,
     pub(crate) capacity: Capacity,
+    pub(crate) denials: PendingDenials,
     pub(crate) metrics: Metrics,
     peer_certificates: PeerCertificates,
     pub(crate) polls: Polls,
@@ -93,6 +96,7 @@ impl AppState {
             replica,
             notifications: Notifications::default(),
             capacity: Capacity::new(config),
+            denials: PendingDenials::default(),
             metrics: Metrics::new(),
             access: Access::default(),
             options,

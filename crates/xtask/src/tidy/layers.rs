@@ -96,10 +96,13 @@ const CRATES: &[Crate] = &[
 /// The parts of the state machine that may import others. All may use the tests' `fixtures`.
 const PART_IMPORTS: &[(&str, &[&str])] = &[
     ("windows", &["definitions"]),
-    ("gates", &["definitions", "fleet", "jobs", "windows"]),
+    (
+        "gates",
+        &["definitions", "fleet", "jobs", "ledger", "windows"],
+    ),
     (
         "waiters",
-        &["definitions", "fleet", "gates", "jobs", "windows"],
+        &["definitions", "fleet", "gates", "jobs", "ledger", "windows"],
     ),
     ("fixtures", &["jobs"]),
 ];

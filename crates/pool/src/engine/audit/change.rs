@@ -9,6 +9,7 @@ use crate::model::attribute::Attribute;
 use crate::model::audit::Field;
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
+use crate::model::ledger::QuotaCredit;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::time::Instant;
 
@@ -18,6 +19,8 @@ pub(super) type CountedOverride<'a> = (&'a Override, Option<u64>);
 pub(super) type Defined<'a> = (Option<u64>, Option<&'a QuotaRate>);
 pub(super) type KeyVersion<'a> = (&'a ApiKey, Option<&'a Arc<Restrictions>>);
 
+pub(super) type Assigned = (Option<Box<str>>, Option<u8>);
+
 pub(super) type EventVersion<'a> = (&'a Event, &'a [Attribute]);
 
 /// The affected object before and after the command. `None` means that it does not exist.
@@ -25,7 +28,12 @@ pub(super) enum Change<'a> {
     Event(Option<EventVersion<'a>>, Option<EventVersion<'a>>),
     Category(Option<&'a Category>, Option<&'a Category>),
     Quota(Option<&'a Quota>, Option<Box<Quota>>),
-    Plan(&'a str, &'a str),
+    /// A tenant's plan and billing day.
+    Plan(Assigned, Assigned),
+    /// A withdrawal has the amounts that it removes.
+    Credit(Box<QuotaCredit>),
+    /// The end of a backoff before and after it is extended.
+    BackOff(Option<Instant>, Instant),
     Server(Option<&'a ServerDefinition>, Option<&'a ServerDefinition>),
     Settings(&'a Settings, &'a Settings),
     Setting(Field, u64, u64),

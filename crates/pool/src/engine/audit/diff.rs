@@ -4,12 +4,13 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::change::Defined;
-use crate::engine::audit::change::{Change, CountedOverride, EventVersion, KeyVersion};
+use crate::engine::audit::change::{Assigned, Change, CountedOverride, EventVersion, KeyVersion};
 use crate::model::access::Restrictions;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::audit::{AuditValues, Field, FieldChange, VALUES_BYTES_MAX, Value};
 use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Node, ServerDefinition, Settings};
+use crate::model::ledger::QuotaCredit;
 use crate::model::limits::{Limit, LimitKind};
 use crate::model::named_quota::{Quota, QuotaOptions, QuotaRate};
 
@@ -65,7 +66,13 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
         Change::Event(old, new) => (old.map(event), new.map(event)),
         Change::Category(old, new) => (old.map(category), new.map(category)),
         Change::Quota(old, ref new) => (old.map(quota), new.as_deref().map(quota)),
-        Change::Plan(old, new) => (one(Field::Plan, text(old)), one(Field::Plan, text(new))),
+        Change::Plan(ref old, ref new) => (Some(assignment(old)), Some(assignment(new))),
+        Change::Credit(ref request) if request.clears => (Some(credit(request)), None),
+        Change::Credit(ref request) => (None, Some(credit(request))),
+        Change::BackOff(old, new) => (
+            old.and_then(|until| one(Field::ExpiresAt, Value::Instant(until))),
+            one(Field::ExpiresAt, Value::Instant(new)),
+        ),
         Change::Server(old, new) => (old.map(server), new.map(server)),
         Change::Settings(old, new) => (Some(settings(old)), Some(settings(new))),
         Change::Override(old, new, defined) => [old, new]
@@ -141,6 +148,7 @@ fn quota(quota: &Quota) -> Fields {
         plans,
         follow_vendor,
     } = quota.options.clone();
+    let units = Some(quota.units.clone()).filter(|units| !units.is_empty());
     let reserve_percent = Some(quota.reserve_percent).filter(|it| *it > 0);
     vec![
         (Field::Max, optional(quota.max, number)),
@@ -162,6 +170,23 @@ fn quota(quota: &Quota) -> Fields {
             Field::FollowVendor,
             optional(follow_vendor.then_some(true), Value::Bool),
         ),
+        (Field::Units, optional(units, Value::Texts)),
+    ]
+}
+
+fn assignment((plan, day): &Assigned) -> Fields {
+    vec![
+        (Field::Plan, optional(plan.as_deref(), text)),
+        (Field::StartsOn, optional(*day, number)),
+    ]
+}
+
+fn credit(request: &QuotaCredit) -> Fields {
+    let amounts = request.rates.iter();
+    let amounts = amounts.map(|rate| (rate.name().into(), rate.count));
+    vec![
+        (Field::Credits, Value::Amounts(amounts.collect())),
+        (Field::Note, text(&request.note)),
     ]
 }
 

@@ -87,7 +87,7 @@ impl Pool {
     }
 
     fn used_of(&self, id: &str) -> u64 {
-        self.windows
+        self.gates()
             .read_named(id, self.now())
             .map_or(0, |window| window.used(self.now()))
     }

@@ -19,6 +19,7 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::audit::{Action, Field};
 use crate::model::command::{Command, MemberChange};
 use crate::model::id::QuotaWindow;
+use crate::model::ledger::QuotaCredit;
 use crate::model::legacy::commands::legacy_command;
 use crate::model::named_quota::{Assignment, Quota, pool_of};
 use crate::model::time_change::TimeChange;
@@ -114,23 +115,53 @@ impl Pool {
         (action, name.into(), Change::Quota(old, new.map(Box::new)))
     }
 
-    fn plan_change<'a>(
-        &'a self,
-        Assignment {
-            quota,
-            tenant,
-            plan,
-        }: &'a Assignment,
-    ) -> Audited<'a> {
-        let change = Change::Plan(
-            self.definitions.plan_of(quota, tenant),
-            plan.as_deref().unwrap_or_default(),
+    fn plan_change(&self, assignment: &Assignment, attributes: &[Attribute]) -> Audited<'_> {
+        let Assignment { quota, tenant, .. } = assignment;
+        let pool = self.definitions.pool_of_quota(quota).unwrap_or_default();
+        let old = (
+            Some(self.definitions.plan_of(quota, tenant).into()),
+            self.definitions.billing_day(pool, tenant),
         );
         (
             Action::AssignPlan,
             QuotaWindow::whole_tenant(quota, tenant).into(),
-            change,
+            Change::Plan(old, self.assigned(assignment, attributes)),
         )
+    }
+
+    /// A repeated credit changes nothing, and leaves no record.
+    fn credit_change(&self, request: &QuotaCredit) -> Option<Audited<'_>> {
+        let quota = &self.definitions.quota_named(&request.quota).ok()?.1.quota;
+        let (tenant, mut shown) = (request.tenant.as_deref(), Box::new(request.clone()));
+        for rate in shown.rates.iter_mut().filter(|_| request.clears) {
+            let scope = self.windows.number(&quota.window_id(rate, tenant));
+            let credit = scope.and_then(|scope| self.windows.credit_at(scope));
+            rate.count = credit.map_or(0, |(amount, _)| amount);
+        }
+        let action = if request.clears {
+            Action::ClearCredits
+        } else {
+            Action::CreditQuota
+        };
+        let target = match tenant {
+            Some(tenant) => QuotaWindow::whole_tenant(&quota.name, tenant),
+            None => pool_of(&quota.name),
+        };
+        let is_new = self.repeats_credit(request).is_none();
+        is_new.then(|| (action, target.into(), Change::Credit(shown)))
+    }
+
+    /// A pause that ends no later than the one in effect changes nothing.
+    fn pause_change(
+        &self,
+        scope: &str,
+        for_s: u64,
+        attributes: &[Attribute],
+    ) -> Option<Audited<'_>> {
+        let old = self.backoff_until(scope, self.now());
+        let until = self.backoff_end(for_s, find_attribute!(attributes, Key));
+        (self.features().separates_routine_records() && Some(until) > old)
+            .then(|| (Action::BackOff, scope.into(), Change::BackOff(old, until)))
     }
 
     fn reset_change(&self, command: &Command) -> Option<Audited<'_>> {
@@ -189,7 +220,9 @@ impl Pool {
             Command::PutQuota { quota, .. } => {
                 self.quota_change(&quota.name, Some(quota.with_options_of(attributes)))
             }
-            Command::AssignPlan(assignment) => self.plan_change(assignment),
+            Command::AssignPlan(assignment) => self.plan_change(assignment, attributes),
+            Command::CreditQuota(request) => self.credit_change(request)?,
+            Command::BackOff { scope, for_s } => self.pause_change(scope, *for_s, attributes)?,
             Command::DeleteQuota { quota, .. } => self.quota_change(quota, None),
             Command::PutSettings { settings, .. } => {
                 let change = Change::Settings(&self.header.settings, settings);
@@ -222,7 +255,7 @@ impl Pool {
             Command::MembersChanged(change) => membership_change(change),
             Command::Takeover
             | Command::Launch(_)
-            | Command::BackOff { .. }
+            | Command::CountDenials(_)
             | Command::Take(_)
             | Command::UseQuota(_)
             | Command::SetCalendar(_)

@@ -31,10 +31,17 @@ impl Pool {
                 .apply(server, ServerChange::AttemptEnded { weight }, &self.header);
             self.scheduler().offer_server(server);
         }
-        if !was_active {
+        let charge = self.release_charge(number, !was_active);
+        if !was_active && let Some(job) = self.gates().applicant(number) {
             for window in self.gates().windows_of_job(number) {
-                self.refund(&window.name, &attempt, window.cost);
+                if !(window.is_budget && self.keeps_ledger()) {
+                    self.refund(&window.name, &attempt, window.cost);
+                }
             }
+            let ancestors = charge.map(|it| it.ancestors).unwrap_or_default();
+            self.refund_former_ancestors((&job, &attempt), &ancestors, &|window, unit| {
+                job.cost_of_rate(window, unit)
+            });
         }
         Some(Released { attempt, pool })
     }

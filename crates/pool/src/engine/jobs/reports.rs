@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
+use crate::engine::ledger::LedgerSettlement;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::id::QuotaWindow;
 use crate::model::interned_spec::pool_name_of;
@@ -86,12 +87,17 @@ impl Pool {
             let is_stopping = active.stop.is_some();
             let key = find_attribute!(attributes, Key);
             let costs = &*self.confine_report(&windows.job, &report.costs, key);
+            let (job, is_confined) = (&windows.job, self.is_confined_id(key));
+            let settlement = self.prepare_settlement(job, (&report.costs, costs), is_confined);
             for cost in costs {
-                self.settle(number, &windows, cost, costs);
+                self.settle(number, &windows, (cost, costs), settlement.as_ref());
+            }
+            if let Some(settlement) = &settlement {
+                self.post_settlement(job, settlement);
             }
             self.scheduler()
                 .account_for_settlement(&windows.job, &report.costs);
-            self.record_report(&windows.job, report);
+            self.record_report(job, report, settlement.is_some());
             self.follow_vendor(&windows.job, attributes);
             if let Some(throttle) = &report.throttle {
                 let backs_off = self.back_off_throttled(number, &windows, throttle, attributes);
@@ -108,8 +114,15 @@ impl Pool {
     }
 
     /// Refunds or charges the difference between an actual cost and its estimate (S65). A cost for a
-    /// unit skips the windows that another cost in `all` names by ID (S81).
-    fn settle(&mut self, number: JobNumber, windows: &JobWindows, cost: &Cost, all: &[Cost]) {
+    /// unit skips the windows that another cost in `all` names by ID (S81). Budgets follow the ledger
+    /// instead, if there is one.
+    fn settle(
+        &mut self,
+        number: JobNumber,
+        windows: &JobWindows,
+        (cost, all): (&Cost, &[Cost]),
+        posted: Option<&LedgerSettlement<'_>>,
+    ) {
         let is_meant = |window: &&JobWindow| {
             let has_own = all.iter().any(|it| *it.window == *window.name);
             window.name == *cost.window || !has_own && window.unit.as_ref() == Some(&cost.window)
@@ -118,13 +131,19 @@ impl Pool {
         let mut first_charged = None;
         for window in windows.rates.iter().filter(is_meant) {
             first_charged.get_or_insert(window.cost);
+            if window.is_budget && posted.is_some() {
+                continue;
+            }
             if cost.amount > window.cost {
                 self.charge_overrun(&windows.job, window, cost.amount - window.cost);
             } else if let Some(attempt) = attempt.as_ref().filter(|_| cost.amount < window.cost) {
                 self.refund(&window.name, attempt, window.cost - cost.amount);
             }
         }
-        let Some(charged) = first_charged else {
+        let unlimited = posted.and_then(|it| it.differences().find(|it| *it.0 == *cost.window));
+        let unlimited =
+            unlimited.map(|(_, difference)| cost.amount.saturating_add_signed(-difference));
+        let Some(charged) = first_charged.or(unlimited) else {
             return self
                 .jobs
                 .log(number, Note::UnknownWindow(cost.window.clone()), self.now());

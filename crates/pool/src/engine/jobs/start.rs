@@ -21,6 +21,7 @@ impl Pool {
         };
         let mut taken = Tickets::default();
         if job.quota.is_some() {
+            self.post_start(job);
             for level in job.levels() {
                 let tickets = self.charge_tenant(
                     job,

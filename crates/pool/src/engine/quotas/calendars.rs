@@ -6,7 +6,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
-use crate::model::calendar::{Period, ZoneCalendar};
+use crate::model::calendar::{Period, ZoneCalendar, split_calendar_name};
 use crate::model::job::ScopeNumber;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
@@ -61,7 +61,10 @@ impl Pool {
     /// Stores a calendar. If that moves the next boundary, open windows move with it.
     pub(super) fn store_calendar(&mut self, calendar: &ZoneCalendar) {
         let (now, period) = (self.now(), (&*calendar.time_zone, calendar.period));
-        let Some(ends_at) = self.definitions.put_calendar(calendar, now) else {
+        let Some(ends_at) = self
+            .definitions
+            .put_calendar(calendar, now, self.features())
+        else {
             return;
         };
         let has_period = |rate: &QuotaRate| rate.period() == Some(period);
@@ -105,6 +108,9 @@ impl Pool {
             {
                 self.end_window_at(number, ends_at);
             }
+        }
+        if self.keeps_ledger() {
+            self.reload_zone(split_calendar_name(period.0).0);
         }
     }
 }

@@ -27,7 +27,7 @@ impl Pool {
             && restrictions.is_some_and(|it| it.tenants.is_some() || it.groups.is_some())
     }
 
-    pub(super) fn is_confined_id(&self, key: Option<&Arc<str>>) -> bool {
+    pub(crate) fn is_confined_id(&self, key: Option<&Arc<str>>) -> bool {
         let stored = key.and_then(|id| self.access.key(id));
         stored.is_some_and(|stored| self.is_confined(&stored.key))
     }
@@ -94,6 +94,7 @@ impl Pool {
         if !self.is_confined_id(key) {
             return;
         }
+        charge.is_confined = true;
         let mut options = charge.options().clone();
         for need in charge.quota_needs() {
             if let Some(room) = self.inner_room(charge, &need).filter(|it| *it < need.cost) {
@@ -127,6 +128,17 @@ impl Pool {
 
     /// How much a job may add to a shared rate without waiting. `None` if no inner rate has that unit.
     fn inner_room(&self, job: &Applicant, shared: &Need<'_>) -> Option<u64> {
+        let rate = (&*shared.rate.unit, shared.rate.settings().window_s);
+        self.room_within(job, Some(shared.pool), rate)
+    }
+
+    /// The same for a rate of this unit and length in one of its pools, or else in a future ancestor of all.
+    pub(crate) fn room_within(
+        &self,
+        job: &Applicant,
+        pool: Option<ScopeNumber>,
+        (unit, window_s): (&str, u32),
+    ) -> Option<u64> {
         let now = self.now();
         let room = |need: Need<'_>| {
             let (rate, r#override) = (need.rate.settings(), self.gates().override_of(&need));
@@ -135,23 +147,16 @@ impl Pool {
                 .read(&need, now)
                 .map_or(0, |window| window.used(now));
             // An honest overrun of a short rate must still reach a longer one, which tracks the bill.
-            let limits = if rate.window_s < shared.rate.settings().window_s {
-                2
-            } else {
-                1
-            };
+            let limits = if rate.window_s < window_s { 2 } else { 1 };
             (limits * rate.under(r#override).capacity()).saturating_sub(used)
         };
         let of_descendants = job.quota_needs().filter(|need| {
-            self.features().confines_to_child()
-                && self
-                    .definitions
-                    .ancestors_of(need.pool)
-                    .contains(&shared.pool)
+            let ancestors = self.definitions.ancestors_of(need.pool);
+            self.features().confines_to_child() && pool.is_none_or(|it| ancestors.contains(&it))
         });
         let needs = self.gates().tenant_needs_of(job).chain(of_descendants);
         needs
-            .filter(|need| need.rate.unit == shared.rate.unit)
+            .filter(|need| *need.rate.unit == *unit)
             .map(room)
             .min()
     }

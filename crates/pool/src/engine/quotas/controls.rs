@@ -94,7 +94,8 @@ impl Pool {
     }
 
     pub(crate) fn reset_quota(&mut self, request: &QuotaReset) -> Result<Outcome, Refusal> {
-        let stored = Arc::clone(self.definitions.quota_named(&request.quota)?.1);
+        let (pool, stored) = self.definitions.quota_named(&request.quota)?;
+        let stored = Arc::clone(stored);
         let (quota, tenant) = (&stored.quota, request.tenant.as_deref());
         let rates = self.definitions.rates_of(quota, tenant);
         request.check(quota, rates).map_err(Refusal::Invalid)?;
@@ -119,6 +120,9 @@ impl Pool {
             let expanded = self.windows.tenants_with_window(&quota.name, rate, "");
             scopes.extend(expanded.map(|(_, scope)| scope));
         }
+        self.post_reset(pool, tenant.map(Arc::from).as_ref(), &|rate| {
+            request.covers(rate)
+        });
         self.windows
             .reset_tenant_rates((&quota.name, None), of_all_tenants, self.header.stamp);
         for scope in scopes {

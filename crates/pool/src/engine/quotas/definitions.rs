@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
-use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::attribute::Attribute;
 use crate::model::calendar::ZoneCalendar;
 use crate::model::change::Change;
 use crate::model::job::ScopeNumber;
@@ -25,7 +25,7 @@ impl Pool {
         calendars: &[ZoneCalendar],
         attributes: &[Attribute],
     ) -> Result<Outcome, Refusal> {
-        let quota = &quota.with_options_of(attributes);
+        let quota = &self.edited_definition(quota, attributes);
         quota.check().map_err(Refusal::Invalid)?;
         self.check_calendars(quota, calendars)
             .map_err(Refusal::Invalid)?;
@@ -74,6 +74,7 @@ impl Pool {
                 .as_ref()
                 .is_none_or(|old| old.quota.options.parents != quota.options.parents);
         let former_ancestors = self.definitions.ancestors_of(pool).to_vec();
+        let before = self.before_edit(pool);
         if let Some(old) = &old {
             self.move_paces(pool, old, &stored);
         }
@@ -97,10 +98,11 @@ impl Pool {
         }
         self.touch_quota(pool);
         self.move_windows(old.as_ref().map(|it| &it.quota), quota);
-        if let Some((old, starts)) = old.as_ref().zip(find_attribute!(attributes, PeriodStarts)) {
+        if let Some((old, starts)) = old.as_ref().zip(self.period_starts(attributes)) {
             self.recount_periods(pool, (&old.quota, quota), starts);
         }
         self.scheduler().resume_heads(suspended);
+        self.after_edit(pool, (old.as_deref(), before), &former_ancestors);
         if let Some(old) = resized.filter(|old| old.quota != *quota) {
             self.scheduler().quota_resized(pool, old);
         }
@@ -110,6 +112,15 @@ impl Pool {
             self.drop_old_quota(pool, &old);
         }
         Ok(Outcome::Stored { revision })
+    }
+
+    /// The definition that a command stores, with the units that the quota remembers.
+    pub(crate) fn edited_definition(&self, quota: &Quota, attributes: &[Attribute]) -> Quota {
+        let old = self.definitions.quota_named(&quota.name).ok();
+        Quota {
+            former_units: old.map_or_else(Vec::new, |(_, it)| it.quota.former_units.clone()),
+            ..quota.with_options_of(attributes)
+        }
     }
 
     /// Frees the slots and clocks that a quota's jobs used in its former ancestors, and rechecks the
@@ -200,7 +211,9 @@ impl Pool {
         }
         for scope in old.scopes(pool) {
             self.windows.remove_pace(scope);
+            self.change_credit(scope, None);
         }
+        self.before_deletion(name);
         self.waiters.forget_quota(pool);
         self.touch_quota(pool);
         // Before format 5, what a parent's heads hold changes when it loses its last relative.

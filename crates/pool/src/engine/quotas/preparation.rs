@@ -52,7 +52,7 @@ impl Pool {
                 if_revision,
                 ..
             } => {
-                let new = new.with_options_of(attributes);
+                let new = self.edited_definition(new, attributes);
                 let revision = self.definitions.quota_at(pool)?.revision;
                 let is_valid = new.check().is_ok() && if_revision.is_none_or(|it| it == revision);
                 let changes_heads =

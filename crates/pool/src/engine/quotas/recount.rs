@@ -1,4 +1,4 @@
-//! Starts a changed or resumed period with what was used in it, which only the usage history knows (S129, S139).
+//! On format 4, starts a changed period with what the usage history has for it (S129).
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use crate::engine::Pool;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::calendar::Period;
 use crate::model::job::{ScopeNumber, State};
 use crate::model::limits::Style;
@@ -37,6 +38,12 @@ fn changed<'a>(
 }
 
 impl Pool {
+    /// When the leader says that each period began, unless the ledger makes that needless.
+    pub(super) fn period_starts<'a>(&self, attributes: &'a [Attribute]) -> Option<&'a [Instant]> {
+        let starts = find_attribute!(attributes, PeriodStarts)?;
+        (!self.features().has_ledger()).then_some(starts)
+    }
+
     /// `starts` has an instant for each of the new quota's periods.
     pub(super) fn recount_periods(
         &mut self,
@@ -70,35 +77,6 @@ impl Pool {
                 self.recount_tenants((pool, quota), (plan, only), rate, since);
             }
         }
-    }
-
-    /// After time was set back `from` a later period, recounts the budgets that had ended too early.
-    pub(crate) fn recount_resumed_periods(&mut self, from: Instant) {
-        let quotas = self.definitions.quotas_by_pool();
-        for (pool, quota) in
-            Vec::from_iter(quotas.map(|(pool, stored)| (pool, stored.quota.clone())))
-        {
-            for rate in &quota.rates {
-                if let Some(since) = self.start_of_resumed_period(rate, from) {
-                    self.recount_shared(pool, &quota, rate, since);
-                }
-            }
-            for (plan, limits) in quota.tenant_limits() {
-                for rate in &limits.rates {
-                    if let Some(since) = self.start_of_resumed_period(rate, from) {
-                        self.recount_tenants((pool, &quota), (plan, None), rate, since);
-                    }
-                }
-            }
-        }
-    }
-
-    fn start_of_resumed_period(&self, rate: &QuotaRate, from: Instant) -> Option<Instant> {
-        let (now, period) = (self.now(), rate.period()?);
-        let mut calendars = self.definitions.calendars();
-        let calendar = calendars.find(|it| (&*it.time_zone, it.period) == period)?;
-        let start = calendar.boundaries.iter().rfind(|at| **at <= now)?;
-        (*calendar.after(now).first()? <= from).then_some(*start)
     }
 
     fn start_of_window(

@@ -89,7 +89,7 @@ impl Pool {
             return Tickets::None;
         };
         let (quota, compacts) = (&*stored.quota.name, self.features().compacts_tenants());
-        if compacts && !self.windows.is_expanded(quota, tenant) && !self.is_waiting(pool, tenant) {
+        if compacts && self.is_packed(pool, quota, tenant) {
             let tickets = self.windows.charge_tenant(
                 (quota, tenant),
                 costs,
@@ -118,20 +118,26 @@ impl Pool {
         tickets
     }
 
+    /// Whether a tenant's windows belong in its row, because nothing needs their scopes.
+    pub(crate) fn is_packed(&self, pool: ScopeNumber, quota: &str, tenant: &Arc<str>) -> bool {
+        !self.windows.is_expanded(quota, tenant) && !self.is_waiting(pool, tenant)
+    }
+
     fn is_waiting(&self, pool: ScopeNumber, tenant: &Arc<str>) -> bool {
         self.waiters_view().is_awake(pool, tenant)
     }
 
     /// Must precede a job's entry into a queue, because heads wait at scopes.
     pub(crate) fn expand_tenant_of(&mut self, job: JobNumber, pool: ScopeNumber) {
-        if self.windows.has_tenant_rows()
+        if (self.windows.has_tenant_rows() || self.ledger.account_count() > 0)
             && let Some(tenant) = self.jobs.launch_options(job).tenant.clone()
         {
             self.expand_tenant(pool, &tenant);
         }
     }
 
-    pub(super) fn expand_tenant(&mut self, pool: ScopeNumber, tenant: &str) {
+    pub(super) fn expand_tenant(&mut self, pool: ScopeNumber, tenant: &Arc<str>) {
+        self.budgets_above(pool, Some(tenant));
         for stored in self
             .definitions
             .lineage(pool)

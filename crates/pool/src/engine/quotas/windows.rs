@@ -170,7 +170,7 @@ impl Pool {
             .filter(|_| !r#override.changes_length_of(&settings))
             && let Some(scope) = self.windows.number(name)
         {
-            self.end_window_at(scope, self.definitions.period_end(period, now));
+            self.end_window_at(scope, self.definitions.end_of_window(name, period, now));
         }
         let used_min = inherited.used_min(rate, r#override);
         let used = self

@@ -4,10 +4,12 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
+use crate::engine::ledger::units_of;
 use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{JobNumber, ScopeNumber, queued_at};
+use crate::model::job::{JobNumber, ScopeNumber, State, queued_at};
 use crate::model::named_quota::{RATES_MAX, UNIT_DEFAULT};
+use crate::model::outcome::Reason;
 use crate::model::quota::{Cost, LaunchOptions, Report, Take};
 use crate::model::retention::JobResult;
 use crate::model::scope::Gate;
@@ -62,8 +64,24 @@ impl Pool {
             wait_us: wait_us.cast_unsigned(),
             ..Activity::default()
         };
+        if self.features().has_ledger() && job.quota.is_some() {
+            // The ledger had the start when it was charged.
+            if wait_us > 0 {
+                let wait = Activity { starts: 0, ..start };
+                self.post_activity(job.pool, job.queue.tenant.as_ref(), &wait);
+            }
+            let (when, units) = ((self.now(), job.queue.tenant.as_ref()), &units_of(job));
+            for pool in job.pools() {
+                self.record(pool, when, &Activity { units, ..start });
+            }
+        }
         let amount = |estimate: u64, _| estimate.cast_signed();
-        self.record_costs(job, (self.now(), start), &[], &amount);
+        self.record_costs(
+            (job, self.features().has_ledger()),
+            (self.now(), start),
+            &[],
+            &amount,
+        );
     }
 
     /// Counts a take from a bucket.
@@ -77,7 +95,13 @@ impl Pool {
     }
 
     /// Replaces the estimates of an active attempt with its actual costs, and counts its throttle.
-    pub(crate) fn record_report(&mut self, applicant: &Applicant, report: &Report) {
+    /// `is_posted` says that the ledger has done the former for its quotas.
+    pub(crate) fn record_report(
+        &mut self,
+        applicant: &Applicant,
+        report: &Report,
+        is_posted: bool,
+    ) {
         let attempt = self
             .jobs
             .get(applicant.number())
@@ -87,7 +111,12 @@ impl Pool {
             let amount = |estimate: u64, actual: Option<u64>| {
                 actual.map_or(0, |actual| actual.cast_signed() - estimate.cast_signed())
             };
-            self.record_costs(applicant, (at, Activity::default()), &report.costs, &amount);
+            self.record_costs(
+                (applicant, is_posted),
+                (at, Activity::default()),
+                &report.costs,
+                &amount,
+            );
             self.touch_rates(applicant.pool);
         }
         if let Some(throttle) = &report.throttle {
@@ -105,10 +134,41 @@ impl Pool {
         }
     }
 
-    /// Counts a job of this pool that has just finished, if it failed.
+    /// Corrects the units of a start at `at`, in its quota and in the ancestors that the quota had then.
+    pub(crate) fn record_settlement(
+        &mut self,
+        job: &Applicant,
+        (at, ancestors): (Instant, &[ScopeNumber]),
+        units: &[(&str, i64)],
+    ) {
+        let activity = Activity {
+            units,
+            ..Activity::default()
+        };
+        for pool in [&job.pool].into_iter().chain(ancestors) {
+            self.record(*pool, (at, job.queue.tenant.as_ref()), &activity);
+        }
+    }
+
+    /// Counts a job of this pool that has just finished, if it failed or a limit denied it.
     pub(crate) fn record_end(&mut self, number: JobNumber, pool: ScopeNumber, spec: &InternedSpec) {
-        if !spec.is_take && self.jobs.get(number).and_then(JobResult::of) == Some(JobResult::Failed)
-        {
+        let Some(job) = self.jobs.get(number) else {
+            return;
+        };
+        let is_denied = match &job.state {
+            State::Ended(end) => end.result.is_err_and(|reason| {
+                let by_limit = [
+                    Reason::RateLimited,
+                    Reason::ConcurrencyLimited,
+                    Reason::QueueFull,
+                ];
+                // The server withdraws a take whose time is up by cancelling it.
+                by_limit.contains(&reason) || spec.is_take
+            }),
+            _ => false,
+        };
+        let has_failed = !spec.is_take && JobResult::of(job) == Some(JobResult::Failed);
+        if has_failed {
             let activity = Activity {
                 failures: 1,
                 ..Activity::default()
@@ -116,6 +176,23 @@ impl Pool {
             let tenant = self.jobs.launch_options(number).tenant.clone();
             self.record_with_ancestors(pool, (self.now(), tenant.as_ref()), &activity);
         }
+        if is_denied && self.keeps_ledger() && self.definitions.quota_at(pool).is_some() {
+            let tenant = self.jobs.launch_options(number).tenant.clone();
+            self.record_denials(pool, tenant.as_ref(), 1);
+        }
+    }
+
+    pub(crate) fn record_denials(
+        &mut self,
+        pool: ScopeNumber,
+        tenant: Option<&Arc<str>>,
+        denials: u64,
+    ) {
+        let activity = Activity {
+            denials,
+            ..Activity::default()
+        };
+        self.record_with_ancestors(pool, (self.now(), tenant), &activity);
     }
 
     /// Counts an arrival that a rate queues or aborts, in its pool and in the bucket to blame.
@@ -136,10 +213,11 @@ impl Pool {
         }
     }
 
-    /// Adds an activity with its units to a job's pool and to each of its buckets.
+    /// Adds an activity with its units to a job's pool and to each of its buckets. The caller may have
+    /// added it to the job's quotas already.
     fn record_costs(
         &mut self,
-        job: &Applicant,
+        (job, skips_quotas): (&Applicant, bool),
         (at, activity): (Instant, Activity<'_>),
         actual: &[Cost],
         amount: Amount<'_>,
@@ -152,7 +230,7 @@ impl Pool {
                 amount(job.cost_of(name), actual.map(|it| it.amount)),
             )]
         };
-        for level in job.levels() {
+        for level in job.levels().filter(|_| !skips_quotas) {
             let (units, count) = quota_units(job, level, self.features(), actual, amount);
             self.record(
                 level.pool,
@@ -205,6 +283,7 @@ impl Pool {
         when: (Instant, Option<&Arc<str>>),
         activity: &Activity<'_>,
     ) {
+        self.post_activity(pool, when.1, activity);
         self.record(pool, when, activity);
         for ancestor in Vec::from(self.definitions.ancestors_of(pool)) {
             self.record(ancestor, when, activity);
@@ -234,7 +313,7 @@ impl Pool {
     }
 }
 
-/// The amount of each unit of a quota, and their number.
+/// The amount of each unit of a quota, and their number, for a start that the ledger does not have.
 ///
 /// A cost by window ID can be a reservation that mirrors a vendor's limiter, so it counts only if the
 /// unit itself has no cost, and only for the unit's first rate. Format 3 prefers it.

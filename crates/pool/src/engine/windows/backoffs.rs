@@ -27,17 +27,20 @@ impl Pool {
         check_backoff(name, for_s).map_err(Refusal::Invalid)?;
         self.definitions.check_window_id(name)?;
         self.windows.check_backoff_room(name)?;
-        let for_s = self
-            .access
-            .backoff_max_s_of(key)
-            .map_or(for_s, |max| for_s.min(max));
-        self.extend_backoff(name, self.now().plus_s(for_s), key.cloned());
+        self.extend_backoff(name, self.backoff_end(for_s, key), key.cloned());
         Ok(Outcome::Done)
+    }
+
+    /// When a backoff that this key requests would end.
+    pub(crate) fn backoff_end(&self, for_s: u64, key: Option<&Arc<str>>) -> Instant {
+        let max_s = self.access.backoff_max_s_of(key);
+        self.now().plus_s(max_s.map_or(for_s, |max| for_s.min(max)))
     }
 
     pub(crate) fn extend_backoff(&mut self, name: &str, until: Instant, key: Option<Arc<str>>) {
         let scope = self.windows.ensure_scope(name, &mut self.header);
         self.windows.extend_backoff(scope, until, key);
+        self.load_window(scope);
     }
 
     pub(crate) fn clear_backoff(&mut self, name: &str) -> Result<Outcome, Refusal> {

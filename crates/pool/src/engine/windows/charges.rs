@@ -6,6 +6,7 @@ use crate::model::rate::{Rate, RateOverride};
 use crate::model::retention::SWEPT_PER_ENTRY_MAX;
 use crate::model::time::Instant;
 use crate::model::window::meter::{Charge, Meter};
+use crate::parts::gates::Applicant;
 
 impl Pool {
     pub(crate) fn charge(&mut self, scope: ScopeNumber, charge: &Charge) -> Ticket {
@@ -24,6 +25,31 @@ impl Pool {
         {
             self.refund_pace(scope, name, units);
             self.touch_rates(scope);
+        }
+    }
+
+    /// Returns units to the short rates of those `ancestors` that the job's quota has left since its start.
+    /// `surplus` gives the amount for a window ID and unit.
+    pub(crate) fn refund_former_ancestors(
+        &mut self,
+        (job, attempt): (&Applicant, &Attempt),
+        ancestors: &[ScopeNumber],
+        surplus: &dyn Fn(&str, &str) -> u64,
+    ) {
+        for pool in ancestors.iter().filter(|pool| job.level(**pool).is_none()) {
+            let Some(stored) = self.definitions.quota_at(*pool).cloned() else {
+                continue;
+            };
+            for tenant in [None]
+                .into_iter()
+                .chain(job.queue.tenant.as_deref().map(Some))
+            {
+                let rates = self.definitions.rates_of(&stored.quota, tenant).iter();
+                for rate in rates.filter(|rate| rate.period().is_none()) {
+                    let window = stored.quota.window_id(rate, tenant);
+                    self.refund(&window, attempt, surplus(&window, &rate.unit));
+                }
+            }
         }
     }
 

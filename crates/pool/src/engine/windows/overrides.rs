@@ -79,6 +79,7 @@ impl Pool {
         check_scope_name("id", name).map_err(Refusal::Invalid)?;
         self.definitions.check_window_id(name)?;
         self.windows.expand_for(name, &mut self.header);
+        self.post_reset_by_id(name);
         if let Some(quota) = self.definitions.quota_of_pool(name) {
             self.windows.reset_tenants(&quota.name);
         }
@@ -93,6 +94,9 @@ impl Pool {
 
     /// Discards all windows, including those that an override keeps alive (S32).
     pub(crate) fn reset_all(&mut self) -> Outcome {
+        for pool in Vec::from_iter(self.definitions.quotas_by_pool().map(|(pool, _)| pool)) {
+            self.post_reset(pool, None, &|_| true);
+        }
         self.windows.reset_all_tenants();
         let open: Vec<_> = self
             .windows
@@ -147,6 +151,7 @@ impl Pool {
         let before = self.windows.rate_override_at(scope);
         self.windows
             .set_override(scope, limit, new, &self.header, &self.definitions);
+        self.load_window(scope);
         self.touch_window(scope);
         self.scheduler().override_changed(scope, before);
         self.recheck_nested_waits();

@@ -2,10 +2,10 @@
 
 use super::{
     ABANDONED_WORK, API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS,
-    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, LIMIT_OVERRIDES, MEMORY_BUDGET, MISSED_START,
-    NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS,
-    SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES, USAGE_BY_UNIT,
-    USAGE_HISTORY, WORKER_CHURN,
+    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET,
+    MISSED_START, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, SEPARATE_SENDERS,
+    SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES,
+    USAGE_BY_UNIT, USAGE_HISTORY, WORKER_CHURN,
 };
 use crate::model::format::{PARENT_LIMITS, QUOTA_OPTIONS};
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
@@ -237,9 +237,20 @@ impl Features {
         self.format >= QUOTA_CONTROLS
     }
 
-    /// The usage history has each tenant's totals by day (S130).
+    /// The usage history has each tenant's totals by day, until the ledger replaces them (S130).
     pub(crate) fn keeps_daily_totals(self) -> bool {
-        self.format >= QUOTA_CONTROLS
+        (QUOTA_CONTROLS..LEDGER).contains(&self.format)
+    }
+
+    /// A ledger has what was spent, from which budgets and reports follow (S148–S155).
+    #[must_use]
+    pub fn has_ledger(self) -> bool {
+        self.format >= LEDGER
+    }
+
+    /// Pauses are audited, and they, assignments and credits displace only their own kind of record (S156).
+    pub(crate) fn separates_routine_records(self) -> bool {
+        self.format >= LEDGER
     }
 
     /// A backlog takes neither a whole window nor all slots from other tenants (S135, S136).

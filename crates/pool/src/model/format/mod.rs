@@ -118,6 +118,9 @@ pub const PARENT_LIMITS: u32 = 5;
 /// From this format on, each limit of a quota has its own override, which can be cleared alone (S141).
 pub const LIMIT_OVERRIDES: u32 = 5;
 
+/// From this format on, a ledger has what was spent, and budgets have credits and billing days (S148–S155).
+pub const LEDGER: u32 = 5;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -187,6 +190,7 @@ impl Command {
             Command::SetTime(_) => TIME_CHANGES,
             Command::ClearQuotaOverride(_) => LIMIT_OVERRIDES,
             Command::PrepareEdit { .. } => PARENT_LIMITS,
+            Command::CreditQuota(_) | Command::CountDenials(_) => LEDGER,
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
             Command::EndSession { .. } => SEPARATE_SENDERS,
             Command::LaunchWith { .. }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::calendar::{Period, split_calendar_name};
 use crate::model::format::Features;
-use crate::model::id::{ScopeId, check_id, check_key};
+use crate::model::id::{ScopeId, check_id, check_key, check_unit};
 use crate::model::limits::{AMOUNT_MAX, DURATION_S_MAX, InvalidField, Style, within};
 use crate::model::quota::{Cost, LaunchOptions, check_tenant_and_costs};
 use crate::model::validation::check_priority;
@@ -27,6 +27,8 @@ pub const QUOTAS_MAX: usize = 100_000;
 
 /// Maximum number of rates of a quota, and of its per-tenant limits.
 pub const RATES_MAX: usize = 8;
+/// Maximum number of units that a quota declares, and of those that it remembers.
+pub const UNITS_MAX: usize = 16;
 /// The most takes that one take can stand for (S114).
 pub const TAKE_COUNT_MAX: u32 = 1_000;
 
@@ -58,6 +60,12 @@ pub struct Quota {
     /// Encoded apart, because this struct is frozen. [`Command::put_quota`](crate::command::Command::put_quota) sends them.
     #[serde(skip)]
     pub options: QuotaOptions,
+    /// The units that it records although no rate may limit them, in ascending order. Encoded apart too (S149).
+    #[serde(skip)]
+    pub units: Vec<Box<str>>,
+    /// The units that it or an ancestor once had, most recent last. They are no part of the definition.
+    #[serde(skip)]
+    pub(crate) former_units: Vec<Box<str>>,
 }
 
 /// The limits of each tenant of a quota (S84).
@@ -139,6 +147,8 @@ impl Quota {
             per_tenant: TenantLimits::default(),
             reserve_percent: 0,
             options: QuotaOptions::default(),
+            units: Vec::new(),
+            former_units: Vec::new(),
         }
     }
 
@@ -160,10 +170,35 @@ impl Quota {
             .map(|(calendar, _)| split_calendar_name(calendar).0)
     }
 
-    /// Its periods, and from format 4 the days of its usage (S130).
+    /// Its periods, and from format 4 those of its reports (S130, S153).
     pub fn calendars(&self, features: Features) -> impl Iterator<Item = (&str, Period)> {
         let zone = self.time_zone().filter(|_| features.keeps_daily_totals());
-        self.periods().chain(zone.map(|zone| (zone, Period::Day)))
+        let of_zones = self.zone_calendars().filter(move |_| features.has_ledger());
+        let of_reports = zone.map(|zone| (zone, Period::Day)).into_iter();
+        self.periods().chain(of_reports).chain(of_zones)
+    }
+
+    /// The days and calendar months of each of its zones.
+    pub(crate) fn zone_calendars(&self) -> impl Iterator<Item = (&str, Period)> {
+        let zones = self.periods().map(|(name, _)| split_calendar_name(name).0);
+        zones.flat_map(|zone| [(zone, Period::Day), (zone, Period::Month)])
+    }
+
+    /// The units of its rates, and those that it declares.
+    pub(crate) fn defined_units(&self) -> impl Iterator<Item = &str> {
+        let limited = self.all_rates().map(|rate| &*rate.unit);
+        limited.chain(self.units.iter().map(|unit| &**unit))
+    }
+
+    /// Whether a cost may name this unit.
+    pub(crate) fn has_unit(&self, unit: &str) -> bool {
+        self.defined_units().any(|known| known == unit)
+            || self.former_units.iter().any(|known| **known == *unit)
+    }
+
+    /// Whether any tenant may have a rate with a calendar period.
+    pub(crate) fn has_tenant_budgets(&self) -> bool {
+        self.tenant_rates().any(|rate| rate.period().is_some())
     }
 
     /// The window ID of one of the quota's rates, or of that rate for a tenant.
@@ -197,7 +232,29 @@ impl Quota {
         let TenantLimits { max, queue, rates } = &self.per_tenant;
         check_limits(*max, *queue, rates).map_err(|error| error.under("per_tenant"))?;
         self.options.check()?;
+        check_units(&self.units)?;
         within("reserve_percent", self.reserve_percent, 0, 99)
+    }
+}
+
+fn check_units(units: &[Box<str>]) -> Result<(), InvalidField> {
+    if units.len() > UNITS_MAX {
+        let given = format!("{} units", units.len());
+        return Err(InvalidField::new(
+            "units",
+            given,
+            format!("at most {UNITS_MAX}"),
+        ));
+    }
+    units
+        .iter()
+        .try_for_each(|unit| check_unit("units", unit))?;
+    match units.windows(2).find(|pair| pair[0] >= pair[1]) {
+        Some(pair) => {
+            let given = format!("{:?} after {:?}", pair[1], pair[0]);
+            Err(InvalidField::new("units", given, "each unit once"))
+        }
+        None => Ok(()),
     }
 }
 

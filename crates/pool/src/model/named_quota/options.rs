@@ -52,7 +52,8 @@ pub struct Assignment {
     pub quota: Box<str>,
     /// The tenant.
     pub tenant: Arc<str>,
-    /// `None` returns the tenant to the quota's per-tenant limits.
+    /// `None` ends the assignment, or keeps the plan if the command has a
+    /// [`BillingDay`](crate::attribute::Attribute::BillingDay).
     pub plan: Option<Box<str>>,
 }
 

@@ -66,6 +66,10 @@ impl QuotaRate {
         self.unit == other.unit && length(self) == length(other)
     }
 
+    pub(crate) fn is_budget_of(&self, unit: &str, period: Period) -> bool {
+        *self.unit == *unit && self.period().is_some_and(|(_, own)| own == period)
+    }
+
     /// Its unit and length, as people type them, such as `tokens/1m` or `tokens/month`.
     #[must_use]
     pub fn name(&self) -> String {

@@ -1,7 +1,9 @@
 //! Gives a window any other settings, without returning what was used (S82, S89).
 
+use super::fixed::FixedCounter;
 use super::history::History;
 use super::meter::{Counter, Meter};
+use crate::model::job::JobNumber;
 use crate::model::rate::{Rate, RateOverride};
 use crate::model::time::{Instant, Stamp};
 
@@ -59,6 +61,17 @@ impl Meter {
             self.retain(before.length_us(), stamp.at);
         }
         Some(self)
+    }
+
+    /// A fixed window that has no number, because it is not stored.
+    pub(crate) fn fixed(settings: Rate, count: u64, ends_at: Instant) -> Meter {
+        Meter {
+            number: 0,
+            settings,
+            newest: JobNumber(0),
+            counter: Counter::Fixed(FixedCounter { count, ends_at }),
+            retention: None,
+        }
     }
 
     /// Moves the end of a fixed window (S83).

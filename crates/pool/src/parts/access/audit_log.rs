@@ -1,4 +1,4 @@
-//! Stores audit records. From format 3, only an admin's record displaces an admin's (S53, S110).
+//! Stores audit records. From format 3, each kind has its own limit (S53, S110, S156).
 
 use crate::model::access::Role;
 use crate::model::audit::{
@@ -18,6 +18,19 @@ pub(crate) struct AuditDraft {
     pub(crate) text: String,
     pub(crate) values: Option<AuditValues>,
 }
+
+/// A record displaces only an older one of its kind, so that routine changes cannot erase the rare ones.
+#[derive(Clone, Copy)]
+enum RecordKind {
+    Admin,
+    NonAdmin,
+    Assignment,
+    Credit,
+    Pause,
+    NonAdminPause,
+}
+
+pub(super) const RECORD_KINDS: usize = RecordKind::NonAdminPause as usize + 1;
 
 impl Access {
     /// The records numbered below `before`, or all of them, newest first.
@@ -60,25 +73,40 @@ impl Access {
 
     /// Drops the oldest record of the same kind as the new one, if there are too many.
     fn retain_audit_record(&mut self, number: u64, actor: &str, features: Features) {
-        let oldest = if features.protects_admin_records() && self.is_non_admin(actor) {
+        if features.protects_admin_records() && self.is_non_admin(actor) {
             self.tables.non_admin_audit.insert(number, ());
-            let oldest = self
-                .tables
-                .non_admin_audit
-                .iter()
-                .next()
-                .map(|(it, ())| *it);
-            oldest.filter(|_| self.tables.non_admin_audit.len() > AUDIT_RECORDS_MAX)
-        } else if self.tables.audit.len() - self.tables.non_admin_audit.len() > AUDIT_RECORDS_MAX {
-            let mut numbers = self.tables.audit.iter().map(|(it, _)| *it);
-            numbers.find(|it| self.tables.non_admin_audit.get(it).is_none())
-        } else {
-            None
-        };
-        if let Some(oldest) = oldest {
+        }
+        let kind = self.kind_of_record(number, features);
+        let records = &mut self.audit_kinds[kind as usize];
+        records.insert(number);
+        if records.len() > AUDIT_RECORDS_MAX
+            && let Some(oldest) = records.pop_first()
+        {
             self.tables.audit.remove(&oldest);
             self.tables.audit_values.remove(&oldest);
             self.tables.non_admin_audit.remove(&oldest);
+        }
+    }
+
+    fn kind_of_record(&self, number: u64, features: Features) -> RecordKind {
+        let action = self.tables.audit.get(&number).map(|record| record.action);
+        let is_admins = self.tables.non_admin_audit.get(&number).is_none();
+        match action.filter(|_| features.separates_routine_records()) {
+            Some(Action::BackOff) if !is_admins => RecordKind::NonAdminPause,
+            _ if !is_admins => RecordKind::NonAdmin,
+            Some(Action::BackOff) => RecordKind::Pause,
+            Some(Action::AssignPlan) => RecordKind::Assignment,
+            Some(Action::CreditQuota | Action::ClearCredits) => RecordKind::Credit,
+            _ => RecordKind::Admin,
+        }
+    }
+
+    /// Sorts the records by kind. It follows a restore, and a rise of the format.
+    pub(crate) fn index_audit_records(&mut self, features: Features) {
+        self.audit_kinds = Default::default();
+        for (number, _) in self.tables.audit.iter() {
+            let kind = self.kind_of_record(*number, features);
+            self.audit_kinds[kind as usize].insert(*number);
         }
     }
 

@@ -25,11 +25,13 @@ pub(crate) use bindings::leaves_limits;
 /// Invariants:
 /// - No two keys have the same secret, and none has that of a recently revoked key.
 /// - A key's restrictions and ended sessions are removed with the key.
-/// - Admins and other senders each have at most `AUDIT_RECORDS_MAX` audit records. Records from
+/// - There are at most `AUDIT_RECORDS_MAX` audit records of each kind. Records from
 ///   before format 3 all count as admins'.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     tables: AccessTables,
+    /// The numbers of the audit records of each kind.
+    audit_kinds: [SortedSet<u64>; audit_log::RECORD_KINDS],
     key_hashes: SortedMap<KeyHash, Arc<ApiKey>>,
     /// The ids of the keys that list a name in `targets` or `groups`.
     target_keys: SortedMap<Box<str>, SortedSet<Arc<str>>>,

@@ -2,6 +2,8 @@
 //! nodes' time zone databases may differ (S83).
 
 use crate::model::calendar::{Period, ZoneCalendar};
+use crate::model::format::Features;
+use crate::model::id::QuotaWindow;
 use crate::model::named_quota::Quota;
 use crate::model::rate::RateOverride;
 use crate::model::time::{Instant, Stamp};
@@ -30,14 +32,27 @@ impl Definitions {
         &mut self,
         calendar: &ZoneCalendar,
         now: Instant,
+        features: Features,
     ) -> Option<Instant> {
         let period = (&*calendar.time_zone, calendar.period);
         let before = self
             .has_calendar(calendar)
             .then(|| self.period_end(period, now));
-        self.tables
+        let mut stored = calendar.clone();
+        if let Some(old) = self
+            .tables
             .calendars
-            .insert(calendar.key(), calendar.clone());
+            .get(&calendar.key())
+            .filter(|_| features.has_ledger())
+        {
+            // The ledger needs to know when the current period began.
+            let past = old.boundaries.iter().copied().filter(|at| *at <= now);
+            let start = past
+                .max()
+                .filter(|_| stored.boundaries.first().is_some_and(|at| *at > now));
+            stored.boundaries.splice(..0, start);
+        }
+        self.tables.calendars.insert(calendar.key(), stored);
         let after = self.period_end(period, now);
         (before? != after).then_some(after)
     }
@@ -58,6 +73,15 @@ impl Definitions {
         known.unwrap_or(Stamp::utc(at).boundaries.day)
     }
 
+    /// [`Definitions::window_end`] for a window ID.
+    pub(crate) fn end_of_window(&self, id: &str, period: (&str, Period), at: Instant) -> Instant {
+        let window = QuotaWindow::parse(id);
+        let holder = window
+            .as_ref()
+            .and_then(|it| Some((&*it.quota, it.tenant?)));
+        self.window_end(period, holder, at)
+    }
+
     /// The timestamp from which a window takes its boundary: with the end of its period in place
     /// of the next day, if it has a period that no override replaces.
     pub(crate) fn stamp_for(
@@ -71,7 +95,7 @@ impl Definitions {
             && !r#override.changes_length_of(&rate.settings())
             && let Some(period) = rate.period()
         {
-            stamp.boundaries.day = self.period_end(period, stamp.at);
+            stamp.boundaries.day = self.end_of_window(window, period, stamp.at);
         }
         stamp
     }

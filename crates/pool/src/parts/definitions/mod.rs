@@ -7,6 +7,7 @@
 mod calendars;
 mod events;
 mod parents;
+mod periods;
 mod plans;
 mod precedence;
 mod quotas;
@@ -62,6 +63,12 @@ impl Definitions {
         for (pool, options) in self.tables.quota_options.iter() {
             self.tables.quotas.change(pool, |stored| {
                 Arc::make_mut(stored).quota.options = options.clone();
+            });
+        }
+        for (pool, [units, former]) in self.tables.units.iter() {
+            self.tables.quotas.change(pool, |stored| {
+                let quota = &mut Arc::make_mut(stored).quota;
+                (quota.units, quota.former_units) = (units.clone(), former.clone());
             });
         }
         self.tables.quotas.seal();

@@ -55,17 +55,55 @@ impl Definitions {
         tenant.map_or(&quota.rates, |tenant| &self.limits_of(quota, tenant).rates)
     }
 
-    /// The tenants after this name that have a plan.
+    pub(crate) fn billing_day(&self, pool: ScopeNumber, tenant: &Arc<str>) -> Option<u8> {
+        let days = &self.tables.billing_days;
+        (days.len() > 0).then(|| days.get(&(pool, Arc::clone(tenant))).copied())?
+    }
+
+    pub(crate) fn has_billing_days(&self, pool: ScopeNumber) -> bool {
+        let mut days = self.tables.billing_days.range((pool, Arc::default())..);
+        days.next().is_some_and(|((of, _), _)| *of == pool)
+    }
+
+    pub(crate) fn check_billing_day_room(
+        &self,
+        pool: ScopeNumber,
+        tenant: &Arc<str>,
+    ) -> Result<(), Refusal> {
+        let exists = self.billing_day(pool, tenant).is_some();
+        check_count(exists, self.tables.billing_days.len(), ASSIGNMENTS_MAX)
+    }
+
+    pub(crate) fn set_billing_day(
+        &mut self,
+        pool: ScopeNumber,
+        tenant: &Arc<str>,
+        day: Option<u8>,
+    ) {
+        let key = (pool, Arc::clone(tenant));
+        match day {
+            Some(day) => self.tables.billing_days.insert(key, day),
+            None => drop(self.tables.billing_days.remove(&key)),
+        }
+    }
+
+    /// The tenants after this name that have a plan or a billing day.
     pub(crate) fn assigned_after(
         &self,
         pool: ScopeNumber,
         tenant: Arc<str>,
     ) -> impl Iterator<Item = &Arc<str>> {
-        let later = self
-            .tables
-            .assignments
-            .range((Bound::Excluded((pool, tenant)), Bound::Unbounded));
-        later.map_while(move |((of, tenant), _)| (*of == pool).then_some(tenant))
+        let next = move |after: &Arc<str>| {
+            let later = (Bound::Excluded((pool, Arc::clone(after))), Bound::Unbounded);
+            let with_plan = self.tables.assignments.range(later.clone()).next();
+            let with_day = self.tables.billing_days.range(later).next();
+            let keys = with_plan
+                .map(|it| it.0)
+                .into_iter()
+                .chain(with_day.map(|it| it.0));
+            keys.min().filter(|key| key.0 == pool).map(|key| &key.1)
+        };
+        core::iter::successors(next(&tenant), move |after| next(after))
     }
 
     fn plans_in_use(&self, pool: ScopeNumber) -> impl Iterator<Item = (&str, usize)> {

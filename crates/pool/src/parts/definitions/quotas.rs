@@ -16,7 +16,7 @@ use crate::model::id::{QuotaWindow, ScopeId};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::{InvalidField, Limit, Style};
-use crate::model::named_quota::{Quota, QuotaOptions, QuotaRate, pool_of};
+use crate::model::named_quota::{Quota, QuotaOptions, QuotaRate, UNIT_DEFAULT, UNITS_MAX, pool_of};
 use crate::model::outcome::Refusal;
 use crate::parts::definitions::Definitions;
 use crate::schema::header::{Header, StoredQuota};
@@ -164,6 +164,7 @@ impl Definitions {
                 .quota_options
                 .insert(pool, stored.quota.options.clone());
         }
+        self.store_units(pool, &stored.quota);
         self.tables.quotas.insert(pool, stored);
         for member in Vec::from_iter(self.subtree(pool)) {
             self.index_ancestors(member);
@@ -171,13 +172,41 @@ impl Definitions {
         self.take_specs.entry(pool).or_default();
     }
 
+    fn store_units(&mut self, pool: ScopeNumber, quota: &Quota) {
+        self.tables.units.remove(&pool);
+        if !quota.units.is_empty() || !quota.former_units.is_empty() {
+            let units = [quota.units.clone(), quota.former_units.clone()];
+            self.tables.units.insert(pool, units);
+        }
+    }
+
+    /// Lets a quota go on accepting those of its earlier units that no definition has any more.
+    pub(crate) fn retain_units(&mut self, pool: ScopeNumber, mut earlier: Vec<Box<str>>) {
+        let is_defined = |unit: &str| {
+            let mut defined = self.quotas_above(pool).flat_map(Quota::defined_units);
+            defined.any(|known| known == unit)
+        };
+        earlier.retain(|unit| **unit != *UNIT_DEFAULT && !is_defined(unit));
+        earlier.drain(..earlier.len().saturating_sub(UNITS_MAX));
+        let stored = self
+            .quota_at(pool)
+            .filter(|it| it.quota.former_units != earlier);
+        if let Some(mut stored) = stored.cloned() {
+            Arc::make_mut(&mut stored).quota.former_units = earlier;
+            self.store_units(pool, &stored.quota);
+            self.tables.quotas.insert(pool, stored);
+        }
+    }
+
     pub(crate) fn remove_quota(&mut self, pool: ScopeNumber, header: &mut Header) {
         if let Some(old) = self.tables.quotas.remove(&pool).required() {
             self.quota_names.remove(&old.quota.name);
             self.take_specs.remove(&pool);
             self.tables.quota_options.remove(&pool);
+            self.tables.units.remove(&pool);
             self.index_ancestors(pool);
             for tenant in Vec::from_iter(self.assigned_after(pool, Arc::default()).cloned()) {
+                self.set_billing_day(pool, &tenant, None);
                 self.assign(pool, tenant, None);
             }
             header.retire_revision(old.revision);

@@ -3,6 +3,7 @@
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::collections::table::Table;
 use crate::model::attribute::{Attribute, DefinitionId};
@@ -48,4 +49,10 @@ tables! {
     time_changes: Table<(), u64> as TimeChanges(count),
         write |(), count| (*count),
         read ((), count);
+    units: Table<ScopeNumber, [Vec<Box<str>>; 2]> as QuotaUnits(pool, units),
+        write |pool, units| (*pool, units.clone()),
+        read (pool, units);
+    billing_days: Table<(ScopeNumber, Arc<str>), u8> as BillingDay(key, day),
+        write |key, day| (key.clone(), *day),
+        read (key, day);
 }

@@ -38,6 +38,8 @@ pub(crate) struct Applicant {
 
     /// The slots that a nested permit has borrowed.
     pub(crate) borrowed: Option<Arc<[Slot]>>,
+    /// Whether it is a charge by a key that may add only so much to shared rates (S118).
+    pub(crate) is_confined: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -135,6 +137,7 @@ impl Gates<'_> {
             may_wait: true,
             count: 1,
             borrowed: None,
+            is_confined: false,
         }
     }
 

@@ -126,7 +126,7 @@ impl<'a> Gates<'a> {
         let Some(units) = need.units(self.override_of(need)) else {
             return false;
         };
-        match need.scope.filter(|_| need.row.is_none()) {
+        match need.scope.filter(|scope| !scope.is_tenant_gate()) {
             Some(scope) => {
                 self.windows.is_rate_open(scope, units, at) && self.paced_until(need, at).is_none()
             }

@@ -21,15 +21,7 @@ use crate::parts::gates::needs::{JobWindow, Need};
 impl Gates<'_> {
     /// Rejects a cost of the job for a window or unit that it does not use (S62, S81).
     pub(crate) fn check_cost_names(self, job: &Applicant, pool: &str) -> Result<(), InvalidField> {
-        let is_counted = |cost: &Cost| {
-            job.levels().any(|level| {
-                level
-                    .stored
-                    .quota
-                    .all_rates()
-                    .any(|rate| rate.unit == cost.window)
-            })
-        };
+        let is_counted = |cost: &Cost| job.records(&cost.window);
         if job.options().costs.iter().all(is_counted) {
             return Ok(());
         }
@@ -58,7 +50,7 @@ impl Gates<'_> {
     fn raising_override(self, need: &Need<'_>) -> RateOverride {
         let (r#override, rate) = (self.override_of(need), need.rate.settings());
         let raises = rate.under(r#override).capacity() > rate.capacity();
-        if raises && r#override.belongs_to_quota {
+        if raises && (r#override.belongs_to_quota || r#override.credit > 0) {
             r#override
         } else {
             RateOverride::default()
@@ -154,8 +146,11 @@ pub(crate) fn check_names<'a>(
 impl Quota {
     /// The units that a cost may name.
     pub(crate) fn units(&self) -> BTreeSet<&str> {
-        let counted = self.all_rates().map(|rate| &*rate.unit);
-        counted.chain([UNIT_DEFAULT]).collect()
+        let former = self.former_units.iter().map(|unit| &**unit);
+        self.defined_units()
+            .chain(former)
+            .chain([UNIT_DEFAULT])
+            .collect()
     }
 
     /// A warning for each number of a job's own limits that the quota does not have.

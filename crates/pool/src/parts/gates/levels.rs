@@ -49,6 +49,11 @@ impl Applicant {
         self.own_level().into_iter().chain(ancestors)
     }
 
+    /// Whether one of its quotas limits, declares or remembers a unit.
+    pub(crate) fn records(&self, unit: &str) -> bool {
+        self.levels().any(|level| level.stored.quota.has_unit(unit))
+    }
+
     pub(crate) fn level(&self, pool: ScopeNumber) -> Option<Level<'_>> {
         self.levels().find(|level| level.pool == pool)
     }

@@ -6,6 +6,7 @@
 //! after the quota's own.
 
 mod applicant;
+mod budgets;
 mod checks;
 mod costs;
 mod levels;
@@ -18,10 +19,12 @@ mod slots;
 use crate::parts::definitions::Definitions;
 use crate::parts::fleet::Fleet;
 use crate::parts::jobs::Jobs;
+use crate::parts::ledger::Ledger;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
 
 pub(crate) use applicant::Applicant;
+pub(crate) use budgets::RateOwner;
 pub(crate) use checks::Blocked;
 pub(crate) use costs::{check_names, unknown_window};
 pub(crate) use levels::Level;
@@ -34,5 +37,6 @@ pub(crate) struct Gates<'a> {
     pub(crate) definitions: &'a Definitions,
     pub(crate) fleet: &'a Fleet,
     pub(crate) jobs: &'a Jobs,
+    pub(crate) ledger: &'a Ledger,
     pub(crate) windows: &'a Windows,
 }

@@ -24,16 +24,16 @@ use crate::schema::header::StoredQuota;
 enum Users<'a> {
     /// All tenants share the window with this ID.
     All(&'a str),
-    Tenant(&'a str),
+    Tenant(&'a Arc<str>),
 }
 
 /// What a job or take needs from one rate of its quota.
 #[derive(Clone, Debug)]
 pub(crate) struct Need<'a> {
     users: Users<'a>,
-    /// A stand-in if the tenant has a row. `None` for an unused rate of a tenant that has none.
+    /// A stand-in if the tenant has a row or an unloaded budget. `None` for an unused rate of a tenant that has none.
     pub(crate) scope: Option<ScopeNumber>,
-    pub(crate) row: Option<Tenant<'a>>,
+    row: Option<Tenant<'a>>,
     pub(crate) rate: &'a QuotaRate,
     pub(crate) cost: u64,
 
@@ -88,6 +88,8 @@ pub(crate) struct JobWindow {
     /// Set for the rates of a quota.
     pub(crate) unit: Option<Box<str>>,
     pub(crate) reserve: u64,
+    /// Whether the rate has a calendar period.
+    pub(crate) is_budget: bool,
 }
 
 impl Applicant {
@@ -101,13 +103,13 @@ impl Applicant {
         level: Level<'a>,
     ) -> impl Iterator<Item = Need<'a>> {
         level.tenant_limits().rates.iter().map_while(move |rate| {
-            let (quota, name) = (&level.stored.quota, self.queue.tenant.as_deref()?);
+            let (quota, name) = (&level.stored.quota, self.queue.tenant.as_ref()?);
             // Composing the ID is slow, and few costs name one.
             let may_name_it = self
                 .options()
                 .costs
                 .iter()
-                .any(|cost| cost.window.ends_with(name));
+                .any(|cost| cost.window.ends_with(&**name));
             let window = may_name_it.then(|| rate.bucket_id(&quota.name, Some(name)));
             Some(Need {
                 users: Users::Tenant(name),
@@ -159,15 +161,18 @@ impl<'a> Gates<'a> {
             found.take_if(|(pool, _)| *pool != need.pool);
             let look_up = || (need.pool, self.windows.tenant(&need.quota.name, name));
             let (_, row) = *found.get_or_insert_with(look_up);
-            let scope = match row {
+            let has_scopes = row.is_none() && self.windows.has_tenant_scopes();
+            let own = has_scopes.then(|| self.windows.number(&need.window()));
+            let scope = own.flatten().or_else(|| {
                 // An ancestor may have a rate of the same unit and length.
-                Some(_) if need.pool != job.pool => {
-                    Some(ScopeNumber(need.rate.tenant_gate().0 ^ need.pool.0))
-                }
-                Some(_) => Some(need.rate.tenant_gate()),
-                None if self.windows.has_tenant_scopes() => self.windows.number(&need.window()),
-                None => None,
-            };
+                let level = if need.pool == job.pool {
+                    0
+                } else {
+                    need.pool.0
+                };
+                let is_used = row.is_some() || self.unloaded(&need, self.header.now()).is_some();
+                is_used.then(|| ScopeNumber(need.rate.tenant_gate().0 ^ level))
+            });
             Need { scope, row, ..need }
         })
     }
@@ -180,9 +185,20 @@ impl<'a> Gates<'a> {
 
     /// The open window of the need's rate.
     pub(crate) fn read(self, need: &Need<'a>, at: Instant) -> Option<OpenWindow<'a>> {
-        match need.row {
-            Some(row) => row.read(|rate| rate.has_window_of(need.rate), at),
-            None => self.windows.read(need.scope?, at),
+        let scope = need.scope?;
+        if !scope.is_tenant_gate() {
+            return self.windows.read(scope, at);
+        }
+        let stored = need
+            .row
+            .and_then(|row| row.read(|rate| rate.has_window_of(need.rate), at));
+        stored.or_else(|| self.unloaded(need, at))
+    }
+
+    fn unloaded(self, need: &Need<'_>, at: Instant) -> Option<OpenWindow<'a>> {
+        match need.users {
+            Users::Tenant(name) => self.unloaded_window((need.pool, name), need.rate, at),
+            Users::All(_) => None,
         }
     }
 
@@ -241,6 +257,7 @@ impl<'a> Gates<'a> {
             rate: need.rate.settings(),
             cost: need.cost,
             unit: Some(need.rate.unit.clone()),
+            is_budget: need.rate.period().is_some(),
             reserve: need.reserve(self.override_of(&need)),
             name: need.window().into_owned(),
         });
@@ -255,6 +272,7 @@ impl<'a> Gates<'a> {
             cost: job.cost_of(name),
             unit: None,
             reserve: 0,
+            is_budget: false,
         });
         of_quota.chain(declared).collect()
     }

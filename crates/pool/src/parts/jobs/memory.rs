@@ -22,12 +22,12 @@ impl Jobs {
     pub(crate) fn memory(
         &self,
         features: Features,
-        tenant_bytes: u64,
-        receipt_bytes: u64,
+        [tenant_bytes, receipt_bytes, ledger_bytes]: [u64; 3],
     ) -> MemoryUsage {
         MemoryUsage {
             budget_bytes: self.budget_bytes(features),
-            used_bytes: self.sizes.all.bytes + tenant_bytes + receipt_bytes,
+            used_bytes: self.sizes.all.bytes + tenant_bytes + receipt_bytes + ledger_bytes,
+            ledger_bytes,
             tenant_bytes,
             receipt_bytes,
             unfinished_bytes: self.sizes.unfinished.bytes,

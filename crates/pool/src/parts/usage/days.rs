@@ -1,4 +1,4 @@
-//! Each tenant's totals by day, for billing (S130).
+//! Each tenant's totals by day on format 4. The ledger takes them over (S130, S155).
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -135,6 +135,30 @@ impl Usage {
         number
     }
 
+    /// Removes up to `most` totals of a quota's oldest day, and returns them with the start of that day.
+    pub(crate) fn take_daily_totals(
+        &mut self,
+        quota: &str,
+        most: usize,
+    ) -> Option<(Instant, Vec<(Arc<str>, Counts)>)> {
+        let (day, start) = self
+            .days_of(quota)
+            .next()
+            .map(|(day, it)| (day, it.start))?;
+        let totals = self.daily_totals(day).take(most);
+        let totals = Vec::from_iter(totals.map(|(name, it)| (Arc::clone(name), it.clone())));
+        for (name, _) in &totals {
+            let key = (day, Prefixed::new(Arc::clone(name)));
+            self.tables.daily_totals.remove(&key);
+        }
+        if totals.len() < most {
+            self.drop_oldest_day(quota);
+            self.tables.days.remove(&day);
+            self.days.dropped.remove(&day);
+        }
+        Some((start, totals))
+    }
+
     pub(super) fn sweep_days(&mut self, now: Instant) {
         let Some(day) = self
             .days
@@ -175,10 +199,14 @@ impl Usage {
         } else {
             return None;
         };
-        let days = self.days.kept.get_mut(&quota)?;
+        self.drop_oldest_day(&quota)
+    }
+
+    fn drop_oldest_day(&mut self, quota: &str) -> Option<u64> {
+        let days = self.days.kept.get_mut(quota)?;
         let number = days.remove(0);
         if days.is_empty() {
-            self.days.kept.remove(&quota);
+            self.days.kept.remove(quota);
         }
         self.tables.days.change(&number, |day| day.tenants = 0);
         self.days.dropped.insert(number);

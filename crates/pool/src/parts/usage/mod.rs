@@ -1,6 +1,6 @@
 //! The usage history: what each pool and bucket used per minute and hour (S102–S104).
 //!
-//! It only receives facts, and only a change of period reads it. For each entry, the caller:
+//! It only receives facts, and from format 5 no decision reads it. For each entry, the caller:
 //!
 //! 1. *touches* each scope that changes, which closes the points whose period has ended;
 //! 2. adds activity, such as starts and units, to the open points;

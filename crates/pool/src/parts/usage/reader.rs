@@ -6,7 +6,9 @@ use core::ops::Range;
 
 use super::Usage;
 use crate::model::id::ScopeId;
-use crate::model::series::{Counts, Point, PointKey, Series, SeriesNumber, Step, UsageDay};
+use crate::model::series::{
+    Counts, Point, PointKey, Series, SeriesNumber, Step, TENANTS_KEPT_MAX, UsageDay,
+};
 use crate::model::time::{Instant, SECOND_US};
 
 /// One series at one step.
@@ -64,6 +66,24 @@ impl<'a> Reader<'a> {
                     && day.start < range.end
                     && day.end.min(latest) <= range.end
             })
+    }
+
+    /// Whether a period that no daily totals cover had more tenants than it names.
+    pub(crate) fn lacks_tenants(&self, range: &Range<Instant>) -> bool {
+        self.periods(range.clone()).any(|at| {
+            let is_cut = match self.series.open_at(self.step, at) {
+                Some(open) => open.floor > 0,
+                None => self.point(at).is_some_and(|point| {
+                    let named = point.tenants.iter().map(|(_, it)| it.weight());
+                    point.tenants.len() == TENANTS_KEPT_MAX
+                        && named.fold(0, u64::saturating_add) < point.counts.weight()
+                }),
+            };
+            is_cut
+                && !self
+                    .whole_days(range)
+                    .any(|(_, day)| (day.start..day.end).contains(&at))
+        })
     }
 
     /// The sums of all tenants, or of one. Daily totals are complete, so a point counts only where they

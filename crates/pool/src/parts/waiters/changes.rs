@@ -90,7 +90,7 @@ impl Scheduler<'_> {
         self.recheck_own_gates(scope);
         self.wake_all_waiters(scope);
         let after = self.windows.rate_override_at(scope);
-        let is_resized = before.count.or(after.count).is_some();
+        let is_resized = before.count.or(after.count).is_some() || before.credit != after.credit;
         match window.filter(|_| is_resized) {
             Some((quota, Some(tenant))) => {
                 for pool in self.definitions.subtree(quota) {

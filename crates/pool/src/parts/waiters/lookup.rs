@@ -79,7 +79,7 @@ impl Waiters {
     }
 
     /// The queues of a tenant in a pool, or else all of the pool's that are not dormant.
-    pub(super) fn queues_in(&self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> Vec<QueueKey> {
+    pub(crate) fn queues_in(&self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> Vec<QueueKey> {
         if tenant.is_some() {
             return self.queues_of(pool, tenant).collect();
         }

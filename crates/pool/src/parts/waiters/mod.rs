@@ -65,6 +65,7 @@ use crate::parts::definitions::Definitions;
 use crate::parts::fleet::Fleet;
 use crate::parts::gates::Gates;
 use crate::parts::jobs::Jobs;
+use crate::parts::ledger::Ledger;
 use crate::parts::waiters::managed::index::ManagedHeads;
 use crate::parts::waiters::plain::WakeSource;
 use crate::parts::waiters::plain::class_index::WaiterClasses;
@@ -163,6 +164,7 @@ pub(crate) struct Scheduler<'a> {
     pub(crate) header: &'a mut Header,
     pub(crate) definitions: &'a Definitions,
     pub(crate) jobs: &'a Jobs,
+    pub(crate) ledger: &'a Ledger,
 }
 
 impl WaitersView<'_> {
@@ -178,6 +180,7 @@ impl Scheduler<'_> {
             definitions: self.definitions,
             fleet: self.fleet,
             jobs: self.jobs,
+            ledger: self.ledger,
             windows: self.windows,
         }
     }

@@ -17,6 +17,7 @@ struct Parts {
     header: Header,
     definitions: Definitions,
     jobs: Jobs,
+    ledger: Ledger,
     pool: ScopeNumber,
 }
 
@@ -56,6 +57,7 @@ impl Parts {
             header: &mut self.header,
             definitions: &self.definitions,
             jobs: &self.jobs,
+            ledger: &self.ledger,
         }
     }
 

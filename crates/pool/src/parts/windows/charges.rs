@@ -67,7 +67,8 @@ impl Windows {
     ) -> Option<ScopeNumber> {
         let now = header.now();
         let Some((scope, mut window)) = self.named_window(name, now) else {
-            self.refund_tenant(name, attempt, units, now);
+            let has_paid = |gate, window| attempt.paid_tenant_window(gate, window);
+            self.refund_tenant(name, (attempt.at, units), now, has_paid);
             return None;
         };
         let ticket = Ticket {
@@ -80,7 +81,12 @@ impl Windows {
             }
             _ => false,
         };
-        if !attempt.taken.as_slice().contains(&ticket) && !paid_as_tenant() {
+        // An edit may have moved the window to another scope.
+        let has_moved = || {
+            let mut tickets = attempt.taken.as_slice().iter();
+            header.features().has_ledger() && tickets.any(|it| it.window == window.number)
+        };
+        if !attempt.taken.as_slice().contains(&ticket) && !paid_as_tenant() && !has_moved() {
             return None;
         }
         let r#override = self.named_rate_override(name);
@@ -92,6 +98,17 @@ impl Windows {
         );
         self.set_window(scope, Some(window));
         Some(scope)
+    }
+
+    /// Lowers the count of a budget's window, if it has one.
+    pub(crate) fn refund_budget(&mut self, name: &str, units: u64, now: Instant) {
+        if let Some((scope, mut window)) = self.named_window(name, now) {
+            let history = &mut self.tables.history;
+            window.refund((now, units), RateOverride::default(), now, history);
+            self.set_window(scope, Some(window));
+        } else {
+            self.refund_tenant(name, (now, units), now, |_, _| true);
+        }
     }
 
     /// Moves the end of a scope's open window, for a changed calendar. Returns whether it has one.

@@ -23,6 +23,7 @@
 //! | `openings` | Whether a cost fits now, and if not, when |
 //! | `charges` | Charges, refunds, converts, closes and expires windows |
 //! | `overrides` | An admin's replacement for a scope's count, window length or concurrency |
+//! | `credits` | What credits add to a budget's capacity |
 //! | `backoffs` | Blocks a scope until a time, whatever its window has left |
 //! | `tenants` | The rows of tenants |
 //!
@@ -34,6 +35,7 @@
 
 mod backoffs;
 mod charges;
+mod credits;
 mod openings;
 mod overrides;
 mod paces;
@@ -81,6 +83,7 @@ pub(crate) struct Windows {
     closed_windows: SortedSet<u64>,
     override_names: SortedMap<Box<str>, ScopeNumber>,
     override_ends: SortedSet<(Instant, ScopeNumber)>,
+    credit_ends: SortedSet<(Instant, ScopeNumber)>,
     backoff_ends: SortedSet<(Instant, ScopeNumber)>,
     backoff_names: SortedMap<Box<str>, ScopeNumber>,
     tenants: tenants::TenantIndex,
@@ -105,6 +108,10 @@ impl Windows {
             stored_windows.extend(scope.window.as_ref().map(|window| window.number));
             expiries.extend(self.compute_expiry(*number, scope).map(|at| (at, *number)));
         }
+        let credits = self.tables.credits.iter();
+        self.credit_ends = credits
+            .map(|(scope, (_, until))| (*until, *scope))
+            .collect();
         self.expires_at
             .extend(expiries.iter().map(|(at, number)| (*number, *at)));
         self.expiries = SortedSet::from_iter(expiries);
@@ -148,6 +155,10 @@ impl Windows {
         rows.extend(
             self.override_author(number)
                 .map(|author| Row::QuotaOverride(number, Arc::clone(author))),
+        );
+        rows.extend(
+            self.credit_at(number)
+                .map(|it| Row::WindowCredit(number, it)),
         );
         let split = self.tables.split_overrides.get(&number);
         rows.extend(split.map(|split| Row::SplitOverride(number, Cow::Borrowed(split))));

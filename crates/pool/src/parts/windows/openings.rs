@@ -7,7 +7,7 @@ use crate::model::limits::Style;
 use crate::model::outcome::Refusal;
 use crate::model::preconditions::check_count;
 use crate::model::quota::{HISTORY_RUNS_MAX, OPEN_WINDOWS_MAX};
-use crate::model::rate::RateOverride;
+use crate::model::rate::{Rate, RateOverride};
 use crate::model::scope::Scope;
 use crate::model::time::Instant;
 use crate::model::window::Opening;
@@ -61,8 +61,23 @@ impl Windows {
         })
     }
 
+    /// A budget's window that is not stored.
+    pub(crate) fn budget_window(
+        &self,
+        settings: Rate,
+        count: u64,
+        ends_at: Instant,
+    ) -> OpenWindow<'_> {
+        OpenWindow {
+            meter: Meter::fixed(settings, count, ends_at),
+            r#override: RateOverride::default(),
+            stored: self.history(),
+            copy: None,
+        }
+    }
+
     /// The open window with this ID, in a scope or a tenant's row.
-    pub(crate) fn read_named(&self, id: &str, at: Instant) -> Option<OpenWindow<'_>> {
+    pub(crate) fn read_stored(&self, id: &str, at: Instant) -> Option<OpenWindow<'_>> {
         if let Some(number) = self.number(id) {
             return self.read(number, at);
         }
@@ -75,17 +90,23 @@ impl Windows {
         &self.tables.history
     }
 
-    /// The effect of a scope's override on its rate.
+    /// The effect of a scope's override and credits on its rate.
     pub(crate) fn rate_override(&self, number: ScopeNumber, scope: &Scope) -> RateOverride {
         let r#override = scope.sizes.as_ref();
         let large_count = r#override.and_then(|_| self.tables.large_overrides.get(&number));
         let belongs_to_quota = r#override.is_some() && self.override_author(number).is_some();
-        RateOverride::new(r#override, large_count.copied()).of_quota(belongs_to_quota)
+        let credit = self.credit_at(number).map_or(0, |(amount, _)| amount);
+        let r#override = RateOverride::new(r#override, large_count.copied());
+        r#override.of_quota(belongs_to_quota).with_credit(credit)
+    }
+
+    fn has_adjusted_rates(&self) -> bool {
+        !self.override_names.is_empty() || !self.credit_ends.is_empty()
     }
 
     pub(crate) fn rate_override_at(&self, number: ScopeNumber) -> RateOverride {
         let found = || Some(self.rate_override(number, self.scope(number)?));
-        (!self.override_names.is_empty())
+        self.has_adjusted_rates()
             .then(found)
             .flatten()
             .unwrap_or_default()
@@ -93,7 +114,7 @@ impl Windows {
 
     pub(crate) fn named_rate_override(&self, name: &str) -> RateOverride {
         let found = || Some(self.rate_override_at(self.number(name)?));
-        (!self.override_names.is_empty())
+        self.has_adjusted_rates()
             .then(found)
             .flatten()
             .unwrap_or_default()

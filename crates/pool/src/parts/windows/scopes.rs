@@ -83,12 +83,13 @@ impl Windows {
         number
     }
 
-    /// Whether a scope exists without a job, window, override or backoff.
+    /// Whether a scope exists without a job, window, override, credit or backoff.
     pub(crate) fn is_idle(&self, number: ScopeNumber) -> bool {
         self.scope(number).is_some_and(|scope| {
             scope.members == 0
                 && scope.window.is_none()
                 && scope.sizes.is_none()
+                && self.credit_at(number).is_none()
                 && self.tables.backoffs.get(&number).is_none()
         })
     }

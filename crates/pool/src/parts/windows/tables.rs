@@ -69,4 +69,8 @@ tables! {
     batch_paces: Table<ScopeNumber, ()> as BatchPace(scope),
         write |scope, ()| (*scope),
         read (scope, ());
+
+    credits: Table<ScopeNumber, (u64, Instant)> as WindowCredit(scope, credit),
+        write |scope, credit| (*scope, *credit),
+        read (scope, credit);
 }

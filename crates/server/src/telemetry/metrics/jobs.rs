@@ -124,7 +124,7 @@ fn memory(usage: MemoryUsage, scrape: &Scrape) {
     }
     gauge(
         "memory_used_bytes",
-        "Size of all jobs, tenants and receipts.",
+        "Size of all jobs, tenants and receipts, and of the ledger.",
         usage.used_bytes,
     );
     gauge(
@@ -136,6 +136,11 @@ fn memory(usage: MemoryUsage, scrape: &Scrape) {
         "memory_receipt_bytes",
         "Size of the receipts of takes.",
         usage.receipt_bytes,
+    );
+    gauge(
+        "memory_ledger_bytes",
+        "Size of the ledger of what was spent.",
+        usage.ledger_bytes,
     );
     gauge(
         "memory_unfinished_bytes",

@@ -128,8 +128,8 @@ impl Windows {
         self.tenants.to_pack.pop_first()
     }
 
-    /// Moves the windows of a tenant without queued work into a row, unless it has an override or a
-    /// backoff. Returns the emptied scopes, which the caller must drop.
+    /// Moves the windows of a tenant without queued work into a row, unless it has an override, a credit
+    /// or a backoff. Returns the emptied scopes, which the caller must drop.
     pub(crate) fn pack(
         &mut self,
         quota: &str,
@@ -140,7 +140,8 @@ impl Windows {
         let mut scopes = Vec::new();
         for (number, id) in self.scopes_of_tenant(quota, name) {
             let scope = self.scope(number).required()?;
-            if scope.sizes.is_some() || self.tables.backoffs.get(&number).is_some() {
+            let is_adjusted = scope.sizes.is_some() || self.credit_at(number).is_some();
+            if is_adjusted || self.tables.backoffs.get(&number).is_some() {
                 return None;
             }
             let window = self.live_window(number, scope, now);
@@ -149,7 +150,7 @@ impl Windows {
                 window.map(|meter| (QuotaRate::of_window(&id, meter.settings), meter)),
             ));
         }
-        let number = self.ensure_row(quota, name, definitions);
+        let number = self.ensure_row(quota, &name.into(), definitions);
         let set = self.set_of(number)?;
         let mut row = self.open_row(number, &set, now)?;
         for (scope, window) in &scopes {

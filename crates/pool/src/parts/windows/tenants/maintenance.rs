@@ -67,8 +67,15 @@ impl Windows {
         if first_window.is_some() {
             header.last.window += self.tables.tenants.next_key() * RATES_MAX as u64;
         }
-        let period_end =
-            |rate: &QuotaRate| Some(definitions.period_end(rate.period()?, header.now()));
+        // A tenant with its own billing day has another end than its plan, and keeps it.
+        let keeps_end = |new: &QuotaRate| {
+            let is_same = |old: &QuotaRate| old.has_window_of(new) && old.period() == new.period();
+            header.features().has_ledger() && before != after && before.iter().any(is_same)
+        };
+        let period_end = |rate: &QuotaRate| {
+            let period = rate.period().filter(|_| !keeps_end(rate))?;
+            Some(definitions.period_end(period, header.now()))
+        };
         let edit = TenantEdit {
             stamp: header.stamp,
             before: before.to_vec(),

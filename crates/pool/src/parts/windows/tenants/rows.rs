@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::meters::Meters;
 use super::row_hash;
 use crate::collections::violations::Required;
-use crate::model::job::{Attempt, Ticket, Tickets};
+use crate::model::job::{ScopeNumber, Ticket, Tickets};
 use crate::model::memory::TenantSize;
 use crate::model::named_quota::QuotaRate;
 use crate::model::rate::RateOverride;
@@ -30,7 +30,7 @@ impl Windows {
     /// Charges rates of a tenant that is not expanded.
     pub(crate) fn charge_tenant<'a>(
         &mut self,
-        (quota, name): (&str, &str),
+        (quota, name): (&str, &Arc<str>),
         costs: impl Iterator<Item = (&'a QuotaRate, u64)>,
         header: &mut Header,
         definitions: &Definitions,
@@ -46,8 +46,9 @@ impl Windows {
                     header.last.window += 1;
                     (
                         header.last.window,
-                        rate.period()
-                            .map(|period| definitions.period_end(period, stamp.at)),
+                        rate.period().map(|period| {
+                            definitions.window_end(period, Some((quota, name)), stamp.at)
+                        }),
                     )
                 });
             tickets.push(Ticket {
@@ -59,13 +60,13 @@ impl Windows {
         Some(tickets)
     }
 
-    /// Returns units to a window in a tenant's row, if the attempt paid into it.
+    /// Returns units to a window in a tenant's row, if `has_paid` accepts its gate and number.
     pub(in crate::parts::windows) fn refund_tenant(
         &mut self,
         id: &str,
-        attempt: &Attempt,
-        units: u64,
+        charge: (Instant, u64),
         now: Instant,
+        has_paid: impl Fn(ScopeNumber, u64) -> bool,
     ) -> Option<()> {
         let (number, window) = self
             .tenant_of_window(id)
@@ -73,11 +74,9 @@ impl Windows {
         let set = self.set_of(number)?;
         let mut row = self.open_row(number, &set, now)?;
         for (rate, meter) in &mut row.meters.open {
-            if rate.is_named_by(&window)
-                && attempt.paid_tenant_window(rate.tenant_gate(), meter.number)
-            {
+            if rate.is_named_by(&window) && has_paid(rate.tenant_gate(), meter.number) {
                 meter.refund(
-                    (attempt.at, units),
+                    charge,
                     RateOverride::default(),
                     now,
                     &mut self.tables.history,
@@ -96,7 +95,12 @@ impl Windows {
     }
 
     /// A new row is empty, and must be opened and stored next.
-    pub(super) fn ensure_row(&mut self, quota: &str, name: &str, definitions: &Definitions) -> u64 {
+    pub(super) fn ensure_row(
+        &mut self,
+        quota: &str,
+        name: &Arc<str>,
+        definitions: &Definitions,
+    ) -> u64 {
         if let Some(tenant) = self.tenant(quota, name) {
             return tenant.number;
         }
@@ -118,7 +122,7 @@ impl Windows {
             });
         let row = TenantRow {
             set,
-            name: name.into(),
+            name: Arc::clone(name),
             version: sets.get(&set).required().map_or(0, |set| set.version),
             check_at: Instant::EPOCH,
             windows: Box::default(),
