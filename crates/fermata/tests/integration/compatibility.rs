@@ -59,7 +59,7 @@ fn newer_server(cluster: &Cluster) -> String {
 }
 
 /// Starts a proxy that rewrites the bodies of responses. Returns its URL.
-fn proxy(cluster: &Cluster, rewrite: fn(&str) -> String) -> String {
+pub(crate) fn proxy(cluster: &Cluster, rewrite: fn(&str) -> String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("bound"));
     let address = cluster.node.address.clone();
@@ -76,7 +76,7 @@ fn proxy(cluster: &Cluster, rewrite: fn(&str) -> String) -> String {
     url
 }
 
-fn run_at(url: &str, args: &[&str]) -> Outcome {
+pub(crate) fn run_at(url: &str, args: &[&str]) -> Outcome {
     capture(fermata().env("FERMATA_URL", url).args(args))
 }
 

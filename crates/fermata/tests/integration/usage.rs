@@ -2,12 +2,12 @@
 
 use crate::harness::{Cluster, run, words};
 
-fn output(cluster: &Cluster, line: &str) -> String {
+pub(crate) fn output(cluster: &Cluster, line: &str) -> String {
     cluster.run_line(line).assert_exit(0, "").stdout
 }
 
 #[track_caller]
-fn assert_has_row(text: &str, start: &str) {
+pub(crate) fn assert_has_row(text: &str, start: &str) {
     let mut rows = text
         .lines()
         .map(|line| Vec::from_iter(line.split_whitespace()));
@@ -54,7 +54,7 @@ fn quota_history_as_text_json_and_csv() {
     assert!(csv.contains("\n\"'=cmd()\",tenant,1,1,700,"), "{csv}");
     let csv = output(&cluster, "usage llm --since 1h --csv");
     assert!(
-        csv.starts_with("at,starts,") && csv.ends_with(",950,1000\n"),
+        csv.starts_with("at,starts,") && csv.ends_with(",950,1000,0,\n"),
         "{csv}"
     );
     let past = output(&cluster, "usage llm --since 9d --until 8d");
@@ -80,6 +80,10 @@ fn invalid_flags_name_what_is_allowed() {
         ("--since 30", "such as 12h or 30d"),
         ("--step week", "minute, hour, day"),
         ("--by event", "tenant"),
+        ("--month 2026-13", "such as 2026-11"),
+        ("--month november", "such as 2026-11"),
+        ("--month 2026-11 --since 1h", "cannot be used with"),
+        ("--month 2026-11 --until today", "cannot be used with"),
     ] {
         run(&words(&format!("usage llm {flags}"))).assert_exit(2, message);
     }
