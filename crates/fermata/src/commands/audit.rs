@@ -15,7 +15,7 @@ use crate::text::printable;
 #[command(after_help = "\
 The audit log records every change to a quota, event, category, server or setting, and every
 override, credit, assignment, pause, reset and membership change. The newest come first. The cluster
-keeps the last 10000 records.
+keeps the last 10000 records, and as many again each of assignments, credits and pauses.
 
 Examples:
   fermata audit

@@ -33,7 +33,7 @@ An existing quota keeps whatever the flags do not mention. A rate updates the on
 and length, or else is added. Changes also apply to queued jobs, and keep what was used.
 
 A cost may name the unit of a rate, or one that --unit declares. A quota goes on recording a unit
-after its last rate is removed.
+after its last rate or its declaration is removed.
 
 Examples:
   fermata quota set crm --max 5 --tenant-max 2 --rate 100/1m
