@@ -47,16 +47,26 @@ const jobReply = ({ id, state, result, deduplicated, retryOf, retriedAs }) => ({
 });
 
 const operations = {
-  async define({ quota, max, queue, rate }) {
-    await fermata.defineQuota(quota, { max, queue, rate });
+  async define({ quota, max, queue, rate, units }) {
+    await fermata.defineQuota(quota, { max, queue, rate, ...(units && { units }) });
   },
-  declare({ quota, rate, parents, plans, follow_vendor }) {
-    fermata.quota(quota, { rate, parents, plans, followVendor: follow_vendor });
+  declare({ quota, rate, parents, plans, follow_vendor, units }) {
+    fermata.quota(quota, { rate, parents, plans, followVendor: follow_vendor, units });
   },
   assign({ quota: name, tenant, plan }) {
     const quota = fermata.quota(name);
     return plan ? quota.assignPlan(tenant, plan) : quota.unassignPlan(tenant);
   },
+  async assignment({ quota: name, tenant, plan, starts_on }) {
+    const quota = fermata.quota(name);
+    if (plan === undefined && starts_on === undefined) return quota.unassign(tenant);
+    const { startsOn, ...rest } = await quota.assign(tenant, { plan, startsOn: starts_on });
+    return { ...rest, starts_on: startsOn };
+  },
+  credit: ({ quota, rate, tenant, note, idempotency_key }) =>
+    fermata.quota(quota).credit(rate, { tenant, note, idempotencyKey: idempotency_key }),
+  clear_credits: ({ quota, rate, tenant }) => fermata.quota(quota).clearCredits(rate, { tenant }),
+  usage: ({ quota, month, by }) => fermata.quota(quota).usage({ month, by }),
   backoff: ({ quota, seconds, tenant }) => fermata.quota(quota).backoff(ms(seconds), { tenant }),
   permit: (command) =>
     fermata.quota(command.quota).run(async (permit) => {

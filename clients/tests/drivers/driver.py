@@ -167,6 +167,19 @@ class Driver:
         quota = self.fermata.quota(quota)
         await result(quota.assign_plan(tenant, plan) if plan else quota.unassign_plan(tenant))
 
+    async def assignment(self, quota, tenant, **options):
+        quota = self.fermata.quota(quota)
+        return await result(quota.assign(tenant, **options) if options else quota.unassign(tenant))
+
+    async def credit(self, quota, rate, **options):
+        return await result(self.fermata.quota(quota).credit(rate, **options))
+
+    async def clear_credits(self, quota, rate, **options):
+        return await result(self.fermata.quota(quota).clear_credits(rate, **options))
+
+    async def usage(self, quota, **options):
+        return await result(self.fermata.quota(quota).usage(**options))
+
     async def backoff(self, quota, seconds, tenant=None):
         await result(self.fermata.quota(quota).backoff(seconds, tenant=tenant))
 
