@@ -948,6 +948,46 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/quotas/{id}/credits": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Add to budgets for this period
+         * @description Role: admin.
+         */
+        post: operations["credit_quota"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/quotas/{id}/credits/clear": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Withdraw this period's credits
+         * @description Role: admin.
+         */
+        post: operations["clear_quota_credits"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/quotas/{id}/overrides": {
         parameters: {
             query?: never;
@@ -1065,7 +1105,7 @@ export interface paths {
         };
         get?: never;
         /**
-         * Assign a tenant to a plan
+         * Give a tenant a plan or billing day
          * @description Role: admin.
          */
         put: operations["assign_plan"];
@@ -1589,7 +1629,8 @@ export interface components {
             omitted?: string[];
             /**
              * @description The precise action if `AuditAction` has no value for it: `create_key`, `revoke_key`,
-             *     `clear_backoff`, `put_quota`, `delete_quota`, `assign_plan`, `retry_jobs`, `dismiss_jobs` or `cancel_jobs`.
+             *     `back_off`, `clear_backoff`, `put_quota`, `delete_quota`, `assign_plan`, `credit_quota`,
+             *     `clear_credits`, `set_time`, `retry_jobs`, `dismiss_jobs` or `cancel_jobs`.
              */
             operation?: string | null;
             /** @description The quota that it concerns. */
@@ -1679,6 +1720,16 @@ export interface components {
             /** @description One result per job, in request order. */
             results: components["schemas"]["LaunchResult"][];
         };
+        /** @description The days and months of the budget that governs a quota, which may be an ancestor's (S153). */
+        BillingCalendar: {
+            /**
+             * Format: int32
+             * @description The day on which a month begins, or the last day of a shorter one.
+             */
+            starts_on: number;
+            /** @description An IANA time zone. */
+            time_zone: string;
+        };
         /** @description The optional body of `POST /v1/jobs/{id}/cancel`. */
         CancelOptions: {
             /**
@@ -1752,6 +1803,13 @@ export interface components {
             problem?: string | null;
             /** @description A human-readable message, if it expires within 30 days. */
             warning?: string | null;
+        };
+        /** @description The body of `POST /v1/quotas/{id}/credits/clear`. */
+        ClearCreditsRequest: {
+            /** @description The budgets whose credits to withdraw. */
+            rates: components["schemas"]["RateName"][];
+            /** @description Withdraws this tenant's credits instead of the shared ones. */
+            tenant?: string | null;
         };
         /** @description The body of `POST /v1/quotas/{id}/overrides/clear`. Limits that it does not name keep their overrides. */
         ClearLimitsRequest: {
@@ -1881,6 +1939,24 @@ export interface components {
         CreatedKey: components["schemas"]["KeyView"] & {
             /** @description Its secret. */
             secret: components["schemas"]["Secret"];
+        };
+        /** @description The body of `POST /v1/quotas/{id}/credits`. A repeat with the same `Idempotency-Key` adds nothing. */
+        CreditRequest: {
+            /** @description The reason, for the audit log. */
+            note?: string | null;
+            /** @description The budgets by unit and period, each with the `count` to add. */
+            rates: components["schemas"]["RateCount"][];
+            /** @description Credits this tenant's budgets instead of the shared ones. */
+            tenant?: string | null;
+        };
+        /** @description The budgets that a request for a credit named, as they are afterwards. */
+        CreditView: {
+            /** @description The quota. */
+            quota: string;
+            /** @description One entry per budget, in the order of the request. */
+            rates: components["schemas"]["RateUsage"][];
+            /** @description The tenant, unless the budgets are shared. */
+            tenant?: string | null;
         };
         /**
          * @description The `reason` of a 401 or 403 problem. Its `code` is `invalid_request`, because released clients
@@ -2879,6 +2955,11 @@ export interface components {
             budget_bytes?: number | null;
             /**
              * Format: int64
+             * @description The size of the ledger of what quotas and tenants have spent.
+             */
+            ledger_bytes?: number;
+            /**
+             * Format: int64
              * @description The size of the receipts that make takes and charges safe to repeat.
              */
             receipt_bytes?: number;
@@ -2889,12 +2970,12 @@ export interface components {
             tenant_bytes?: number;
             /**
              * Format: int64
-             * @description The size of unfinished jobs. If they fill what the next two leave, launches get `cluster_full`.
+             * @description The size of unfinished jobs. If they fill what the next three leave, launches get `cluster_full`.
              */
             unfinished_bytes: number;
             /**
              * Format: int64
-             * @description The size of all jobs, tenants and receipts. Above the budget, finished jobs are evicted.
+             * @description The size of all jobs, tenants and receipts, and of the ledger. Above the budget, finished jobs are evicted.
              */
             used_bytes: number;
         };
@@ -3136,10 +3217,18 @@ export interface components {
              */
             weight?: number;
         };
-        /** @description The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. */
+        /**
+         * @description The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. It needs at least one field, and an absent one
+         *     keeps its value.
+         */
         PlanAssignment: {
             /** @description One of the quota's plans. */
-            plan: string;
+            plan?: string;
+            /**
+             * Format: int32
+             * @description The day on which the tenant's months begin, or the last day of a shorter month (S152).
+             */
+            starts_on?: number | null;
         };
         /** @description The response to a poll. It renews the lease, counted from when the poll was sent (S41). */
         PollAnswer: {
@@ -3372,6 +3461,8 @@ export interface components {
              * @description The current revision. In a `PUT`, the expected revision.
              */
             revision?: number | null;
+            /** @description Up to 16 units that it accepts and records although no rate limits them (S149). */
+            units?: string[];
             usage?: components["schemas"]["QuotaUsage"] | null;
         };
         /** @description The body of `POST /v1/quotas/{id}/backoff`. */
@@ -3504,6 +3595,7 @@ export interface components {
             /** @description Its parents, their parents and so on, nearest first. */
             ancestors?: string[];
             backoff_until?: components["schemas"]["Timestamp"] | null;
+            calendar?: components["schemas"]["BillingCalendar"] | null;
             /** @description The quotas that name it as a parent. Its usage includes theirs. */
             children?: string[];
             flow?: components["schemas"]["Flow"] | null;
@@ -3518,6 +3610,11 @@ export interface components {
             rates: components["schemas"]["RateUsage"][];
             /**
              * Format: int64
+             * @description Its takes, permits and jobs that a limit denied in about the last minute.
+             */
+            recent_denials?: number;
+            /**
+             * Format: int64
              * @description Its jobs and permits that failed in the last 24 hours, and were neither rerun nor dismissed.
              */
             recent_failures?: number;
@@ -3530,6 +3627,8 @@ export interface components {
             /** @description The reason for a status other than `ok`, for humans. */
             status_detail?: string | null;
             tenant_memory?: components["schemas"]["TenantMemory"] | null;
+            /** @description Every unit that a cost may name, including those whose last rate was removed. */
+            units?: string[];
         };
         /** @description Another count for a rate of a quota. */
         RateCount: {
@@ -3662,7 +3761,12 @@ export interface components {
             backoff_until?: components["schemas"]["Timestamp"] | null;
             /**
              * Format: int64
-             * @description The capacity in effect, including an override; the burst for a token bucket.
+             * @description What credits add to a budget until it resets.
+             */
+            credit?: number;
+            /**
+             * Format: int64
+             * @description The capacity in effect, including an override and credits; the burst for a token bucket.
              */
             limit: number;
             /**
@@ -4195,8 +4299,10 @@ export interface components {
         TenantCounts: components["schemas"]["UsageCounts"] & {
             /** @description For the first 8 tenants, the amount of `ranked_by` in each point. */
             amounts?: number[];
+            since?: components["schemas"]["Timestamp"] | null;
             /** @description The tenant. */
             tenant: string;
+            until?: components["schemas"]["Timestamp"] | null;
         };
         /** @description The limits of each tenant of a quota (S84). */
         TenantLimits: {
@@ -4239,6 +4345,8 @@ export interface components {
         /** @description A tenant with unfinished work or an open window: an item of `GET /v1/quotas/{id}/tenants`. */
         TenantUsage: {
             backoff_until?: components["schemas"]["Timestamp"] | null;
+            /** @description In the response to an assignment: the overrides that apply instead of its plan's counts. */
+            overrides?: components["schemas"]["LimitOverride"][];
             /** @description Its plan. */
             plan?: string | null;
             /**
@@ -4253,6 +4361,11 @@ export interface components {
              * @description Its jobs in `starting` and `active`.
              */
             running: number;
+            /**
+             * Format: int32
+             * @description Its own billing day.
+             */
+            starts_on?: number | null;
             /** @description The tenant. */
             tenant: string;
         };
@@ -4377,6 +4490,11 @@ export interface components {
             backoffs: number;
             /**
              * Format: int64
+             * @description Takes, permits and jobs of a quota that a limit denied.
+             */
+            denials?: number;
+            /**
+             * Format: int64
              * @description Jobs that ended with the result `failed`.
              */
             failures: number;
@@ -4429,12 +4547,19 @@ export interface components {
          */
         UsageFormat: "json" | "csv";
         /**
+         * @description Why a history is incomplete.
+         * @enum {string}
+         */
+        UsageGap: "expired" | "ledger_full" | "largest_only" | "limit";
+        /**
          * @description What a total is divided by.
          * @enum {string}
          */
         UsageGroup: "tenant";
         /** @description The response to `GET /v1/usage/{id}`. */
         UsageHistory: {
+            /** @description Why the total or the tenants are incomplete. Absent if they are exact. */
+            incomplete?: components["schemas"]["UsageGap"][];
             other?: components["schemas"]["UsageCounts"] | null;
             /** @description Every recorded period that overlaps the range, oldest first. At most 1,441. */
             points: components["schemas"]["UsagePoint"][];
@@ -4447,7 +4572,7 @@ export interface components {
             /** @description The current usage of the quota's rates. Empty without a quota. */
             rates: components["schemas"]["RateUsage"][];
             recorded_since?: components["schemas"]["Timestamp"] | null;
-            /** @description The start of the first point, or the requested start if there is none. */
+            /** @description The start of the range that the total covers, or the requested start if nothing is recorded. */
             since: components["schemas"]["Timestamp"];
             /** @description The length of a point. */
             step: components["schemas"]["UsageStep"];
@@ -4458,11 +4583,11 @@ export interface components {
             step_s: number;
             /** @description With `by=tenant`: the largest tenants of the range, largest first. At most `limit`. */
             tenants?: components["schemas"]["TenantCounts"][] | null;
-            /** @description The zone of the quota's first calendar period. */
+            /** @description The zone of the budget that governs the quota. */
             time_zone?: string | null;
-            /** @description All points together. */
+            /** @description The whole range. A billing month has a total for longer than it has points. */
             total: components["schemas"]["UsageFigures"];
-            /** @description The end of the last point, or the requested end if there is none. */
+            /** @description The end of that range, or the requested end if nothing is recorded. */
             until: components["schemas"]["Timestamp"];
         };
         /** @description One period of a history. */
@@ -7324,6 +7449,113 @@ export interface operations {
             503: components["responses"]["Status503"];
         };
     };
+    credit_quota: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: {
+                /** @description Makes a take, a charge or a launch without an `id` safe to repeat. */
+                "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
+            };
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "note": "ticket 7",
+                 *       "rates": [
+                 *         {
+                 *           "count": 5000000,
+                 *           "period": "month",
+                 *           "unit": "tokens"
+                 *         }
+                 *       ]
+                 *     }
+                 */
+                "application/json": components["schemas"]["CreditRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CreditView"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    clear_quota_credits: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "rates": [
+                 *         {
+                 *           "period": "month",
+                 *           "unit": "tokens"
+                 *         }
+                 *       ]
+                 *     }
+                 */
+                "application/json": components["schemas"]["ClearCreditsRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CreditView"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
     list_quota_overrides: {
         parameters: {
             query?: {
@@ -8700,10 +8932,15 @@ export interface operations {
                 consistency?: components["schemas"]["Consistency"];
                 /** @description The form of the response; JSON by default. */
                 format?: components["schemas"]["UsageFormat"];
-                /** @description How many tenants to list, up to 20,000; 100 by default. */
+                /** @description How many tenants to list, up to 20,000. By default 100, or all in CSV. */
                 limit?: number;
                 /** @description Days follow the quota's time zone, and the range is not widened to whole days. */
                 local_days?: boolean;
+                /**
+                 * @description A quota's billing month that begins in this month, in place of `since` and `until`. It implies
+                 *     `local_days`, and a `step` of a day by default. Needs format 5.
+                 */
+                month?: string;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
                 /** @description The start of the range; 24 hours before its end by default. */
