@@ -29,8 +29,12 @@ export const allRates = (quota: StoredQuota) => [
   ...[undefined, ...planNames(quota)].flatMap((plan) => tenantRates(quota, plan)),
 ];
 
-export const monthStartsOn = (quota?: StoredQuota) =>
-  quota && allRates(quota).find(({ period }) => period === "month")?.starts_on;
+/** The billing day unless it is the 1st. It may be an ancestor's, but older nodes send no calendar. */
+export function monthStartsOn(quota?: StoredQuota) {
+  const calendar =
+    quota && (quota.usage.calendar ?? allRates(quota).find(({ period }) => period === "month"));
+  return calendar?.starts_on === 1 ? undefined : calendar?.starts_on;
+}
 
 function fullness({ used, limit, vendor }: RateUsage) {
   const allowed = Math.min(limit, vendor?.count ?? limit);

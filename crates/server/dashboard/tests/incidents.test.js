@@ -1,12 +1,12 @@
 // Three incidents, each resolved from the home page by following links.
 import assert from "node:assert/strict";
-import { text } from "node:stream/consumers";
 import {
   button,
   capture,
   card,
   cells,
   confirm,
+  download,
   field,
   gone,
   link,
@@ -30,12 +30,6 @@ const firstPool = (page) => cells(page, "Pool or key").first().getByRole("link")
 async function runBulk(page, action, result) {
   await button(page, action).click();
   await see(page.getByRole("dialog"), result);
-}
-
-async function download(page, scope) {
-  const started = page.waitForEvent("download");
-  await link(scope, "Download CSV").click();
-  return (await text(await (await started).createReadStream())).trimEnd().split(/\r?\n/);
 }
 
 pageTest("failed jobs are found and retried once", {}, async (page, open) => {

@@ -77,7 +77,7 @@ pageTest(
     await button(card(page, "Parents"), "Remove").click();
     await save(page);
     assert.doesNotMatch(
-      JSON.stringify(await stored("edited")),
+      JSON.stringify({ ...(await stored("edited")), usage: undefined }),
       /parents|plans|follow_vendor|starts_on/,
     );
     await visit(page, "system/audit");

@@ -40,6 +40,7 @@ export type StoredQuota = With<Quota, "name" | "pool" | "rates" | "usage">;
 export type TenantQueue = Schemas["TenantView"];
 export type TenantUsage = Schemas["TenantUsage"];
 export type UsageCounts = Schemas["UsageCounts"];
+export type UsageGap = Schemas["UsageGap"];
 export type UsageHistory = Schemas["UsageHistory"];
 export type WaitsFor = Schemas["Gate"];
 

@@ -8,6 +8,7 @@ import { usePoll } from "../state/poll";
 import { route } from "../state/route";
 import { Empty, LoadState } from "./layout";
 import { LiveCharts } from "./live-charts";
+import { UsageGaps } from "./usage-gaps";
 import { UsageReport } from "./usage-report";
 
 const HOUR_MS = 3_600_000;
@@ -37,7 +38,7 @@ async function calendar({ id, isQuota, startsOn }: Subject) {
     : undefined;
   return (period: Period, ms: number) => {
     const midnight = periodStart(period, ms, days && (days.time_zone ?? "UTC"), startsOn);
-    // The server's days are whole hours of UTC.
+    // Before format 5, the server's days are whole hours of UTC.
     const day = days?.points.find(
       ({ at }) => Math.abs(Date.parse(at) - midnight.getTime()) < HOUR_MS,
     );
@@ -47,7 +48,13 @@ async function calendar({ id, isQuota, startsOn }: Subject) {
 
 const last = (hours: number) => () => ({ since: inSeconds(-3600 * hours), step: "minute" });
 const longStep = ({ isQuota }: Subject) => (isQuota ? LOCAL_DAYS : { step: "hour" });
-const last30Days = (subject: Subject) => ({ since: inSeconds(-30 * 86400), ...longStep(subject) });
+
+/** A quota's range begins at midnight, because only its whole days have every tenant. */
+async function last30Days(subject: Subject) {
+  const start = subject.isQuota && (await calendar(subject));
+  const since = start ? start("day", serverNow() - 30 * 24 * HOUR_MS) : inSeconds(-30 * 86400);
+  return { since, ...longStep(subject) };
+}
 
 async function yesterday(subject: Subject) {
   const start = await calendar(subject);
@@ -76,9 +83,12 @@ function Recorded({ id, isQuota, startsOn, range }: Subject & { range: Range }) 
   const state = usePoll(key, load, range.intervalMs);
   if (state.error?.status === 404 || state.data?.points.length === 0) {
     return (
-      <div class="card">
-        <Empty title="No history">Nothing was recorded in this range.</Empty>
-      </div>
+      <>
+        {state.data && <UsageGaps history={state.data} />}
+        <div class="card">
+          <Empty title="No history">Nothing was recorded in this range.</Empty>
+        </div>
+      </>
     );
   }
   return (
@@ -88,6 +98,7 @@ function Recorded({ id, isQuota, startsOn, range }: Subject & { range: Range }) 
         <small>Days and months begin in {state.data.time_zone}</small>
       )}
       {startsOn && range.id === "month" && <small>Months begin on day {startsOn}</small>}
+      {state.data && <UsageGaps history={state.data} />}
       {state.data && <UsageReport history={state.data} />}
     </>
   );

@@ -1,7 +1,7 @@
 import type { ComponentChildren } from "preact";
 import type { Plan, Quota, QuotaRate } from "../api/types";
 import { NewPlanDialog } from "../dialogs/new-plan";
-import { duration, PERIODS } from "../format";
+import { duration, PERIODS, words } from "../format";
 import { useIsAdmin } from "../state/session";
 import { DialogButton } from "./dialog";
 import { count, Field, Fields, integer, type Specs } from "./form";
@@ -10,6 +10,7 @@ import { Card } from "./layout";
 const RATES_MAX = 8;
 const PARENTS_MAX = 4;
 const PLANS_MAX = 16;
+const UNITS_MAX = 16;
 
 const TENANT_SPECS: Specs = {
   max: count("Max jobs", "Unlimited", "At once"),
@@ -136,41 +137,54 @@ interface EditorProps {
   onChange: (quota: Quota) => void;
 }
 
-function ParentsEditor({ quota, onChange }: EditorProps) {
+/** Edits a list of names. `noun` is what one item is, and `label` names its field. */
+function NamesEditor({
+  quota,
+  onChange,
+  field,
+  noun,
+  label,
+  max,
+  children,
+}: EditorProps & {
+  field: "parents" | "units";
+  noun: string;
+  label: string;
+  max: number;
+  children: ComponentChildren;
+}) {
   const admin = useIsAdmin();
-  const { parents = [] } = quota;
-  const setParents = (parents: string[]) => onChange({ ...quota, parents });
+  const names = quota[field] ?? [];
+  const setNames = (names: string[]) => onChange({ ...quota, [field]: names });
   const add = (
     <button
       type="button"
       class="small"
-      disabled={parents.length >= PARENTS_MAX}
-      onClick={() => setParents([...parents, ""])}
+      disabled={names.length >= max}
+      onClick={() => setNames([...names, ""])}
     >
-      Add parent
+      Add {noun}
     </button>
   );
   return (
-    <Card title="Parents" aside={admin && add}>
-      <p class="body muted">Every job and take must also pass the limits of each parent.</p>
-      {parents.map((parent, index) => (
-        <div key={index} class="limit" role="group" aria-label={`Parent ${index + 1}`}>
-          <h3>Parent {index + 1}</h3>
+    <Card title={words(field)} aside={admin && add}>
+      <p class="body muted">{children}</p>
+      {names.map((name, index) => (
+        <div key={index} class="limit" role="group" aria-label={`${words(noun)} ${index + 1}`}>
+          <h3>
+            {words(noun)} {index + 1}
+          </h3>
           <div class="fields">
             <Field
-              name={`parents[${index}]`}
-              label="Quota"
+              name={`${field}[${index}]`}
+              label={label}
               required
-              value={parent}
-              onChange={(name) => setParents(parents.with(index, String(name ?? "")))}
+              value={name}
+              onChange={(text) => setNames(names.with(index, String(text ?? "")))}
             />
           </div>
           {admin && (
-            <button
-              type="button"
-              class="small"
-              onClick={() => setParents(parents.toSpliced(index, 1))}
-            >
+            <button type="button" class="small" onClick={() => setNames(names.toSpliced(index, 1))}>
               Remove
             </button>
           )}
@@ -247,7 +261,26 @@ export function QuotaEditor({ quota, onChange }: EditorProps) {
         specs={TENANT_SPECS}
       />
       <PlansEditor quota={quota} onChange={onChange} />
-      <ParentsEditor quota={quota} onChange={onChange} />
+      <NamesEditor
+        quota={quota}
+        onChange={onChange}
+        field="parents"
+        noun="parent"
+        label="Quota"
+        max={PARENTS_MAX}
+      >
+        Every job and take must also pass the limits of each parent.
+      </NamesEditor>
+      <NamesEditor
+        quota={quota}
+        onChange={onChange}
+        field="units"
+        noun="unit"
+        label="Unit name"
+        max={UNITS_MAX}
+      >
+        The quota accepts and records these units although no rate limits them.
+      </NamesEditor>
     </>
   );
 }

@@ -1,10 +1,11 @@
-import type { QuotaRate, StoredQuota } from "../api/types";
+import type { QuotaRate, RateUsage, StoredQuota } from "../api/types";
 import {
   describeRate,
   describeRateOptions,
   list,
   nameRate,
   number,
+  quantity,
   ratePer,
   words,
 } from "../format";
@@ -35,6 +36,13 @@ function VendorLimit({ rate, usage: { vendor } }: MeteredRate) {
   );
 }
 
+export function Credit({ usage }: { usage?: RateUsage }) {
+  if (!usage?.credit) return null;
+  return (
+    <small class="info toned">Includes a credit of {quantity(usage.credit, usage.unit)}</small>
+  );
+}
+
 /** A token bucket's meter shows its burst, which is not an amount per window. */
 export const meterSpan = (rate: QuotaRate) =>
   rate.burst != null && rate.burst !== rate.count ? "in a burst" : ratePer(rate);
@@ -45,6 +53,7 @@ export function RateMeter({ rate, usage }: MeteredRate) {
       <Ratio value={usage.used} max={usage.limit} unit={usage.unit} />{" "}
       <span class="muted">{meterSpan(rate)}</span>
       <Bar label={nameRate(rate)} value={usage.used} max={usage.limit} />
+      <Credit usage={usage} />
       <RunsOut {...usage} />
       <VendorLimit rate={rate} usage={usage} />
     </div>

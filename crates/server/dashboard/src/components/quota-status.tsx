@@ -16,7 +16,9 @@ export function QuotaStatus(props: {
   const overridden =
     props.overridden ||
     row?.override ||
-    rates.some(({ rate, usage }) => usage.limit !== (rate.burst ?? rate.count));
+    rates.some(
+      ({ rate, usage }) => usage.limit - (usage.credit ?? 0) !== (rate.burst ?? rate.count),
+    );
   const labels: Partial<Record<PoolStatus, string>> = {
     backing_off: "Paused",
     // Resume does not end an override of 0.

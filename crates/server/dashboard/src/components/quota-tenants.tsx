@@ -14,6 +14,7 @@ import { Filter } from "./filter";
 import { Card, LoadState } from "./layout";
 import { OverrideText } from "./limit-override";
 import { QuotaControls } from "./quota-controls";
+import { Credit } from "./quota-rates";
 import { type Column, Pager, Table } from "./table";
 import { Badge, Bar, Countdown, Ratio, Share, Usage } from "./values";
 
@@ -57,6 +58,7 @@ function rateColumn(quota: StoredQuota, column: QuotaRate): Column<TenantRow> {
       return (
         <>
           <Usage label={title} value={usage?.used ?? 0} max={limit} unit={rate.unit} />
+          <Credit usage={usage} />
           {override && (
             <small class="info toned">
               <OverrideText override={override} />
@@ -101,6 +103,10 @@ function useColumns({ quota, recent }: Props, rows: TenantRow[]): (Column<Tenant
       ),
     },
     hasPlans && { title: "Plan", cell: ({ live }) => live?.plan ?? "–" },
+    rows.some(({ live }) => live?.starts_on) && {
+      title: "Billing day",
+      cell: ({ live }) => live?.starts_on ?? "–",
+    },
     recent ? shareColumn(recent) : false,
     ...rateColumns(quota, rows),
     {
@@ -129,7 +135,12 @@ function useColumns({ quota, recent }: Props, rows: TenantRow[]): (Column<Tenant
           )}
           {admin && hasPlans && (
             <DialogButton label="Plan">
-              <AssignPlanDialog quota={quota} tenant={row.tenant} plan={row.live?.plan} />
+              <AssignPlanDialog
+                quota={quota}
+                tenant={row.tenant}
+                plan={row.live?.plan}
+                startsOn={row.live?.starts_on}
+              />
             </DialogButton>
           )}
           <QuotaControls

@@ -5,6 +5,7 @@ import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
 import { type Column, Table } from "./table";
 import { TenantChart } from "./tenant-chart";
+import { Denials } from "./usage-denials";
 import { peakOf, peakSeries, seriesOf, useTimes } from "./usage-series";
 import { Bar, Count, RunsOut, Share, Time, Usage } from "./values";
 
@@ -12,6 +13,7 @@ type Peak = Schemas["RatePeak"];
 
 const describePeak = ({ rate }: Peak) => words(nameRateKey(rate));
 
+/** It sends no `limit`, so that the file has every tenant. */
 function Download({ history, by }: { history: UsageHistory; by?: string }) {
   const { pool, since, until, step } = history;
   const name = [history.quota ?? pool, since.slice(0, 10), by ?? step]
@@ -129,6 +131,9 @@ function Charts(history: UsageHistory) {
         series("Starts", "good", "area", (point) => point.starts),
         series("Throttles", "warn", "line", (point) => point.throttles),
         series("Failures", "bad", "line", (point) => point.failures),
+        ...(total.denials
+          ? [series("Denials", "info", "line", (point) => point.denials ?? 0)]
+          : []),
       )}
       {chart(
         "Backlog",
@@ -218,6 +223,7 @@ export function UsageReport({ history }: { history: UsageHistory }) {
       {history.quota && (
         <TenantChart history={history} aside={<Download history={history} by="tenant" />} />
       )}
+      <Denials history={history} />
       <Peaks {...history} />
       {!history.quota && <Tenants {...history} />}
       <Charts {...history} />

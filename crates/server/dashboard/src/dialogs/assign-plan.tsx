@@ -9,11 +9,13 @@ import { planNames, tenantLimits } from "../rates";
 /** Assigns or unassigns a tenant, and asks for its name if there is none. */
 export function AssignPlanDialog({
   quota,
+  startsOn,
   ...initial
 }: {
   quota: StoredQuota;
   tenant?: string;
   plan?: string | null;
+  startsOn?: number | null;
 }) {
   const [draft, setDraft] = useState(initial);
   const { tenant = "", plan } = draft;
@@ -39,6 +41,9 @@ export function AssignPlanDialog({
       <p class="muted">
         The change applies at once, also to queued jobs. What was used stays used.
       </p>
+      {!plan && (startsOn || !initial.tenant) && (
+        <p class="notice warn">Unassigning also removes the tenant's own billing day.</p>
+      )}
       <Fields
         value={draft}
         onChange={setDraft}

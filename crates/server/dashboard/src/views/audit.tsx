@@ -8,6 +8,7 @@ import { usePoll } from "../state/poll";
 function action({ operation, action }: AuditEntry) {
   // Keys and quotas are recorded as `put_settings`, which older clients understand.
   const name = operation ?? action;
+  if (name === "back_off") return <Badge>Pause</Badge>;
   return <Badge>{words(name.replace(/^put_/, "save_"))}</Badge>;
 }
 
@@ -26,7 +27,7 @@ function quotaValue(field: string, value: unknown) {
   if (typeof value === "number") return number(value);
   if (!value) return "none";
   if (typeof value === "string") return value;
-  if (field === "parents") return (value as string[]).join(", ");
+  if (field === "parents" || field === "units") return (value as string[]).join(", ");
   const parts = Array.isArray(value)
     ? (value as QuotaRate[]).map(describeRateFully)
     : Object.entries(value as Record<string, Plan>).map(
@@ -52,7 +53,8 @@ function describeBulk(change: string) {
 
 function change({ operation, change, before, after }: AuditEntry) {
   const sides = [before, after].filter((side) => side != null);
-  const hasValues = operation?.endsWith("_quota") || operation === "assign_plan";
+  // The summary of a credit or a pause already has all its values.
+  const hasValues = ["put_quota", "delete_quota", "assign_plan"].includes(operation ?? "");
   const fields = hasValues ? Object.keys({ ...before, ...after }) : [];
   return (
     <>

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { basename, delimiter, join } from "node:path";
+import { text } from "node:stream/consumers";
 import { chromium } from "playwright-core";
 import { TIMEOUT_MS } from "./cluster.js";
 
@@ -61,6 +62,13 @@ export const row = (page, text) =>
 export async function confirm(page, name) {
   await button(page.getByRole("dialog"), name).click();
   await gone(page.getByRole("dialog"));
+}
+
+/** The lines of the CSV file that `scope` offers. */
+export async function download(page, scope) {
+  const started = page.waitForEvent("download");
+  await link(scope, "Download CSV").click();
+  return (await text(await (await started).createReadStream())).trimEnd().split(/\r?\n/);
 }
 
 /** Saves the page in light, dark and phone size. */

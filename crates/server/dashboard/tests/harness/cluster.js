@@ -103,7 +103,8 @@ export class Cluster {
       Authorization: `Bearer ${this.adminKey}`,
       "Content-Type": "application/json",
     };
-    if (/^jobs$|\/charge$/.test(path)) headers["Idempotency-Key"] = randomBytes(8).toString("hex");
+    if (/^jobs$|\/(charge|credits)$/.test(path))
+      headers["Idempotency-Key"] = randomBytes(8).toString("hex");
     const { ok, text } = await eventually(async () => {
       const response = await fetch(`${this.nodes[0].url}/v1/${path}`, {
         method,
