@@ -93,6 +93,8 @@ pub enum Attribute {
     Units(Vec<Box<str>>),
     /// The billing day that an assignment gives its tenant (S152).
     BillingDay(u8),
+    /// An assignment removes the plan or billing day that it does not give (S152).
+    Replaces,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -161,6 +163,7 @@ impl Attribute {
             Self::NamesHolder => ("borrows from the holder", PARENT_LIMITS, &[Launch]),
             Self::Units(_) => ("units", LEDGER, &[Quota]),
             Self::BillingDay(_) => ("starts_on", LEDGER, &[Assignment]),
+            Self::Replaces => ("replace", LEDGER, &[Assignment]),
             Self::Force => ("force", ABANDONED_WORK, &[Cancel]),
         }
     }

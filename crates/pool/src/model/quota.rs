@@ -96,6 +96,13 @@ pub struct Take {
     pub cost: u64,
 }
 
+impl Cost {
+    /// Whether it is for a window ID, and not for a unit.
+    pub(crate) fn names_window(&self) -> bool {
+        self.window.contains(':')
+    }
+}
+
 impl LaunchOptions {
     /// The options of a launch that uses none.
     pub const NONE: LaunchOptions = LaunchOptions {
@@ -120,6 +127,10 @@ impl LaunchOptions {
     /// The units that a start takes from the window of a quota's rate (S81).
     pub(crate) fn cost_of_rate(&self, window: &str, unit: &str) -> u64 {
         Self::named_cost(&self.costs, window, unit).unwrap_or(1)
+    }
+
+    pub(crate) fn names_window(&self) -> bool {
+        self.costs.iter().any(Cost::names_window)
     }
 
     /// The cost under the first of two names that has one. Each is a window ID or a unit.

@@ -168,12 +168,7 @@ impl Pool {
         let backing_off = next_scope.and_then(|(id, _)| id.strip_prefix(&prefix));
         waiting
             .chain(running)
-            .chain(
-                self.definitions
-                    .assigned_after(pool, Arc::clone(after))
-                    .next()
-                    .cloned(),
-            )
+            .chain(self.definitions.assigned_after(pool, after).next().cloned())
             .chain(backing_off.map(Arc::from))
             .chain(self.next_ledger_tenant((pool, quota), after))
             .chain(

@@ -242,7 +242,7 @@ impl Pool {
         Some(history)
     }
 
-    /// The unit of the rate that came closest to its limit.
+    /// The unit of the rate that came closest to its limit, or else the first unit of the nearest quota.
     pub(super) fn scarcest_unit(&self, scope: &str, peaks: &Peaks) -> Box<str> {
         let Some(quota) = self.definitions.quota_of_pool(scope) else {
             return UNIT_UNNAMED.into();
@@ -251,9 +251,11 @@ impl Pool {
             .rates
             .iter()
             .max_by_key(|peak| (u128::from(peak.used) << 32).checked_div(peak.limit.into()));
-        let unit = scarcest
-            .map(|peak| &*peak.unit)
-            .or_else(|| Some(&quota.all_rates().next()?.unit));
+        let unit = scarcest.map(|peak| &*peak.unit).or_else(|| {
+            let pool = self.definitions.pool_of_quota(&quota.name)?;
+            let mut quotas = self.definitions.quotas_above(pool);
+            quotas.find_map(|it| it.defined_units().next())
+        });
         unit.unwrap_or(UNIT_DEFAULT).into()
     }
 

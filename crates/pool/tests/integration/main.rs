@@ -11,6 +11,7 @@ mod failed_jobs;
 mod fairness;
 mod families;
 mod leader_terms;
+mod ledger;
 mod many_tenants;
 mod model;
 mod predictions;

@@ -1,10 +1,11 @@
-//! An operator who overrides, resets and edits the related quotas while they are in use
-//! (S124 to S132, S141).
+//! An operator who overrides, credits, resets and edits the related quotas while they are in use
+//! (S124 to S132, S141, S151).
 
 use fermata_calendar::Zone;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::format::PARENT_LIMITS;
+use fermata_pool::format::{LEDGER, PARENT_LIMITS};
+use fermata_pool::ledger::{Denials, QuotaCredit};
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::{
     Assignment, Period, QuotaLimits, QuotaOverride, QuotaReset, ZoneCalendar,
@@ -15,7 +16,7 @@ use super::client::Client;
 use super::family::{self, CHAT, EMBED, PARENT, PLAN, QUOTAS, REQUESTS, TENANTS, TOKENS, ZONE};
 use crate::clock::EPOCH_US;
 
-const ACTIONS: u64 = 11;
+const ACTIONS: u64 = 12;
 const MONTH_US_MAX: i64 = 31 * 86_400_000_000;
 
 pub(super) async fn run(client: Client) {
@@ -46,6 +47,7 @@ pub(super) async fn run(client: Client) {
             7 => reset(&client, Some(tenant)).await,
             8 => put(&client, PARENT, client.draw(0..6)).await,
             9 => clear_rate(&client, client.pick(&[None, Some(tenant)])).await,
+            10 => credit(&client, tenant).await,
             _ => clear_all(&client).await,
         }
     }
@@ -68,12 +70,11 @@ pub(super) async fn put(client: &Client, name: &str, version: u64) {
         calendars.push(ZoneCalendar::new(ZONE, Period::Month, ends));
         attributes.push(Attribute::PeriodStarts(vec![start]));
     }
-    let command = Command::put_quota(
-        family::definition(name, version),
-        None,
-        calendars,
-        attributes,
-    );
+    let mut quota = family::definition(name, version);
+    if name == PARENT && client.has_format(LEDGER) {
+        quota.units.push("images".into());
+    }
+    let command = Command::put_quota(quota, None, calendars, attributes);
     // On format 4, an override can prevent a change of the first rate (S90).
     client.try_commit(client.audited(command)).await;
 }
@@ -165,5 +166,21 @@ async fn assign(client: &Client, tenant: &str) {
     let mut assignment = Box::<Assignment>::default();
     (assignment.quota, assignment.tenant) = (PARENT.into(), tenant.into());
     assignment.plan = (!client.one_in(3)).then(|| PLAN.into());
-    client.commit_audited(Command::AssignPlan(assignment)).await;
+    let day = client.has_format(LEDGER).then(|| client.draw(1..32) as u8);
+    let replaces = day.filter(|day| day % 2 == 0).map(|_| Attribute::Replaces);
+    let attributes = Vec::from_iter(day.map(Attribute::BillingDay).into_iter().chain(replaces));
+    client
+        .commit_audited(Command::AssignPlan(assignment).with(attributes))
+        .await;
+}
+
+/// Also stands in for the server, which counts the takes that it denies.
+async fn credit(client: &Client, tenant: &str) {
+    let mut request = Box::<QuotaCredit>::default();
+    (request.quota, request.rates) = (PARENT.into(), vec![family::budget()]);
+    request.clears = client.one_in(3);
+    client.commit_audited(Command::CreditQuota(request)).await;
+    let mut denials = Denials::default();
+    (denials.quota, denials.tenant, denials.count) = (CHAT.into(), Some(tenant.into()), 3);
+    client.commit(Command::CountDenials(vec![denials])).await;
 }

@@ -35,12 +35,12 @@ impl Pool {
         if !was_active && let Some(job) = self.gates().applicant(number) {
             for window in self.gates().windows_of_job(number) {
                 if !(window.is_budget && self.keeps_ledger()) {
-                    self.refund(&window.name, &attempt, window.cost);
+                    self.refund(&window.name, (&job, &attempt), window.cost);
                 }
             }
             let ancestors = charge.map(|it| it.ancestors).unwrap_or_default();
-            self.refund_former_ancestors((&job, &attempt), &ancestors, &|window, unit| {
-                job.cost_of_rate(window, unit)
+            self.refund_former_ancestors((&job, &attempt), &ancestors, &|unit| {
+                job.cost_of_rate(unit, unit)
             });
         }
         Some(Released { attempt, pool })

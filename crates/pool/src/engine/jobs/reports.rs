@@ -137,7 +137,11 @@ impl Pool {
             if cost.amount > window.cost {
                 self.charge_overrun(&windows.job, window, cost.amount - window.cost);
             } else if let Some(attempt) = attempt.as_ref().filter(|_| cost.amount < window.cost) {
-                self.refund(&window.name, attempt, window.cost - cost.amount);
+                self.refund(
+                    &window.name,
+                    (&windows.job, attempt),
+                    window.cost - cost.amount,
+                );
             }
         }
         let unlimited = posted.and_then(|it| it.differences().find(|it| *it.0 == *cost.window));

@@ -13,21 +13,22 @@ use crate::parts::gates::{Applicant, Need};
 /// reservation that mirrors a vendor's limiter, so the unit's goes first.
 fn named_cost(job: &Applicant, costs: &[Cost], unit: &str) -> Option<u64> {
     LaunchOptions::named_cost(costs, unit, unit).or_else(|| {
-        costs.iter().find(|cost| cost.window.contains(':'))?;
+        costs.iter().find(|cost| cost.names_window())?;
         let mut needs = job.quota_needs().chain(job.tenant_costs());
         let window = needs.find(|need| *need.rate.unit == *unit)?.window();
         LaunchOptions::named_cost(costs, &window, &window)
     })
 }
 
-/// What a start spends of each unit. A unit whose last rate was removed counts only where a cost names it.
+/// What a start spends of each unit. A unit without a rate counts only where a cost names it.
 pub(crate) fn units_of(job: &Applicant) -> Vec<(&str, i64)> {
-    let defined = job.levels().flat_map(|it| it.stored.quota.defined_units());
-    let defined = defined.chain([UNIT_DEFAULT]).map(|unit| (unit, Some(1)));
+    let rates = job.levels().flat_map(|it| it.stored.quota.all_rates());
+    let limited = rates.map(|rate| &*rate.unit).chain([UNIT_DEFAULT]);
+    let limited = limited.map(|unit| (unit, Some(1)));
     let costs = &job.options().costs;
-    let named = costs.iter().filter(|cost| !cost.window.contains(':'));
+    let named = costs.iter().filter(|cost| !cost.names_window());
     let mut units: Vec<(&str, i64)> = Vec::with_capacity(4);
-    for (unit, default) in defined.chain(named.map(|cost| (&*cost.window, None))) {
+    for (unit, default) in limited.chain(named.map(|cost| (&*cost.window, None))) {
         if units.iter().all(|(known, _)| *known != unit)
             && let Some(amount) = named_cost(job, costs, unit).or(default)
         {
@@ -64,7 +65,7 @@ impl Pool {
     ) -> Amounts {
         let mut amounts = Amounts::default();
         amounts.common.reserve(units.len() + 3);
-        let may_differ = job.is_confined || names_window(&job.options().costs);
+        let may_differ = job.is_confined || job.options().names_window();
         for &(unit, amount) in units {
             let column = self.ledger.ensure_unit(book, unit, self.header.now());
             amounts.common.extend(column.map(|it| (it, amount)));
@@ -112,7 +113,7 @@ impl Pool {
         reported: Reported<'_>,
     ) -> Option<Amounts> {
         let actual = named_cost(job, reported.costs, unit).map(u64::cast_signed);
-        let names_window = names_window(reported.confined);
+        let names_window = reported.confined.iter().any(Cost::names_window);
         if actual.is_none() && !names_window {
             return None;
         }
@@ -204,10 +205,6 @@ impl Pool {
         let room = self.room_within(job, pool, (unit, period.nominal_s()));
         room.map_or(i64::MAX, u64::cast_signed)
     }
-}
-
-fn names_window(costs: &[Cost]) -> bool {
-    costs.iter().any(|cost| cost.window.contains(':'))
 }
 
 fn targets<'a>(job: &'a Applicant, unit: &str) -> Vec<Target<'a>> {

@@ -188,7 +188,7 @@ impl Pool {
         let units = Vec::from_iter(settlement.differences());
         let attempt = self.jobs.get(job.number()).and_then(|it| it.current());
         if let Some(attempt) = attempt.cloned() {
-            self.refund_former_ancestors((job, &attempt), &charge.ancestors, &|_, unit| {
+            self.refund_former_ancestors((job, &attempt), &charge.ancestors, &|unit| {
                 let difference = units.iter().find(|(of, _)| *of == unit);
                 difference.map_or(0, |(_, it)| (-it).max(0).unsigned_abs())
             });

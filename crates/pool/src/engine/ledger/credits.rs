@@ -1,12 +1,15 @@
 //! Grants, withdraws and ends credits (S151).
 
+use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::collections::digest::hash_of;
 use crate::engine::Pool;
+use crate::model::id::quoted;
 use crate::model::job::ScopeNumber;
 use crate::model::ledger::{Credit, QuotaCredit};
+use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::time::Instant;
 use crate::parts::ledger::Budget;
@@ -36,7 +39,8 @@ impl Pool {
         let rates = self
             .definitions
             .rates_of(&stored.quota, request.tenant.as_deref());
-        request.check(rates).map_err(Refusal::Invalid)?;
+        let checked = self.check_owner(pool, request).and(request.check(rates));
+        checked.map_err(Refusal::Invalid)?;
         if request.clears {
             let is_named = |rate: &&_| request.rates.iter().any(|it| it.has_window_of(rate));
             for rate in rates.iter().filter(is_named) {
@@ -64,6 +68,23 @@ impl Pool {
             None => self.reload_shared(pool),
         };
         Ok(Outcome::Done)
+    }
+
+    /// Callers name only the child, so a credit is easily sent there when the budget is an ancestor's.
+    fn check_owner(&self, pool: ScopeNumber, request: &QuotaCredit) -> Result<(), InvalidField> {
+        let owner = request.rates.first().and_then(|named| {
+            self.definitions.quotas_above(pool).find(|quota| {
+                let rates = self.definitions.rates_of(quota, request.tenant.as_deref());
+                rates.iter().any(|rate| named.has_window_of(rate))
+            })
+        });
+        match owner.filter(|quota| quota.name != request.quota) {
+            Some(quota) => {
+                let allowed = format!("{}, which has that rate", quoted(&quota.name));
+                Err(InvalidField::new("quota", quoted(&request.quota), allowed))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Sets what credits add to a scope's capacity and until when, which waiters see as an override.

@@ -163,14 +163,17 @@ impl Pool {
             return;
         }
         let (zone, starts_on) = self.definitions.report_calendar(quota);
-        let month = self
-            .definitions
-            .month_at((zone, old.unwrap_or(starts_on)), self.now());
-        let has_ended_month = self.ledger.members(quota).any(|book| {
-            let reader = self.ledger.reader(quota, book);
-            reader.is_some_and(|it| it.tenant(tenant, &(Instant::EPOCH..month.start)).is_some())
+        let [before, after] = [old, day].map(|day| {
+            let calendar = (zone, day.unwrap_or(starts_on));
+            self.definitions.month_at(calendar, self.now()).start
         });
-        if has_ended_month {
+        // A month that has ended may have been invoiced, so it must neither gain nor lose a charge.
+        let has_ended_month = self.ledger.segments_for(quota).any(|it| it.last < before);
+        let has_earlier_charges = self.ledger.members(quota).any(|book| {
+            let reader = self.ledger.reader(quota, book);
+            reader.is_some_and(|it| it.tenant(tenant, &(Instant::EPOCH..after)).is_some())
+        });
+        if has_ended_month && (after < before || has_earlier_charges) {
             let former = FormerCalendar {
                 until: self.now(),
                 time_zone: None,

@@ -6,19 +6,20 @@
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use super::amounts::units_of;
 use crate::engine::Pool;
 use crate::model::id::ScopeId;
 use crate::model::job::ScopeNumber;
 use crate::model::ledger::{
-    AccountKey, Column, Entries, FIRST_SEQUENCE, Gap, Holder, Migration, MigrationStep, Segment,
-    column,
+    AccountKey, Amounts, Column, Entries, FIRST_SEQUENCE, Gap, Holder, Migration, MigrationStep,
+    Position, Segment, column,
 };
 use crate::model::named_quota::{QuotaRate, pool_of};
 use crate::model::series::{Counts, Step};
 use crate::model::time::{Instant, SECOND_US};
-use crate::parts::gates::RateOwner;
+use crate::parts::gates::{Applicant, RateOwner};
 use crate::parts::usage::TENANTS_PER_DAY_MAX;
 
 /// How many hours, daily totals or tenants an entry visits.
@@ -53,6 +54,7 @@ impl Pool {
                 (Step::Hour.start_of(now), now),
             );
             self.add_old_counts(AccountKey::of(book, Holder::Other), FIRST_SEQUENCE, &counts);
+            self.migrate_largest_tenants(book, &quota, [Step::Hour.start_of(now)], FIRST_SEQUENCE);
         }
         let pools = Vec::from_iter(self.definitions.quotas_by_pool().map(|(pool, _)| pool));
         pools.into_iter().for_each(|pool| self.post_running(pool));
@@ -65,7 +67,7 @@ impl Pool {
         self.continue_migration();
     }
 
-    /// Lets the ledger correct the attempts that began without it. The history has the confirmed ones.
+    /// Lets the ledger correct the attempts that began without it.
     fn post_running(&mut self, pool: ScopeNumber) {
         for number in Vec::from_iter(self.jobs.states().running_in(pool)) {
             let (Some(job), Some(book)) = (self.gates().applicant(number), self.open_book(pool))
@@ -76,14 +78,34 @@ impl Pool {
             let is_confirmed = attempt.is_some_and(|it| it.confirmed_at.is_some());
             let mut amounts = self.amounts_of_start(&job, book, &units_of(&job));
             amounts.common.push((column::STARTS, 1));
-            let posted = if is_confirmed {
-                &Default::default()
-            } else {
-                &amounts
-            };
-            if let Some(position) = self.post((book, job.queue.tenant.as_ref()), posted) {
+            if let Some(position) = self.post((book, job.queue.tenant.as_ref()), &amounts) {
                 self.remember_charge(&job, position, amounts);
+                if is_confirmed {
+                    self.remove_old_copies(&job, position.has_tenant);
+                }
             }
+        }
+    }
+
+    /// The history has a copy of a confirmed start for each of its quotas.
+    fn remove_old_copies(&mut self, job: &Applicant, has_tenant: bool) {
+        for level in job.levels() {
+            let Some(book) = self.ledger.book_of(&level.stored.quota.name) else {
+                continue;
+            };
+            let mut amounts = Amounts::default();
+            amounts.common.push((column::STARTS, -1));
+            for (unit, amount) in units_of(job) {
+                let column = self.ledger.ensure_unit(book, unit, self.now());
+                amounts.common.extend(column.map(|it| (it, -amount)));
+            }
+            let position = Position {
+                book,
+                sequence: FIRST_SEQUENCE,
+                has_tenant,
+            };
+            self.ledger
+                .correct(position, job.queue.tenant.as_ref(), &amounts);
         }
     }
 
@@ -178,35 +200,72 @@ impl Pool {
             (*first, *latest) = (at.min(*first), last.min(raised_at).max(*latest));
             let Some(point) = point else { continue };
             sum.merge(&point.counts);
-            let has_totals = tenant_days
-                .iter()
-                .any(|it| (it.start..it.end).contains(&at));
-            if !point.tenants.is_empty() && !has_totals && gaps.last().is_none_or(|it| it.1 != day)
-            {
-                gaps.push((Gap::Full, day));
-            }
         }
-        let visited = hours.len();
+        let hours = Vec::from_iter(hours.into_iter().map(|(at, _)| at));
         for (first, last, counts) in days.into_values() {
-            self.add_old_segment((book, sequence_of(first)), quota, (first, last));
-            self.add_old_counts(
-                AccountKey::of(book, Holder::Other),
-                sequence_of(first),
-                &counts,
-            );
+            let sequence = sequence_of(first);
+            self.add_old_segment((book, sequence), quota, (first, last));
+            self.add_old_counts(AccountKey::of(book, Holder::Other), sequence, &counts);
+            let of_day = hours
+                .iter()
+                .copied()
+                .filter(|at| (first..=last).contains(at));
+            self.migrate_largest_tenants(book, quota, of_day, sequence);
         }
         for (gap, range) in gaps {
             self.ledger.add_gap(quota, gap, range);
         }
-        Some(visited)
+        Some(hours.len())
+    }
+
+    /// Moves the tenants that some hours name, where no daily totals have them: those of format 3, and
+    /// those of a day that was dropped.
+    fn migrate_largest_tenants(
+        &mut self,
+        book: u32,
+        quota: &str,
+        hours: impl IntoIterator<Item = Instant>,
+        sequence: u64,
+    ) -> Option<()> {
+        let reader = self.usage.reader(&pool_of(quota), Step::Hour)?;
+        let has_totals = |at: &Instant| {
+            self.usage
+                .days_of(quota)
+                .any(|(_, it)| (it.start..it.end).contains(at))
+        };
+        let (mut totals, mut gap) = (BTreeMap::<_, Counts>::new(), None::<Range<Instant>>);
+        for hour in hours
+            .into_iter()
+            .filter(|at| !has_totals(at))
+            .map(|at| at..at.plus_s(3_600))
+        {
+            for (name, counts) in reader.tenants(&hour, None) {
+                totals.entry(Arc::clone(name)).or_default().merge(&counts);
+            }
+            if reader.lacks_tenants(&hour) {
+                gap = Some(gap.map_or(hour.start, |it| it.start)..hour.end);
+            }
+        }
+        if let Some(gap) = gap {
+            self.ledger.add_gap(quota, Gap::Full, gap);
+        }
+        self.move_to_tenants((book, sequence), &Vec::from_iter(totals));
+        Some(())
     }
 
     /// Moves some totals of the quota's oldest day, and returns how many. `None` if it has no days left.
     fn migrate_tenants(&mut self, book: u32, quota: &str) -> Option<usize> {
         let (start, totals) = self.usage.take_daily_totals(quota, ROWS_PER_ENTRY)?;
         let segment = self.ledger.segment_at(book, sequence_of(start));
-        let (sequence, mut sum) = (segment.map_or(FIRST_SEQUENCE, |it| it.0), Counts::default());
-        for (tenant, counts) in &totals {
+        let sequence = segment.map_or(FIRST_SEQUENCE, |it| it.0);
+        self.move_to_tenants((book, sequence), &totals);
+        Some(totals.len())
+    }
+
+    /// Moves sums from the rest of a segment's total into the accounts of their tenants.
+    fn move_to_tenants(&mut self, (book, sequence): (u32, u64), totals: &[(Arc<str>, Counts)]) {
+        let mut sum = Counts::default();
+        for (tenant, counts) in totals {
             self.add_old_counts(
                 AccountKey::tenant(book, Arc::clone(tenant)),
                 sequence,
@@ -214,12 +273,14 @@ impl Pool {
             );
             sum.merge(counts);
         }
-        let moved = self.add_old_counts(AccountKey::of(book, Holder::AllTenants), sequence, &sum);
-        let removed = moved.into_iter().map(|(column, value)| (column, -value));
-        let other = AccountKey::of(book, Holder::Other);
-        self.ledger
-            .add_to_account(other, (sequence, sequence), removed);
-        Some(totals.len())
+        if !totals.is_empty() {
+            let moved =
+                self.add_old_counts(AccountKey::of(book, Holder::AllTenants), sequence, &sum);
+            let removed = moved.into_iter().map(|(column, value)| (column, -value));
+            let other = AccountKey::of(book, Holder::Other);
+            self.ledger
+                .add_to_account(other, (sequence, sequence), removed);
+        }
     }
 
     fn migrate_budgets(&mut self, book: u32, quota: &str, tenant: Option<&Arc<str>>) -> Option<()> {

@@ -99,6 +99,7 @@ impl Pool {
                         quota: Arc::from(&*quota.name),
                         since,
                         sequence: 0,
+                        skipped: Vec::new(),
                         unit: unit.clone(),
                         spared: self.spared((book, *target), (quota, unit), covers),
                     };

@@ -203,7 +203,7 @@ impl Pool {
         // Rows follow the edits of their plan, which a new quota of this name would not make.
         if self
             .definitions
-            .assigned_after(pool, Arc::default())
+            .assigned_after(pool, &Arc::default())
             .next()
             .is_some()
         {

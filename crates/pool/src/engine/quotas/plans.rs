@@ -48,7 +48,7 @@ impl Pool {
     }
 
     /// The plan and billing day that an assignment leaves its tenant with. One that sets only one of them
-    /// keeps the other.
+    /// keeps the other, unless it replaces both.
     pub(crate) fn assigned(
         &self,
         Assignment {
@@ -62,6 +62,7 @@ impl Pool {
         let old_plan = Some(self.definitions.plan_of(quota, tenant)).filter(|it| !it.is_empty());
         match (plan, find_attribute!(attributes, BillingDay).copied()) {
             (None, None) => (None, None),
+            (plan, day) if attributes.contains(&Attribute::Replaces) => (plan.clone(), day),
             (plan, day) => (
                 plan.clone().or(old_plan.map(Box::from)),
                 day.or(self.definitions.billing_day(pool, tenant)),

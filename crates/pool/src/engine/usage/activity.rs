@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::engine::ledger::units_of;
+use crate::model::command::Executor;
 use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{JobNumber, ScopeNumber, State, queued_at};
@@ -162,8 +163,11 @@ impl Pool {
                     Reason::ConcurrencyLimited,
                     Reason::QueueFull,
                 ];
-                // The server withdraws a take whose time is up by cancelling it.
-                by_limit.contains(&reason) || spec.is_take
+                // Whoever stops waiting for a take or permit cancels it.
+                let is_withdrawn = reason == Reason::Cancelled
+                    && end.last.is_none()
+                    && spec.spec.executor == Executor::Caller;
+                by_limit.contains(&reason) || spec.is_take || is_withdrawn
             }),
             _ => false,
         };
@@ -343,7 +347,7 @@ fn quota_units<'a>(
         add(&rate.unit, window);
     }
     let mut costs = job.options().costs.iter().chain(actual);
-    let names_window = costs.any(|cost| cost.window.contains(':'));
+    let names_window = costs.any(Cost::names_window);
     let tenant = job.queue.tenant.as_deref().filter(|_| names_window);
     for rate in &level.tenant_limits().rates {
         let window = tenant.map(|tenant| rate.bucket_id(&quota.name, Some(tenant)));

@@ -18,7 +18,13 @@ impl Pool {
         ticket
     }
 
-    pub(crate) fn refund(&mut self, name: &str, attempt: &Attempt, units: u64) {
+    pub(crate) fn refund(
+        &mut self,
+        name: &str,
+        (job, attempt): (&Applicant, &Attempt),
+        units: u64,
+    ) {
+        let attempt = (attempt, self.refund_follows_edits(job));
         if let Some(scope) =
             self.windows
                 .refund(name, attempt, units, &self.header, &self.definitions)
@@ -28,14 +34,22 @@ impl Pool {
         }
     }
 
+    /// A cost by window ID says nothing about what a window was charged under another ID (S149).
+    fn refund_follows_edits(&self, job: &Applicant) -> bool {
+        self.features().has_ledger() && job.quota.is_some() && !job.options().names_window()
+    }
+
     /// Returns units to the short rates of those `ancestors` that the job's quota has left since its start.
-    /// `surplus` gives the amount for a window ID and unit.
+    /// `surplus` gives the amount for a unit.
     pub(crate) fn refund_former_ancestors(
         &mut self,
         (job, attempt): (&Applicant, &Attempt),
         ancestors: &[ScopeNumber],
-        surplus: &dyn Fn(&str, &str) -> u64,
+        surplus: &dyn Fn(&str) -> u64,
     ) {
+        if !self.refund_follows_edits(job) {
+            return;
+        }
         for pool in ancestors.iter().filter(|pool| job.level(**pool).is_none()) {
             let Some(stored) = self.definitions.quota_at(*pool).cloned() else {
                 continue;
@@ -47,7 +61,7 @@ impl Pool {
                 let rates = self.definitions.rates_of(&stored.quota, tenant).iter();
                 for rate in rates.filter(|rate| rate.period().is_none()) {
                     let window = stored.quota.window_id(rate, tenant);
-                    self.refund(&window, attempt, surplus(&window, &rate.unit));
+                    self.refund(&window, (job, attempt), surplus(&rate.unit));
                 }
             }
         }

@@ -158,6 +158,8 @@ pub struct Reset {
     pub(crate) quota: Arc<str>,
     pub(crate) since: Instant,
     pub(crate) sequence: u64,
+    /// The segments of that time that did not count for the quota, which may gain them later.
+    pub(crate) skipped: Vec<u64>,
     pub(crate) unit: Box<str>,
     /// The budgets that existed and were not reset. It applies to all others, also to later ones.
     pub(crate) spared: Vec<(Arc<str>, Period)>,

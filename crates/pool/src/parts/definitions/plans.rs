@@ -91,8 +91,8 @@ impl Definitions {
     pub(crate) fn assigned_after(
         &self,
         pool: ScopeNumber,
-        tenant: Arc<str>,
-    ) -> impl Iterator<Item = &Arc<str>> {
+        tenant: &Arc<str>,
+    ) -> impl Iterator<Item = &Arc<str>> + use<'_> {
         let next = move |after: &Arc<str>| {
             let later = (Bound::Excluded((pool, Arc::clone(after))), Bound::Unbounded);
             let with_plan = self.tables.assignments.range(later.clone()).next();
@@ -103,7 +103,7 @@ impl Definitions {
                 .chain(with_day.map(|it| it.0));
             keys.min().filter(|key| key.0 == pool).map(|key| &key.1)
         };
-        core::iter::successors(next(&tenant), move |after| next(after))
+        core::iter::successors(next(tenant), move |after| next(after))
     }
 
     fn plans_in_use(&self, pool: ScopeNumber) -> impl Iterator<Item = (&str, usize)> {

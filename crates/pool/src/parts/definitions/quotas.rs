@@ -205,7 +205,7 @@ impl Definitions {
             self.tables.quota_options.remove(&pool);
             self.tables.units.remove(&pool);
             self.index_ancestors(pool);
-            for tenant in Vec::from_iter(self.assigned_after(pool, Arc::default()).cloned()) {
+            for tenant in Vec::from_iter(self.assigned_after(pool, &Arc::default()).cloned()) {
                 self.set_billing_day(pool, &tenant, None);
                 self.assign(pool, tenant, None);
             }

@@ -14,7 +14,7 @@ use crate::model::preconditions::check_count;
 use crate::model::time::Instant;
 
 /// A quota, and a tenant or else the empty name.
-type Key = (Arc<str>, Arc<str>);
+pub(super) type Key = (Arc<str>, Arc<str>);
 
 /// How many former calendars a quota or tenant keeps, and how many gaps a quota does.
 const ITEMS_MAX: usize = 64;

@@ -96,11 +96,17 @@ impl<'a> Budget<'a> {
         self.tenant.map_or(ResetTarget::Shared, ResetTarget::Tenant)
     }
 
-    fn includes(self, sequence: u64, segment: &Segment, resets: &[&Reset]) -> bool {
+    fn includes(
+        self,
+        sequence: u64,
+        (number, segment): (u64, &Segment),
+        resets: &[&Reset],
+    ) -> bool {
         let is_reset = |reset: &&Reset| {
             sequence < reset.sequence
                 && segment.last >= reset.since
                 && segment.counts_for(&reset.quota)
+                && !reset.skipped.contains(&number)
         };
         segment.last >= self.since && segment.counts_for(self.quota) && !resets.iter().any(is_reset)
     }
@@ -150,7 +156,7 @@ impl Ledger {
                 .peekable();
             for cell in cells.iter() {
                 while segments.next_if(|it| it.0 > cell.sequence).is_some() {}
-                let Some((_, segment)) = segments.peek() else {
+                let Some(&segment) = segments.peek() else {
                     break;
                 };
                 if budget.includes(cell.sequence, segment, &resets) {
@@ -164,9 +170,7 @@ impl Ledger {
     /// Whether a budget counts the charges at a position.
     pub(crate) fn includes(&self, budget: Budget<'_>, at: Position) -> bool {
         self.segment_at(at.book, at.sequence)
-            .is_some_and(|(_, it)| {
-                budget.includes(at.sequence, it, &self.resets_of(at.book, budget))
-            })
+            .is_some_and(|it| budget.includes(at.sequence, it, &self.resets_of(at.book, budget)))
     }
 
     /// The quotas for which some of a book's spending from `since` on counts.
@@ -176,7 +180,7 @@ impl Ledger {
         recent.flat_map(|(_, it)| it.quotas.clone()).collect()
     }
 
-    /// Stores a reset, whose `sequence` is set here.
+    /// Stores a reset, whose `sequence` and `skipped` are set here.
     pub(crate) fn reset(&mut self, book: u32, target: ResetTarget<'_>, mut reset: Reset) {
         let has_cells = |key| self.tables.accounts.get(&key).is_some();
         if !target.accounts(book).any(has_cells) {
@@ -190,10 +194,14 @@ impl Ledger {
             book.sequence
         });
         reset.sequence = sequence.unwrap_or_default();
+        let recent = self.segments(book).rev();
+        let recent = recent.take_while(|(_, it)| it.last >= reset.since);
+        let skipped = recent.filter(|(_, it)| !it.counts_for(&reset.quota));
+        reset.skipped = skipped.map(|(number, _)| number).collect();
         // An empty cell, or for all tenants a new segment, keeps later charges apart.
         for key in target.accounts(book) {
             self.change_account(&key, |cells| {
-                cells.add((reset.sequence, reset.sequence), [])
+                cells.add((reset.sequence, reset.sequence), []);
             });
         }
         self.change_resets(target.key(book), |resets| {

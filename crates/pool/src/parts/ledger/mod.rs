@@ -41,7 +41,7 @@ const SEGMENT_BYTES: usize = 192;
 const NAME_BYTES: usize = 16;
 /// A book, a reset, or the annotations of a quota or tenant without their items.
 const ROW_BYTES: usize = 384;
-/// A credit, former calendar or gap, and the charge of a running attempt.
+/// A credit, former calendar or gap.
 const ITEM_BYTES: usize = 160;
 
 /// Invariants:
@@ -60,7 +60,7 @@ struct Index {
     /// For each quota, the books with segments that count for it, and how many.
     members: SortedMap<Arc<str>, SortedMap<u32, u32>>,
     /// When an item of each row of annotations next expires.
-    expiries: SortedSet<(Instant, (Arc<str>, Arc<str>))>,
+    expiries: SortedSet<(Instant, annotations::Key)>,
     /// The hash of each credit's id, and that of its request.
     credit_ids: SortedMap<u64, u64>,
     credits: usize,
@@ -97,10 +97,9 @@ impl Index {
 }
 
 impl Ledger {
-    /// What the ledger takes of the memory budget.
+    /// What the ledger takes of the memory budget. The charge of a running attempt counts with its job.
     pub(crate) fn bytes(&self) -> u64 {
-        let (books, charges) = (self.tables.books.len(), self.tables.charges.len());
-        (self.index.bytes + books * ROW_BYTES + charges * ITEM_BYTES) as u64
+        (self.index.bytes + self.tables.books.len() * ROW_BYTES) as u64
     }
 
     pub(crate) fn account_count(&self) -> usize {

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::Ledger;
 use crate::model::date::DAY_US;
-use crate::model::ledger::{Book, Compaction, FIRST_SEQUENCE, Gap, Segment};
+use crate::model::ledger::{Book, Compaction, FIRST_SEQUENCE, Gap, RecentDenials, Segment};
 use crate::model::time::Instant;
 
 impl Ledger {
@@ -135,7 +135,9 @@ impl Ledger {
         let books = self.tables.books.iter();
         for (book, quota) in Vec::from_iter(books.map(|(it, book)| (*it, Arc::clone(&book.quota))))
         {
-            self.close_segment(&quota);
+            self.tables.books.change(&book, |book| {
+                (book.open_until, book.denials) = (Instant::EPOCH, RecentDenials::default());
+            });
             let future = self.segments(book).filter(|(_, segment)| segment.last > to);
             for number in Vec::from_iter(future.map(|(number, _)| number)) {
                 self.tables.segments.change(&(book, number), |segment| {

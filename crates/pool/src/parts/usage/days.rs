@@ -17,6 +17,8 @@ const TOTALS_MAX: usize = 1_000_000;
 /// More than the commands of an entry add.
 const REMOVED_PER_ENTRY_MAX: usize = 2_000;
 
+type TenantTotals = Vec<(Arc<str>, Counts)>;
+
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct DayIndex {
     /// The days of each quota, oldest first.
@@ -140,7 +142,7 @@ impl Usage {
         &mut self,
         quota: &str,
         most: usize,
-    ) -> Option<(Instant, Vec<(Arc<str>, Counts)>)> {
+    ) -> Option<(Instant, TenantTotals)> {
         let (day, start) = self
             .days_of(quota)
             .next()

@@ -56,11 +56,11 @@ impl Windows {
     }
 
     /// Returns units to a window, unless the one that the attempt paid into has ended (S31, S65). Returns
-    /// the scope of the refunded window, if it has one.
+    /// the scope of the refunded window, if it has one. With `follows_edits`, that may have had another ID.
     pub(crate) fn refund(
         &mut self,
         name: &str,
-        attempt: &Attempt,
+        (attempt, follows_edits): (&Attempt, bool),
         units: u64,
         header: &Header,
         definitions: &Definitions,
@@ -81,10 +81,9 @@ impl Windows {
             }
             _ => false,
         };
-        // An edit may have moved the window to another scope.
         let has_moved = || {
             let mut tickets = attempt.taken.as_slice().iter();
-            header.features().has_ledger() && tickets.any(|it| it.window == window.number)
+            follows_edits && tickets.any(|it| it.window == window.number)
         };
         if !attempt.taken.as_slice().contains(&ticket) && !paid_as_tenant() && !has_moved() {
             return None;

@@ -31,7 +31,8 @@ fn full_quota_rejects_only_its_new_tenants() {
     let memory = cluster.pool.tenant_memory("big").unwrap();
     assert!(memory.is_nearly_full() && !memory.is_full(), "{memory:?}");
     assert_eq!(memory.limit_bytes, BUDGET_BYTES_MIN / 5);
-    assert_eq!(cluster.pool.memory().used_bytes, memory.used_bytes);
+    let all = cluster.pool.memory();
+    assert_eq!(all.used_bytes, memory.used_bytes + all.ledger_bytes);
 
     assert!(cluster.fill("big", 900..2_000) < 200);
     let without_cost = job("b").with([Limit::quota("big")]).tenant("new").launch();

@@ -144,9 +144,8 @@ impl Model {
     fn refund(&mut self, number: Number) {
         let job = self.job(number);
         let start = job.start.expect("a starting job").clone();
-        let rates = job_spec::rates(&job);
         for (scope, window, units) in start.taken {
-            if self.is_refundable(number, &scope, window) && rates.iter().any(|it| it.0 == scope) {
+            if let Some(scope) = self.refunded_at(&self.job(number), (&scope, window)) {
                 self.push(Fact::Refunded {
                     job: number,
                     attempt: start.attempt,

@@ -174,7 +174,7 @@ impl Model {
         }
         let number = self.jobs().len();
         let job = self.applicant(launch, &plan, &limits);
-        if !self.costs_fit(&job) || !job_spec::costs_are_known(&job) {
+        if !self.costs_fit(&job) || !job_spec::costs_are_known(&job, self) {
             return Err("invalid_request");
         }
         let resolves_now = !plan.first_start;

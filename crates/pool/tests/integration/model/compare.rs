@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use fermata_pool::command::Override;
 use fermata_pool::command::{Claim, Command};
 use fermata_pool::job::{Note, ScopeNumber};
+use fermata_pool::named_quota::Quota;
 use fermata_pool::outcome::{Move, NotLeader, Outcome, Reason};
 use fermata_pool::query::{JobResult, JobSelector};
 use fermata_pool::snapshot::Row;
@@ -346,7 +347,16 @@ fn quotas(model: &Model, pool: &Pool) -> Check {
     let mut quotas = model.quotas();
     quotas.sort_by_key(|quota| &quota.name);
     let found: Vec<_> = pool.quotas("").map(|it| it.definition).collect();
-    same("quotas", &quotas, &found)?;
+    // The units that a quota remembers show in which costs it accepts.
+    let declared = |quota: &&Quota| {
+        let (mut declared, quota) = (Quota::new(&quota.name), (*quota).clone());
+        (declared.max, declared.queue, declared.rates) = (quota.max, quota.queue, quota.rates);
+        (declared.per_tenant, declared.reserve_percent) = (quota.per_tenant, quota.reserve_percent);
+        (declared.options, declared.units) = (quota.options, quota.units);
+        declared
+    };
+    let [expected, found] = [&quotas, &found].map(|it| Vec::from_iter(it.iter().map(declared)));
+    same("quotas", expected, found)?;
     let (jobs, now) = (model.jobs(), model.now());
     for quota in quotas {
         let name = &*quota.name;

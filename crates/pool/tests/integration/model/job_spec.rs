@@ -157,9 +157,9 @@ pub(crate) fn charges(job: &Job<'_>) -> Vec<(Scope, Rate, u64)> {
 }
 
 /// Whether each cost names a window of the job or a unit of its quota (S62, S81).
-pub(crate) fn costs_are_known(job: &Job<'_>) -> bool {
+pub(crate) fn costs_are_known(job: &Job<'_>, model: &Model) -> bool {
     let is_unit = |name: &str| {
-        let counts = |quota: &Quota| quota.all_rates().any(|rate| *rate.unit == *name);
+        let counts = |quota: &Quota| model.has_unit(&quota.name, name);
         job.levels
             .iter()
             .any(|it| name == "requests" || *pool_of(job) == *name || counts(it.quota))

@@ -56,6 +56,8 @@ mod workers;
 use coverage::Coverage;
 use fermata_pool::command::Command;
 use fermata_pool::format::{FORMAT_LATEST, TIME_CHANGES};
+use fermata_pool::limits::Style;
+use fermata_pool::named_quota::Length;
 use proposer::Proposer;
 use proptest::strategy::Strategy;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
@@ -109,7 +111,7 @@ impl Upgrade {
     fn edit(self, commands: &mut Vec<Command>, format: u32, position: usize, length: usize) {
         match self {
             Upgrade::AtOnce => {
-                for command in commands {
+                for command in commands.iter_mut() {
                     if let Command::RaiseFormat { to: to @ 2.. } = command {
                         *to = FORMAT_LATEST;
                     }
@@ -119,6 +121,27 @@ impl Upgrade {
                 commands.push(Command::RaiseFormat { to: FORMAT_LATEST });
             }
             Upgrade::Never | Upgrade::Midway(_) => {}
+        }
+        if !matches!(self, Upgrade::Never) {
+            commands.iter_mut().for_each(replace_budgets);
+        }
+    }
+}
+
+/// On the newest format, budgets need real calendars, and `ledger::oracle` is their model.
+fn replace_budgets(command: &mut Command) {
+    let quota = match command {
+        Command::With { command, .. } => return replace_budgets(command),
+        Command::PutQuota { quota, .. } => quota,
+        _ => return,
+    };
+    for rate in quota.rates.iter_mut().chain(&mut quota.per_tenant.rates) {
+        if let Some((_, period)) = rate.period() {
+            rate.length = Length::Seconds {
+                per_seconds: 11 + period as u64,
+                style: Style::Fixed,
+                burst: None,
+            };
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The model's named quotas: definitions, edits, calendars and takes (S78–S86).
 
 use super::commands::Response;
-use super::families::seen_by;
+use super::families::{lineage, seen_by};
 use super::history::{
     Fact, Gate, Job, Model, Number, Phase, Scope, override_change, update_quotas,
 };
@@ -458,6 +458,72 @@ impl Model {
             && !since.any(|fact| matches!(fact, Fact::Vacated(it) if it == scope))
     }
 
+    /// Where the window that a start was charged to is now, if a refund reaches it. From format 5 that is
+    /// any rate of a quota that has it, unless a cost names a window (S149).
+    pub(crate) fn refunded_at(
+        &self,
+        job: &Job<'_>,
+        (scope, window): (&Scope, usize),
+    ) -> Option<Scope> {
+        let names_window = job
+            .plan
+            .options
+            .costs
+            .iter()
+            .any(|it| it.window.contains(':'));
+        let mut rates = Vec::from_iter(job_spec::rates(job).into_iter().map(|it| it.0));
+        if !self.has_format(5) || names_window || job.quota.is_none() {
+            let is_there = rates.contains(scope) && self.is_refundable(job.number, scope, window);
+            return is_there.then(|| scope.clone());
+        }
+        for (quota, tenant) in self
+            .quotas()
+            .into_iter()
+            .flat_map(|it| [(it, None), (it, job.tenant())])
+        {
+            let quota = &seen_by(&self.facts, quota, tenant);
+            rates.extend(rates_of(quota, tenant).into_iter().map(|it| it.0));
+        }
+        let has_window = |id: &Scope| self.window(id).is_some_and(|it| it.number == window);
+        rates.into_iter().find(has_window)
+    }
+
+    /// The unit of the quota's rate that has this window ID.
+    pub(crate) fn unit_at(&self, scope: &str) -> Option<Box<str>> {
+        self.quotas().into_iter().find_map(|quota| {
+            let tenant = tenant_of(&quota.name, scope);
+            let quota = &seen_by(&self.facts, quota, tenant);
+            let rate = rates_of(quota, tenant)
+                .into_iter()
+                .find(|it| *it.0 == *scope)?;
+            Some(rate.1.unit.clone())
+        })
+    }
+
+    /// Whether a quota has a rate of this unit. From format 5 it also keeps the units that it or an
+    /// ancestor had before an edit (S149).
+    pub(crate) fn has_unit(&self, name: &str, unit: &str) -> bool {
+        let counts = |quota: &Quota| quota.all_rates().any(|rate| *rate.unit == *unit);
+        let (mut quotas, mut format, mut has_had) = (Vec::<&Quota>::new(), 0, false);
+        for fact in &self.facts {
+            let Fact::Configured(command) = fact else {
+                continue;
+            };
+            if let Command::RaiseFormat { to } = command {
+                format = format.max(*to);
+            }
+            update_quotas(&mut quotas, command);
+            has_had = quotas
+                .iter()
+                .find(|it| *it.name == *name)
+                .is_some_and(|quota| {
+                    let mut lineage = lineage(&quotas, quota, true).into_iter();
+                    (has_had && format >= 5) || lineage.any(counts)
+                });
+        }
+        has_had
+    }
+
     pub(crate) fn charge_all(&mut self, charges: Vec<(Scope, Rate, u64)>) {
         for (scope, settings, units) in charges {
             self.prepare_window(&scope, settings, Number::MAX);
@@ -510,7 +576,7 @@ impl Model {
         plan.attributes = attributes.to_vec();
         plan.queue_timeout_s = Some(request.timeout_s);
         let job = self.applicant(&launch, &plan, &launch.limits);
-        if !job_spec::costs_are_known(&job) || !(request.is_charge || self.costs_fit(&job)) {
+        if !job_spec::costs_are_known(&job, self) || !(request.is_charge || self.costs_fit(&job)) {
             return Err("invalid_request");
         }
         let passes =

@@ -166,6 +166,7 @@ impl Model {
                 self.settle(number, scope, settings, actual);
             }
         }
+        self.settle_former_ancestors(number, report);
         let Some(throttle) = &report.throttle else {
             return self.end_attempt(number, code, is_interrupted);
         };
@@ -200,6 +201,28 @@ impl Model {
         });
     }
 
+    /// A surplus also returns to the parents that the quota has left since the start (S149).
+    fn settle_former_ancestors(&mut self, number: Number, report: &Report) {
+        let job = self.job(number);
+        let (start, own) = (job.start.expect("an active job"), job_spec::rates(&job));
+        let surplus = start.taken.iter().filter_map(|(scope, window, units)| {
+            let scope = self.refunded_at(&job, (scope, *window))?;
+            let unit = self
+                .unit_at(&scope)
+                .filter(|_| own.iter().all(|it| it.0 != scope))?;
+            let actual = report.costs.iter().find(|cost| cost.window == unit)?.amount;
+            Some(Fact::Surplus {
+                job: number,
+                attempt: start.attempt,
+                scope,
+                units: units.checked_sub(actual)?,
+            })
+        });
+        for fact in Vec::from_iter(surplus) {
+            self.push(fact);
+        }
+    }
+
     fn settle(&mut self, number: Number, scope: Scope, settings: Rate, actual: u64) {
         let job = self.job(number);
         let charged = job_spec::cost(&job, &scope);
@@ -215,7 +238,7 @@ impl Model {
         } else if start
             .taken
             .iter()
-            .any(|it| it.0 == scope && self.is_refundable(number, &scope, it.1))
+            .any(|it| self.refunded_at(&job, (&it.0, it.1)).as_ref() == Some(&scope))
         {
             self.push(Fact::Surplus {
                 job: number,

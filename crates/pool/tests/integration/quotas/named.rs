@@ -70,9 +70,9 @@ fn idle_tenant_leaves_no_rows() {
         let id = cluster.starts[next].clone();
         cluster.finish(&id, Report::default());
     }
-    // The first step releases the last takes, and the second ends their retention and history.
+    // The first step releases the last takes, and the second ends their retention, history and accounts.
     for _ in 0..2 {
-        cluster.now = cluster.now.plus_s(36 * 86_400);
+        cluster.now = cluster.now.plus_s(435 * 86_400);
         cluster.apply_all(Vec::new());
     }
     assert_eq!(cluster.pool.quota_tenants("q", "").count(), 0);

@@ -1,4 +1,4 @@
-//! Local days, each tenant's daily totals, and changes of period (S129, S130).
+//! Local days, each tenant's daily totals, and changes of period on format 4 (S129, S130).
 
 use fermata_pool::named_quota::{Period, ZoneCalendar};
 use fermata_pool::query::HistoryOptions;
@@ -37,7 +37,7 @@ fn put_period(period: Period, today: u64) -> Command {
 }
 
 fn cluster_with(period: Period) -> Cluster {
-    let mut cluster = Cluster::new(LATEST);
+    let mut cluster = Cluster::new(Formats::of(4));
     cluster.now = midnight(0);
     cluster.apply(put_period(period, 0));
     cluster
@@ -123,17 +123,17 @@ fn daily_totals_are_bounded_and_expire() {
 
 #[test]
 fn day_of_the_upgrade_keeps_the_earlier_usage() {
-    let mut cluster = Cluster::new(Formats::of(3));
-    cluster.apply_all(vec![
-        put_quota(None, &[rate("tokens", 99, 60, Style::Fixed)]),
-        charge(Some("a"), 5),
-    ]);
-    cluster.upgrade(LATEST);
-    cluster.apply(charge(Some("a"), 2));
-    assert_eq!(
-        of_quota(&cluster, Resolution::Hour).tenants[0]
-            .1
-            .units_of("tokens"),
-        7
-    );
+    for formats in [Formats::of(4), LATEST] {
+        let mut cluster = Cluster::new(Formats::of(3));
+        cluster.apply_all(vec![
+            put_quota(None, &[rate("tokens", 99, 60, Style::Fixed)]),
+            charge(Some("a"), 5),
+        ]);
+        cluster.now = cluster.now.plus_s(3_600);
+        cluster.apply(charge(Some("a"), 1));
+        cluster.upgrade(formats);
+        cluster.apply(charge(Some("a"), 2));
+        let tenants = of_quota(&cluster, Resolution::Hour).tenants;
+        assert_eq!(tenants[0].1.units_of("tokens"), 8, "{formats:?}");
+    }
 }

@@ -109,7 +109,8 @@ fn minutes_expire_after_a_day_and_hours_after_35_days() {
         cluster.now = minute(at);
         let read = [Resolution::Minute, Resolution::Hour].map(|it| of_quota(&cluster, it));
         assert_eq!(read[0].points.len(), 1_441);
-        assert_eq!(read.map(|it| it.total.counts.starts), starts, "{at}");
+        let sum = |it: UsageHistory| it.points.iter().map(|it| it.1.counts.starts).sum::<u64>();
+        assert_eq!(read.map(sum), starts, "{at}");
         cluster.apply_all(Vec::new());
         assert_eq!(rows(&mut cluster), expected_rows, "{at}");
     }

@@ -264,6 +264,13 @@ fn history_equals_an_independent_tally() {
             peaks: BTreeMap::new(),
         };
         (0..500).for_each(|number| run.step(number));
+        // The ledger has a start before its confirmation, and the history only from then on.
+        while !run.jobs.is_empty() {
+            run.advance_job();
+            run.observe();
+            run.wait(30);
+            run.observe();
+        }
         for resolution in [Resolution::Minute, Resolution::Hour, Resolution::Day] {
             run.compare(resolution);
         }

@@ -158,7 +158,8 @@ async fn unknown_zone_names_its_field() {
     let leader = cluster.leader().await;
     let mut quota = daily_quota();
     quota.per_tenant.rates = vec![rate(Period::Day, ZONE), rate(Period::Month, "UTC")];
-    assert_eq!(leader.calendars_for(&quota).unwrap().len(), 2);
+    // The days and months of both zones.
+    assert_eq!(leader.calendars_for(&quota).unwrap().len(), 4);
     for zone in ["Mars/Olympus", "../UTC", "localtime", "zone.tab", "Europe"] {
         quota.per_tenant.rates[1] = rate(Period::Week, zone);
         let error = leader.calendars_for(&quota).unwrap_err();

@@ -191,6 +191,8 @@ fn ordinal(command: &Command) -> usize {
         Command::SetTime(_) => 55,
         Command::ClearQuotaOverride(_) => 56,
         Command::PrepareEdit { .. } => 57,
+        Command::CreditQuota(_) => 58,
+        Command::CountDenials(_) => 59,
     }
 }
 

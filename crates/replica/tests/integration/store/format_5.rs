@@ -1,10 +1,13 @@
 //! Pins the commands and rows of format 5.
 
 use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry, TimeChange};
-use fermata_pool::limits::Style;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Claim, Command, Entry, Executor, Launch, TimeChange};
+use fermata_pool::ledger::{Denials, QuotaCredit};
+use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{
-    Length, Period, Quota, QuotaLimits, QuotaOverride, QuotaRate, ZoneCalendar,
+    Assignment, Length, Period, Quota, QuotaLimits, QuotaOverride, QuotaRate, QuotaReset, QuotaUse,
+    ZoneCalendar,
 };
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::format::{decode_entry, encode_entry};
@@ -73,4 +76,61 @@ fn limits_have_separate_overrides() {
     ];
     let ends = limits.map(|limit| limit.unwrap().expires_at);
     assert_eq!(ends, [None, Some(stamp.at.plus_s(600))]);
+}
+
+fn ledger_commands(stamp: Stamp) -> Vec<Command> {
+    let (period, time_zone) = (Period::Month, "UTC".into());
+    let budget = QuotaRate::new("requests", 9, Length::Period { period, time_zone });
+    let mut quota = Quota::new("q");
+    (quota.rates, quota.per_tenant.rates) = (vec![budget.clone()], vec![budget.clone()]);
+    quota.units = vec!["tokens".into()];
+    let calendar = ZoneCalendar::new("UTC", period, vec![stamp.at.plus_s(86_400)]);
+    let mut assignment = Box::<Assignment>::default();
+    (assignment.quota, assignment.tenant) = ("q".into(), "acme".into());
+    let mut take = Box::new(QuotaUse::new("q"));
+    take.tenant = Some("acme".into());
+    let mut reset = Box::<QuotaReset>::default();
+    (reset.quota, reset.rates) = ("q".into(), vec![budget.clone()]);
+    let mut credit = Box::<QuotaCredit>::default();
+    (credit.quota, credit.tenant) = ("q".into(), Some("acme".into()));
+    (credit.rates, credit.id) = (vec![budget], Some("order".into()));
+    let mut denials = Denials::default();
+    (denials.quota, denials.tenant, denials.count) = ("q".into(), Some("acme".into()), 3);
+    let launch = Launch {
+        id: "running".into(),
+        limits: vec![Limit::quota("q")],
+        executor: Some(Executor::Caller),
+        ..Launch::default()
+    };
+    vec![
+        Command::put_quota(quota, None, vec![calendar], Vec::new()),
+        Command::AssignPlan(assignment).with(vec![Attribute::BillingDay(17), Attribute::Replaces]),
+        Command::UseQuota(take.clone()),
+        Command::ResetQuota(reset),
+        Command::UseQuota(take),
+        Command::CreditQuota(credit),
+        Command::CountDenials(vec![denials]),
+        Command::Launch(Box::new(launch)),
+    ]
+}
+
+#[test]
+fn ledger_keeps_charges_resets_and_credits() {
+    let stamp = Stamp::utc(Instant::from_ms(1_780_000_000_123));
+    let mut commands = vec![Command::Takeover, Command::RaiseFormat { to: 5 }];
+    commands.extend(ledger_commands(stamp));
+    let entry = Entry {
+        claim: Claim(1),
+        stamp,
+        commands,
+    };
+    let bytes = fixture_of(5, "entry-ledger", &encode_entry(&entry).unwrap());
+    let mut pool = Pool::new();
+    pool.apply(1, &decode_entry(&bytes).unwrap());
+    let pool = restored_fixture(5, "snapshot-ledger", pool);
+    let counts = [None, Some("acme")].map(|tenant| {
+        let usage = pool.quota_usage("q", tenant, stamp.at).unwrap();
+        (usage.rates[0].used, usage.rates[0].credit)
+    });
+    assert_eq!(counts, [(2, 0), (1, 9)]);
 }
