@@ -97,6 +97,7 @@ def test_assignment_keeps_absent_fields_and_names_overrides(each: Each, cluster)
         rates = [{"unit": "tokens", "period": "month", "count": 150}]
         cluster.api("POST", f"/v1/quotas/{quota}/overrides", {"tenant": "acme", "rates": rates})
         assert assign(plan="gold") == ("gold", 17, [150])
+        assert assign(plan="gold", replace=True)[:2] == ("gold", None)
         admin.call("assignment", quota=quota, tenant="acme")
         assert assign(starts_on=3)[:2] == (None, 3)
 

@@ -57,10 +57,11 @@ const operations = {
     const quota = fermata.quota(name);
     return plan ? quota.assignPlan(tenant, plan) : quota.unassignPlan(tenant);
   },
-  async assignment({ quota: name, tenant, plan, starts_on }) {
+  async assignment({ quota: name, tenant, plan, starts_on, replace }) {
     const quota = fermata.quota(name);
     if (plan === undefined && starts_on === undefined) return quota.unassign(tenant);
-    const { startsOn, ...rest } = await quota.assign(tenant, { plan, startsOn: starts_on });
+    const options = { plan, startsOn: starts_on, replace };
+    const { startsOn, ...rest } = await quota.assign(tenant, options);
     return { ...rest, starts_on: startsOn };
   },
   credit: ({ quota, rate, tenant, note, idempotency_key }) =>

@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto";
 import { parseRate } from "./definition";
 import { shown } from "./errors";
-import { checkNames, checkOptions } from "./options";
+import { checkBoolean, checkNames, checkOptions } from "./options";
 import { type ApiRequest, quotaPath } from "./protocol";
 
 /** The largest `limit` of a report. The cluster's default of 100 would cut an invoice short. */
@@ -22,6 +22,8 @@ export interface AssignOptions {
   plan?: string;
   /** The day from 1 to 31 on which the tenant's months begin. */
   startsOn?: number;
+  /** Removes the plan or billing day that is not given, which otherwise keeps its value. */
+  replace?: boolean;
 }
 
 export interface UsageOptions {
@@ -79,7 +81,7 @@ export function clearCreditsBody(rate: unknown, options: { tenant?: string }) {
 
 /** @internal */
 export function assignBody(options: AssignOptions) {
-  checkNames(options, ["plan", "startsOn"]);
+  checkNames(options, ["plan", "startsOn", "replace"]);
   const { plan, startsOn } = options;
   checkText("plan", plan);
   if (plan === "") {
@@ -91,7 +93,9 @@ export function assignBody(options: AssignOptions) {
   if (plan == null && startsOn == null) {
     throw new TypeError("invalid options: expected plan, startsOn or both");
   }
-  return { plan: plan ?? undefined, starts_on: startsOn ?? undefined };
+  // Older nodes reject the field even if it is false.
+  const replace = checkBoolean("replace", options.replace) ? true : undefined;
+  return { plan: plan ?? undefined, starts_on: startsOn ?? undefined, replace };
 }
 
 /** @internal */

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from urllib.parse import urlencode
 
 from ._call import Call, Json, path, present, segment
-from ._options import integer
+from ._options import boolean, integer
 from ._rates import Rates, parse_rates
 
 # The largest `limit` of a report. The cluster's default of 100 would cut an invoice short.
@@ -36,7 +36,7 @@ def clear_credits(quota: str, rate: str | Sequence[str], tenant: str | None) -> 
     return Call("POST", path("quotas", quota, "credits/clear"), body)
 
 
-def assign(quota: str, tenant: str, plan: str | None, starts_on: int | None) -> Call:
+def assign(quota: str, tenant: str, plan: str | None, starts_on: int | None, replace: bool) -> Call:
     body = present(plan=_text("plan", plan))
     if plan == "":
         raise ValueError("plan: expected the name of a plan, got ''; unassign() removes a plan")
@@ -46,6 +46,8 @@ def assign(quota: str, tenant: str, plan: str | None, starts_on: int | None) -> 
             raise ValueError(f"starts_on: expected a day from 1 to 31, got {starts_on!r}")
     if not body:
         raise TypeError("assign: expected plan, starts_on or both")
+    if boolean("replace", replace):
+        body["replace"] = True
     return Call("PUT", path("quotas", quota, f"tenants/{segment(tenant)}"), body)
 
 

@@ -122,12 +122,15 @@ class Quota(_Quota):
         """
         return self._cluster.run(self._request(_budgets.usage(self.name, month, by)))
 
-    def assign(self, tenant: str, plan: str | None = None, *, starts_on: int | None = None) -> dict[str, Any]:
-        """Sets a tenant's plan, its billing day or both, and keeps the other. This needs an admin key.
+    def assign(
+        self, tenant: str, plan: str | None = None, *, starts_on: int | None = None, replace: bool = False
+    ) -> dict[str, Any]:
+        """Sets a tenant's plan, its billing day or both. This needs an admin key.
 
+        The other keeps its value, unless `replace` removes it.
         The result's `overrides` are those that apply instead of the plan's counts.
         """
-        call = _budgets.assign(self.name, tenant, plan, starts_on)
+        call = _budgets.assign(self.name, tenant, plan, starts_on, replace)
         return {"overrides": []} | self._cluster.run(self._request(call))
 
     def unassign(self, tenant: str) -> None:
@@ -226,13 +229,14 @@ class AsyncQuota(_Quota):
         return await self._cluster.arun(self._request(_budgets.usage(self.name, month, by)))
 
     async def assign(
-        self, tenant: str, plan: str | None = None, *, starts_on: int | None = None
+        self, tenant: str, plan: str | None = None, *, starts_on: int | None = None, replace: bool = False
     ) -> dict[str, Any]:
-        """Sets a tenant's plan, its billing day or both, and keeps the other. This needs an admin key.
+        """Sets a tenant's plan, its billing day or both. This needs an admin key.
 
+        The other keeps its value, unless `replace` removes it.
         The result's `overrides` are those that apply instead of the plan's counts.
         """
-        call = _budgets.assign(self.name, tenant, plan, starts_on)
+        call = _budgets.assign(self.name, tenant, plan, starts_on, replace)
         return {"overrides": []} | await self._cluster.arun(self._request(call))
 
     async def unassign(self, tenant: str) -> None:

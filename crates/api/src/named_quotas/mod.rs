@@ -233,8 +233,7 @@ impl Default for Plan {
     }
 }
 
-/// The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. It needs at least one field, and an absent one
-/// keeps its value.
+/// The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. It needs `plan`, `starts_on` or both.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 #[serde(deny_unknown_fields, expecting = "an object with `plan`")]
@@ -249,6 +248,9 @@ pub struct PlanAssignment {
         deserialize_with = "integer::optional::<_, _, 1, 31>"
     )]
     pub starts_on: Option<u8>,
+    /// Removes the plan or billing day that is absent here, which otherwise keeps its value. Needs format 5.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
 }
 
 /// One rate of a quota. It has either `per_seconds` or `period`.

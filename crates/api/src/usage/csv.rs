@@ -1,37 +1,75 @@
 //! A usage history as CSV (RFC 4180), for the server and the CLI.
 
-use super::{UsageCounts, UsageHistory};
+use std::collections::BTreeSet;
+
+use super::{UsageCounts, UsageGap, UsageHistory, UsagePoint};
 
 const MONTHS: [&str; 12] = [
     "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
 ];
+
+type Units<'a> = BTreeSet<&'a String>;
 
 impl UsageHistory {
     /// One row per point, or per tenant if the history has tenants. The row of everything else has
     /// the kind `other` and no name. The last column has the reasons why the history is incomplete.
     #[must_use]
     pub fn to_csv(&self) -> String {
+        // A tenant's own month can have units that the quota's has not.
+        let counts = self.tenants.iter().flatten().map(|it| &it.counts);
+        let counts = counts.chain([&self.total.counts]);
+        let units = BTreeSet::from_iter(counts.flat_map(|it| it.units.keys()));
+        let earlier = self.before_points().filter(|_| self.tenants.is_none());
         let mut rows = match &self.tenants {
-            Some(_) => self.tenant_rows(),
-            None => self.point_rows(),
+            Some(_) => self.tenant_rows(&units),
+            None => self.point_rows(&units, earlier.as_ref()),
         };
-        let gaps = Vec::from_iter(self.incomplete.iter().map(|gap| gap.as_str())).join(" ");
+        let gaps = self.incomplete.iter().copied();
+        let gaps = BTreeSet::from_iter(gaps.chain(earlier.map(|_| UsageGap::Expired)));
+        let gaps = Vec::from_iter(gaps.iter().map(|gap| gap.as_str())).join(" ");
         for (position, row) in rows.iter_mut().enumerate() {
             row.push(if position == 0 { "incomplete" } else { &gaps }.to_owned());
         }
         rows.iter().map(|row| row.join(",") + "\r\n").collect()
     }
 
-    fn point_rows(&self) -> Vec<Vec<String>> {
+    /// One point for the part of the total whose own points are no longer kept.
+    fn before_points(&self) -> Option<UsagePoint> {
+        let mut rest = UsageCounts {
+            wait_mean_ms: 0,
+            wait_max_ms: 0,
+            ..self.total.counts.clone()
+        };
+        for counts in self.points.iter().map(|it| &it.figures.counts) {
+            let sums = [
+                (&mut rest.starts, counts.starts),
+                (&mut rest.failures, counts.failures),
+                (&mut rest.throttles, counts.throttles),
+                (&mut rest.backoffs, counts.backoffs),
+                (&mut rest.denials, counts.denials),
+            ];
+            let units = rest.units.iter_mut();
+            let units = units.map(|(unit, sum)| (sum, counts.units.get(unit).map_or(0, |it| *it)));
+            for (sum, part) in sums.into_iter().chain(units) {
+                *sum = sum.saturating_sub(part);
+            }
+        }
+        let mut point = UsagePoint::default();
+        (point.at, point.figures.counts) = (self.since, rest);
+        let is_earlier = self.recorded_since.is_none_or(|at| self.since < at);
+        (is_earlier && point.figures.counts.starts > 0).then_some(point)
+    }
+
+    fn point_rows(&self, units: &Units<'_>, earlier: Option<&UsagePoint>) -> Vec<Vec<String>> {
         let rates = || self.total.peaks.iter().map(|peak| &peak.rate);
-        let mut header = self.header(&["at"]);
+        let mut header = header(units, &["at"]);
         header.extend(["peak_running".into(), "peak_queued".into()]);
         header.extend(rates().flat_map(|it| [format!("peak:{it}"), format!("limit:{it}")]));
         header.push("denials".into());
         let mut rows = vec![header];
-        for point in &self.points {
+        for point in earlier.into_iter().chain(&self.points) {
             let figures = &point.figures;
-            let mut row = self.row([point.at.to_string()], &figures.counts);
+            let mut row = row(units, [point.at.to_string()], &figures.counts);
             row.extend([figures.peak_running, figures.peak_queued].map(|it| it.to_string()));
             for rate in rates() {
                 let peak = figures.peaks.iter().find(|peak| peak.rate == *rate);
@@ -44,12 +82,12 @@ impl UsageHistory {
         rows
     }
 
-    fn tenant_rows(&self) -> Vec<Vec<String>> {
-        let mut header = self.header(&["tenant", "kind"]);
+    fn tenant_rows(&self, units: &Units<'_>) -> Vec<Vec<String>> {
+        let mut header = header(units, &["tenant", "kind"]);
         header.extend(["denials", "since", "until"].map(String::from));
         let row = |name, kind: &str, counts: &UsageCounts, range: Option<_>| {
             let (since, until) = range.unwrap_or((self.since, self.until));
-            let mut row = self.row([name, kind.into()], counts);
+            let mut row = row(units, [name, kind.into()], counts);
             row.extend([
                 counts.denials.to_string(),
                 since.to_string(),
@@ -72,43 +110,38 @@ impl UsageHistory {
             .map(|it| row(String::new(), "other", it, None));
         [header].into_iter().chain(tenants).chain(other).collect()
     }
+}
 
-    fn header(&self, first: &[&str]) -> Vec<String> {
-        let mut header: Vec<String> = first.iter().map(|it| (*it).to_owned()).collect();
-        header.push("starts".into());
-        header.extend(
-            self.total
-                .counts
-                .units
-                .keys()
-                .map(|it| format!("units:{it}")),
-        );
-        let rest = [
-            "failures",
-            "throttles",
-            "backoffs",
-            "wait_mean_ms",
-            "wait_max_ms",
-        ];
-        header.extend(rest.map(String::from));
-        header
-    }
+fn header(units: &Units<'_>, first: &[&str]) -> Vec<String> {
+    let mut header: Vec<String> = first.iter().map(|it| (*it).to_owned()).collect();
+    header.push("starts".into());
+    header.extend(units.iter().map(|it| format!("units:{it}")));
+    let rest = [
+        "failures",
+        "throttles",
+        "backoffs",
+        "wait_mean_ms",
+        "wait_max_ms",
+    ];
+    header.extend(rest.map(String::from));
+    header
+}
 
-    fn row<const N: usize>(&self, first: [String; N], counts: &UsageCounts) -> Vec<String> {
-        let units = self.total.counts.units.keys();
-        let units = units.map(|unit| counts.units.get(unit).copied().unwrap_or(0));
-        let numbers = [counts.starts].into_iter().chain(units).chain([
-            counts.failures,
-            counts.throttles,
-            counts.backoffs,
-            counts.wait_mean_ms,
-            counts.wait_max_ms,
-        ]);
-        first
-            .into_iter()
-            .chain(numbers.map(|it| it.to_string()))
-            .collect()
-    }
+fn row<const N: usize>(units: &Units<'_>, first: [String; N], counts: &UsageCounts) -> Vec<String> {
+    let units = units
+        .iter()
+        .map(|unit| counts.units.get(*unit).copied().unwrap_or(0));
+    let numbers = [counts.starts].into_iter().chain(units).chain([
+        counts.failures,
+        counts.throttles,
+        counts.backoffs,
+        counts.wait_mean_ms,
+        counts.wait_max_ms,
+    ]);
+    first
+        .into_iter()
+        .chain(numbers.map(|it| it.to_string()))
+        .collect()
 }
 
 /// Quotes a name. An apostrophe precedes one that a spreadsheet might read as a formula, number,

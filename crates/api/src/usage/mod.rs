@@ -137,7 +137,8 @@ pub struct UsageHistory {
     pub step: UsageStep,
     /// The same in seconds.
     pub step_s: u64,
-    /// The start of the range that the total covers, or the requested start if nothing is recorded.
+    /// The start of the first point. It is earlier for a `month`, or if the total has usage from before the
+    /// points, and is the requested start if nothing is recorded.
     pub since: Timestamp,
     /// The end of that range, or the requested end if nothing is recorded.
     pub until: Timestamp,

@@ -145,7 +145,7 @@ pub(super) async fn for_each_quota(
 }
 
 /// Whether even a quota without plans may have assignments.
-pub(super) async fn has_billing_days(client: &Client) -> Result<bool, ClientError> {
+pub(crate) async fn has_billing_days(client: &Client) -> Result<bool, ClientError> {
     if let Some(format) = client.last_seen_format() {
         return Ok(format >= LEDGER_FORMAT);
     }

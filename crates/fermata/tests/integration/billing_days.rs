@@ -183,3 +183,15 @@ fn older_format_refuses_units_and_billing_days() {
         .assert_exit(4, "units needs format 5")
         .assert_exit(4, "starts_on needs format 5");
 }
+
+#[test]
+fn tenant_budget_with_other_months_than_the_reports_gets_a_warning() {
+    let cluster = Cluster::start();
+    let set = |day: u8| {
+        let rates = "--rate 9/month,starts_on=15 --tenant-rate 5/month";
+        let outcome = cluster.run_line(&format!("quota set org {rates},starts_on={day}"));
+        outcome.assert_exit(0, "org").stderr
+    };
+    assert!(set(1).contains("give it time_zone=UTC,starts_on=15"));
+    assert_eq!(set(15), "");
+}

@@ -101,17 +101,20 @@ pageTest("credits and billing days are shown and audited", {}, async (page, open
   await capture(page, "budgets-quota");
   await button(row(page, "acme"), "Plan").click();
   await field(page, "Plan").selectOption("No plan");
-  await see(page, "also removes the tenant's own billing day");
-  await page.keyboard.press("Escape");
+  await button(page, "Unassign").click();
+  await eventually(async () => {
+    const tenant = await cluster.api("GET", "quotas/billed/tenants/acme");
+    assert.deepEqual([tenant.plan, tenant.starts_on], [undefined, 17]);
+  });
 
   await post("credits/clear", { tenant: "acme", rates: [BUDGET] });
   await post("backoff", { tenant: "acme", for_s: 60 });
   await visit(page, "system/audit");
-  const actions = ["Pause", "Clear credits", "Credit quota", "Credit quota", "Assign plan"];
+  const actions = ["Pause", "Clear credits", "Assign plan", "Credit quota", "Credit quota"];
   await eventually(async () =>
     assert.deepEqual((await cells(page, "Action").allTextContents()).slice(0, 5), actions),
   );
-  await hasTexts(cells(page, "Change").nth(2), ['credited 50 of tokens/month, note "<u>x</u>"']);
+  await hasTexts(cells(page, "Change").nth(3), ['credited 50 of tokens/month, note "<u>x</u>"']);
   await see(page, "starts_on: none → 17");
   await showsNoIds(page);
   await capture(page, "budgets-audit");

@@ -95,6 +95,16 @@ pub(crate) fn history(
     shown
 }
 
+/// Leaves out the time before the first point, unless the total has usage from then.
+pub(crate) fn begin_at_first_point(history: &mut UsageHistory) {
+    let starts = history.points.iter().map(|it| it.figures.counts.starts);
+    if let Some(first) = history.points.first()
+        && starts.sum::<u64>() >= history.total.counts.starts
+    {
+        history.since = first.at;
+    }
+}
+
 fn gap(gap: Gap) -> UsageGap {
     match gap {
         Gap::Full => UsageGap::LedgerFull,

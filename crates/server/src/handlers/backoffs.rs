@@ -27,21 +27,22 @@ use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
 
-/// Not audited, because clients send this after every 429 from a vendor.
 pub(crate) async fn extend(
     State(app): State<AppState>,
     principal: Principal,
+    actor: Actor,
     Extension(deadline): Extension<Deadline>,
     BackoffScope(id): BackoffScope,
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(BackoffRequest { for_s, .. }): Json<BackoffRequest>,
 ) -> Result<Response, ApiError> {
-    back_off(&app, &principal, deadline, id, for_s).await
+    back_off(&app, (&principal, actor), deadline, id, for_s).await
 }
 
 pub(crate) async fn extend_quota(
     State(app): State<AppState>,
     principal: Principal,
+    actor: Actor,
     Extension(deadline): Extension<Deadline>,
     Key(name): Key,
     Query(CallQuery { .. }): Query<CallQuery>,
@@ -57,7 +58,7 @@ pub(crate) async fn extend_quota(
     {
         return Err(app.unknown_quota(&name, &visibility).into());
     }
-    back_off(&app, &principal, deadline, id, body.for_s).await
+    back_off(&app, (&principal, actor), deadline, id, body.for_s).await
 }
 
 fn scope_of(quota: &str, tenant: Option<&str>) -> Result<Box<str>, ApiError> {
@@ -89,7 +90,7 @@ fn authorize(principal: &Principal, id: &str) -> Result<(), ApiError> {
 
 async fn back_off(
     app: &AppState,
-    principal: &Principal,
+    (principal, actor): (&Principal, Actor),
     deadline: Deadline,
     id: Box<str>,
     for_s: u64,
@@ -102,7 +103,7 @@ async fn back_off(
     }
     let (scope, sender) = (id.clone(), app.sender_attribute(principal));
     let command = Command::BackOff { scope, for_s }.with(Vec::from_iter(sender));
-    app.propose(deadline, command).await?;
+    app.propose_by(actor, deadline, command).await?;
     let at = app.replica.now();
     let view = app.replica.read(|pool| {
         // It may have been cleared since.

@@ -71,5 +71,7 @@ fn command(app: &AppState, (name, tenant): (&str, &str), body: PlanAssignment) -
         .read(|pool| Some(pool.quota(name)?.definition.clone()));
     let starts = quota.and_then(|quota| period_starts(app, &quota));
     let day = body.starts_on.map(Attribute::BillingDay);
-    Command::AssignPlan(assignment).with(starts.into_iter().chain(day).collect())
+    let replaces = body.replace.then_some(Attribute::Replaces);
+    let attributes = [starts, day, replaces].into_iter().flatten();
+    Command::AssignPlan(assignment).with(attributes.collect())
 }

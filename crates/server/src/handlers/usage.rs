@@ -87,6 +87,9 @@ pub(crate) async fn get(
         None => None,
     };
     let mut shown = usage::history(&id, (range, resolution), history, query.by.is_some());
+    if query.month.is_none() {
+        usage::begin_at_first_point(&mut shown);
+    }
     shown.time_zone = months.and_then(|it| it.time_zone).map(String::from);
     (shown.quota, shown.rates) = (quota, rates.unwrap_or_default());
     if query.format == Some(UsageFormat::Csv) {

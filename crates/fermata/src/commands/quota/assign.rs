@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::overrides::{describe, subject};
 use crate::commands::batch::for_each;
+use crate::commands::export::has_billing_days;
 use crate::commands::pagination::quoted;
 use crate::config::arguments::{id, key, number};
 use crate::config::definitions::Assigned;
@@ -21,9 +22,9 @@ use crate::output::printer::Printer;
     group = ArgGroup::new("change").required(true).multiple(true).args(["plan", "starts_on", "no_plan"]),
     override_usage = "fermata quota assign [OPTIONS] <--plan <PLAN>|--starts-on <DAY>|--no-plan> <NAME> <TENANT>...",
     after_help = "\
-The change applies at once, also to queued jobs, and keeps what the tenant has used. --plan keeps the
-tenant's billing day, and --starts-on keeps its plan. An override takes precedence over a plan, so
-the command warns about each one.
+The change applies at once, also to queued jobs, and keeps what the tenant has used. --plan keeps
+the tenant's billing day, and --starts-on keeps its plan. An override takes precedence over a plan,
+so the command warns about each one.
 
 Examples:
   fermata quota set openai --plan gold --tenant-rate 600/1m --weight 3
@@ -106,16 +107,9 @@ pub(crate) async fn replace(
         client.assign_plan(quota, tenant, None).await?;
         return Ok(TenantUsage::default());
     }
-    // The API removes only both fields at once. Writing first means that a rejected assignment
-    // removes nothing, and that most tenants need only this request.
-    let request = request(wanted);
-    let usage = client.assign_tenant(quota, tenant, &request).await?;
-    let has_extra_plan = wanted.plan.is_none() && usage.plan.is_some();
-    let has_extra_day = wanted.starts_on.is_none() && usage.starts_on.is_some();
-    if !has_extra_plan && !has_extra_day {
-        return Ok(usage);
-    }
-    client.assign_plan(quota, tenant, None).await?;
+    let mut request = request(wanted);
+    // Older formats reject the field, and have no billing day to remove.
+    request.replace = has_billing_days(client).await?;
     client.assign_tenant(quota, tenant, &request).await
 }
 

@@ -174,6 +174,7 @@ pub(super) async fn run(
             warnings::about_plan(&quota, plan, printer.format);
         }
     }
+    warnings::about_calendars(&quota, printer.format);
     warnings::after_edit(client, name, &quota, printer.format).await;
     let report = Report {
         result: match &old {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fermata_api::named_quotas::Quota;
+use fermata_api::named_quotas::{Period, Quota};
 use fermata_api::query::PageQuery;
 use fermata_api::why::{GateDetail, GateStatus};
 use fermata_client::{Client, ClientError};
@@ -45,6 +45,29 @@ pub(super) fn about_plan(quota: &Quota, plan: &str, format: Format) {
     for limit in bounds.chain(rates) {
         let message =
             format!("plan {plan} has no limit in place of {limit}, so its tenants are exempt");
+        warn(format, &message);
+    }
+}
+
+/// Reports follow one calendar, so a tenant's budget with another ends inside the month of its invoice.
+pub(super) fn about_calendars(quota: &Quota, format: Format) {
+    let Some(calendar) = quota.usage.as_ref().and_then(|it| it.calendar.as_ref()) else {
+        return;
+    };
+    let (zone, day) = (calendar.time_zone.as_str(), calendar.starts_on);
+    let rates = quota.tenant_rates();
+    let different = rates.filter(|rate| {
+        let own = (
+            rate.time_zone.as_deref().unwrap_or("UTC"),
+            rate.starts_on.unwrap_or(1),
+        );
+        rate.period == Some(Period::Month) && own != (zone, day)
+    });
+    for rate in BTreeSet::from_iter(different.map(format_rate)) {
+        let message = format!(
+            "the tenant rate {rate} has other months than the quota's reports; \
+             to align them, give it time_zone={zone},starts_on={day}"
+        );
         warn(format, &message);
     }
 }

@@ -3217,13 +3217,12 @@ export interface components {
              */
             weight?: number;
         };
-        /**
-         * @description The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. It needs at least one field, and an absent one
-         *     keeps its value.
-         */
+        /** @description The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. It needs `plan`, `starts_on` or both. */
         PlanAssignment: {
             /** @description One of the quota's plans. */
             plan?: string;
+            /** @description Removes the plan or billing day that is absent here, which otherwise keeps its value. Needs format 5. */
+            replace?: boolean;
             /**
              * Format: int32
              * @description The day on which the tenant's months begin, or the last day of a shorter month (S152).

@@ -24,7 +24,9 @@ export function AssignPlanDialog({
     if (tenant === "." || tenant === "..")
       throw new ApiError("A browser cannot send this name in a URL.", 0, "tenant");
     const path = `${resource("quotas", quota.name)}/${resource("tenants", tenant)}`;
-    await (plan ? request("PUT", path, { plan }) : request("DELETE", path));
+    if (plan) await request("PUT", path, { plan });
+    else if (startsOn) await request("PUT", path, { starts_on: startsOn, replace: true });
+    else await request("DELETE", path);
   }
   const plans: Options = planNames(quota).map((name) => [name, name]);
   return (
@@ -41,7 +43,7 @@ export function AssignPlanDialog({
       <p class="muted">
         The change applies at once, also to queued jobs. What was used stays used.
       </p>
-      {!plan && (startsOn || !initial.tenant) && (
+      {!plan && !initial.tenant && (
         <p class="notice warn">Unassigning also removes the tenant's own billing day.</p>
       )}
       <Fields

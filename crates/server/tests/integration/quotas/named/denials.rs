@@ -20,12 +20,17 @@ async fn take_alone(node: &Node, key: &str, body: Value) -> u16 {
 }
 
 async fn assert_denied_without_writing(node: &Node, body: Value) {
-    let before = log_index(node);
+    let usage = get(node, "usage/cap:llm").await;
+    let denials = usage["total"]["denials"].as_u64().expect("a count") + 22;
+    let (before, began) = (log_index(node), std::time::Instant::now());
     assert_eq!(take_alone(node, "alone", body.clone()).await, 429);
     let keyed = (0..20).map(|key| keyed_item(TAKE, &key.to_string(), body.clone()));
     let responses = send(node, keyed.chain([item(TAKE, body.clone())])).await;
     assert_eq!(statuses(&responses), json!(vec![429; 21]));
-    assert_eq!(log_index(node), before);
+    // Only the sum is written, every 2 seconds.
+    assert!(log_index(node) <= before + began.elapsed().as_secs() / 2);
+    node.until("/v1/usage/cap:llm", |it| it["total"]["denials"] == denials)
+        .await;
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Named quotas (S78-S88).
 
+mod budgets;
 mod counted_takes;
 mod definitions;
 mod denials;

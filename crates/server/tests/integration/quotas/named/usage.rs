@@ -40,12 +40,18 @@ async fn totals_divide_into_points_and_tenants() {
 
     let csv = node.get(&format!("{USAGE}?by=tenant&format=csv")).await;
     assert_eq!(csv.header("content-type"), Some("text/csv; charset=utf-8"));
-    let expected = "\
-        tenant,kind,starts,units:requests,units:tokens,failures,throttles,backoffs,wait_mean_ms,wait_max_ms\r\n\
-        \"'=1+1\",tenant,1,1,300,0,0,0,0,0\r\n\
-        \"other\",tenant,1,1,200,0,0,0,0,0\r\n\
-        ,other,1,1,7,0,0,0,0,0\r\n";
-    assert_eq!(text(&csv), expected);
+    let expected = [
+        "tenant,kind,starts,units:requests,units:tokens,failures,throttles,backoffs,wait_mean_ms,\
+         wait_max_ms,denials,since,until,incomplete",
+        "\"'=1+1\",tenant,1,1,300,0,0,0,0,0,0,",
+        "\"other\",tenant,1,1,200,0,0,0,0,0,0,",
+        ",other,1,1,7,0,0,0,0,0,0,",
+    ];
+    let csv = text(&csv);
+    assert_eq!(csv.matches("\r\n").count(), expected.len(), "{csv}");
+    for (line, start) in csv.lines().zip(expected) {
+        assert!(line.starts_with(start), "{csv}");
+    }
 
     assert_eq!(node.delete(QUOTA).await.status, 204);
     let deleted = get(&node, "usage/cap:llm").await;
