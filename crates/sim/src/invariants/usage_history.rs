@@ -34,6 +34,8 @@ pub(super) struct Sample {
     resolution: Resolution,
     recorded_since: Instant,
     tallies: Tallies,
+    /// The ledger has a start before it is confirmed, and the history only from then on (S148).
+    has_unconfirmed: bool,
 }
 
 /// What a client asked for.
@@ -71,6 +73,7 @@ pub(super) fn observe(observed: &mut Observations, index: u64, pool: &Pool) {
                 quota: quota.to_owned(),
                 resolution,
                 recorded_since: history.recorded_since,
+                has_unconfirmed: pool.features().has_ledger(),
                 tallies: all.filter(|(_, it)| *it != Tally::default()).collect(),
             });
         }
@@ -119,6 +122,7 @@ fn demand<'a>(observed: &'a Observations, quota: &str, job: &'a str) -> Option<D
 fn tally(observed: &Observations, sample: &Sample) -> (Tallies, Option<Instant>) {
     let (mut tallies, mut first) = (Tallies::new(), None);
     let (mut admitted, mut confirmed) = (BTreeSet::new(), BTreeSet::new());
+    let mut starting = BTreeMap::new();
     for (index, moved) in observed
         .moves()
         .take_while(|(index, _)| *index <= sample.index)
@@ -147,6 +151,15 @@ fn tally(observed: &Observations, sample: &Sample) -> (Tallies, Option<Instant>)
             tally.starts += 1;
             tally.tokens += demand.estimate;
         }
+        match moved.standing {
+            JobStatus::Starting { .. } => starting.insert(&moved.job, demand),
+            _ => starting.remove(&moved.job),
+        };
+    }
+    for demand in starting.values().filter(|_| sample.has_unconfirmed) {
+        let tally = tallies.entry(demand.tenant.to_owned()).or_default();
+        tally.starts += 1;
+        tally.tokens += demand.estimate;
     }
     tallies.retain(|_, tally| *tally != Tally::default());
     (tallies, first.map(|index| observed.entries[&index].1.at))

@@ -75,7 +75,11 @@ fn refunds_are_valid(model: &Model) -> Check {
                 let taken = started
                     .iter()
                     .find(|start| start.job == *job && start.attempt == *attempt)
-                    .is_some_and(|start| start.taken.iter().any(|it| it.0 == *scope));
+                    // From format 5, a refund follows its window to another ID (S149).
+                    .is_some_and(|start| {
+                        let is_there = start.taken.iter().any(|it| it.0 == *scope);
+                        is_there || model.has_format(5) && !start.taken.is_empty()
+                    });
                 if refunded.contains(&refund) || !taken || confirmed.contains(&(*job, *attempt)) {
                     return Err(format!("{refund:?} was wrongly refunded"));
                 }

@@ -155,6 +155,17 @@ impl Run {
         self.observe();
     }
 
+    /// The waiting jobs go first, so that none starts.
+    fn cancel_unconfirmed(&mut self) {
+        let state = |id: &str| &self.cluster.pool.job(id).expect("a job").job.state;
+        let mut ids = Vec::from_iter(self.jobs.iter().map(|it| it.id.as_str()));
+        ids.retain(|id| !matches!(state(id), State::Active(_)));
+        ids.sort_by_key(|id| *state(id) != State::Queued);
+        let cancels = Vec::from_iter(ids.into_iter().map(|id| Command::Cancel { job: id.into() }));
+        self.cluster.apply_all(cancels);
+        self.observe();
+    }
+
     /// Confirms, cancels or completes one of the jobs that have started.
     fn advance_job(&mut self) {
         let state = |id: &str| &self.cluster.pool.job(id).expect("a job").job.state;
@@ -265,12 +276,7 @@ fn history_equals_an_independent_tally() {
         };
         (0..500).for_each(|number| run.step(number));
         // The ledger has a start before its confirmation, and the history only from then on.
-        while !run.jobs.is_empty() {
-            run.advance_job();
-            run.observe();
-            run.wait(30);
-            run.observe();
-        }
+        run.cancel_unconfirmed();
         for resolution in [Resolution::Minute, Resolution::Hour, Resolution::Day] {
             run.compare(resolution);
         }

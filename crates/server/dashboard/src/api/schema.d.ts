@@ -4571,7 +4571,10 @@ export interface components {
             /** @description The current usage of the quota's rates. Empty without a quota. */
             rates: components["schemas"]["RateUsage"][];
             recorded_since?: components["schemas"]["Timestamp"] | null;
-            /** @description The start of the range that the total covers, or the requested start if nothing is recorded. */
+            /**
+             * @description The start of the first point. It is earlier for a `month`, or if the total has usage from before the
+             *     points, and is the requested start if nothing is recorded.
+             */
             since: components["schemas"]["Timestamp"];
             /** @description The length of a point. */
             step: components["schemas"]["UsageStep"];
