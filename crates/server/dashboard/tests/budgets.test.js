@@ -103,7 +103,7 @@ pageTest("credits and billing days are shown and audited", {}, async (page, open
   await field(page, "Plan").selectOption("No plan");
   await button(page, "Unassign").click();
   await eventually(async () => {
-    const tenant = await cluster.api("GET", "quotas/billed/tenants/acme");
+    const [tenant] = (await cluster.api("GET", "quotas/billed/tenants")).items;
     assert.deepEqual([tenant.plan, tenant.starts_on], [undefined, 17]);
   });
 
