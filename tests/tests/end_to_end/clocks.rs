@@ -221,8 +221,8 @@ async fn f18_clock_steps_neither_double_nor_freeze_limits() {
     cluster.wait_for_health(&[1, 2, 3], "healthy", "").await;
 }
 
-/// A year's gap is ignored. Shorter ones pass as downtime, so the time must be set back. The month is
-/// then recounted, unless its history has expired too.
+/// A year's gap is ignored. Shorter ones pass as downtime, so the time must be set back. The month then
+/// has every take again, because the ledger outlasts the gap.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs faketime"]
 async fn lone_node_recovers_from_booting_with_a_wrong_date() {
@@ -247,7 +247,7 @@ async fn lone_node_recovers_from_booting_with_a_wrong_date() {
     for (wrong_s, needs_setting, expected) in [
         (365 * DAY_S, false, 3),
         (25 * DAY_S, true, 5),
-        (90 * DAY_S, true, 2),
+        (90 * DAY_S, true, 7),
     ] {
         for ahead_s in [wrong_s, 0] {
             cluster.stop(1).await;
