@@ -2,6 +2,7 @@
 //!
 //! Run `scripts/bench/pool ledger`. Memory is the growth of the resident set. Tenants are named like UUIDs.
 
+use fermata_bench::{median, resident_bytes};
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry};
 use fermata_pool::limits::Style;
@@ -156,20 +157,6 @@ impl Bench {
         assert_eq!(report.tenants.len() as u64, TENANTS);
         steps
     }
-}
-
-fn resident_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mut words = status
-        .split_whitespace()
-        .skip_while(|word| *word != "VmRSS:");
-    words.nth(1).and_then(|kib| kib.parse().ok()).unwrap_or(0) * 1_024
-}
-
-fn median(values: impl Iterator<Item = f64>) -> f64 {
-    let mut values = Vec::from_iter(values);
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }
 
 /// Prints the size of a full ledger and the steps of its reads, and returns the resident bytes.

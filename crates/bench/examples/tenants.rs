@@ -3,6 +3,7 @@
 //! Run `scripts/bench/pool tenants`. Memory is the growth of the resident set. Tenants are named like
 //! UUIDs, and have two fixed rates.
 
+use fermata_bench::{median, resident_bytes};
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry};
 use fermata_pool::format::FORMAT_LATEST;
@@ -117,20 +118,6 @@ impl Bench {
         }
         elapsed.as_secs_f64() * 1e6 / takes as f64
     }
-}
-
-fn resident_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mut words = status
-        .split_whitespace()
-        .skip_while(|word| *word != "VmRSS:");
-    words.nth(1).and_then(|kib| kib.parse().ok()).unwrap_or(0) * 1_024
-}
-
-fn median(values: impl Iterator<Item = f64>) -> f64 {
-    let mut values = Vec::from_iter(values);
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }
 
 fn main() {

@@ -9,6 +9,7 @@
 //! Memory is the growth of the resident set, including allocator overhead. On a busy machine, use
 //! the best round.
 
+use fermata_bench::resident_bytes;
 use fermata_pool::Pool;
 use fermata_pool::command::{
     Claim, Command, Entry, Event, Holder, Launch, ServerDefinition, Settings,
@@ -92,15 +93,6 @@ fn launch(id: &str, event: &str) -> Command {
         event,
         ..Launch::default()
     }))
-}
-
-fn resident_bytes() -> u64 {
-    let pages = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages = pages
-        .split_whitespace()
-        .nth(1)
-        .and_then(|it| it.parse::<u64>().ok());
-    pages.unwrap_or(0) * 4_096
 }
 
 fn per_second(count: usize, elapsed: Duration) -> u128 {
