@@ -68,9 +68,9 @@ def test_money_without_prices_and_unmetered_routes_warn_once(node, fermata, capl
     metered(node)
     client = client_of(fermata, quota="q")
     for _ in range(2):
-        client.post(f"{URL}/batches", json={})
+        client.post(f"{URL}/dreams", json={})
     unmetered, money = caplog.messages
-    assert "batches" in unmetered and "['microusd']" in money and "give prices" in money
+    assert "dreams" in unmetered and "['microusd']" in money and "give prices" in money
 
 
 @pytest.mark.parametrize("price", [{}, {"input": -1}, {"input": 1, "ouput": 2}, 5])

@@ -52,7 +52,7 @@ def test_readings(case, node, quota, monkeypatch):
 def test_usage(case, chunk_size):
     data = case["sse"].encode() if "sse" in case else body(case)
     meter = Meter(case["estimate"], getattr(presets, case["preset"]).usage)
-    reader = _usage.UsageReader(meter.read, "sse" in case)
+    reader = _usage.UsageReader(meter.read, "events" if "sse" in case else "document")
     for start in range(0, len(data), chunk_size):
         reader.feed(data[start : start + chunk_size])
     reader.end()
@@ -82,7 +82,7 @@ def test_call(case, node, quota):
 def test_oversized_event_is_skipped(monkeypatch):
     monkeypatch.setattr(_usage, "DOCUMENT_BYTES_MAX", 20)
     events = []
-    reader = _usage.UsageReader(events.append, is_sse=True)
+    reader = _usage.UsageReader(events.append, "events")
     reader.feed(b'data: "' + b"x" * 100 + b'"\n\ndata: [1,\ndata: 2]\n\n')
     assert events == [[1, 2]]
 

@@ -4,8 +4,6 @@ import { parseJson } from "./json";
 /** A body this small ends, and releases its permit, even if the caller never reads it. */
 const READ_AHEAD_BYTES = 16 * 1024 * 1024;
 const PEEK_BYTES_MAX = 1024 * 1024;
-/** A larger JSON body or event is not searched for usage. */
-const MESSAGE_LENGTH_MAX = 32 * 1024 * 1024;
 
 /** Cancels the bodies that callers drop before their end. */
 const dropped = new FinalizationRegistry<(reason: unknown) => unknown>((cancel) =>
@@ -18,6 +16,8 @@ export const isJson = (headers: Headers) => /\bjson\b/i.test(headers.get("conten
 
 /** Gets each chunk of a body, and then undefined if the body is complete. */
 export type Observer = (chunk?: Uint8Array) => void;
+/** Gets the same, and returns what the caller gets now. */
+export type Filter = (chunk?: Uint8Array) => Uint8Array;
 
 export class ResponseBody {
   readonly #reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
@@ -51,16 +51,22 @@ export class ResponseBody {
   stream(
     observe: Observer | undefined,
     onEnd: (isComplete: boolean, error?: unknown) => Promise<void>,
+    filter?: Filter,
   ) {
     let isCancelled = false;
     // A reader that has fallen behind would not notice a broken connection.
     this.#reader?.closed.catch((error) => onEnd(false, error));
     const pull = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
       try {
-        const chunk = this.#peeked.shift() ?? (await this.#reader?.read())?.value;
-        if (isCancelled) return;
-        observe?.(chunk);
-        if (chunk) return controller.enqueue(chunk);
+        for (;;) {
+          const chunk = this.#peeked.shift() ?? (await this.#reader?.read())?.value;
+          if (isCancelled) return;
+          observe?.(chunk);
+          const visible = filter ? filter(chunk) : chunk;
+          if (visible?.length) controller.enqueue(visible);
+          if (!chunk) break;
+          if (visible?.length) return;
+        }
         await onEnd(true);
         if (!isCancelled) controller.close();
       } catch (error) {
@@ -93,40 +99,4 @@ export function abortable(body: ReadableStream<Uint8Array>, signal: AbortSignal 
   };
   const cancel = (reason: unknown) => reader.cancel(reason);
   return new ReadableStream<Uint8Array>({ pull, cancel }, { highWaterMark: 0 });
-}
-
-/** Returns an observer that finds the JSON messages in a body, if its type has any. */
-export function messageObserver(
-  headers: Headers,
-  onMessage: (message: unknown) => void,
-): Observer | undefined {
-  const hasEvents = isStream(headers);
-  if (!hasEvents && !isJson(headers)) return undefined;
-  const decoder = new TextDecoder();
-  const emit = (text: string) => {
-    const message = parseJson(text);
-    if (message !== undefined) onMessage(message);
-  };
-  // The unfinished line of a stream, or the JSON body so far.
-  let rest = "";
-  let data = "";
-  return (chunk) => {
-    if (rest.length + data.length > MESSAGE_LENGTH_MAX) return;
-    const text = decoder.decode(chunk, { stream: chunk !== undefined });
-    if (!hasEvents) {
-      rest += text;
-      if (!chunk) emit(rest);
-      return;
-    }
-    const lines = (chunk ? text : `${text}\n\n`).split("\n");
-    lines[0] = rest + lines[0];
-    rest = lines.pop() ?? "";
-    for (const line of lines) {
-      if (line.startsWith("data:")) data += `${line.slice("data:".length)}\n`;
-      if (data && (line === "" || line === "\r")) {
-        emit(data);
-        data = "";
-      }
-    }
-  };
 }

@@ -32,6 +32,8 @@ export class Fermata {
     const quota = new Quota(this.#session, name);
     // `names.map(fermata.quota, fermata)` passes an index.
     if (typeof definition === "object") this.#session.declared.add(name, definition);
+    if (typeof definition !== "number")
+      this.#session.warnOfTypes({ definition, perTenant: definition?.perTenant });
     return quota;
   }
 
@@ -52,6 +54,7 @@ export class Fermata {
   async defineQuota(name: string, definition: QuotaDefinition): Promise<Quota> {
     const quota = this.quota(name);
     const body = JSON.stringify(encodeDefinition(definition));
+    this.#session.warnOfTypes({ definition, perTenant: definition.perTenant });
     await this.#session.request({ method: "PUT", path: quotaPath(name), body });
     this.#session.remember(name, definition);
     return quota;
@@ -60,6 +63,7 @@ export class Fermata {
   /** Launches an event as a job for the cluster's workers. */
   async submit(event: string, options: SubmitOptions = {}): Promise<Job> {
     checkSubmitOptions(options);
+    this.#session.warnOfTypes(options);
     const id = options.id ?? randomUUID();
     const body = JSON.stringify(encodeLaunch(id, event, inContext(options)));
     return this.#session.declared.withQuota(options.quota ?? "", async () => {

@@ -3,21 +3,23 @@ import type { Cost } from "./protocol";
 
 export const COST_MAX = 1e12;
 
+export const rounded = (amount: number) => Math.min(Math.round(amount), COST_MAX);
+
 /** Validates a cost and rounds it up to whole units. */
 export function checkCost(cost: Cost): Cost {
   if (typeof cost !== "object" || cost === null) {
     throw new TypeError("invalid cost: expected amounts by unit, such as { tokens: 1200 }");
   }
   // A spread, because assigning a unit named `__proto__` to a new object would drop it.
-  const rounded = { ...cost };
-  for (const unit of Object.keys(rounded)) {
-    const amount = rounded[unit];
+  const whole = { ...cost };
+  for (const unit of Object.keys(whole)) {
+    const amount = whole[unit];
     if (typeof amount !== "number" || !(amount >= 0 && amount <= COST_MAX)) {
       throw new RangeError(
         `invalid cost.${unit}: got ${shown(amount)}, expected a number from 0 to 10^12`,
       );
     }
-    rounded[unit] = Math.ceil(amount);
+    whole[unit] = Math.ceil(amount);
   }
-  return rounded;
+  return whole;
 }

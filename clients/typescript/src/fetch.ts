@@ -2,7 +2,7 @@
 // limits reach the cluster.
 import { setTimeout as sleep } from "node:timers/promises";
 import { follow } from "./abort";
-import { abortable, isJson, isStream, messageObserver, ResponseBody } from "./body";
+import { abortable, isJson, isStream, ResponseBody } from "./body";
 import { ApiError, FermataError, LeaseLost, QuotaTimeout, shown, Unavailable } from "./errors";
 import { parseJson, pick } from "./json";
 import type { Limiter } from "./limiter";
@@ -10,15 +10,18 @@ import type { VendorRequest } from "./messages";
 import { type Meter, refund } from "./meters";
 import { checkBoolean } from "./options";
 import type { Permit } from "./permit";
-import type { Price } from "./prices";
+import type { Prices } from "./prices";
 import type { PresetCost, Cost } from "./protocol";
 import { checkMs, now } from "./time";
+import { usageReader } from "./usage-reader";
 
 export interface FetchOptions {
   /** The cost of each request, in the units that the preset does not estimate. */
   cost?: Cost;
-  /** Dollars per million tokens by model, with which a preset counts `microusd`. */
-  prices?: Readonly<Record<string, Price>>;
+  /** Counts `microusd`, with dollars per million tokens by model, `"auto"` or a function. */
+  prices?: Prices;
+  /** Whether a call needs room in every budget for its worst case. Default: true. */
+  reserveMax?: boolean;
   tenant?: string;
   priority?: number;
   /** How long a request may wait for permits, including its retries. Default: 10 minutes. */
@@ -79,7 +82,9 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
       if (permit instanceof Response) return permit;
       const hold = new Hold(permit, signal);
       try {
-        const response = await send(input, { ...sent, signal: hold.signal });
+        const sendWith = (changes?: RequestInit) =>
+          send(input, { ...sent, ...changes, signal: hold.signal });
+        const response = await (plan.usageOption?.send(sendWith) ?? sendWith());
         hold.limit(maxHoldMs);
         const { status, headers } = response;
         if (!tenantOnly) permit.reportLimits(headers);
@@ -89,8 +94,11 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         if (status >= 500 || refusal === "permanent") permit.noteFailedStatus(status);
         if (refusal === undefined || refusal === null) {
           hold.settleAtEnd(meter, response, tenantOnly);
-          const observe = meter.read && messageObserver(headers, meter.read);
-          return await relay(response, body.stream(observe, hold.end), hold);
+          const filter = plan.usageOption?.filter(headers);
+          const stream = body.stream(usageReader(headers, meter), hold.end, filter);
+          const relayed = await relay(response, stream, hold);
+          if (filter) relayed.headers.delete("content-length");
+          return relayed;
         }
         permit.settleActual(
           refusal === "permanent" ? refund(meter, true) : meter.result(429, false, true),

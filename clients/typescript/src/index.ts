@@ -12,8 +12,9 @@ export type { Refusal, VendorRequest, VendorResponse } from "./messages";
 export type { Permit } from "./permit";
 export { presets } from "./presets";
 export type { Preset, PresetChoice, PresetName } from "./presets";
-export type { Price } from "./prices";
+export type { Price, PriceFunction, Prices } from "./prices";
 export type { Cost, FencingToken, JobResult, JobState } from "./protocol";
+export type { ModelUsage } from "./tally";
 export type {
   Assignment,
   Credits,

@@ -76,6 +76,7 @@ export class Job {
   /** Returns the job once it has ended, successfully or not. `signal` ends only the wait. */
   async wait(options: { signal?: AbortSignal } = {}): Promise<Job> {
     checkNames(options, ["signal"]);
+    this.#session.warnOfTypes(options);
     const { signal } = options;
     return new Job(this.#session, await this.#session.call("wait", [this.id], signal));
   }

@@ -1,36 +1,59 @@
 // Chooses the quota and the meter of each request of a limited `fetch`.
 import { unescape } from "node:querystring";
 import { checkCost } from "./cost";
+import { readerMeter, startMeter } from "./deferred";
 import { ApiError, shown } from "./errors";
+import { History, NO_PROMPT, promptOf } from "./estimates";
 import { pick } from "./json";
 import type { VendorRequest } from "./messages";
-import { type Meter, NO_PROMPT, presetMeter, promptOf, TokenMeter } from "./meters";
+import { type Meter, presetMeter, TokenMeter } from "./meters";
+import { checkBoolean } from "./options";
 import { type Preset, vendorOf } from "./presets";
-import { checkPrices, forModel, type Price } from "./prices";
+import { forModel, Pricer, type Prices } from "./prices";
 import { type Cost, MONEY } from "./protocol";
 import { modelRefusal, OVERLOADED } from "./refusals";
-import { routeKind, RULES } from "./vendors";
+import { type ModelUsage, NO_USAGE, unitsOf } from "./tally";
+import { canAddUsageOption, UsageOption } from "./usage-option";
+import { routeKind, RULES, text, type Vendor } from "./vendors";
 
 /** A quota's name, names by model with `*` for the rest, or a function of the request. */
 export type QuotaChoice =
   string | Readonly<Record<string, string>> | ((request: VendorRequest) => string);
 
-/** For how many models the recent outputs are kept. */
+/** For how many models the recent calls are kept. */
 const MODELS_MAX = 100;
 
 const isName = (name: unknown): name is string => typeof name === "string" && name !== "";
 
+function hostOf(url: string): string {
+  // The user's own `fetch` may accept a relative URL.
+  if (!URL.canParse(url)) return "";
+  const { hostname, port, protocol } = new URL(url);
+  return `${hostname.replace(/[[\]]/g, "")}:${port || (protocol === "https:" ? 443 : 80)}`;
+}
+
+interface Plan {
+  quota: string;
+  /** Called for each attempt. */
+  newMeter: () => Meter;
+  usageOption?: UsageOption;
+}
+
 /** @internal */
 export class Limiter {
   readonly #cost: Cost;
-  readonly #outputs = new Map<string | undefined, number[]>();
+  readonly #pricer: Pricer | undefined;
+  readonly #reservesMax: boolean;
+  readonly #histories = new Map<string | undefined, History>();
+  readonly #acceptsUsageOption = new Map<string, boolean>();
 
   constructor(
     readonly preset: Preset,
     private readonly quota: QuotaChoice,
-    cost: Cost = {},
-    private readonly prices?: Readonly<Record<string, Price>>,
+    { cost = {}, prices, reserveMax }: { cost?: Cost; prices?: Prices; reserveMax?: boolean },
+    warnOnce: (message: string) => void,
   ) {
+    this.#reservesMax = checkBoolean("reserveMax", reserveMax) ?? true;
     this.#cost = checkCost(cost);
     // A `Quota` is an object too.
     const isMap = typeof quota === "object" && quota !== null && !("acquire" in quota);
@@ -40,10 +63,11 @@ export class Limiter {
       throw new TypeError(`invalid quota: got ${shown(quota)}, expected ${expected}`);
     }
     if (prices === undefined) return;
-    checkPrices(prices);
-    if (!vendorOf(preset.usage)) {
+    const vendor = vendorOf(preset.usage);
+    if (!vendor) {
       throw new TypeError("invalid prices: expected the preset openai, anthropic or gemini");
     }
+    this.#pricer = new Pricer(prices, vendor.price_provider, warnOnce);
   }
 
   /** Whether a refusal is about the vendor's own load, and says nothing of the account's limits. */
@@ -51,8 +75,7 @@ export class Limiter {
     return status === OVERLOADED && this.preset.refusal === modelRefusal;
   }
 
-  /** The request's quota, and what makes a meter for each of its attempts. */
-  plan(request: VendorRequest, form?: FormData): { quota: string; newMeter: () => Meter } {
+  plan(request: VendorRequest, form?: FormData): Plan {
     const { estimate, usage } = this.preset;
     const vendor = vendorOf(usage);
     const body = vendor || typeof this.quota === "object" ? request.json() : undefined;
@@ -66,34 +89,67 @@ export class Limiter {
       const units = { ...this.#cost, ...estimate?.(request) };
       return { quota, newMeter: () => presetMeter(units, usage) };
     }
+    const newMeter = this.#tokenMeters(vendor, request, body, path, model);
+    return { quota, newMeter, usageOption: this.#usageOption(request, body, path) };
+  }
+
+  #usageOption(request: VendorRequest, body: unknown, path: string): UsageOption | undefined {
+    if (!canAddUsageOption(request, path, body)) return undefined;
+    const host = hostOf(request.url);
+    const accepts = this.#acceptsUsageOption;
+    return accepts.get(host) === false ? undefined : new UsageOption(request, body, host, accepts);
+  }
+
+  #tokenMeters(
+    vendor: Vendor,
+    request: VendorRequest,
+    body: unknown,
+    path: string,
+    model: string | undefined,
+  ): () => Meter {
+    const { estimate } = this.preset;
     const known = request.method.toUpperCase() === "POST" ? routeKind(vendor, path) : "free";
     // A gateway may have routes of its own.
-    const kind = known ?? (pick(body, "model") ? "generates" : "free");
+    const kind = known ?? (pick(body, "model") ? "generates" : "unknown");
     const runsModel = kind === "generates" || kind === "input_only";
     const prompt = runsModel ? promptOf(vendor, body, kind === "generates") : NO_PROMPT;
     const userEstimate = estimate && !vendorOf(estimate) ? checkCost(estimate(request)) : {};
-    const price = forModel(this.prices ?? {}, model);
-    const isUnpriced = this.prices && !price;
-    const baseCost = isUnpriced ? { ...this.#cost, [MONEY]: 0 } : this.#cost;
-    const newMeter = () => {
-      const meter = new TokenMeter(
-        vendor,
-        prompt,
-        price,
-        this.#recent(model),
-        baseCost,
-        userEstimate,
-      );
-      if (isUnpriced && runsModel) {
-        meter.estimate.unpriced = `prices has no entry for the model ${shown(model)}`;
+    const call: ModelUsage = {
+      ...NO_USAGE,
+      model: model ?? text(body, ["agent"]) ?? "",
+      host: hostOf(request.url),
+      serviceTier: prompt.serviceTier,
+      isBatch: kind === "batch",
+    };
+    const billing = { vendor, pricer: this.#pricer, call };
+    const isBackground =
+      pick(body, "background") === true && new RegExp(RULES.deferred.background_route).test(path);
+    return () => {
+      const meter = new TokenMeter(billing, prompt, this.#history(model), this.#cost, userEstimate);
+      if (kind === "free") {
+        meter.estimate.worst = { ...unitsOf([]), [MONEY]: 0 };
+        return readerMeter(meter, billing, path);
       }
-      if (kind === "unmetered") {
+      if (runsModel) {
+        this.#bound(meter, call);
+      } else if (kind !== "unknown") {
         const name = path.split(/[/:]/).at(-1);
         meter.estimate.unmetered = `the vendor reports no tokens for POST …/${name}; use charge()`;
+        meter.estimate.isBatch = call.isBatch;
       }
-      return meter;
+      return isBackground || call.isBatch ? startMeter(meter, billing) : meter;
     };
-    return { quota, newMeter };
+  }
+
+  /** Adds to the estimate what budgets need to know. */
+  #bound(meter: TokenMeter, call: ModelUsage): void {
+    const { estimate } = meter;
+    if (this.#reservesMax) meter.reserveWorstCase();
+    if (this.#pricer?.lacksEntry(call.model)) {
+      estimate.unpriced = `prices has no entry for the model ${shown(call.model || undefined)}`;
+    } else if (estimate.units[MONEY] === 0 && this.#pricer?.isFree(call)) {
+      estimate.worst = { ...estimate.worst, [MONEY]: 0 };
+    }
   }
 
   #chooseQuota(request: VendorRequest, model: string | undefined): string {
@@ -108,11 +164,11 @@ export class Limiter {
     throw new ApiError(400, "no_quota", detail, "quota");
   }
 
-  #recent(model: string | undefined): number[] {
-    if (!this.#outputs.has(model)) {
-      if (this.#outputs.size >= MODELS_MAX) this.#outputs.clear();
-      this.#outputs.set(model, []);
+  #history(model: string | undefined): History {
+    if (!this.#histories.has(model)) {
+      if (this.#histories.size >= MODELS_MAX) this.#histories.clear();
+      this.#histories.set(model, new History());
     }
-    return this.#outputs.get(model)!;
+    return this.#histories.get(model)!;
   }
 }

@@ -1,16 +1,21 @@
 // Meters follow one attempt of a request, and know at each moment what it has cost.
-import { checkCost, COST_MAX } from "./cost";
-import { inputTokens } from "./inputs";
-import type { Price } from "./prices";
+import { checkCost, rounded } from "./cost";
+import { History, NO_PROMPT, type Prompt, reserved } from "./estimates";
+import type { Pricer } from "./prices";
 import { type PresetCost, type Cost, MONEY } from "./protocol";
 import { streamDelayMs } from "./refusals";
-import { count, find, RULES, type Vendor } from "./vendors";
+import { type ModelUsage, Tally, unitsOf } from "./tally";
+import { find, RULES, sum, type Vendor } from "./vendors";
 
 /** @internal */
 export interface Meter {
   readonly estimate: PresetCost;
   /** Gets the JSON body, or each event of a stream. */
   readonly read: ((message: unknown) => void) | undefined;
+  /** Whether it needs only the fields that vendors.json names. */
+  readonly skims?: boolean;
+  /** Whether the body is JSON Lines, whatever its content type. */
+  readonly readsLines?: boolean;
   /** Set if a successful response turned out to be a refusal. */
   readonly refusalMs?: number;
   result(status: number, isStream: boolean, isComplete: boolean): PresetCost;
@@ -42,47 +47,16 @@ export function presetMeter(
   };
 }
 
-/** `input` is without the cache's reads and writes. */
-type Tokens = Required<Price>;
-
-const NO_TOKENS: Tokens = { input: 0, cachedInput: 0, cacheWrite: 0, output: 0 };
-
-export function unitsOf(tokens: Partial<Tokens>) {
-  const { input, cachedInput, cacheWrite, output } = { ...NO_TOKENS, ...tokens };
-  const inputs = input + cachedInput + cacheWrite;
-  return { tokens: inputs + output, input_tokens: inputs, output_tokens: output };
+/**
+ * How one request's usage is read and priced.
+ * @internal
+ */
+export interface Billing {
+  vendor: Vendor;
+  pricer: Pricer | undefined;
+  /** The request's model, host and tier, without tokens. */
+  call: ModelUsage;
 }
-
-/** What a request that runs a model tells about its cost. */
-export interface Prompt {
-  input: number;
-  /** The most that each choice may generate. */
-  outputLimit: number | undefined;
-  choices: number;
-}
-
-export const NO_PROMPT: Prompt = { input: 0, outputLimit: 0, choices: 1 };
-
-/** @internal */
-export const promptOf = (vendor: Vendor, body: unknown, generates: boolean): Prompt => ({
-  input: inputTokens(body),
-  outputLimit: generates ? count(body, vendor.output_limit) : 0,
-  choices: count(body, vendor.choices) || 1,
-});
-
-/** What a limiter that reserves the output takes in advance. */
-export const reserved = ({ input, outputLimit = 0, choices }: Prompt) =>
-  Math.min(Math.max(input, outputLimit * choices), COST_MAX);
-
-export function likely({ input, outputLimit = Infinity, choices }: Prompt, recent: number[]) {
-  const outputs = recent.length > 0 ? recent : [RULES.outputs.default_tokens];
-  const mean = outputs.reduce((sum, output) => sum + output) / outputs.length;
-  const output = Math.min(Math.ceil(Math.min(mean, outputLimit) * choices), COST_MAX / 2);
-  return { ...NO_TOKENS, input, output };
-}
-
-const INPUT_FIELDS = ["input", "cache_reads", "cache_writes"] as const;
-const FIELDS = [...INPUT_FIELDS, "output", "total"] as const;
 
 /**
  * Counts as a model's vendor does: one amount for its bill, and another for its limiter.
@@ -91,91 +65,97 @@ const FIELDS = [...INPUT_FIELDS, "output", "total"] as const;
 export class TokenMeter implements Meter {
   readonly estimate: PresetCost;
   readonly read: Meter["read"];
+  readonly skims = true;
   refusalMs: number | undefined;
-  readonly #likely: Tokens;
+  readonly #likely: ModelUsage;
   readonly #reserved: number;
   readonly #baseCost: Cost;
-  readonly #reported: Partial<Record<(typeof FIELDS)[number], number>> = {};
+  readonly #tally: Tally;
   #streamedDeltas = 0;
   #streamedBytes = 0;
 
   /** `baseCost` has the units that are not tokens, and `userEstimate` replaces the estimate. */
   constructor(
-    private readonly vendor: Vendor,
+    private readonly billing: Billing,
     private readonly prompt: Prompt,
-    private readonly price: Price | undefined,
-    private readonly recent: number[],
+    private readonly history: History,
     baseCost: Cost,
-    userEstimate: Cost,
+    private readonly userEstimate: Cost,
   ) {
+    const { vendor, pricer, call } = billing;
     this.#baseCost = { ...baseCost, ...userEstimate };
-    this.#likely = likely(prompt, recent);
+    this.#tally = new Tally(vendor);
+    this.#likely = history.likely(prompt, call);
     this.#reserved = userEstimate.tokens ?? reserved(prompt);
-    this.estimate = { units: { ...this.#costOf(this.#likely).units, ...userEstimate } };
+    const microusd = prompt === NO_PROMPT ? 0 : pricer?.microusd(this.#likely);
+    const { units, shortTerm } = this.#costOf([this.#likely], microusd);
+    this.estimate = {
+      units: { ...units, ...userEstimate },
+      shortTerm: { ...shortTerm, ...userEstimate },
+    };
     if (vendor.limiter === "reserves_output") this.estimate.shortTerm = { tokens: this.#reserved };
     const read = (message: unknown) => [message].flat().forEach((event) => this.#read(event));
     this.read = prompt === NO_PROMPT ? undefined : read;
   }
 
+  reserveWorstCase(): void {
+    this.estimate.worst = this.#worst(this.history);
+    if (this.prompt.outputLimit) this.estimate.statedWorst = this.#worst(new History());
+  }
+
+  #worst(history: History): Cost {
+    const { pricer, call } = this.billing;
+    const cases = history.worst(this.prompt, call);
+    const worst: Cost = unitsOf(cases.slice(0, 1));
+    if (pricer) worst[MONEY] = rounded(Math.max(...cases.map((it) => pricer.microusd(it) ?? 0)));
+    // 0 would let the call pass a spent budget.
+    const applies = ([unit, amount]: [string, number]) =>
+      amount > 0 && !(unit in this.userEstimate);
+    return Object.fromEntries(Object.entries(worst).filter(applies));
+  }
+
   #read(event: unknown): void {
-    const { vendor } = this;
+    const { vendor } = this.billing;
     this.refusalMs = streamDelayMs(event) ?? this.refusalMs;
     for (const text of find(event, vendor.streamed)) {
       if (typeof text !== "string" || !text) continue;
       this.#streamedDeltas++;
       this.#streamedBytes += Buffer.byteLength(text);
     }
-    // Counts are cumulative, and a later event may leave some out.
-    const note = (paths: string[], fields: readonly (typeof FIELDS)[number][]) => {
-      for (const usage of find(event, paths)) {
-        for (const field of fields) {
-          const found = count(usage, vendor[field]);
-          if (found !== undefined) this.#reported[field] = found;
-        }
-      }
-    };
-    note(vendor.partial_usage, INPUT_FIELDS);
-    note(vendor.usage, FIELDS);
+    this.#tally.read(event);
   }
 
   result(status: number, isStream: boolean, isComplete: boolean): PresetCost {
-    const hasBegun = this.#streamedDeltas > 0 || Object.keys(this.#reported).length > 0;
+    // The request that follows a redirect pays for the tokens.
+    if (status >= 300 && status < 400) return { units: this.#costOf([]).units };
+    const { counts } = this.#tally;
+    const hasBegun = this.#streamedDeltas > 0 || Object.keys(counts).length > 0;
     const wasRefused = this.refusalMs !== undefined && !hasBegun;
-    if (status >= 300 || wasRefused) return this.#costOf(NO_TOKENS);
-    const tokens = this.#used(isStream);
-    // A stream that was stopped says nothing about the length of outputs.
-    if (this.prompt.outputLimit !== 0 && (isComplete || this.#reported.output !== undefined)) {
-      const length = this.recent.push(tokens.output / this.prompt.choices);
-      if (length > RULES.outputs.recent) this.recent.shift();
-    }
-    return this.#costOf(tokens);
-  }
-
-  #used(isStream: boolean): Tokens {
-    const { total, cache_reads: cachedInput = 0, cache_writes: cacheWrite = 0 } = this.#reported;
-    let { input = Math.min(this.prompt.input, total ?? Infinity), output } = this.#reported;
-    // The total includes reasoning, which some vendors leave out of the output.
-    if (total !== undefined) output = Math.max(total - input, output ?? 0);
+    if (status >= 400 || wasRefused || !this.read) return this.#costOf([]);
+    const { pricer, call } = this.billing;
+    let [model, otherName] = [call.model, this.#tally.model];
+    // The request may name an alias or a deployment, which only the user's own prices know.
+    if (otherName && pricer?.isAuto) [model, otherName] = [otherName, model];
     const bySize = Math.ceil(this.#streamedBytes / RULES.inputs.bytes_per_token);
-    output ??= isStream ? Math.max(this.#streamedDeltas, bySize) : this.#likely.output;
-    if (this.vendor.input_includes_cache) input = Math.max(0, input - cachedInput - cacheWrite);
-    return { input, cachedInput, cacheWrite, output };
+    const output = isStream ? Math.max(this.#streamedDeltas, bySize) : this.#likely.output;
+    const parts = this.#tally.parts({ ...this.#likely, model, output });
+    // A stream that was stopped says nothing about the length of outputs.
+    const knowsOutput = (isStream && isComplete) || "output" in counts || "total" in counts;
+    if (this.prompt.outputLimit !== 0 && knowsOutput) this.history.addOutput(this.prompt, parts);
+    if ("input" in counts) this.history.addInput(this.prompt, parts);
+    return this.#costOf(parts, pricer && sum(parts.map((part) => pricer.billed(part, otherName))));
   }
 
-  #costOf(tokens: Tokens): PresetCost {
-    const { price, vendor } = this;
-    const used = unitsOf(tokens);
+  #costOf(parts: ModelUsage[], microusd = 0): PresetCost {
+    const { pricer, vendor } = this.billing;
+    const used = unitsOf(parts);
     const units: Cost = { ...this.#baseCost, ...used };
-    if (price) {
-      const kinds = Object.keys(tokens) as (keyof Tokens)[];
-      const money = kinds.reduce((sum, it) => sum + tokens[it] * (price[it] ?? price.input), 0);
-      units[MONEY] = Math.min(Math.round(money), COST_MAX);
-    }
+    if (pricer) units[MONEY] = rounded(microusd);
     if (vendor.limiter === "reserves_output") {
       // The limiter keeps its reservation, even for a request that fails.
       return { units, shortTerm: { tokens: Math.max(this.#reserved, used.tokens) } };
     }
     if (vendor.limiter === "actual") return { units };
-    return { units, shortTerm: unitsOf({ ...tokens, cachedInput: 0 }) };
+    return { units, shortTerm: unitsOf(parts.map((part) => ({ ...part, cachedInput: 0 }))) };
   }
 }

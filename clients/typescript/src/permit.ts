@@ -116,6 +116,7 @@ export class Permit {
   settle(cost: Cost): void {
     this.#checkHeld();
     this.#report.cost = { ...this.#report.cost, ...checkCost(cost) };
+    this.#origin.session.warnOfTypes({ cost });
   }
 
   /** @internal */

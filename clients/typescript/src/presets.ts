@@ -1,9 +1,10 @@
 // How vendors count requests and refuse them.
+import { History, promptOf, reserved } from "./estimates";
 import type { Refusal, VendorRequest, VendorResponse } from "./messages";
-import { likely, promptOf, reserved, unitsOf } from "./meters";
 import { checkNames, isLiteral } from "./options";
 import type { Cost } from "./protocol";
 import { githubRefusal, modelRefusal, standardRefusal } from "./refusals";
+import { NO_USAGE, unitsOf } from "./tally";
 import { count, find, RULES, type Vendor } from "./vendors";
 
 /** Describes a vendor to `Quota.fetch`. Units that the quota does not count are ignored. */
@@ -35,7 +36,8 @@ function modelPreset(vendor: Vendor): Preset {
   const estimate = (request: VendorRequest): Cost => {
     const prompt = promptOf(vendor, request.json(), true);
     if (reserves) return { tokens: reserved(prompt) };
-    return unitsOf(prompt.outputLimit ? likely(prompt, []) : { input: prompt.input });
+    const likely = new History().likely(prompt, NO_USAGE);
+    return unitsOf([prompt.outputLimit ? likely : { input: prompt.input }]);
   };
   const usage = (estimate: Cost) => {
     let { input_tokens: input = 0, output_tokens: output = 0 } = estimate;
@@ -49,7 +51,7 @@ function modelPreset(vendor: Vendor): Preset {
       input = count(reported, vendor.input) ?? input;
       cacheWrite = count(reported, vendor.cache_writes) ?? cacheWrite;
       output = count(final, vendor.output) ?? output;
-      return unitsOf({ input, cacheWrite, output });
+      return unitsOf([{ input, cacheWrite, output }]);
     };
   };
   vendors.set(estimate, vendor).set(usage, vendor);

@@ -1,6 +1,10 @@
-// Settings that the user gives for each model.
+// Turns a call's usage into money, with a table, a function or the package genai-prices.
+import { loadAutoPrices } from "./auto-prices";
+import { COST_MAX } from "./cost";
 import { shown } from "./errors";
-import { RULES } from "./vendors";
+import { pick } from "./json";
+import { KINDS, type ModelUsage } from "./tally";
+import { RULES, sum } from "./vendors";
 
 /** Dollars per million tokens. A kind that is left out costs as much as `input`. */
 export interface Price {
@@ -10,7 +14,10 @@ export interface Price {
   output?: number;
 }
 
-const KINDS = ["input", "cachedInput", "cacheWrite", "output"];
+/** Returns a call's dollars, or nothing if it has no price. */
+export type PriceFunction = (usage: ModelUsage) => number | null | undefined;
+
+export type Prices = Readonly<Record<string, Price>> | PriceFunction | "auto";
 
 /** Looks up the model, then its name without a date, then `*`. */
 export function forModel<T>(values: Readonly<Record<string, T>>, model?: string): T | undefined {
@@ -19,21 +26,100 @@ export function forModel<T>(values: Readonly<Record<string, T>>, model?: string)
   return name === undefined ? undefined : values[name];
 }
 
-export function checkPrices(prices: Readonly<Record<string, Price>>): void {
+function checkTable(prices: Readonly<Record<string, Price>>): void {
   if (typeof prices !== "object" || prices === null) {
     throw new TypeError(
-      "invalid prices: expected prices by model, such as { big: { input: 2.5 } }",
+      'invalid prices: expected prices by model, such as { big: { input: 2.5 } }, "auto" or a function',
     );
   }
   for (const [model, price] of Object.entries(prices)) {
     const isDollars = ([kind, dollars]: [string, unknown]) =>
       dollars === undefined ||
-      (KINDS.includes(kind) && Number.isFinite(dollars) && (dollars as number) >= 0);
+      (KINDS.some((it) => it === kind) && Number.isFinite(dollars) && (dollars as number) >= 0);
     if (price?.input === undefined || !Object.entries(price).every(isDollars)) {
       throw new RangeError(
         `invalid prices.${model}: got ${shown(price)}, expected dollars per million tokens for ` +
           `input, and optionally ${KINDS.slice(1).join(", ")}`,
       );
+    }
+  }
+}
+
+/** @internal */
+export class Pricer {
+  readonly isAuto: boolean;
+  readonly #function: PriceFunction | undefined;
+  readonly #table: Readonly<Record<string, Price>> = {};
+
+  constructor(
+    prices: Prices,
+    provider: string,
+    private readonly warnOnce: (message: string) => void,
+  ) {
+    this.isAuto = prices === "auto";
+    if (prices === "auto") this.#function = loadAutoPrices(provider);
+    else if (typeof prices === "function") this.#function = prices;
+    else this.#table = prices;
+    checkTable(this.#table);
+  }
+
+  lacksEntry(model: string): boolean {
+    return !this.#function && !forModel(this.#table, model);
+  }
+
+  isFree(call: ModelUsage): boolean {
+    // Some models are billed only by time.
+    const details = { audio_seconds: 60, input_audio_seconds: 60 };
+    return this.microusd({ ...call, input: 1e6, output: 1e6, details }) === 0;
+  }
+
+  microusd(usage: ModelUsage): number | undefined {
+    if (!this.#function) {
+      const price = forModel(this.#table, usage.model);
+      const amounts = price && KINDS.map((kind) => usage[kind] * (price[kind] ?? price.input));
+      return amounts && Math.min(sum(amounts), COST_MAX);
+    }
+    try {
+      const dollars = this.#function(usage);
+      if (dollars === undefined || dollars === null) return undefined;
+      if (!Number.isFinite(dollars) || dollars < 0) throw new RangeError("expected dollars");
+      return Math.min(dollars * 1e6, COST_MAX);
+    } catch (error) {
+      // The response may be paid for already. The error's text could differ for every call.
+      const type = String(pick(error, "name"));
+      this.warnOnce(`prices gave no dollars for the model ${shown(usage.model)}: ${type}`);
+      const hasDetails = Object.keys(usage.details).length > 0;
+      return hasDetails ? this.microusd({ ...usage, details: {} }) : undefined;
+    }
+  }
+
+  /** Prices actual usage, and warns of what has no price. A request and its result each name a model. */
+  billed(usage: ModelUsage, otherName: string | undefined): number {
+    for (const model of new Set([usage.model, otherName || usage.model])) {
+      const named = { ...usage, model };
+      const microusd = this.microusd(named);
+      if (microusd === undefined) continue;
+      for (const [feature, without] of this.#surcharges(named)) {
+        if (microusd === 0 || this.microusd(without) !== microusd) continue;
+        this.warnOnce(
+          `no price for ${feature} of the model ${shown(model)}; using its token prices`,
+        );
+      }
+      return microusd;
+    }
+    this.warnOnce(`no price for the model ${shown(usage.model)}, so its calls count no microusd`);
+    return 0;
+  }
+
+  /** Each feature that should change the price, and the usage without it. */
+  *#surcharges(usage: ModelUsage): Iterable<[feature: string, without: ModelUsage]> {
+    if (this.#function && !this.isAuto) return;
+    const { isBatch, serviceTier, details } = usage;
+    if (isBatch && this.isAuto) yield ["batches", { ...usage, isBatch: false }];
+    else if (serviceTier) yield [`the tier ${serviceTier}`, { ...usage, serviceTier: undefined }];
+    const { surcharges, not_in_tables } = RULES.prices;
+    for (const name of this.isAuto ? surcharges : [...surcharges, ...not_in_tables]) {
+      if (details[name]) yield [name, { ...usage, details: { ...details, [name]: 0 } }];
     }
   }
 }

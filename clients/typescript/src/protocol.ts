@@ -26,6 +26,23 @@ export interface PresetCost {
   unpriced?: string;
   /** The warning if the quota counts any of the units. */
   unmetered?: string;
+  /** If so, only a cluster without usage IDs needs that warning. */
+  isBatch?: boolean;
+  /** The most that the request may cost. 0 means that it cannot spend the unit. */
+  worst?: Cost;
+  /** The part of that which follows from the request's own maximum, and is no guess. */
+  statedWorst?: Cost;
+  /** Set if the work goes on at the vendor. */
+  usageId?: string;
+  /** What the response says about such work. */
+  charges?: Charge[];
+}
+
+/** The total usage of a batch or background call, in the HTTP API's form. */
+export interface Charge {
+  usage_id: string;
+  cost: Cost;
+  if_known: boolean;
 }
 
 /** Increases with every start in the cluster. Compare `index` first, then `ordinal`. */

@@ -42,6 +42,7 @@ export const FETCH_OPTIONS = [
   "maxHoldMs",
   "fetch",
   "prices",
+  "reserveMax",
   "tenantAccounts",
 ];
 
@@ -219,8 +220,9 @@ export class Quota {
     preset: PresetChoice,
     options: FetchOptions,
   ) {
-    const { tenant, priority, leaseMs, borrow, cost, prices } = options;
-    const limiter = new Limiter(findPreset(preset), quota, cost, prices);
+    const { tenant, priority, leaseMs, borrow } = options;
+    const limiter = new Limiter(findPreset(preset), quota, options, (it) => session.warnRarely(it));
+    session.warnOfTypes({ ...options, preset });
     return limitedFetch(limiter, options, (name, estimate, timeoutMs, signal) =>
       new Quota(session, name).#acquire(
         { tenant, priority, timeoutMs, leaseMs, borrow, signal },
@@ -280,6 +282,7 @@ export class Quota {
   #demand(options: TakeOptions, known = TAKE_OPTIONS): Demand {
     // One object may serve `take`, `tryTake` and `charge`.
     checkOptions(options, known, TAKE_OPTIONS);
+    this.#session.warnOfTypes(options);
     const { cost, tenant, priority, timeoutMs = Infinity } = inContext(options);
     if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
     return {

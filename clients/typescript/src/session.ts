@@ -3,6 +3,7 @@ import { type FermataOptions, readConnection } from "./config";
 import { Declared } from "./declared";
 import type { QuotaDefinition } from "./definition";
 import { FermataError, Unavailable } from "./errors";
+import { warnOfTypes } from "./option-types";
 import type { ApiRequest, Connection, Operations, Report } from "./protocol";
 import { type Route, routing } from "./routing";
 import { call } from "./thread";
@@ -36,6 +37,7 @@ export class Session {
     this.#ownSettings = route
       ? this.#settingsFor(route)
       : JSON.stringify(readConnection(options, env));
+    this.warnOfTypes(options);
   }
 
   /** The test node that this client uses instead of its own cluster. */
@@ -101,7 +103,8 @@ export class Session {
   }
 
   warn(message: string): void {
-    (this.#options.logger ?? console).warn(`fermata: ${message}`);
+    const { logger } = this.#options;
+    (typeof logger?.warn === "function" ? logger : console).warn(`fermata: ${message}`);
   }
 
   /** Logs a warning once, or once in each `intervalMs`. */
@@ -110,6 +113,10 @@ export class Session {
     if (this.#mutedUntil.size >= WARNING_KEYS_MAX) this.#mutedUntil.clear();
     this.#mutedUntil.set(key, now() + intervalMs);
     this.warn(message);
+  }
+
+  warnOfTypes(options: object): void {
+    warnOfTypes(options, (message) => this.warnRarely(message));
   }
 
   /** Rethrows `error`, unless the client fails open and the cluster is unavailable. */

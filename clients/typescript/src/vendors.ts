@@ -4,6 +4,10 @@
 export interface Vendor {
   limiter: "reserves_output" | "exempts_cache_reads" | "actual";
   routes: Record<string, string[]>;
+  reads: Record<string, string>;
+  result_in_line: string[];
+  price_provider: string;
+  always_writes_cache: boolean;
   output_limit: string[];
   choices: string[];
   usage: string[];
@@ -12,6 +16,9 @@ export interface Vendor {
   input_includes_cache: boolean;
   cache_reads: string[];
   cache_writes: string[];
+  tool_input: string[];
+  details: Record<string, string[]>;
+  tool_calls: Record<string, string[]>;
   output: string[];
   total: string[];
   streamed: string[];
@@ -42,6 +49,43 @@ interface Rules {
   /** The unit of each family of limit headers. */
   readings: Record<string, string>;
   outputs: { default_tokens: number; recent: number };
+  estimates: {
+    margin_percent: number;
+    margin_tokens: number;
+    ratio_tokens_min: number;
+    ratio_max: number;
+    similar_size_ratio: number;
+    cached_share_calls: number;
+    cache_request: string[];
+    tier_request: string[];
+    detail_requests: Record<string, string[]>;
+  };
+  result: { model: string[]; tier: string[]; iterations_in_total: string[] };
+  prices: {
+    standard_tiers: string[];
+    surcharges: string[];
+    not_in_tables: string[];
+    one_search_per_call: string;
+  };
+  usage_option: {
+    route: string;
+    signature_headers: string[];
+    rejection_statuses: number[];
+    rejection: string;
+  };
+  deferred: {
+    age_s_max: number;
+    id: string[];
+    status: string[];
+    final_status: string;
+    background_route: string;
+    background: string[];
+    created: string[];
+    calls: string[];
+    output_file: string[];
+    inline_results: string[];
+    list_items: string[];
+  };
   model_in_path: string;
   model_version: string;
   vendors: Record<"openai" | "anthropic" | "gemini", Vendor>;
@@ -56,10 +100,14 @@ export const RULES = VENDOR_RULES;
 /** Above any real count, and low enough that sums stay a valid cost. */
 const COUNT_MAX = 1e9;
 
-/** The values at dotted paths, in which `*` stands for each item of a list. */
+/** The values at dotted paths, in which `*` is each item of a list, and `a=b` filters objects. */
 export function find(value: unknown, paths: readonly string[]): unknown[] {
   const children = (parent: unknown, key: string): unknown[] => {
     if (key === "*") return Array.isArray(parent) ? parent : [];
+    if (key.includes("=")) {
+      const [name = "", wanted] = key.split("=");
+      return children(parent, name)[0] === wanted ? [parent] : [];
+    }
     const hasKey = typeof parent === "object" && parent !== null && Object.hasOwn(parent, key);
     return hasKey ? [(parent as Record<string, unknown>)[key]] : [];
   };
@@ -75,6 +123,17 @@ export function count(value: unknown, paths: readonly string[]): number | undefi
   const found = find(value, paths).find((it) => Number.isInteger(it) && (it as number) >= 0);
   return found === undefined ? undefined : Math.min(found as number, COUNT_MAX);
 }
+
+export const sum = (amounts: number[]) => amounts.reduce((all, amount) => all + amount, 0);
+
+export function total(value: unknown, paths: readonly string[]): number {
+  const amounts = find(value, paths).filter((it): it is number => typeof it === "number" && it > 0);
+  return Math.min(sum(amounts), COUNT_MAX);
+}
+
+/** The first of these fields that is a string, and not empty. */
+export const text = (value: unknown, paths: readonly string[]) =>
+  find(value, paths).find((it): it is string => typeof it === "string" && it !== "");
 
 /**
  * How a POST to this path is counted, if the vendor's rules know it.

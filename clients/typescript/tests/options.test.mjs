@@ -100,3 +100,14 @@ test("undocumented options that 0.3.0 accepted still work", async (t) => {
   assert.deepEqual(cluster.bodies("/v1/jobs")[0].targets, ["gpu"]);
   assert.equal(cluster.bodies("/v1/quotas/q")[0].revision, 3);
 });
+
+test("option of the wrong type warns once", async (t) => {
+  const { url } = await node(t);
+  const warnings = [];
+  const logger = { warn: (message) => warnings.push(message) };
+  const quota = new Fermata({ url, logger, failOpen: "true" }).quota("q", "100/1m");
+  quota.fetch("openai", { prices: new Map() });
+  for (let i = 0; i < 2; i++) await quota.charge({ cost: new Map([["tokens", 5]]) });
+  const names = warnings.map((it) => /(\w+) has the wrong type/.exec(it)[1]);
+  assert.deepEqual(names, ["failOpen", "definition", "prices", "cost"]);
+});

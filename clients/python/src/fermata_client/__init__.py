@@ -8,6 +8,7 @@ from ._job import AsyncJob, Job
 from ._permit import AsyncPermit, Permit
 from ._quota import AsyncQuota, Quota
 from ._takes import TakeResult
+from ._tally import ModelUsage
 from .presets import Preset
 
 __all__ = [
@@ -21,6 +22,7 @@ __all__ = [
     "FermataError",
     "Job",
     "LeaseLost",
+    "ModelUsage",
     "Permit",
     "Preset",
     "QueueFull",

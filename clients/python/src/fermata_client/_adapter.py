@@ -36,9 +36,13 @@ class Adapter(HTTPAdapter):
                     exchange.lease.acquire()
                 except FermataError as error:
                     return self._denied(request, error)
-                response = super().send(request, *args, **kwargs)
-                status, headers = response.status_code, response.headers
-                content = response.content if exchange.peeks(status, headers) else None
+                while True:
+                    response = super().send(_outgoing(exchange, request), *args, **kwargs)
+                    status, headers = response.status_code, response.headers
+                    content = response.content if exchange.peeks(status, headers) else None
+                    if not exchange.should_resend(status, content or b""):
+                        break
+                    response.close()
                 if not exchange.should_retry(Response(headers, content or b"", status)):
                     return _relayed(exchange, response, content)
                 response.close()
@@ -61,9 +65,18 @@ class Adapter(HTTPAdapter):
         )
 
 
+def _outgoing(exchange: Exchange, request: Any) -> Any:
+    if body := exchange.changed_body():
+        request = request.copy()
+        request.body, request.headers["content-length"] = body, str(len(body))
+    return request
+
+
 def _relayed(exchange: Exchange, response: requests.Response, content: bytes | None) -> requests.Response:
     exchange.begin_body(response.status_code, response.headers)
     response.headers.update(exchange.added_headers)
+    if exchange.hides_event():
+        response.headers.pop("content-length", None)
     if exchange.status_override:
         response.status_code, response.reason = exchange.status_override, "Too Many Requests"
     if content is None:
@@ -93,7 +106,7 @@ def _observe(exchange: Exchange, raw: Any) -> None:
             is_reading = True
             try:
                 chunk = next(chunks, None)
-                exchange.on_chunk(chunk or b"")
+                visible = exchange.on_chunk(chunk or b"")
             except BaseException as error:
                 exchange.on_body_error(error)
                 end(is_complete=False)
@@ -101,8 +114,12 @@ def _observe(exchange: Exchange, raw: Any) -> None:
             finally:
                 is_reading = False
             if chunk is None:
-                return end(is_complete=True)
-            yield chunk
+                break
+            if visible:
+                yield visible
+        end(is_complete=True)
+        if rest := exchange.held_back():
+            yield rest
 
     def observed_release() -> None:
         release_conn()

@@ -39,9 +39,12 @@ class _Buffer:
             self._add(self.start)
 
     def _add(self, chunk: bytes) -> None:
-        self._exchange.on_chunk(chunk)
-        self._received += len(chunk)
-        self._chunks.append(chunk)
+        self._queue(self._exchange.on_chunk(chunk))
+
+    def _queue(self, chunk: bytes) -> None:
+        if chunk:
+            self._received += len(chunk)
+            self._chunks.append(chunk)
 
     def _fail(self, error: Exception) -> None:
         self._error = error
@@ -81,8 +84,10 @@ class Body(_Buffer):
 
     def read(self) -> bytes | None:
         self._is_idle = False
-        if not self._chunks:
+        while not self._chunks:
             self._receive(is_for_caller=True)
+            if self._has_ended:
+                break
         return self._pop()
 
     def _receive(self, is_for_caller: bool) -> None:
@@ -91,6 +96,7 @@ class Body(_Buffer):
                 return
             try:
                 if (chunk := next(self._source, None)) is None:
+                    self._queue(self._exchange.held_back())
                     self._end(is_complete=True)
                 elif not self._has_ended:
                     self._add(chunk)
@@ -168,8 +174,10 @@ class AsyncBody(_Buffer):
 
     async def read(self) -> bytes | None:
         self._is_idle = False
-        if not self._chunks:
+        while not self._chunks:
             await self._receive(is_for_caller=True)
+            if self._has_ended:
+                break
         return self._pop()
 
     async def _receive(self, is_for_caller: bool) -> None:
@@ -179,6 +187,7 @@ class AsyncBody(_Buffer):
             try:
                 if (chunk := await anext(self._source, None)) is not None:
                     return self._add(chunk)
+                self._queue(self._exchange.held_back())
                 self._exchange.settle(is_complete=True)
             except Exception as error:
                 self._fail(error)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypedDict
 
 import httpx2
 
-from . import _job, _options, _testing
+from . import _job, _options, _sdk_clients, _testing
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._config import Config, FilePath
@@ -167,7 +167,7 @@ class Fermata(_Client):
         self, preset: str | Preset = "default", *, quota: QuotaChoice, **options: Unpack[HttpOptions]
     ) -> httpx2.Client:
         """Like `Quota.http_client`, with a quota that may differ by model or by request."""
-        return httpx2.Client(transport=self.transport(preset, quota=quota, **options))
+        return _sdk_clients.Client(self.transport(preset, quota=quota, **options))
 
     def define_quota(self, name: str, **definition: Unpack[StoredDefinition]) -> Quota:
         """Creates or replaces a quota. This needs an admin key."""
@@ -218,7 +218,7 @@ class AsyncFermata(_Client):
         self, preset: str | Preset = "default", *, quota: QuotaChoice, **options: Unpack[HttpOptions]
     ) -> httpx2.AsyncClient:
         """Like `AsyncQuota.http_client`, with a quota that may differ by model or by request."""
-        return httpx2.AsyncClient(transport=self.transport(preset, quota=quota, **options))
+        return _sdk_clients.AsyncClient(self.transport(preset, quota=quota, **options))
 
     async def define_quota(self, name: str, **definition: Unpack[StoredDefinition]) -> AsyncQuota:
         """Creates or replaces a quota. This needs an admin key."""

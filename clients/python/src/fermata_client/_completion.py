@@ -1,12 +1,13 @@
 """The requests that end a permit's job."""
 
+import asyncio
 import contextlib
 
 from . import _costs, _definitions
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
-from ._costs import Amounts, PresetCost
-from ._errors import ApiError, QuotaTimeout
+from ._costs import Amounts, Charge, PresetCost
+from ._errors import ApiError, FermataError, QuotaTimeout
 from ._options import DURATION_MAX_S
 from ._outcome import WITHDRAWN
 from ._runtime import log
@@ -23,6 +24,22 @@ class Completion:
         self._is_preset = is_preset
 
     async def settle(self, report: Json, cost: Amounts, whole_cost: PresetCost) -> Json | None:
+        """Sends a completion, and then the charges, which may need its usage ID."""
+        if self._cluster.sender.cluster_format < _costs.BILLING_FORMAT:
+            return await self._complete(report, cost, whole_cost)
+        job = await self._complete(report | present(usage_id=whole_cost.usage_id), cost, whole_cost)
+        if whole_cost.charges:
+            await asyncio.gather(*map(self._charge, whole_cost.charges))
+        return job
+
+    async def _charge(self, charge: Charge) -> None:
+        body = vars(charge) | present(tenant=self._spec.get("tenant"))
+        try:
+            await self._send(path("quotas", self._spec["quota"], "charge"), body)
+        except FermataError as error:
+            log.warning("cannot charge a batch or background call until it is read again: %s", error)
+
+    async def _complete(self, report: Json, cost: Amounts, whole_cost: PresetCost) -> Json | None:
         """Sends a completion. If the quota rejects `cost`, it gets what it counts of `whole_cost`."""
         while True:
             try:

@@ -14,8 +14,19 @@ COST_NAMES_MAX = 16
 MONEY = "microusd"
 # A shorter rate stands for the vendor's limiter, and any other for a budget.
 SHORT_TERM_S = 86400
+# The first format with `cost_max` and `usage_id`.
+BILLING_FORMAT = 5
 
 Amounts = dict[str, int]
+
+
+@dataclass
+class Charge:
+    """The total usage of a batch or background call, in the HTTP API's form."""
+
+    usage_id: str
+    cost: Amounts
+    if_known: bool
 
 
 @dataclass
@@ -29,6 +40,24 @@ class PresetCost:
     """The error if the quota counts money."""
     unmetered: str | None = None
     """The warning if the quota counts any of the units."""
+    is_batch: bool = False
+    """If so, only a cluster without usage IDs needs that warning."""
+    worst: Amounts = field(default_factory=dict)
+    """The most that the request may cost. 0 means that it cannot spend the unit."""
+    stated_worst: Amounts = field(default_factory=dict)
+    """The part of that which follows from the request's own maximum, and is no guess."""
+    usage_id: str | None = None
+    """Set if the work goes on at the vendor."""
+    charges: list[Charge] = field(default_factory=list)
+    """What the response says about such work."""
+
+    def free_units(self) -> tuple[str, ...]:
+        """A request does not wait behind those that need these units."""
+        return tuple(unit for unit, amount in self.worst.items() if not amount)
+
+
+def rounded(amount: float) -> int:
+    return math.floor(min(amount + 0.5, COST_MAX))
 
 
 def checked(cost: Mapping[str, float] | None) -> Amounts:
@@ -100,6 +129,11 @@ def defined_units(definition: Json) -> set[str]:
 
 def limited_units(definition: Json) -> set[str]:
     return {rate["unit"] for quota in lineage(definition) for rate in _rates(quota) + tenant_rates(quota)}
+
+
+def budget_units(definition: Json) -> set[str]:
+    rates = (rate for quota in lineage(definition) for rate in _rates(quota) + tenant_rates(quota))
+    return {rate["unit"] for rate in rates if rate.get("period")}
 
 
 def lineage(definition: Json) -> list[Json]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 from collections.abc import Callable
 
 from . import _costs
@@ -9,6 +10,7 @@ from ._call import Call, Json, path
 from ._cluster import Cluster
 from ._costs import Amounts, PresetCost
 from ._errors import ApiError, FermataError
+from ._options import Options
 from ._retries import FAILOVER_S
 from ._runtime import now, spawn
 
@@ -50,6 +52,14 @@ async def adjusted(
     return preset_cost.units if definition is None else adjust(preset_cost, definition)
 
 
+async def launch_cost(cluster: Cluster, options: Options, estimate: PresetCost, is_refit: bool) -> Amounts:
+    has_tenant, priority = options.tenant is not None, options.priority or 0
+    fit = functools.partial(_costs.fitted, has_tenant=has_tenant, priority=priority, is_refit=is_refit)
+    cost = await adjusted(cluster, options.quota, estimate, fit)
+    _check_units(cluster, options.quota, estimate)
+    return cost
+
+
 async def follows_vendor(cluster: Cluster, quota: str) -> bool:
     definition = await current(cluster, quota)
     return any(member.get("follow_vendor") for member in _costs.lineage(definition or {}))
@@ -77,7 +87,7 @@ async def _refresh(cluster: Cluster, quota: str) -> None:
         del cluster.refreshes[quota]
 
 
-def check_units(cluster: Cluster, quota: str, estimate: PresetCost) -> None:
+def _check_units(cluster: Cluster, quota: str, estimate: PresetCost) -> None:
     """A limit that the preset cannot count must not look enforced."""
     _, definition = cluster.definitions.get(quota, (0, {}))
     # No edit removes a unit that has lost its last rate, so a warning about it would never end.
@@ -85,7 +95,8 @@ def check_units(cluster: Cluster, quota: str, estimate: PresetCost) -> None:
     if estimate.unpriced and _costs.MONEY in _costs.limited_units(definition):
         detail = f"quota {quota!r} counts {_costs.MONEY}, but {estimate.unpriced}"
         raise ApiError(400, {"code": "no_price", "detail": detail, "field": "prices"})
-    if estimate.unmetered and not units.isdisjoint(estimate.units):
+    is_metered_later = estimate.is_batch and cluster.sender.cluster_format >= _costs.BILLING_FORMAT
+    if estimate.unmetered and not is_metered_later and not units.isdisjoint(estimate.units):
         cluster.warn_once(f"quota {quota!r}: {estimate.unmetered}")
     if unfilled := sorted(units - estimate.units.keys()):
         cluster.warn_once(

@@ -5,34 +5,59 @@ import contextlib
 
 from ._call import Call, Json, path, unix_time
 from ._cluster import Cluster
+from ._costs import Amounts
 from ._errors import FermataError, QuotaTimeout
+from ._reservation import ADVICE
 from ._runtime import now
 from ._watch import Report
 
 # Most waits end before the first check, and thus need no request.
 FIRST_CHECK_S = 0.25
 CHECK_PAUSE_MAX_S = 30
+# Running work may settle at any moment, and leave too little.
+SETTLEMENT_PAUSE_S = 2
 
 
-async def fail_if_too_late(cluster: Cluster, job: str, deadline: float, report: Report) -> None:
-    """Runs until it is cancelled, or fails the report."""
-    pause = FIRST_CHECK_S
-    while not report.done():
-        await asyncio.sleep(pause)
-        pause = min(pause * 4, CHECK_PAUSE_MAX_S)
-        # The watch reports an outage.
-        with contextlib.suppress(FermataError):
-            why = await cluster.sender.send(Call("GET", path("jobs", job, "why")))
-            if (error := _timeout(why, deadline - now())) and not report.done():
-                report.set_exception(error)
+class EarlyTimeout:
+    def __init__(self, cluster: Cluster, deadline: float) -> None:
+        self._cluster, self._deadline = cluster, deadline
+        self._awaited_gate: str | None = None
 
+    async def watch(self, job: str, cost_max: Amounts, report: Report) -> None:
+        """Runs until it is cancelled, or fails the report."""
+        pause = FIRST_CHECK_S
+        while not report.done():
+            await asyncio.sleep(pause)
+            # The watch reports an outage.
+            with contextlib.suppress(FermataError):
+                why = await self._cluster.sender.send(Call("GET", path("jobs", job, "why")))
+                if (error := self._check(why, cost_max)) and not report.done():
+                    report.set_exception(error)
+            pause = min(pause * 4, SETTLEMENT_PAUSE_S if self._awaited_gate else CHECK_PAUSE_MAX_S)
 
-def _timeout(why: Json, left: float) -> QuotaTimeout | None:
-    gates = [gate for gate in why.get("gates", []) if not gate["open"] and gate.get("opens_at")]
-    if not (gates and why.get("times_out_at")):
-        return None
-    gate = max(gates, key=lambda gate: unix_time(gate["opens_at"]))
-    # Both times are the cluster's, so this machine's clock does not matter.
-    late = unix_time(gate["opens_at"]) - unix_time(why["times_out_at"])
-    message = f"{gate.get('id')} has no room until {gate['opens_at']}, which is after the timeout"
-    return QuotaTimeout(message, max(0, left) + late) if late > 0 else None
+    def explained(self, error: QuotaTimeout) -> QuotaTimeout:
+        """The cluster's delay is the end of the period, although running work may make room far sooner."""
+        if not self._awaited_gate:
+            return error
+        message = f"running calls have reserved the rest of {self._awaited_gate}, and did not end in time"
+        return type(error)(message, SETTLEMENT_PAUSE_S)
+
+    def _check(self, why: Json, cost_max: Amounts) -> QuotaTimeout | None:
+        if not why.get("times_out_at"):
+            return None
+        closed = [gate for gate in why.get("gates", []) if not gate["open"]]
+        self._awaited_gate = next((gate.get("id") for gate in closed if gate.get("awaits_settlement")), None)
+        if not (
+            gates := [gate for gate in closed if gate.get("opens_at") and not gate.get("awaits_settlement")]
+        ):
+            return None
+        gate = max(gates, key=lambda gate: unix_time(gate["opens_at"]))
+        # Both times are the cluster's, so this machine's clock does not matter.
+        if (late := unix_time(gate["opens_at"]) - unix_time(why["times_out_at"])) <= 0:
+            return None
+        self._awaited_gate = None
+        message = f"{gate.get('id')} has no room until {gate['opens_at']}, which is after the timeout"
+        has_rest = gate.get("period") and gate.get("window", {}).get("count", 0) < gate.get("max", 0)
+        if has_rest and not gate.get("backoff_until") and (worst := cost_max.get(gate.get("unit"))):
+            message += f"; the call's worst case of {worst} {gate['unit']} exceeds what is left; {ADVICE}"
+        return QuotaTimeout(message, max(0, self._deadline - now()) + late)

@@ -3,6 +3,7 @@
 Only the cost, the vendor's limits, a refusal's delay, and a failure's status or type reach the cluster.
 """
 
+import functools
 import math
 from collections.abc import Mapping
 from typing import Any
@@ -16,7 +17,8 @@ from ._options import DURATION_MAX_S
 from ._outcome import WITHDRAWN, describe
 from ._readings import read_limits
 from ._runtime import log, now
-from ._usage import UsageReader
+from ._usage import Framing, UsageReader
+from ._usage_option import UsageEventFilter
 
 # A preset sees about this much of a body that may be a refusal.
 PEEK_BYTES = 64 * 1024
@@ -36,7 +38,7 @@ def denial(error: FermataError) -> tuple[int, Headers, dict[str, Any]]:
             headers["retry-after"] = str(math.ceil(error.retry_after))
     elif isinstance(error, Unavailable):
         status, code = 503, "fermata_unavailable"
-    elif isinstance(error, ApiError) and error.code in ("deadlock", "no_price", "no_quota"):
+    elif isinstance(error, ApiError) and error.code in ("deadlock", "no_price", "no_quota", "over_budget"):
         status, code = error.status, f"fermata_{error.code}"
     else:
         raise error
@@ -50,15 +52,28 @@ class Exchange:
         self._retries = limiter.retries
         self._is_replayable = is_replayable
         self._is_graphql = urlsplit(request.url).path.endswith(("/graphql", "/graphql.json"))
-        options, self._new_meter = limiter.plan(request, form)
+        plan = limiter.plan(request, form)
+        self._new_meter, self._usage_option = plan.new_meter, plan.usage_option
+        self._filter: UsageEventFilter | None = None
         self._meter = self._new_meter()
-        self.lease = Lease(limiter.cluster, options, self._meter.estimate)
+        self.lease = Lease(limiter.cluster, plan.options, self._meter.estimate)
         self._reader: UsageReader | None = None
         self._status = 0
         self._is_sse = False
         self._is_settled = False
         self.status_override: int | None = None
         self.added_headers: Headers = {}
+
+    def changed_body(self) -> bytes | None:
+        """What to send instead of the caller's body."""
+        return self._usage_option.body if self._usage_option else None
+
+    def should_resend(self, status: int, content: bytes) -> bool:
+        """Whether the server may have rejected that change. The caller's body follows under this permit."""
+        return self._usage_option is not None and self._usage_option.should_resend(status, content)
+
+    def hides_event(self) -> bool:
+        return self._filter is not None
 
     def peeks(self, status: int, headers: Headers) -> bool:
         """Whether the start of the body must be read to recognize a refusal."""
@@ -68,7 +83,7 @@ class Exchange:
         """Whether the body is read on its way to the caller, and thus decompressed here."""
         kind = _media_type(headers)
         has_usage = self._meter.reads_body and (kind.endswith("json") or kind == "text/event-stream")
-        return has_usage or self.peeks(status, headers)
+        return has_usage or self._meter.reads_lines or self.peeks(status, headers)
 
     def refund_unsent(self) -> None:
         self.lease.actual_cost = self._meter.refund(was_sent=False)
@@ -106,14 +121,26 @@ class Exchange:
         self.lease.limit_hold(self._limiter.max_hold)
         self._is_sse = _media_type(headers) == "text/event-stream"
         if self._meter.reads_body and self.reads(status, headers):
-            self._reader = UsageReader(self._meter.read, self._is_sse)
+            framing: Framing = "events" if self._is_sse else "document"
+            meter = self._meter
+            self._reader = UsageReader(meter.read, "lines" if meter.reads_lines else framing, meter.skims)
+        if self._meter.is_deferred:
+            self.lease.cost_so_far = functools.partial(self._meter.result, status, self._is_sse, False)
+        if self._is_sse and self.changed_body():
+            self._filter = UsageEventFilter()
 
-    def on_chunk(self, chunk: bytes) -> None:
+    def on_chunk(self, chunk: bytes) -> bytes:
+        """Returns what the caller gets now."""
         # An ordinary body is the result of finished work, but an event stream keeps the vendor busy.
         if self._is_sse and (reason := self.lease.loss()):
             raise LeaseLost(f"permit {self.lease.id} is not held: {reason}")
         if self._reader and not self._is_settled:
             self._reader.feed(chunk)
+        return self._filter.feed(chunk) if self._filter else chunk
+
+    def held_back(self) -> bytes:
+        """What the caller still gets at the end of the body."""
+        return self._filter.end() if self._filter else b""
 
     def on_body_error(self, error: BaseException) -> None:
         """Fails the permit, unless the reader was only interrupted."""

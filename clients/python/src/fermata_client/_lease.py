@@ -5,19 +5,22 @@ import contextlib
 import functools
 import math
 import os
+from collections.abc import Callable
 from dataclasses import replace
 
-from . import _costs, _declared, _definitions, _early_timeout, _long_waits
+from . import _costs, _declared, _definitions, _long_waits
 from ._call import REPLACED, RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
 from ._completion import ENDED_CODES, Completion
 from ._config import QuotaKey
 from ._costs import PresetCost
+from ._early_timeout import EarlyTimeout
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._fencing import FencingToken
 from ._lending import Borrower, Lender, enclosing_tenant, is_refusal
 from ._options import Options
 from ._outcome import WITHDRAWN, Outcome
+from ._reservation import Reservation
 from ._runtime import Blocked, Caller, is_on_loop, log, loop, now, resolve, spawn, wait_until
 from ._watch import Report
 
@@ -52,12 +55,15 @@ class Lease:
         self.settled: dict[str, int] = {}
         self.actual_cost: PresetCost | None = None
         """A preset's actual cost."""
+        self.cost_so_far: Callable[[], PresetCost | None] = lambda: None
         self.retry_after: float | None = None
         self.shares_backoff = True
         """Whether `retry_after` becomes a backoff in the cluster, or pauses only this caller."""
         self.outcome = Outcome()
         self.is_released = False
         self._estimate = estimate
+        self._reservation = Reservation(cluster, options.quota, estimate) if estimate else None
+        self._early_timeout: EarlyTimeout | None = None
         self._as_borrower = Borrower(options.borrow)
         self._as_lender: Lender | None = None
         self._hold_timer: asyncio.TimerHandle | None = None
@@ -165,7 +171,7 @@ class Lease:
         self._stop()
         self._acquiring = asyncio.current_task()
         self.cluster.releases.add(self._close)
-        options = self.options
+        options, self._early_timeout = self.options, None
         try:
             if self.retry_after is not None:
                 await self._requeue(self.retry_after)
@@ -173,7 +179,8 @@ class Lease:
                 if await self._wait_as_borrower():
                     break
         except QuotaTimeout as error:
-            raise type(error)(f"quota {options.quota!r}: {error}", error.retry_after) from None
+            cause = self._early_timeout.explained(error) if self._early_timeout else error
+            raise type(cause)(f"quota {options.quota!r}: {cause}", cause.retry_after) from None
         except Unavailable as error:
             self.cluster.fail_open(options.quota, error)
             if self._launch:
@@ -185,8 +192,9 @@ class Lease:
 
     async def _wait_in_turn(self) -> None:
         options = self.options
+        free_units = self._estimate.free_units() if self._estimate else ()
         # Each lender's borrowers are a group, because the other waiters may be waiting for that lender.
-        group = (options.tenant, options.priority or 0, self._as_borrower.lender)
+        group = (options.tenant, options.priority or 0, self._as_borrower.lender, free_units)
         wait = functools.partial(self.cluster.in_turn, options.quota, group, self.deadline, self._wait)
         await _declared.with_quota(self.cluster, options.quota, wait)
 
@@ -251,14 +259,7 @@ class Lease:
     async def _new_launch(self, may_queue: bool, is_refit: bool) -> Call:
         options, cost = self.options, _costs.checked(self.options.cost)
         if self._estimate:
-            fit = functools.partial(
-                _costs.fitted,
-                has_tenant=options.tenant is not None,
-                priority=options.priority or 0,
-                is_refit=is_refit,
-            )
-            cost = await _definitions.adjusted(self.cluster, options.quota, self._estimate, fit)
-            _definitions.check_units(self.cluster, options.quota, self._estimate)
+            cost = await _definitions.launch_cost(self.cluster, options, self._estimate, is_refit)
         left = self.deadline - now()
         queue_timeout = max(0, math.ceil(left)) if left < math.inf else None
         self.id, self._is_accepted, self._throttled_attempt = loop().new_id(), False, None
@@ -269,6 +270,7 @@ class Lease:
             id=self.id,
             quota=options.quota,
             cost=cost or None,
+            cost_max=(self._reservation.choose(cost) or None) if self._reservation else None,
             tenant=options.tenant,
             priority=options.priority or None,
             executor="caller",
@@ -331,6 +333,8 @@ class Lease:
                 was_rejected = error.status in (400, 401, 403, 404) and not self._is_accepted
                 if was_rejected or error.code == "deadlock":
                     self._launch = None
+                if not self._launch and self._reservation and self._reservation.lower(error):
+                    continue
                 if self._launch or not (may_refit and _costs.is_rejection(error)):
                     raise
                 may_refit = False
@@ -350,10 +354,11 @@ class Lease:
             self._report = watch.add(self.id, "start")
             self._note_renewal(self._renewed_at)
             early_timeout = None
-            if self._estimate and self.deadline < math.inf:
-                early_timeout = spawn(
-                    _early_timeout.fail_if_too_late(self.cluster, self.id, self.deadline, self._report)
+            if self._reservation and self.deadline < math.inf:
+                checks = self._early_timeout = self._early_timeout or EarlyTimeout(
+                    self.cluster, self.deadline
                 )
+                early_timeout = spawn(checks.watch(self.id, self._reservation.cost_max, self._report))
             try:
                 with self.cluster.long_waits.queued(self.options.quota, self.id):
                     job = await wait_until(self._report, launch.deadline)
@@ -465,7 +470,9 @@ class Lease:
         """Completes the attempt that ran, and returns the job."""
         assert self._launch
         quota = self.options.quota
-        preset_cost = self.actual_cost or self._estimate or PresetCost(dict(self.settled))
+        preset_cost = (
+            self.actual_cost or self.cost_so_far() or self._estimate or PresetCost(dict(self.settled))
+        )
         cost = preset_cost.units
         if self._estimate:
             cost = await _definitions.adjusted(self.cluster, quota, preset_cost, _costs.counted)

@@ -2,33 +2,44 @@
 
 import dataclasses
 import re
-from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from . import presets
+from . import _deferred, _usage_option, presets
 from ._cluster import Cluster
 from ._costs import MONEY
 from ._errors import ApiError
+from ._estimates import NO_PROMPT, History, Prompt
 from ._messages import Request
-from ._meters import NO_PROMPT, Meter, Prompt, TokenMeter
+from ._meters import Billing, Meter, TokenMeter
 from ._options import DURATION_MAX_S, HttpOptions, Options, boolean, seconds
-from ._prices import checked_prices, for_model
+from ._prices import Pricer, for_model
 from ._refusals import OVERLOADED, model_refusal
-from ._vendors import RULES, Vendor, find, route_kind
+from ._tally import ModelUsage, units_of
+from ._usage_option import UsageOption
+from ._vendors import RULES, Vendor, find, route_kind, text
 from .presets import Preset
 
 TIMEOUT_S = 600
 RETRIES = 3
 MAX_HOLD_S = 600
-# For how many models the recent outputs are kept.
+# For how many models the recent calls are kept.
 MODELS_MAX = 100
 
 QuotaChoice = str | Mapping[str, str] | Callable[[Request], str]
 """A quota's name, names by model with `*` for the rest, or a function of the request."""
 
 _PRESETS = {name: getattr(presets, name) for name in ("default", "openai", "anthropic", "gemini", "github")}
+
+
+@dataclasses.dataclass
+class Plan:
+    options: Options
+    """Those of the request's permit."""
+    new_meter: Callable[[], Meter]
+    """Called for each attempt."""
+    usage_option: UsageOption | None = None
 
 
 class Limiter:
@@ -49,12 +60,17 @@ class Limiter:
         self.max_hold: float = rest.pop("max_hold", MAX_HOLD_S)
         self.tenant_accounts = boolean("tenant_accounts", rest.pop("tenant_accounts", False))
         prices, usage = rest.pop("prices", None), self.preset.usage
+        self._reserves_max = boolean("reserve_max", rest.pop("reserve_max", True))
         self._quota = quota
         self._options = Options("", **rest)
-        self._prices = None if prices is None else checked_prices(prices)
         self._vendor = usage.vendor if isinstance(usage, presets._Usage) else None
-        self._outputs: dict[str | None, deque[float]] = {}
-        if prices is not None and not self._vendor:
+        self.is_for_models = self._vendor is not None
+        self._histories: dict[str | None, History] = {}
+        self._accepts_usage_option: dict[str, bool] = {}
+        self._pricer = None
+        if prices is not None and self._vendor:
+            self._pricer = Pricer(prices, self._vendor["price_provider"], cluster.warn_once)
+        elif prices is not None:
             raise ValueError("prices: expected the preset openai, anthropic or gemini, with its own usage")
         if not self.retries >= 0:
             raise ValueError(f"retries: expected at least 0, got {self.retries!r}")
@@ -65,16 +81,21 @@ class Limiter:
         """Whether a refusal is about the vendor's own load, and says nothing of the account's limits."""
         return status == OVERLOADED and self.preset.refusal is model_refusal
 
-    def plan(self, request: Request, form: Mapping[str, str]) -> tuple[Options, Callable[[], Meter]]:
-        """The options of a request's permit, and what makes a meter for each of its attempts."""
+    def plan(self, request: Request, form: Mapping[str, str]) -> Plan:
         body = (request.json() or form) if self._vendor or isinstance(self._quota, Mapping) else None
         path = urlsplit(request.url).path
         model = _model(body, path)
         options = dataclasses.replace(self._options, quota=self._choose_quota(request, model))
         if self._vendor:
-            return options, self._token_meters(self._vendor, request, body, path, model)
+            new_meter = self._token_meters(self._vendor, request, body, path, model)
+            return Plan(options, new_meter, self._usage_option(request, body, path))
         estimate = {**(options.cost or {}), **(self.preset.estimate(request) if self.preset.estimate else {})}
-        return options, lambda: Meter(estimate, self.preset.usage)
+        return Plan(options, lambda: Meter(estimate, self.preset.usage))
+
+    def _usage_option(self, request: Request, body: Any, path: str) -> UsageOption | None:
+        host, accepts = _host(request.url), self._accepts_usage_option
+        is_wanted = accepts.get(host, True) and _usage_option.can_add(request, path, body)
+        return UsageOption(body, host, accepts) if is_wanted else None
 
     def _choose_quota(self, request: Request, model: str | None) -> str:
         choice = self._quota
@@ -93,31 +114,54 @@ class Limiter:
     ) -> Callable[[], Meter]:
         kind = route_kind(vendor, path) if request.method == "POST" else "free"
         # A gateway may have routes of its own.
-        kind = kind or ("generates" if find(body, ["model"]) else "free")
+        kind = kind or ("generates" if find(body, ["model"]) else "unknown")
         runs_model = kind in ("generates", "input_only")
         prompt = Prompt.of(vendor, body, kind == "generates") if runs_model else NO_PROMPT
         estimate = self.preset.estimate
         user_estimate = estimate(request) if estimate and not isinstance(estimate, presets._Estimate) else {}
-        price = for_model(self._prices or {}, model)
-        is_unpriced = self._prices is not None and price is None
-        recent = self._recent_outputs(model)
+        call = ModelUsage(
+            model=model or text(body, ["agent"]) or "",
+            host=_host(request.url),
+            service_tier=prompt.service_tier,
+            is_batch=kind == "batch",
+        )
+        billing, history = Billing(vendor, self._pricer, call), self._history(model)
+        has_background_mode = re.search(RULES["deferred"]["background_route"], path)
+        is_background = has_background_mode and find(body, ["background"]) == [True]
 
         def new_meter() -> Meter:
-            base_cost = {**(self._options.cost or {}), **({MONEY: 0} if is_unpriced else {})}
-            meter = TokenMeter(vendor, prompt, price, recent, base_cost, user_estimate)
-            if is_unpriced and runs_model:
-                meter.estimate.unpriced = f"prices has no entry for the model {model!r}"
-            if kind == "unmetered":
+            meter = TokenMeter(billing, prompt, history, self._options.cost or {}, user_estimate)
+            if kind == "free":
+                meter.estimate.worst = units_of() | {MONEY: 0}
+                return _deferred.reader(meter, billing, path)
+            if runs_model:
+                self._bound(meter, call)
+            elif kind != "unknown":
                 name = path.rpartition("/")[2].rpartition(":")[2]
                 meter.estimate.unmetered = f"the vendor reports no tokens for POST …/{name}; use charge()"
-            return meter
+                meter.estimate.is_batch = call.is_batch
+            return _deferred.StartMeter(meter, billing) if is_background or call.is_batch else meter
 
         return new_meter
 
-    def _recent_outputs(self, model: str | None) -> deque[float]:
-        if model not in self._outputs and len(self._outputs) >= MODELS_MAX:
-            self._outputs.clear()
-        return self._outputs.setdefault(model, deque(maxlen=RULES["outputs"]["recent"]))
+    def _bound(self, meter: TokenMeter, call: ModelUsage) -> None:
+        """Adds to the estimate what budgets need to know."""
+        if self._reserves_max:
+            meter.reserve_worst_case()
+        if self._pricer and self._pricer.lacks_entry(call.model):
+            meter.estimate.unpriced = f"prices has no entry for the model {call.model or None!r}"
+        elif self._pricer and not meter.estimate.units[MONEY] and self._pricer.is_free(call):
+            meter.estimate.worst[MONEY] = 0
+
+    def _history(self, model: str | None) -> History:
+        if model not in self._histories and len(self._histories) >= MODELS_MAX:
+            self._histories.clear()
+        return self._histories.setdefault(model, History())
+
+
+def _host(url: str) -> str:
+    parts = urlsplit(url)
+    return f"{parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
 
 
 def _model(body: Any, path: str) -> str | None:

@@ -1,23 +1,30 @@
 """Meters follow one attempt of a request, and know at each moment what it has cost."""
 
 import math
-from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from . import _refusals
-from ._costs import COST_MAX, MONEY, PresetCost, checked
-from ._inputs import input_tokens
+from ._costs import MONEY, Amounts, PresetCost, checked, rounded
+from ._estimates import NO_PROMPT, History, Prompt
 from ._messages import Cost
-from ._prices import Price
-from ._vendors import RULES, Vendor, count, find
+from ._prices import Pricer
+from ._tally import ModelUsage, Tally, units_of
+from ._vendors import RULES, Vendor, find
 
 Usage = Callable[[Cost, Any], Cost | None]
 
 
 class Meter:
     """Counts with the functions of a user's preset. The estimate stands unless `usage` replaces it."""
+
+    skims = False
+    """Whether it needs only the fields that vendors.json names."""
+    reads_lines = False
+    """Whether the body is JSON Lines, whatever its content type."""
+    is_deferred = False
+    """Whether its result has usage IDs, which must be reported even if the body is left open."""
 
     def __init__(self, estimate: Cost, usage: Usage | None) -> None:
         self.estimate = PresetCost(checked(estimate))
@@ -40,75 +47,53 @@ class Meter:
         return PresetCost(dict.fromkeys(self.estimate.units, 0) | {"requests": int(was_sent)})
 
 
-@dataclass
-class Tokens:
-    input: int = 0
-    """Without the cache's reads and writes."""
-    cached_input: int = 0
-    cache_write: int = 0
-    output: int = 0
-
-    def units(self) -> dict[str, int]:
-        inputs = self.input + self.cached_input + self.cache_write
-        return {"tokens": inputs + self.output, "input_tokens": inputs, "output_tokens": self.output}
-
-
 @dataclass(frozen=True)
-class Prompt:
-    """What a request that runs a model tells about its cost."""
+class Billing:
+    """How one request's usage is read and priced."""
 
-    input: int
-    output_limit: int | None
-    """The most that each choice may generate."""
-    choices: int
-
-    @classmethod
-    def of(cls, vendor: Vendor, body: Any, generates: bool) -> "Prompt":
-        limit = count(body, vendor["output_limit"]) if generates else 0
-        return cls(input_tokens(body), limit, count(body, vendor["choices"]) or 1)
-
-    def reserved(self) -> int:
-        """What a limiter that reserves the output takes in advance."""
-        return min(max(self.input, (self.output_limit or 0) * self.choices), COST_MAX)
-
-    def likely(self, recent: deque[float] | None = None) -> Tokens:
-        # A copy, because another thread may append.
-        outputs = list(recent or [RULES["outputs"]["default_tokens"]])
-        output = sum(outputs) / len(outputs)
-        limit = math.inf if self.output_limit is None else self.output_limit
-        return Tokens(self.input, output=min(math.ceil(min(output, limit) * self.choices), COST_MAX // 2))
-
-
-NO_PROMPT = Prompt(0, 0, 1)
+    vendor: Vendor
+    pricer: Pricer | None
+    call: ModelUsage
+    """The request's model, host and tier, without tokens."""
 
 
 class TokenMeter(Meter):
     """Counts as a model's vendor does: one amount for its bill, and another for its limiter."""
 
+    skims = True
+
     def __init__(
-        self,
-        vendor: Vendor,
-        prompt: Prompt,
-        price: Price | None,
-        recent: deque[float],
-        base_cost: Cost,
-        user_estimate: Cost,
+        self, billing: Billing, prompt: Prompt, history: History, base_cost: Cost, user_estimate: Cost
     ) -> None:
         """`base_cost` has the units that are not tokens, and `user_estimate` replaces the estimate."""
         super().__init__(base_cost, None)
         self.reads_body = prompt is not NO_PROMPT
-        self._vendor, self._prompt, self._price, self._recent = vendor, prompt, price, recent
-        self._base_cost, user_estimate = checked(base_cost), checked(user_estimate)
-        self._reserved = user_estimate.get("tokens", prompt.reserved())
-        self._reported: dict[str, int] = {}
+        self._vendor, self._pricer, self._call = billing.vendor, billing.pricer, billing.call
+        self._prompt, self._history = prompt, history
+        own = self._user_estimate = checked(user_estimate)
+        self._base_cost = checked(base_cost) | own
+        self._reserved = own.get("tokens", prompt.reserved())
+        self._tally = Tally(billing.vendor)
         self._streamed_deltas = self._streamed_bytes = 0
-        self._likely = prompt.likely(recent)
-        self._base_cost |= {
-            unit: amount for unit, amount in user_estimate.items() if unit not in self._likely.units()
-        }
-        self.estimate = PresetCost(self._cost_of(self._likely).units | user_estimate)
-        if vendor["limiter"] == "reserves_output":
+        self._likely = history.likely(prompt, billing.call)
+        microusd = self._pricer.microusd(self._likely) if self._pricer and self.reads_body else 0
+        likely = self._cost_of([self._likely], microusd)
+        self.estimate = PresetCost(likely.units | own, likely.short_term | own)
+        if self._vendor["limiter"] == "reserves_output":
             self.estimate.short_term["tokens"] = self._reserved
+
+    def reserve_worst_case(self) -> None:
+        self.estimate.worst = self._worst(self._history)
+        if self._prompt.output_limit:
+            self.estimate.stated_worst = self._worst(History())
+
+    def _worst(self, history: History) -> Amounts:
+        cases = history.worst(self._prompt, self._call)
+        worst = units_of(cases[0])
+        if pricer := self._pricer:
+            worst[MONEY] = rounded(max(pricer.microusd(case) or 0 for case in cases))
+        # 0 would let the call pass a spent budget.
+        return {unit: amount for unit, amount in worst.items() if amount and unit not in self._user_estimate}
 
     def read(self, message: Any) -> None:
         vendor = self._vendor
@@ -118,50 +103,40 @@ class TokenMeter(Meter):
                 if isinstance(text, str) and text:
                     self._streamed_deltas += 1
                     self._streamed_bytes += len(text.encode(errors="replace"))
-            # Counts are cumulative, and a later event may leave some out.
-            inputs = ("input", "cache_reads", "cache_writes")
-            for key, names in (("partial_usage", inputs), ("usage", (*inputs, "output", "total"))):
-                for usage in find(event, vendor[key]):
-                    counts = {name: count(usage, vendor[name]) for name in names}
-                    self._reported |= {name: found for name, found in counts.items() if found is not None}
+            self._tally.read(event)
 
     def result(self, status: int, is_stream: bool, is_complete: bool) -> PresetCost:
-        was_refused = self.refusal_delay is not None and not (self._streamed_deltas or self._reported)
-        if status >= 300 or was_refused:
-            return self._cost_of(Tokens())
-        tokens = self._used(is_stream)
+        if 300 <= status < 400:
+            # The request that follows a redirect pays for the tokens.
+            return PresetCost(self._cost_of([], 0).units)
+        counts = self._tally.counts
+        was_refused = self.refusal_delay is not None and not (self._streamed_deltas or counts)
+        if status >= 400 or was_refused or not self.reads_body:
+            return self._cost_of([], 0)
+        model, other_name = self._call.model, self._tally.model
+        if other_name and self._pricer and self._pricer.is_auto:
+            # The request may name an alias or a deployment, which only the user's own prices know.
+            model, other_name = other_name, model
+        by_size = math.ceil(self._streamed_bytes / RULES["inputs"]["bytes_per_token"])
+        output = max(self._streamed_deltas, by_size) if is_stream else self._likely.output
+        parts = self._tally.parts(replace(self._likely, model=model, output=output))
         # A stream that was stopped says nothing about the length of outputs.
-        if self._prompt.output_limit != 0 and (is_complete or "output" in self._reported):
-            self._recent.append(tokens.output / self._prompt.choices)
-        return self._cost_of(tokens)
+        if self._prompt.output_limit != 0 and (
+            (is_stream and is_complete) or counts.keys() & {"output", "total"}
+        ):
+            self._history.add_output(self._prompt, parts)
+        if "input" in counts:
+            self._history.add_input(self._prompt, parts)
+        pricer = self._pricer
+        return self._cost_of(parts, sum(pricer.billed(part, other_name) for part in parts) if pricer else 0)
 
-    def _used(self, is_stream: bool) -> Tokens:
-        reported = self._reported
-        reads, writes = reported.get("cache_reads", 0), reported.get("cache_writes", 0)
-        inputs = reported.get("input", min(self._prompt.input, reported.get("total", COST_MAX)))
-        if "total" in reported:
-            # It includes reasoning, which some vendors leave out of the output.
-            output = max(reported["total"] - inputs, reported.get("output", 0))
-        elif "output" in reported:
-            output = reported["output"]
-        elif is_stream:
-            by_size = math.ceil(self._streamed_bytes / RULES["inputs"]["bytes_per_token"])
-            output = max(self._streamed_deltas, by_size)
-        else:
-            output = self._likely.output
-        if self._vendor["input_includes_cache"]:
-            inputs = max(0, inputs - reads - writes)
-        return Tokens(inputs, reads, writes, output)
-
-    def _cost_of(self, tokens: Tokens) -> PresetCost:
-        preset_cost = PresetCost(self._base_cost | tokens.units())
-        if self._price is not None:
-            money = sum(amount * self._price[kind] for kind, amount in vars(tokens).items())
-            preset_cost.units[MONEY] = math.floor(min(money + 0.5, COST_MAX))
+    def _cost_of(self, parts: list[ModelUsage], microusd: float | None) -> PresetCost:
+        preset_cost = PresetCost(self._base_cost | units_of(*parts))
+        if self._pricer:
+            preset_cost.units[MONEY] = rounded(microusd or 0)
         if self._vendor["limiter"] == "reserves_output":
             # The limiter keeps its reservation, even for a request that fails.
             preset_cost.short_term["tokens"] = max(self._reserved, preset_cost.units["tokens"])
         elif self._vendor["limiter"] == "exempts_cache_reads":
-            for unit in ("tokens", "input_tokens"):
-                preset_cost.short_term[unit] = preset_cost.units[unit] - tokens.cached_input
+            preset_cost.short_term = units_of(*(replace(part, cached_input=0) for part in parts))
         return preset_cost

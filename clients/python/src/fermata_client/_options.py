@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TypedDict
 
 from . import _costs
+from ._prices import Prices
 from ._runtime import now
 
 DURATION_MAX_S = 366 * 86400
@@ -57,8 +58,10 @@ class HttpOptions(PermitOptions, total=False):
     """How often a request waits its turn again after the vendor refused it."""
     max_hold: float
     """Seconds from its headers after which a response that is left open loses its permit."""
-    prices: Mapping[str, Mapping[str, float]]
-    """Dollars per million tokens by model: `input`, `cached_input`, `cache_write` and `output`."""
+    prices: Prices
+    """Dollars per million tokens by model, `"auto"`, or a function that returns a call's dollars."""
+    reserve_max: bool
+    """Whether a call needs room in every budget for its worst case. The default is True."""
     tenant_accounts: bool
     """Each tenant has its own vendor account: a refusal pauses only it, and no limits are reported."""
 

@@ -1,11 +1,14 @@
-"""Settings that the user gives for each model."""
+"""Turns a call's usage into money, with a table, a function or the package genai-prices."""
 
 import math
 import re
-from collections.abc import Mapping
-from typing import TypeVar
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from typing import Literal, TypeVar
 
-from ._costs import is_number
+from . import _auto_prices
+from ._costs import COST_MAX, is_number
+from ._tally import KINDS, ModelUsage
 from ._vendors import RULES
 
 T = TypeVar("T")
@@ -13,7 +16,7 @@ T = TypeVar("T")
 Price = Mapping[str, float]
 """Dollars per million tokens, which equals microusd per token."""
 
-_KINDS = ("input", "cached_input", "cache_write", "output")
+Prices = Mapping[str, Price] | Callable[[ModelUsage], float | None] | Literal["auto"]
 
 
 def for_model(values: Mapping[str, T], model: str | None) -> T | None:
@@ -22,12 +25,13 @@ def for_model(values: Mapping[str, T], model: str | None) -> T | None:
     return next((values[name] for name in [*names, "*"] if name in values), None)
 
 
-def checked_prices(prices: Mapping[str, Price]) -> dict[str, Price]:
+def _checked_table(prices: object) -> dict[str, Price]:
     if not isinstance(prices, Mapping):
-        raise TypeError(f'prices: expected a mapping such as {{"big": {{"input": 2.5}}}}, got {prices!r}')
+        expected = 'a mapping such as {"big": {"input": 2.5}}, "auto" or a function'
+        raise TypeError(f"prices: expected {expected}, got {prices!r}")
     for model, price in prices.items():
-        if not (isinstance(price, Mapping) and "input" in price and price.keys() <= set(_KINDS)):
-            allowed = ", ".join(_KINDS[1:])
+        if not (isinstance(price, Mapping) and "input" in price and price.keys() <= set(KINDS)):
+            allowed = ", ".join(KINDS[1:])
             raise ValueError(f"prices[{model!r}]: expected input, and optionally {allowed}, got {price!r}")
         for kind, dollars in price.items():
             if not (is_number(dollars) and 0 <= dollars < math.inf):
@@ -35,4 +39,64 @@ def checked_prices(prices: Mapping[str, Price]) -> dict[str, Price]:
                     f"prices[{model!r}][{kind!r}]: expected dollars per million tokens, got {dollars!r}"
                 )
     # A kind that is left out costs as much as input, so that it is never free by accident.
-    return {model: dict.fromkeys(_KINDS, price["input"]) | dict(price) for model, price in prices.items()}
+    return {model: dict.fromkeys(KINDS, price["input"]) | dict(price) for model, price in prices.items()}
+
+
+class Pricer:
+    def __init__(self, prices: Prices, provider: str, warn_once: Callable[[str], None]) -> None:
+        self.is_auto = prices == "auto"
+        self._warn_once = warn_once
+        self._function = prices if callable(prices) else None
+        if self.is_auto:
+            self._function = _auto_prices.load(provider)
+        self._table = {} if self._function else _checked_table(prices)
+
+    def lacks_entry(self, model: str) -> bool:
+        return not self._function and for_model(self._table, model) is None
+
+    def is_free(self, call: ModelUsage) -> bool:
+        # Some models are billed only by time.
+        details = {"audio_seconds": 60, "input_audio_seconds": 60}
+        return self.microusd(replace(call, input=10**6, output=10**6, details=details)) == 0
+
+    def microusd(self, usage: ModelUsage) -> float | None:
+        if not self._function:
+            price = for_model(self._table, usage.model)
+            return min(sum(getattr(usage, kind) * price[kind] for kind in KINDS), COST_MAX) if price else None
+        try:
+            if (dollars := self._function(usage)) is None:
+                return None
+            if not 0 <= dollars < math.inf:
+                raise ValueError("expected dollars")
+            return min(float(dollars) * 10**6, COST_MAX)
+        except Exception as error:
+            # The response may be paid for already. The error's text could differ for every call.
+            self._warn_once(f"prices gave no dollars for the model {usage.model!r}: {type(error).__name__}")
+            return self.microusd(replace(usage, details={})) if usage.details else None
+
+    def billed(self, usage: ModelUsage, other_name: str | None) -> float:
+        """Prices actual usage, and warns of what has no price. A request and its result each name a model."""
+        for model in dict.fromkeys([usage.model, other_name or usage.model]):
+            named = replace(usage, model=model)
+            if (microusd := self.microusd(named)) is None:
+                continue
+            for feature, without in self._surcharges(named):
+                if microusd and self.microusd(without) == microusd:
+                    self._warn_once(f"no price for {feature} of the model {model!r}; using its token prices")
+            return microusd
+        self._warn_once(f"no price for the model {usage.model!r}, so its calls count no microusd")
+        return 0
+
+    def _surcharges(self, usage: ModelUsage) -> Iterator[tuple[str, ModelUsage]]:
+        """Each feature that should change the price, and the usage without it."""
+        if self._function and not self.is_auto:
+            return
+        if usage.is_batch and self.is_auto:
+            yield "batches", replace(usage, is_batch=False)
+        elif usage.service_tier:
+            yield f"the tier {usage.service_tier}", replace(usage, service_tier=None)
+        for name in RULES["prices"]["surcharges"] + (
+            [] if self.is_auto else RULES["prices"]["not_in_tables"]
+        ):
+            if usage.details.get(name):
+                yield name, replace(usage, details={**usage.details, name: 0})

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 import httpx2
 
-from . import _budgets, _declared, _options, _takes
+from . import _budgets, _declared, _options, _sdk_clients, _takes
 from ._call import Call, Json, path, present, segment
 from ._cluster import Cluster
 from ._limiter import Limiter
@@ -158,7 +158,7 @@ class Quota(_Quota):
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
     ) -> httpx2.Client:
         """An `httpx2.Client` that takes a permit for each request."""
-        return httpx2.Client(transport=self.transport(preset, inner=inner, **options))
+        return _sdk_clients.Client(self.transport(preset, inner=inner, **options))
 
     def requests_adapter(self, preset: str | Preset = "default", **options: Unpack[HttpOptions]) -> Any:
         """An adapter for a `requests.Session` that takes a permit for each request."""
@@ -264,4 +264,4 @@ class AsyncQuota(_Quota):
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
     ) -> httpx2.AsyncClient:
         """An `httpx2.AsyncClient` that takes a permit for each request."""
-        return httpx2.AsyncClient(transport=self.transport(preset, inner=inner, **options))
+        return _sdk_clients.AsyncClient(self.transport(preset, inner=inner, **options))

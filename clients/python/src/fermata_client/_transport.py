@@ -4,6 +4,7 @@ httpx2 and httpx have the same interface but reject each other's classes, so a t
 that each request comes from.
 """
 
+import dataclasses
 import functools
 import os
 import sys
@@ -18,6 +19,9 @@ from ._limiter import Limiter
 from ._messages import Request, Response
 from ._outcome import describe
 
+# httpx passes a request's extensions on to the request that follows a redirect.
+_FIRST_REQUEST = "fermata_first_request"
+
 
 def _library(request: Any) -> Any:
     return httpx2 if isinstance(request, httpx2.Request) else sys.modules["httpx"]
@@ -31,6 +35,7 @@ def _subclass(body: type, base: type) -> Any:
 class _Transport:
     def __init__(self, limiter: Limiter, inner: Any) -> None:
         self._limiter = limiter
+        self.is_for_models = limiter.is_for_models
         self._inner = inner
         self._senders: dict[tuple[int, type], Any] = {}
 
@@ -53,7 +58,30 @@ class _Transport:
         fields = getattr(request.stream, "fields", [])
         form = {field.name: field.value for field in fields if isinstance(getattr(field, "value", None), str)}
         view = Request(request.headers, body, request.method, str(request.url))
+        if self.is_for_models:
+            view = _before_redirects(request, view)
         return Exchange(self._limiter, view, is_replayable, form)
+
+
+def _before_redirects(request: Any, view: Request) -> Request:
+    """The target of a redirect, such as a file store, does not tell how to meter the response."""
+    method, url = request.extensions.get(_FIRST_REQUEST, (None, None))
+    return dataclasses.replace(view, url=url) if method == view.method else view
+
+
+def _outgoing(library: Any, exchange: Exchange, request: Any) -> Any:
+    if not (body := exchange.changed_body()):
+        return request
+    headers = request.headers.copy()
+    headers["content-length"] = str(len(body))
+    return library.Request(
+        request.method, request.url, headers=headers, content=body, extensions=request.extensions
+    )
+
+
+def _note_redirect(request: Any, response: Any) -> None:
+    if response.has_redirect_location:
+        request.extensions.setdefault(_FIRST_REQUEST, (request.method, str(request.url)))
 
 
 def _denied(library: Any, error: FermataError) -> Any:
@@ -72,6 +100,8 @@ def _relayed(library: Any, exchange: Exchange, response: Any, stream: Any) -> An
     status, headers = exchange.status_override, response.headers.copy()
     headers.update(exchange.added_headers)
     if exchange.reads(response.status_code, response.headers) and headers.pop("content-encoding", None):
+        headers.pop("content-length", None)
+    if exchange.hides_event():
         headers.pop("content-length", None)
     extensions = {k: v for k, v in response.extensions.items() if not (status and k == "reason_phrase")}
     return library.Response(
@@ -94,9 +124,14 @@ class Transport(_Transport, httpx2.BaseTransport):
                     exchange.lease.acquire()
                 except FermataError as error:
                     return _denied(library, error)
-                response = sender.send(request, stream=True)
-                body = Body(exchange, response)
-                body.peek()
+                while True:
+                    response = sender.send(_outgoing(library, exchange, request), stream=True)
+                    body = Body(exchange, response)
+                    body.peek()
+                    if not exchange.should_resend(response.status_code, body.start):
+                        break
+                    response.close()
+                _note_redirect(request, response)
                 if not exchange.should_retry(Response(response.headers, body.start, response.status_code)):
                     body.begin()
                     return _relayed(
@@ -132,9 +167,14 @@ class AsyncTransport(_Transport, httpx2.AsyncBaseTransport):
                     await exchange.lease.aacquire()
                 except FermataError as error:
                     return _denied(library, error)
-                response = await sender.send(request, stream=True)
-                body = AsyncBody(exchange, response)
-                await body.peek()
+                while True:
+                    response = await sender.send(_outgoing(library, exchange, request), stream=True)
+                    body = AsyncBody(exchange, response)
+                    await body.peek()
+                    if not exchange.should_resend(response.status_code, body.start):
+                        break
+                    await response.aclose()
+                _note_redirect(request, response)
                 if not exchange.should_retry(Response(response.headers, body.start, response.status_code)):
                     body.begin()
                     stream = _subclass(AsyncStream, library.AsyncByteStream)(body)

@@ -3,45 +3,68 @@
 import json
 import re
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Literal
 
 from ._runtime import log
+from ._skimmer import Skimmer
 
-# A larger body or event is not parsed, and the estimate stays charged.
+# A larger body, event or line is skimmed. A user's preset may need any field, so it does not get one.
 DOCUMENT_BYTES_MAX = 16 * 1024 * 1024
 
+Framing = Literal["document", "events", "lines"]
+
 _LINE_END = re.compile(rb"\r\n|\r|\n")
+_DATA = b"data:"
 
 
 class UsageReader:
-    def __init__(self, read: Callable[[Any], None], is_sse: bool) -> None:
+    def __init__(self, read: Callable[[Any], None], framing: Framing, skims: bool = False) -> None:
         self._read = read
-        self._is_sse = is_sse
+        self._framing = framing
+        self._skims = skims
         self._document = bytearray()
-        self._line = bytearray()
+        self._skimmer: Skimmer | None = None
+        self._line_start = b""
         self._is_after_cr = False
 
     def feed(self, chunk: bytes) -> None:
-        if not self._is_sse:
-            _append(self._document, chunk)
-            return
-        if not chunk:
+        if self._framing == "document" or not chunk:
+            self._append(chunk)
             return
         # A CRLF may be split between chunks.
         *lines, rest = _LINE_END.split(chunk.removeprefix(b"\n") if self._is_after_cr else chunk)
         self._is_after_cr = chunk.endswith(b"\r")
         for line in lines:
-            _append(self._line, line)
-            if not self._line:
+            self._continue_line(line)
+            if self._framing == "lines" or not self._line_start:
                 self.end()
-            elif self._line.startswith(b"data:"):
-                _append(self._document, self._line[5:] + b"\n")
-            self._line.clear()
-        _append(self._line, rest)
+            self._line_start = b""
+        self._continue_line(rest)
+
+    def _continue_line(self, data: bytes) -> None:
+        if self._framing == "lines":
+            self._append(data)
+            return
+        missing = len(_DATA) - len(self._line_start)
+        self._line_start += data[:missing]
+        if self._line_start == _DATA:
+            self._append(data[missing:])
+
+    def _append(self, data: bytes) -> None:
+        room = DOCUMENT_BYTES_MAX - len(self._document)
+        if self._skims and not self._skimmer and len(data) > room:
+            self._skimmer = Skimmer()
+            self._skimmer.feed(self._document)
+            self._document.clear()
+        if self._skimmer:
+            self._skimmer.feed(data)
+        else:
+            self._document += data[:room]
 
     def end(self) -> None:
-        """Ends the body or the current event."""
-        document, self._document = self._document, bytearray()
+        """Ends the body, or the current event or line."""
+        document = self._skimmer.kept if self._skimmer else self._document
+        self._document, self._skimmer = bytearray(), None
         try:
             data = json.loads(document)
         except (ValueError, RecursionError):
@@ -51,7 +74,3 @@ class UsageReader:
         except Exception:
             # The response is paid for, so a preset's bug must not lose it.
             log.exception("the preset cannot read the usage")
-
-
-def _append(buffer: bytearray, data: bytes | bytearray) -> None:
-    buffer += data[: DOCUMENT_BYTES_MAX - len(buffer)]

@@ -15,15 +15,20 @@ _COUNT_MAX = 10**9
 
 
 def find(value: Any, paths: Iterable[str]) -> list[Any]:
-    """The values at dotted paths, in which `*` stands for each item of a list."""
+    """The values at dotted paths, in which `*` is each item of a list, and `a=b` filters objects."""
     found = []
     for path in paths:
         values = [value]
         for key in path.split("."):
             if key == "*":
                 values = [item for parent in values if isinstance(parent, list) for item in parent]
+            elif "=" in key:
+                name, wanted = key.split("=")
+                values = [item for item in values if isinstance(item, dict) and item.get(name) == wanted]
             else:
                 values = [parent[key] for parent in values if isinstance(parent, dict) and key in parent]
+            if not values:
+                break
         found += values
     return found
 
@@ -32,6 +37,15 @@ def count(value: Any, paths: Iterable[str]) -> int | None:
     """The first of these fields that is a count."""
     counts = (min(found, _COUNT_MAX) for found in find(value, paths) if type(found) is int and found >= 0)
     return next(counts, None)
+
+
+def total(value: Any, paths: Iterable[str]) -> float:
+    return min(sum(it for it in find(value, paths) if type(it) in (int, float) and it > 0), _COUNT_MAX)
+
+
+def text(value: Any, paths: Iterable[str]) -> str | None:
+    """The first of these fields that is a string, and not empty."""
+    return next((found for found in find(value, paths) if isinstance(found, str) and found), None)
 
 
 def route_kind(vendor: Vendor, path: str) -> str | None:

@@ -4,10 +4,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
+from ._estimates import History, Prompt
 from ._messages import PERMANENT, Cost, Refusal, Request, Response
-from ._meters import Prompt, Tokens
 from ._refusals import default_refusal, github_refusal, model_refusal, retry_after
 from ._strict import strict
+from ._tally import ModelUsage, units_of
 from ._vendors import RULES, Vendor, count, find
 
 __all__ = [
@@ -52,7 +53,8 @@ class _Estimate:
         prompt = Prompt.of(self.vendor, request.json(), generates=True)
         if self.vendor["limiter"] == "reserves_output":
             return {"tokens": prompt.reserved()}
-        return (prompt.likely() if prompt.output_limit else Tokens(prompt.input)).units()
+        likely = History().likely(prompt, ModelUsage())
+        return units_of(likely if prompt.output_limit else ModelUsage(input=prompt.input))
 
 
 class _CostSoFar(dict[str, float]):

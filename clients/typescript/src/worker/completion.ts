@@ -1,10 +1,11 @@
 // Ends a permit's job.
-import { ApiError } from "../errors";
-import { type Cost, jobPath, type JobView, type Report } from "../protocol";
+import { ApiError, messageOf } from "../errors";
+import { type Charge, type Cost, jobPath, type JobView, quotaPath, type Report } from "../protocol";
 import { bodyOf } from "./answer";
 import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { hasEnded } from "./renewal";
+import { BILLING_FORMAT } from "./reservation";
 import { counted, isCostError, refunded } from "./units";
 
 /** The description of a non-zero code that the cluster does not count as a failure. */
@@ -36,8 +37,9 @@ export class Completion {
     const isFollowed =
       readings && !tenantOnly && (await this.cluster.definitions.followsVendor(this.quota));
     const vendor = isFollowed ? readings : undefined;
+    const usage_id = this.cluster.format >= BILLING_FORMAT ? actualCost?.usageId : undefined;
     const send = async (cost?: Cost) => {
-      const body = { attempt: job.attempt, code, description, cost, throttled, vendor };
+      const body = { attempt: job.attempt, code, description, cost, throttled, vendor, usage_id };
       return !(await this.#post(`${jobPath(this.id)}/completed`, body)).ended_at;
     };
     try {
@@ -56,6 +58,16 @@ export class Completion {
       // The repeat of a throttled completion finds the job requeued by the first request.
       return (error as ApiError).code === "stale_attempt";
     }
+  }
+
+  /** Follows the completion, which may register the usage ID. Returns a warning if it fails. */
+  async charge(charges: Charge[], tenant: string | undefined): Promise<string | undefined> {
+    if (this.cluster.format < BILLING_FORMAT) return undefined;
+    const path = `${quotaPath(this.quota)}/charge`;
+    const sent = await Promise.allSettled(charges.map((it) => this.#post(path, { ...it, tenant })));
+    const failed = sent.find((it) => it.status === "rejected");
+    if (!failed) return undefined;
+    return `cannot charge a batch or background call until it is read again: ${messageOf(failed.reason)}`;
   }
 
   /** Ends the job, whose current attempt no one runs. */

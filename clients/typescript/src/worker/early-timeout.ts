@@ -1,52 +1,79 @@
 // Ends a wait early if a rate or backoff will outlast its timeout.
 import { QuotaTimeout } from "../errors";
+import type { Cost } from "../protocol";
 import { now } from "../time";
 import type { Cluster } from "./cluster";
+import { ADVICE } from "./reservation";
 import { ABORTED, Signal } from "./signal";
 import { readWhy, type Why } from "./why";
 
 /** Most waits end before the first check, and thus need no request. */
 const FIRST_CHECK_MS = 250;
 const CHECK_PAUSE_MS_MAX = 30_000;
+/** Running work may settle at any moment, and leave too little. */
+const SETTLEMENT_PAUSE_MS = 2000;
 
 /** Unlike after the cluster's own timeout, the job is still queued. */
 export class EarlyTimeout extends QuotaTimeout {}
 
-/** Aborts `signal` once the job cannot start by `deadline`. Returns a function that stops this. */
-export function abortIfTooLate(cluster: Cluster, job: string, deadline: number, signal: Signal) {
-  const stopped = new Signal();
-  let pauseMs = FIRST_CHECK_MS;
-  const check = () => {
-    void readWhy(cluster, job, stopped)
-      .then((why) => timeoutOf(why, deadline - now()))
-      // The watch reports an outage.
-      .catch(() => undefined)
-      .then((error) => {
-        if (stopped.reason) return;
-        if (error) return signal.abort(error);
-        timer = setTimeout(check, (pauseMs = Math.min(pauseMs * 4, CHECK_PAUSE_MS_MAX)));
-      });
-  };
-  let timer = setTimeout(check, pauseMs);
-  return () => {
-    clearTimeout(timer);
-    stopped.abort(ABORTED);
-  };
-}
+/** The checks of one job. */
+export class TimeoutChecks {
+  #awaitedGate: string | undefined;
 
-function timeoutOf(
-  { gates = [], times_out_at = "" }: Why,
-  leftMs: number,
-): EarlyTimeout | undefined {
-  // Both times are the cluster's, so this machine's clock does not matter.
-  const [last] = gates
-    .map((gate) => ({
-      ...gate,
-      lateMs: Date.parse(gate.opens_at ?? "") - Date.parse(times_out_at),
-    }))
-    .filter(({ open, lateMs }) => !open && lateMs > 0)
-    .sort((a, b) => b.lateMs - a.lateMs);
-  if (!last) return undefined;
-  const message = `${last.id} has no room until ${last.opens_at}, which is after the timeout`;
-  return new EarlyTimeout(message, Math.ceil(Math.max(0, leftMs) + last.lateMs));
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly job: string,
+    private readonly deadline: number,
+    private readonly costMax: Cost = {},
+  ) {}
+
+  /** Aborts `signal` once the job cannot start in time. Returns a function that stops this. */
+  start(signal: Signal): () => void {
+    const stopped = new Signal();
+    let pauseMs = FIRST_CHECK_MS;
+    const check = () => {
+      void readWhy(this.cluster, this.job, stopped)
+        .then((why) => this.#check(why))
+        // The watch reports an outage.
+        .catch(() => undefined)
+        .then((error) => {
+          if (stopped.reason) return;
+          if (error) return signal.abort(error);
+          const longestMs = this.#awaitedGate ? SETTLEMENT_PAUSE_MS : CHECK_PAUSE_MS_MAX;
+          timer = setTimeout(check, (pauseMs = Math.min(pauseMs * 4, longestMs)));
+        });
+    };
+    let timer = setTimeout(check, pauseMs);
+    return () => {
+      clearTimeout(timer);
+      stopped.abort(ABORTED);
+    };
+  }
+
+  /** The cluster's delay is the end of the period, although running work may make room far sooner. */
+  explained(quota: string, error: unknown): unknown {
+    if (!this.#awaitedGate || !(error instanceof QuotaTimeout)) return error;
+    const cause = `running calls have reserved the rest of ${this.#awaitedGate}`;
+    const message = `quota "${quota}" granted no permit: ${cause}, and did not end in time`;
+    return new QuotaTimeout(message, SETTLEMENT_PAUSE_MS);
+  }
+
+  #check({ gates = [], times_out_at }: Why): EarlyTimeout | undefined {
+    if (!times_out_at) return undefined;
+    const closed = gates.filter(({ open }) => !open);
+    // Both times are the cluster's, so this machine's clock does not matter.
+    const [last] = closed
+      .map((it) => ({ ...it, lateMs: Date.parse(it.opens_at ?? "") - Date.parse(times_out_at) }))
+      .filter(({ awaits_settlement, lateMs }) => !awaits_settlement && lateMs > 0)
+      .sort((a, b) => b.lateMs - a.lateMs);
+    this.#awaitedGate = last ? undefined : closed.find((gate) => gate.awaits_settlement)?.id;
+    if (!last) return undefined;
+    let message = `${last.id} has no room until ${last.opens_at}, which is after the timeout`;
+    const hasRest = last.period && (last.window?.count ?? 0) < (last.max ?? 0);
+    const worst = this.costMax[last.unit ?? ""];
+    if (hasRest && !last.backoff_until && worst) {
+      message += `; the call's worst case of ${worst} ${last.unit} exceeds what is left; ${ADVICE}`;
+    }
+    return new EarlyTimeout(message, Math.ceil(Math.max(0, this.deadline - now()) + last.lateMs));
+  }
 }

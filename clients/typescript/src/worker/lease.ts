@@ -14,9 +14,10 @@ import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { Completion } from "./completion";
 import { groupOf } from "./line";
-import { abortIfTooLate, EarlyTimeout } from "./early-timeout";
+import { EarlyTimeout, TimeoutChecks } from "./early-timeout";
 import type { Wait } from "./long-waits";
 import { type Holder, Renewal } from "./renewal";
+import { BILLING_FORMAT, Reservation } from "./reservation";
 import { FAILOVER_MS } from "./retry";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until, WITHDRAWAL_WAIT_MS } from "./tasks";
@@ -46,6 +47,7 @@ interface Launch {
   body: string;
   renewal: Renewal;
   completion: Completion;
+  timeoutChecks: TimeoutChecks | undefined;
   /** When to give up, if the cluster should report the timeout before that. */
   explainedBy?: number;
   warnings?: string[];
@@ -56,6 +58,7 @@ interface Launch {
 
 interface FittedCost {
   cost?: Cost;
+  costMax?: Cost;
   warnings?: string[];
 }
 
@@ -63,6 +66,7 @@ export class Lease {
   readonly #cluster: Cluster;
   readonly #demand: PermitDemand;
   readonly #holder: Holder;
+  readonly #reservation: Reservation | undefined;
   /** Set by `acquire` and `requeue`, with which every wait begins. */
   #waiting!: Wait;
   #launch: Launch | undefined;
@@ -71,6 +75,7 @@ export class Lease {
     this.#cluster = cluster;
     this.#demand = demand;
     this.#holder = holder;
+    this.#reservation = demand.estimate && new Reservation(demand.quota, demand.estimate);
   }
 
   acquire(signal: Signal, waiting: Wait): Promise<Grant> {
@@ -83,7 +88,8 @@ export class Lease {
     const { quota, deadline, waits, borrows } = this.#demand;
     if (!waits) return this.#wait(signal, began, false);
     const wait = (onQueued?: () => void) => this.#wait(signal, began, Boolean(onQueued), onQueued);
-    const group = groupOf(borrows ? `borrower ${borrows}` : "permit", this.#demand);
+    const free = this.#reservation?.freeUnits.join() ?? "";
+    const group = groupOf(borrows ? `borrower ${borrows} ${free}` : `permit ${free}`, this.#demand);
     return this.#cluster.line(quota).run(group, signal, deadline, wait);
   }
 
@@ -132,6 +138,8 @@ export class Lease {
       try {
         const fitted = this.#demand.estimate ? await this.#fitted(report) : report;
         if (await completion.complete(job, fitted)) await completion.withdraw();
+        const charges = report.actualCost?.charges;
+        if (charges) return await completion.charge(charges, this.#demand.tenant);
         return this.#demand.estimate ? undefined : completion.warning;
       } catch (error) {
         return messageOf(error);
@@ -182,13 +190,11 @@ export class Lease {
         if (error instanceof Unavailable) track(withdrawn);
         else isAnswered = await briefly(withdrawn, false, WITHDRAWAL_WAIT_MS);
       }
-      throw error === TIMED_OUT
-        ? this.#cluster.timeoutError(
-            this.#demand.quota,
-            isAnswered,
-            Boolean(launch?.wasQueued || launch?.job),
-          )
-        : error;
+      const { quota } = this.#demand;
+      const wasAccepted = Boolean(launch?.wasQueued || launch?.job);
+      const cause =
+        error === TIMED_OUT ? this.#cluster.timeoutError(quota, isAnswered, wasAccepted) : error;
+      throw launch?.timeoutChecks ? launch.timeoutChecks.explained(quota, cause) : cause;
     }
   }
 
@@ -210,6 +216,10 @@ export class Lease {
       } catch (error) {
         // The line may try again, which takes a new job.
         if (error instanceof (mayQueue ? QueueFull : QuotaTimeout)) this.#forget();
+        if (this.#reservation?.lower(error)) {
+          this.#forget();
+          continue;
+        }
         if (!estimate || hasRefitted || !isCostError(error)) throw error;
         hasRefitted = true;
         this.#forget();
@@ -270,11 +280,9 @@ export class Lease {
     }
   }
 
-  #watch({ id }: Launch, signal: Signal) {
-    const { estimate, deadline } = this.#demand;
+  #watch({ id, timeoutChecks }: Launch, signal: Signal) {
     const started = this.#cluster.watch().wait(id, "start", signal);
-    if (!estimate || deadline === Infinity) return started;
-    return started.finally(abortIfTooLate(this.#cluster, id, deadline, signal));
+    return timeoutChecks ? started.finally(timeoutChecks.start(signal)) : started;
   }
 
   async #fit(estimate: PresetCost, isRefit: boolean): Promise<FittedCost> {
@@ -282,10 +290,16 @@ export class Lease {
     const adjust = fit.bind(undefined, estimate, this.#demand, isRefit);
     const definition = await this.#cluster.definitions.current(quota, estimate, adjust);
     if (!definition) return { cost: estimate.units };
-    return { cost: adjust(definition), warnings: checkUnits(quota, estimate, definition) };
+    const cost = adjust(definition);
+    if (this.#cluster.format < BILLING_FORMAT || !this.#reservation) {
+      return { cost, warnings: checkUnits(quota, estimate, definition) };
+    }
+    const metered = estimate.isBatch ? { ...estimate, unmetered: undefined } : estimate;
+    const warnings = [...checkUnits(quota, metered, definition), ...this.#reservation.warnings];
+    return { cost, costMax: this.#reservation.choose(cost, definition), warnings };
   }
 
-  #prepare(mayQueue: boolean, { cost, warnings }: FittedCost = this.#demand): Launch {
+  #prepare(mayQueue: boolean, { cost, costMax, warnings }: FittedCost = this.#demand): Launch {
     const { quota, tenant, priority, deadline, leaseS, borrows } = this.#demand;
     const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - now()) / 1000)) : 0;
     const expiresAt = now() + timeoutS * 1000;
@@ -297,6 +311,7 @@ export class Lease {
       tenant,
       priority,
       cost,
+      cost_max: costMax,
       borrows,
       lease_s: leaseS,
       queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
@@ -306,12 +321,16 @@ export class Lease {
     const delivery = { wasSent: false, batch: undefined, epoch: undefined };
     const renewal = new Renewal(this.#cluster, id, leaseS * 1000, delivery);
     const completion = new Completion(this.#cluster, id, quota, leaseS, delivery);
+    const mayEndEarly = this.#demand.estimate && deadline < Infinity;
     const explainedBy = isExplained ? expiresAt + EXPLANATION_MS : undefined;
     return {
       id,
       body,
       renewal,
       completion,
+      timeoutChecks: mayEndEarly
+        ? new TimeoutChecks(this.#cluster, id, deadline, costMax)
+        : undefined,
       explainedBy,
       warnings,
       mayQueue,

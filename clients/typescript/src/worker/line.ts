@@ -247,6 +247,6 @@ function include<T>(set: Set<T>, item: T, isIncluded: boolean): void {
 
 /** Takes and a lender's borrowers do not wait behind permits that need other slots. */
 export const groupOf = (
-  kind: "permit" | `borrower ${string}` | "take",
+  kind: `permit ${string}` | `borrower ${string}` | "take",
   { tenant, priority }: Demand,
 ) => `${kind} ${priority ?? ""} ${tenant ?? ""}`;

@@ -22,6 +22,7 @@ interface Rate {
   count: number;
   burst?: number;
   per_seconds?: number;
+  period?: string;
 }
 
 interface Limits {
@@ -120,13 +121,15 @@ export const lineage = (definition: Definition) => [
 const tenantRates = ({ per_tenant, plans = {} }: Definition) =>
   [per_tenant, ...Object.values(plans)].flatMap((plan) => plan?.rates ?? []);
 
-function limitedUnits(definition: Definition): string[] {
-  const rates = lineage(definition).flatMap((quota) => [
-    ...(quota.rates ?? []),
-    ...tenantRates(quota),
-  ]);
-  return [...new Set(rates.map((it) => it.unit))];
-}
+const allRates = (definition: Definition) =>
+  lineage(definition).flatMap((quota) => [...(quota.rates ?? []), ...tenantRates(quota)]);
+
+export const limitedUnits = (definition: Definition) => [
+  ...new Set(allRates(definition).map((it) => it.unit)),
+];
+
+export const budgetUnits = (definition: Definition) =>
+  allRates(definition).flatMap((it) => (it.period ? it.unit : []));
 
 function definedUnits(definition: Definition): string[] {
   const declared = lineage(definition).flatMap((quota) => quota.units ?? []);

@@ -17,6 +17,9 @@ interface Gate {
   holders?: string[];
   max?: number;
   unit?: string;
+  period?: string;
+  window?: { count: number };
+  awaits_settlement?: boolean;
 }
 
 export interface Why {

@@ -1,0 +1,53 @@
+"""Prices from the data that is bundled with the optional package genai-prices."""
+
+import contextlib
+import re
+from collections.abc import Callable
+from typing import Any
+
+from ._tally import ModelUsage
+from ._vendors import RULES
+
+
+def load(provider: str) -> Callable[[ModelUsage], float | None]:
+    """Returns a function that gives a call's dollars."""
+    try:
+        import genai_prices
+    except ImportError as error:
+        raise ImportError('prices="auto" needs another package: pip install genai-prices') from error
+
+    def dollars(usage: ModelUsage) -> float | None:
+        counts = genai_prices.Usage(**_counts(usage))
+        # Other vendors serve the same API, and a gateway's host says nothing.
+        sources: list[Any] = [{"provider_api_url": f"https://{usage.host}"}, {"provider_id": provider}, {}]
+        for source in sources:
+            with contextlib.suppress(LookupError):
+                price = genai_prices.calc_price(counts, usage.model, price_context=_context(usage), **source)
+                return float(price.total_price)
+        return None
+
+    # The package loads its data on first use, which would stall the caller's event loop.
+    dollars(ModelUsage())
+    return dollars
+
+
+def _counts(usage: ModelUsage) -> dict[str, float]:
+    counts = {
+        # The package rejects cached tokens beside audio or images, unless their overlap is given.
+        "cache_audio_read_tokens": 0,
+        "cache_image_read_tokens": 0,
+        **usage.details,
+        "input_tokens": usage.input + usage.cached_input + usage.cache_write,
+        "cache_read_tokens": usage.cached_input,
+        "cache_write_tokens": usage.cache_write,
+        "output_tokens": usage.output,
+    }
+    if counts.get("web_searches") and re.search(RULES["prices"]["one_search_per_call"], usage.model):
+        counts["web_searches"] = 1
+    return counts
+
+
+def _context(usage: ModelUsage) -> dict[str, str]:
+    if usage.is_batch:
+        return {"processing": "batch"}
+    return {"service_tier": usage.service_tier, "speed": usage.service_tier} if usage.service_tier else {}

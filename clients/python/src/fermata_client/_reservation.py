@@ -1,0 +1,49 @@
+"""Chooses a launch's `cost_max`: the worst case for budgets, and 0 for what the call cannot spend."""
+
+from . import _costs
+from ._cluster import Cluster
+from ._costs import Amounts, PresetCost
+from ._errors import ApiError
+
+ADVICE = "lower the request's maximum output, or pass reserve_max=False"
+
+
+class Reservation:
+    def __init__(self, cluster: Cluster, quota: str, estimate: PresetCost) -> None:
+        self._cluster, self._quota = cluster, quota
+        self._worst, self._stated = dict(estimate.worst), estimate.stated_worst
+        self.cost_max: Amounts = {}
+        """That of the last launch."""
+
+    def choose(self, cost: Amounts) -> Amounts:
+        self.cost_max = {}
+        if self._cluster.sender.cluster_format >= _costs.BILLING_FORMAT:
+            _, definition = self._cluster.definitions.get(self._quota, (0, {}))
+            budgets, limited = _costs.budget_units(definition), _costs.limited_units(definition)
+            for unit, amount in self._worst.items():
+                is_free = unit in limited and amount == cost.get(unit) == 0
+                if is_free or (unit in budgets and amount > cost.get(unit, 0)):
+                    self.cost_max[unit] = amount
+        return self.cost_max
+
+    def lower(self, error: ApiError) -> bool:
+        """Returns whether to launch again. Only the cluster knows a budget's plan, credits and override."""
+        field, _, unit = (error.field or "").partition(".")
+        if field != "cost_max" or unit not in self._worst:
+            return False
+        rejected, stated = self._worst.pop(unit), self._stated.get(unit)
+        if stated is None:
+            return True
+        if stated < rejected:
+            self._worst[unit] = stated
+        elif unit == _costs.MONEY:
+            detail = (
+                f"the call's worst case of {stated} {unit} exceeds a whole budget of quota {self._quota!r}"
+            )
+            raise ApiError(429, {"code": "over_budget", "detail": f"{detail}; {ADVICE}"})
+        else:
+            self._cluster.warn_once(
+                f"quota {self._quota!r}: a call's worst case exceeds a whole budget of {unit}, "
+                f"so only its estimate is reserved; {ADVICE}"
+            )
+        return True

@@ -1,0 +1,181 @@
+"""What budgets reserve and are charged. The TypeScript client shares the cases in presets.json."""
+
+import asyncio
+import io
+import json
+import sys
+import time
+import tracemalloc
+
+import httpx2
+import pytest
+import requests
+import urllib3
+from conftest import metered
+from test_presets import CASES, cases
+
+from fermata_client import Fermata, _skimmer, _usage
+
+URL = "http://vendor.invalid"
+RESULTS = f"{URL}/v1/messages/batches/b/results"
+
+
+def result(model):
+    return json.dumps(
+        {"result": {"message": {"model": model, "usage": {"input_tokens": 10, "output_tokens": 5}}}}
+    )
+
+
+def responding(**response):
+    return httpx2.MockTransport(lambda _: httpx2.Response(200, **response))
+
+
+class Chunks(httpx2.SyncByteStream, httpx2.AsyncByteStream):
+    """The last bytes come one by one, which splits every line and token."""
+
+    def __init__(self, data):
+        self.chunks = [data[:-1000], *(bytes([byte]) for byte in data[-1000:])]
+
+    def __iter__(self):
+        return iter(self.chunks)
+
+    async def __aiter__(self):
+        for chunk in self.chunks:
+            yield chunk
+
+
+class Vendor:
+    def expect(self, step):
+        self.step, self.stream_options = step, []
+        events = "".join(f"data: {json.dumps(event)}\n\n" for event in step.get("events", []))
+        if "lines" in step:
+            self.type, self.text = "application/binary", "\n".join(map(json.dumps, step["lines"]))
+        elif sse := step.get("sse", events):
+            self.type, self.text = "text/event-stream", sse
+        else:
+            self.type, self.text = "application/json", json.dumps(step.get("body", {}))
+
+    def respond(self, headers, body):
+        assert int(headers.get("content-length", 0)) == len(body)
+        self.stream_options.append(json.loads(body or "{}").get("stream_options"))
+        if self.stream_options[-1] and self.step.get("rejects_option"):
+            return 422, {}, b"{}"
+        return self.step.get("status", 200), {"content-type": self.type}, self.text.encode()
+
+    def for_httpx(self, request):
+        status, headers, data = self.respond(request.headers, request.content)
+        return httpx2.Response(status, headers=headers, stream=Chunks(data))
+
+    def for_requests(self, request, **_):
+        status, headers, data = self.respond(request.headers, request.body or b"")
+        raw = urllib3.HTTPResponse(io.BytesIO(data), headers, status, preload_content=False)
+        return requests.adapters.HTTPAdapter().build_response(request, raw)
+
+
+@pytest.fixture(params=["sync", "asyncio", "requests"])
+def wrap(request, quota, async_quota, monkeypatch):
+    def wrapped(vendor, preset, **options):
+        inner = httpx2.MockTransport(vendor.for_httpx)
+        if request.param == "sync":
+            return quota.http_client(preset, inner=inner, **options).request
+        if request.param == "asyncio":
+            client = async_quota.http_client(preset, inner=inner, **options)
+            return lambda *args, **kwargs: asyncio.run(client.request(*args, **kwargs))
+        monkeypatch.setattr(requests.adapters.HTTPAdapter, "send", vendor.for_requests)
+        session = requests.Session()
+        session.mount("http://", quota.requests_adapter(preset, **options))
+        return session.request
+
+    return wrapped
+
+
+@cases("bills")
+def test_bill(case, node, wrap, monkeypatch, caplog):
+    monkeypatch.setattr(time, "time", lambda: CASES["now"])
+    metered(node)
+    node.format, vendor = case.get("format", 5), Vendor()
+    prices = case.get("prices", CASES["prices"])
+    send = wrap(vendor, case["preset"], prices=prices, reserve_max=case.get("reserve_max", True))
+    for step in case["steps"]:
+        vendor.expect(step)
+        node.requests.clear()
+        response = send("POST" if "request" in step else "GET", URL + step["path"], json=step.get("request"))
+        assert response.content.decode() == step.get("received", vendor.text)
+        (launch,), (report,), charges = map(node.bodies, ("jobs", "completed", "charge"))
+        for charge in charges:
+            del charge["cost"]["input_tokens"], charge["cost"]["output_tokens"]
+        assert (report.get("usage_id"), charges) == (step.get("usage_id"), step.get("charges", []))
+        seen = {
+            "estimate": launch["cost"],
+            "cost_max": launch.get("cost_max"),
+            "cost": report["cost"],
+            "stream_options": vendor.stream_options,
+        }
+        for key in seen.keys() & step.keys():
+            assert seen[key] == step[key]
+    for part, message in zip(case.get("warnings", []), caplog.messages, strict=True):
+        assert part in message
+
+
+def test_price_function_gets_the_usage_and_its_error_fails_no_read(node, quota, caplog):
+    def dollars(usage):
+        return {"big": usage.output}[usage.model] / (2 if usage.is_batch else 1)
+
+    vendor = responding(text="\n".join(map(result, ["big", "new", "new"])))
+    quota.http_client("anthropic", inner=vendor, prices=dollars).get(RESULTS)
+    assert node.bodies("charge")[0]["cost"]["microusd"] == 2_500_000
+    assert "no dollars for the model 'new'" in caplog.messages[0]
+
+
+def test_failed_charge_fails_no_read(node, quota, caplog):
+    node.intercept = lambda request, _: request.url.path.endswith("charge") and httpx2.Response(403, json={})
+    assert quota.http_client("anthropic", inner=responding(text=result("big"))).get(RESULTS).text == result(
+        "big"
+    )
+    assert "until it is read again" in caplog.text
+
+
+def test_results_behind_a_redirect_are_charged(node, quota):
+    def vendor(request):
+        if request.url == RESULTS:
+            return httpx2.Response(302, headers={"location": "http://store.invalid/blob"})
+        return httpx2.Response(200, text=result("big"))
+
+    quota.http_client("anthropic", inner=httpx2.MockTransport(vendor)).get(RESULTS)
+    assert [charge["cost"]["tokens"] for charge in node.bodies("charge")] == [15]
+
+
+def test_closing_the_client_charges_a_partial_read(node):
+    vendor = responding(stream=Chunks(f"{result('big')}\nrest".encode()))
+    with Fermata() as fermata:
+        client = fermata.quota("q").http_client("anthropic", inner=vendor)
+        lines = client.send(client.build_request("GET", RESULTS), stream=True).iter_lines()
+        next(lines)
+    assert node.bodies("charge")[0]["cost"]["tokens"] == 15
+
+
+def test_quota_without_a_budget_gets_no_worst_case(node, quota):
+    node.definition = {"rates": [{"unit": "tokens", "count": 10**6, "per_seconds": 60}]}
+    quota.http_client("anthropic", inner=responding()).post(f"{URL}/v1/messages", json={"max_tokens": 5000})
+    assert "cost_max" not in node.bodies("jobs")[0]
+
+
+def test_missing_price_package_says_how_to_install_it(quota, monkeypatch):
+    monkeypatch.setitem(sys.modules, "genai_prices", None)
+    with pytest.raises(ImportError, match="pip install genai-prices"):
+        quota.http_client("openai", prices="auto")
+
+
+def test_usage_after_a_long_list_needs_little_memory(monkeypatch):
+    monkeypatch.setattr(_usage, "DOCUMENT_BYTES_MAX", 1000)
+    monkeypatch.setattr(_skimmer, "LIST_BYTES_MAX", 1000)
+    documents = []
+    reader = _usage.UsageReader(documents.append, "document", skims=True)
+    tracemalloc.start()
+    for chunk in [b'{"data": [', *[b'{"text": "%s"},' % (b"x" * 500)] * 2000, b'1], "usage": 7}']:
+        reader.feed(chunk)
+    _, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    reader.end()
+    assert documents[0]["usage"] == 7
+    assert peak < 200_000

@@ -1,0 +1,62 @@
+// Prices from the data that is bundled with the optional package @pydantic/genai-prices.
+import { Module } from "node:module";
+import { resolve } from "node:path";
+import { FermataError } from "./errors";
+import { type ModelUsage, unitsOf } from "./tally";
+import { RULES } from "./vendors";
+
+const PACKAGE = "@pydantic/genai-prices";
+
+interface Package {
+  calcPrice(counts: object, model: string, options: object): { total_price: number } | null;
+}
+
+/** Resolves it at run time, because a bundler would fail on the import of a missing package. */
+function requirePackage(): Package {
+  const ownFile = typeof __filename === "string" ? __filename : undefined;
+  let cause;
+  for (const file of [ownFile, process.argv[1], "package.json"]) {
+    try {
+      if (file) return Module.createRequire(resolve(file))(PACKAGE) as Package;
+    } catch (error) {
+      cause ??= error;
+    }
+  }
+  throw new FermataError(`prices: "auto" needs another package: npm install ${PACKAGE}`, { cause });
+}
+
+/** Returns a function that gives a call's dollars. */
+export function loadAutoPrices(providerId: string) {
+  const prices = requirePackage();
+  return (usage: ModelUsage): number | undefined => {
+    const priceContext = contextOf(usage);
+    // Other vendors serve the same API, and a gateway's host says nothing.
+    for (const source of [{ providerApiUrl: `https://${usage.host}` }, { providerId }, {}]) {
+      const price = prices.calcPrice(countsOf(usage), usage.model, { ...source, priceContext });
+      if (price) return price.total_price;
+    }
+    return undefined;
+  };
+}
+
+function countsOf(usage: ModelUsage) {
+  const counts: Record<string, number> = {
+    // The package rejects cached tokens beside audio or images, unless their overlap is given.
+    cache_audio_read_tokens: 0,
+    cache_image_read_tokens: 0,
+    ...usage.details,
+    input_tokens: unitsOf([usage]).input_tokens,
+    cache_read_tokens: usage.cachedInput,
+    cache_write_tokens: usage.cacheWrite,
+    output_tokens: usage.output,
+  };
+  if (counts.web_searches && new RegExp(RULES.prices.one_search_per_call).test(usage.model)) {
+    counts.web_searches = 1;
+  }
+  return counts;
+}
+
+function contextOf({ isBatch, serviceTier }: ModelUsage) {
+  if (isBatch) return { processing: "batch" };
+  return serviceTier ? { service_tier: serviceTier, speed: serviceTier } : undefined;
+}

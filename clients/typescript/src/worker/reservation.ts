@@ -1,0 +1,57 @@
+// Chooses a launch's `cost_max`: the worst case for budgets, and 0 for what the call cannot spend.
+import { ApiError } from "../errors";
+import { type Cost, MONEY, type PresetCost } from "../protocol";
+import { budgetUnits, type Definition, limitedUnits } from "./units";
+
+/** The first format with `cost_max` and `usage_id`. */
+export const BILLING_FORMAT = 5;
+export const ADVICE = "lower the request's maximum output, or pass reserveMax: false";
+
+export class Reservation {
+  readonly warnings: string[] = [];
+  /** A request does not wait behind those that need these units. */
+  readonly freeUnits: string[];
+  readonly #worst: Map<string, number>;
+  readonly #stated: Cost;
+
+  constructor(
+    private readonly quota: string,
+    { worst = {}, statedWorst = {} }: PresetCost,
+  ) {
+    this.#worst = new Map(Object.entries(worst));
+    this.#stated = statedWorst;
+    this.freeUnits = Object.keys(worst).filter((unit) => worst[unit] === 0);
+  }
+
+  choose(cost: Cost, definition: Definition): Cost | undefined {
+    const budgets = budgetUnits(definition);
+    const limited = limitedUnits(definition);
+    const chosen = [...this.#worst].filter(([unit, amount]) => {
+      const isFree = limited.includes(unit) && amount === 0 && cost[unit] === 0;
+      return isFree || (budgets.includes(unit) && amount > (cost[unit] ?? 0));
+    });
+    return chosen.length > 0 ? Object.fromEntries(chosen) : undefined;
+  }
+
+  /** Returns whether to launch again. Only the cluster knows a budget's plan, credits and override. */
+  lower(error: unknown): boolean {
+    const [field, unit = ""] = (error instanceof ApiError && error.field?.split(".")) || [];
+    const rejected = this.#worst.get(unit);
+    if (field !== "cost_max" || rejected === undefined) return false;
+    this.#worst.delete(unit);
+    const stated = this.#stated[unit];
+    if (stated === undefined) return true;
+    if (stated < rejected) {
+      this.#worst.set(unit, stated);
+    } else if (unit === MONEY) {
+      const detail = `the call's worst case of ${stated} ${unit} exceeds a whole budget`;
+      throw new ApiError(429, "over_budget", `${detail} of quota "${this.quota}"; ${ADVICE}`);
+    } else {
+      this.warnings.push(
+        `quota "${this.quota}": a call's worst case exceeds a whole budget of ${unit}, ` +
+          `so only its estimate is reserved; ${ADVICE}`,
+      );
+    }
+    return true;
+  }
+}

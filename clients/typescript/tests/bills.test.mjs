@@ -1,0 +1,122 @@
+// What budgets reserve and are charged. The Python client shares the cases in presets.json.
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { buildSync } from "esbuild";
+import { Fermata } from "fermata-client";
+import { metered, node, problem } from "./stand-in.mjs";
+
+const cases = JSON.parse(
+  readFileSync(new URL("../../tests/presets.json", import.meta.url), "utf8").replaceAll(
+    '"cached_input"',
+    '"cachedInput"',
+  ),
+  (_, value) => (value?.$repeat ? "A".repeat(value.$repeat) : value),
+);
+const RESULTS = "http://vendor.invalid/v1/messages/batches/b/results";
+const result = (model) =>
+  JSON.stringify({ result: { message: { model, usage: { input_tokens: 10, output_tokens: 5 } } } });
+
+async function connect(t, override = metered, format = 5) {
+  const cluster = await node(t, override, { "fermata-members": "-", "fermata-format": format });
+  const warnings = [];
+  const logger = { warn: (message) => warnings.push(message) };
+  return { cluster, warnings, quota: new Fermata({ url: cluster.url, logger }).quota("q") };
+}
+
+function contentOf({ sse, events, lines, body = {} }) {
+  if (lines) return ["application/binary", lines.map((it) => JSON.stringify(it)).join("\n")];
+  sse ??= events?.map((it) => `data: ${JSON.stringify(it)}\n\n`).join("");
+  return sse ? ["text/event-stream", sse] : ["application/json", JSON.stringify(body)];
+}
+
+/** The last bytes come one by one, which splits every line and token. */
+function* chunksOf(text) {
+  const bytes = Buffer.from(text);
+  yield bytes.subarray(0, -1000);
+  for (const byte of bytes.subarray(-1000)) yield Uint8Array.of(byte);
+}
+
+for (const { preset, name, steps, prices = cases.prices, ...options } of cases.bills) {
+  test(`${preset} bill: ${name}`, async (t) => {
+    t.mock.method(Date, "now", () => cases.now * 1000);
+    const { cluster, warnings, quota } = await connect(t, metered, options.format);
+    let respond;
+    const fetch = async (_, { body }) => respond(JSON.parse(body ?? "{}").stream_options ?? null);
+    const limited = quota.fetch(preset, { fetch, prices, reserveMax: options.reserve_max });
+    for (const step of steps) {
+      const [type, text] = contentOf(step);
+      const sent = [];
+      respond = (option) => {
+        sent.push(option);
+        if (option && step.rejects_option) return Response.json({}, { status: 422 });
+        const init = { status: step.status, headers: { "content-type": type } };
+        return new Response(ReadableStream.from(chunksOf(text)), init);
+      };
+      cluster.requests.length = 0;
+      const init = step.request && { method: "POST", body: JSON.stringify(step.request) };
+      const response = await limited(`http://vendor.invalid${step.path}`, init);
+      assert.equal(await response.text(), step.received ?? text);
+      const [launch] = cluster.bodies("/jobs");
+      const [{ cost, usage_id }] = cluster.bodies("/completed");
+      const month = ({ tokens, microusd }) => ({ tokens, microusd });
+      const charges = cluster.bodies("/charge").map((it) => ({ ...it, cost: month(it.cost) }));
+      assert.deepEqual([usage_id, charges], [step.usage_id, step.charges ?? []]);
+      const seen = {
+        estimate: launch.cost,
+        cost_max: launch.cost_max ?? null,
+        cost,
+        stream_options: sent,
+      };
+      for (const key in seen) if (key in step) assert.deepEqual(seen[key], step[key]);
+    }
+    assert.equal(warnings.length, options.warnings?.length ?? 0, warnings.join());
+    options.warnings?.forEach((part, at) => assert.match(warnings[at], new RegExp(part)));
+  });
+}
+
+test("price function gets the usage, and its error fails no read", async (t) => {
+  const { cluster, warnings, quota } = await connect(t);
+  const prices = ({ model, output, isBatch }) => {
+    if (model !== "big") throw new Error("unknown");
+    return isBatch ? output / 2 : output;
+  };
+  const fetch = async () => new Response(["big", "new", "new"].map(result).join("\n"));
+  await (await quota.fetch("anthropic", { fetch, prices })(RESULTS)).text();
+  assert.equal(cluster.bodies("/charge")[0].cost.microusd, 2_500_000);
+  assert.match(warnings[0], /no dollars for the model 'new'/);
+});
+
+test("failed charge fails no read", async (t) => {
+  const refuse = ({ path }) => path.endsWith("/charge") && problem(403, "forbidden");
+  const { warnings, quota } = await connect(t, refuse);
+  const fetch = async () => new Response(result("big"));
+  assert.equal(await (await quota.fetch("anthropic", { fetch })(RESULTS)).text(), result("big"));
+  assert.match(warnings.join(), /until it is read again/);
+});
+
+test("quota without a budget gets no worst case", async (t) => {
+  const rates = [{ unit: "tokens", count: 1e6, per_seconds: 60 }];
+  const { cluster, quota } = await connect(t, ({ method }) => method === "GET" && [200, { rates }]);
+  const limited = quota.fetch("anthropic", { fetch: async () => new Response(null) });
+  await limited("http://vendor.invalid/v1/messages", {
+    method: "POST",
+    body: '{"max_tokens":5000}',
+  });
+  assert.equal(cluster.bodies("/jobs")[0].cost_max, undefined);
+});
+
+test("bundle without the price package says how to install it", (t) => {
+  const cwd = mkdtempSync(join(tmpdir(), "fermata-"));
+  t.after(() => rmSync(cwd, { recursive: true }));
+  const contents = `import { Fermata } from "fermata-client";
+    new Fermata().quota("q").fetch("openai", { prices: "auto" });`;
+  const outfile = join(cwd, "app.mjs");
+  const stdin = { contents, resolveDir: import.meta.dirname };
+  buildSync({ stdin, outfile, bundle: true, platform: "node", format: "esm" });
+  const { stderr } = spawnSync(process.execPath, [outfile], { cwd, encoding: "utf8" });
+  assert.match(stderr, /npm install @pydantic\/genai-prices/);
+});
