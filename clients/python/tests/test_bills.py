@@ -145,6 +145,18 @@ def test_results_behind_a_redirect_are_charged(node, quota):
     assert [charge["cost"]["tokens"] for charge in node.bodies("charge")] == [15]
 
 
+@pytest.mark.parametrize("status", [303, 307])
+def test_redirected_call_pays_once(status, node, quota):
+    def vendor(request):
+        if request.url.path != "/moved":
+            return httpx2.Response(status, headers={"location": "/moved"})
+        return httpx2.Response(200, json={"usage": {"total_tokens": 15}})
+
+    metered(node)
+    quota.http_client("openai", inner=httpx2.MockTransport(vendor)).post(f"{URL}/v1/responses", json={})
+    assert [report["cost"] for report in node.bodies("completed")] == [{"tokens": 0}, {"tokens": 15}]
+
+
 def test_closing_the_client_charges_a_partial_read(node):
     vendor = responding(stream=Chunks(f"{result('big')}\nrest".encode()))
     with Fermata() as fermata:

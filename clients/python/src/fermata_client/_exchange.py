@@ -48,6 +48,7 @@ def denial(error: FermataError) -> tuple[int, Headers, dict[str, Any]]:
 
 class Exchange:
     def __init__(self, limiter: Limiter, request: Request, is_replayable: bool, form: Headers) -> None:
+        self.request = request
         self._limiter = limiter
         self._retries = limiter.retries
         self._is_replayable = is_replayable

@@ -4,7 +4,6 @@ httpx2 and httpx have the same interface but reject each other's classes, so a t
 that each request comes from.
 """
 
-import dataclasses
 import functools
 import os
 import sys
@@ -59,18 +58,13 @@ class _Transport:
         form = {field.name: field.value for field in fields if isinstance(getattr(field, "value", None), str)}
         view = Request(request.headers, body, request.method, str(request.url))
         if self.is_for_models:
-            view = _before_redirects(request, view)
+            # The target of a redirect, such as a file store, does not tell how to meter the response.
+            view = request.extensions.get(_FIRST_REQUEST, view)
         return Exchange(self._limiter, view, is_replayable, form)
 
 
-def _before_redirects(request: Any, view: Request) -> Request:
-    """The target of a redirect, such as a file store, does not tell how to meter the response."""
-    method, url = request.extensions.get(_FIRST_REQUEST, (None, None))
-    return dataclasses.replace(view, url=url) if method == view.method else view
-
-
 def _outgoing(library: Any, exchange: Exchange, request: Any) -> Any:
-    if not (body := exchange.changed_body()):
+    if request.method == "GET" or not (body := exchange.changed_body()):
         return request
     headers = request.headers.copy()
     headers["content-length"] = str(len(body))
@@ -79,9 +73,9 @@ def _outgoing(library: Any, exchange: Exchange, request: Any) -> Any:
     )
 
 
-def _note_redirect(request: Any, response: Any) -> None:
+def _note_redirect(exchange: Exchange, request: Any, response: Any) -> None:
     if response.has_redirect_location:
-        request.extensions.setdefault(_FIRST_REQUEST, (request.method, str(request.url)))
+        request.extensions[_FIRST_REQUEST] = exchange.request
 
 
 def _denied(library: Any, error: FermataError) -> Any:
@@ -131,7 +125,7 @@ class Transport(_Transport, httpx2.BaseTransport):
                     if not exchange.should_resend(response.status_code, body.start):
                         break
                     response.close()
-                _note_redirect(request, response)
+                _note_redirect(exchange, request, response)
                 if not exchange.should_retry(Response(response.headers, body.start, response.status_code)):
                     body.begin()
                     return _relayed(
@@ -174,7 +168,7 @@ class AsyncTransport(_Transport, httpx2.AsyncBaseTransport):
                     if not exchange.should_resend(response.status_code, body.start):
                         break
                     await response.aclose()
-                _note_redirect(request, response)
+                _note_redirect(exchange, request, response)
                 if not exchange.should_retry(Response(response.headers, body.start, response.status_code)):
                     body.begin()
                     stream = _subclass(AsyncStream, library.AsyncByteStream)(body)
