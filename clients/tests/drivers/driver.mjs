@@ -134,6 +134,15 @@ const operations = {
   cancel_job: async ({ id }) => jobReply(await (await fermata.job(id)).cancel()),
   retry_job: async ({ id }) => jobReply(await (await fermata.job(id)).retry()),
   chat: async (command) => ({ text: await chat(command) }),
+  async http({ preset, url, api_key, body, quota, tenant, timeout_s, reserve_max, ...rest }) {
+    const prices = JSON.parse(JSON.stringify(rest.prices).replaceAll("_input", "Input"));
+    const options = { quota, tenant, prices, timeoutMs: ms(timeout_s), reserveMax: reserve_max };
+    const post = body && { method: "POST", body: JSON.stringify(body) };
+    const init = { ...post, headers: { "x-api-key": api_key } };
+    const response = await fermata.fetch(preset, options)(url, init);
+    const retry_after = response.headers.get("retry-after");
+    return { status: response.status, text: await response.text(), retry_after };
+  },
   async load({ calls, seconds }) {
     await Promise.all(calls.map(sdkClient));
     const end = performance.now() + ms(seconds);

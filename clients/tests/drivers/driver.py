@@ -339,6 +339,14 @@ class Driver:
             parts = [event.delta.text for event in events if event.type == "content_block_delta"]
         return {"text": "".join(parts)}
 
+    async def http(self, preset, url, api_key, body, timeout_s=600, **options):
+        client = self.fermata.http_client(preset, timeout=timeout_s, **options)
+        method, headers = "GET" if body is None else "POST", {"x-api-key": api_key}
+        response = await result(client.request(method, url, json=body, headers=headers))
+        await result(client.aclose() if IS_ASYNC else client.close())
+        retry_after = response.headers.get("retry-after")
+        return {"status": response.status_code, "text": response.text, "retry_after": retry_after}
+
     async def load(self, calls, seconds):
         for call in calls:
             importlib.import_module(call["sdk"])

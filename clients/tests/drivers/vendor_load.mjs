@@ -11,12 +11,20 @@ let isStopped = false;
 const reply = (value) => console.log(JSON.stringify(value));
 const camelCase = ({ cached_input, ...price }) => ({ ...price, cachedInput: cached_input });
 
-async function send(sdk, call) {
-  const path = call.method.split(".");
+function invoke(sdk, dottedName, argument) {
+  const path = dottedName.split(".");
   const method = path.pop();
   const resource = path.reduce((parent, name) => parent[name], sdk);
-  const response = await resource[method](call.id ?? call.body);
-  if (!("events" in call)) return;
+  return resource[method](argument);
+}
+
+async function send(sdk, call) {
+  let response = await invoke(sdk, call.method, call.id ?? call.body);
+  for (const [method, field] of call.then ?? []) {
+    response = await invoke(sdk, method, response[field]);
+  }
+  if (response instanceof Response) await response.text();
+  if (!response[Symbol.asyncIterator]) return;
   let count = 0;
   for await (const _ of response) {
     if (++count === call.events) break;
@@ -32,6 +40,13 @@ async function runLane({ vendor, quota, prices, options, calls }, workers) {
     timeout: options.timeout * 1000,
     fetch: fermata.fetch(vendor, { quota, prices: Object.fromEntries(entries) }),
   });
+  const gemini = fermata.fetch("gemini", { quota, prices: Object.fromEntries(entries) });
+  sdk.interaction = (body) =>
+    gemini(`${options.base_url}/v1beta/interactions`, {
+      method: "POST",
+      headers: { "x-goog-api-key": options.api_key },
+      body: JSON.stringify(body),
+    });
   let index = 0;
   async function work() {
     while (!isStopped || index < calls.length) {

@@ -31,6 +31,9 @@ class Lane:
         self.fermata, self.calls, self.outcomes = fermata, calls, []
         self._indexes = itertools.count()
         http = fermata.http_client(vendor, quota=quota, prices=prices)
+        self.gemini = fermata.http_client("gemini", quota=quota, prices=prices)
+        self.gemini.base_url = options["base_url"]
+        self.gemini.headers["x-goog-api-key"] = options["api_key"]
         sdks = {
             "openai": (openai.OpenAI, openai.AsyncOpenAI, ChatOpenAI, "gpt-test"),
             "anthropic": (
@@ -56,6 +59,8 @@ class Lane:
         owner, _, method = call["method"].partition(".")
         if owner == "langchain":
             return getattr(self.langchain, "a" * IS_ASYNC + method)(**call["body"])
+        if owner == "interaction":
+            return self.gemini.post("/v1beta/interactions", json=call["body"])
         arguments = [call["id"]] if "id" in call else []
         return attrgetter(call["method"])(self.sdk)(*arguments, **call["body"])
 
@@ -69,6 +74,10 @@ class Lane:
             try:
                 with self.fermata.context(tenant=call["tenant"]):
                     response = self.start(call)
+                    for method, field in call.get("then", []):
+                        response = attrgetter(method)(self.sdk)(getattr(response, field))
+                        if method.endswith("results"):
+                            list(response)
                     if "events" in call:
                         with closing(response):
                             for _ in itertools.islice(response, call["events"]):
@@ -84,6 +93,11 @@ class Lane:
                     response = self.start(call)
                     if inspect.isawaitable(response):
                         response = await response
+                    for method, field in call.get("then", []):
+                        response = await attrgetter(method)(self.sdk)(getattr(response, field))
+                        if method.endswith("results"):
+                            async for _ in response:
+                                pass
                     if "events" in call:
                         await read_async(response, call["events"])
                 self.record(call, None)

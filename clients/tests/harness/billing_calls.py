@@ -3,9 +3,10 @@
 | Field | Meaning |
 |---|---|
 | `name` | For messages |
-| `method` | The SDK's method, or `langchain.invoke` or `langchain.stream` |
+| `method` | The SDK's method, `langchain.invoke`, `langchain.stream`, or `interaction` for Gemini |
 | `id`, `body` | Its positional and named arguments |
 | `events` | Present for a stream: the number of events after which to stop, or null for all |
+| `then` | Further methods, each with the field of the last result that is its argument |
 | `status` | The HTTP status that the caller must see |
 | `tenant` | For `fermata.context` |
 """
@@ -15,6 +16,8 @@ import io
 import random
 import wave
 from typing import Any
+
+from .scenario import KINDS
 
 TENANTS = ["acme", "globex", "initech"]
 STOP_AFTER_EVENTS = 40
@@ -62,7 +65,7 @@ def langchain_calls(limit: int) -> list[Call]:
     ]
 
 
-def openai_calls() -> list[Call]:
+def openai_calls(kind: str) -> list[Call]:
     def chat(name: str, content: Any, limit: int = 1000, **more: Any) -> Call:
         body: dict[str, Any] = {
             "model": "gpt-test",
@@ -93,6 +96,23 @@ def openai_calls() -> list[Call]:
         respond("response", prompt(1200, output=150, cache_read=1024)),
         respond("response stream", prompt(200, output=60), stream=True),
         respond("stopped response", prompt(300, **ENDLESS), limit=4000, stream=True, stop=True),
+        chat("reasoning stream", prompt(100, output=850, reasoning=800), stream=True),
+        chat("cached stream", prompt(3000, output=20, cache_read=2900), stream=True),
+        respond("huge response", prompt(50, output=900, huge=KINDS.index(kind))),
+        {
+            **respond("background", prompt(100, output=1800), limit=2000, background=True),
+            "then": [["responses.retrieve", "id"]] * 2,
+        },
+        {
+            **call(
+                "batch",
+                "batches.create",
+                input_file_id=prompt(0, output=200),
+                endpoint="/v1/responses",
+                completion_window="24h",
+            ),
+            "then": [["batches.retrieve", "id"], ["files.content", "output_file_id"]],
+        },
         embed("embedded text", [prompt(200), prompt(300)]),
         embed("embedded token IDs", [list(range(1000, 1400))] * 2),
         {**call("stored response", "responses.retrieve"), "id": "resp_stored"},
@@ -111,6 +131,20 @@ def anthropic_calls() -> list[Call]:
         message("large max_tokens", prompt(100, output=250), limit=128_000),
         message("cache write", prompt(1100, output=200, cache_write=1024)),
         message("cache read", prompt(1100, output=200, cache_read=1024)),
+        message("compaction", prompt(1000, output=400, compaction=900)),
+        {
+            **call(
+                "batch", "messages.batches.create", requests=[{"custom_id": prompt(0, output=99)}]
+            ),
+            "then": [["messages.batches.results", "id"]],
+        },
+        # The stand-in limits Gemini as it does Anthropic.
+        call(
+            "Gemini",
+            "interaction",
+            model="gemini-test",
+            input=prompt(300, output=500, reasoning=450),
+        ),
         message("stream", prompt(200, output=80), limit=128_000, stream=True),
         message("stopped stream", prompt(300, **ENDLESS), limit=16_000, stream=True, stop=True),
         message("bad request", prompt(300, status=400), limit=16_000, status=400),
@@ -121,7 +155,7 @@ def anthropic_calls() -> list[Call]:
 
 def mixed_calls(vendor: str, kind: str) -> list[Call]:
     """Every call for one vendor and kind of client, in an order that depends only on those."""
-    calls = openai_calls() if vendor == "openai" else anthropic_calls()
+    calls = openai_calls(kind) if vendor == "openai" else anthropic_calls()
     if kind != "typescript":
         calls += langchain_calls(1000 if vendor == "openai" else 128_000)
     rng = random.Random(f"{vendor} {kind}")

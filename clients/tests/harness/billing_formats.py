@@ -5,6 +5,7 @@ import io
 import itertools
 import json
 import math
+import time
 import wave
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -40,9 +41,11 @@ class Reply:
     model: str
     usage: Usage
     request: Any
+    # The part of the output that is never sent.
+    reasoning: int = 0
 
     def words(self) -> Iterator[str]:
-        return itertools.islice(itertools.cycle(WORDS), self.usage.output)
+        return itertools.islice(itertools.cycle(WORDS), self.usage.output - self.reasoning)
 
     @property
     def text(self) -> str:
@@ -146,7 +149,8 @@ def response_body(reply: Reply) -> Any:
     return {
         "id": reply.id,
         "object": "response",
-        "created_at": 1,
+        "background": False,
+        "created_at": int(time.time()),
         "model": reply.model,
         "status": "completed",
         "output": [{**message, "content": [part]}],
@@ -273,8 +277,32 @@ def gemini_events(reply: Reply) -> Events:
         yield data_event(gemini_chunk(reply, word, output)), 1
 
 
+def with_compaction(message: Any, tokens: int) -> Any:
+    """Moves input to an iteration that the top level leaves out."""
+    usage = {**message["usage"], "input_tokens": message["usage"]["input_tokens"] - tokens}
+    compaction = {"type": "compaction", "input_tokens": tokens, "output_tokens": 0}
+    return {**message, "usage": {**usage, "iterations": [compaction, {**usage, "type": "message"}]}}
+
+
+def interaction_body(reply: Reply) -> Any:
+    return {
+        "id": reply.id,
+        "object": "interaction",
+        "model": reply.model,
+        "status": "completed",
+        "usage": {
+            "total_input_tokens": reply.usage.prompt,
+            "total_cached_tokens": reply.usage.cache_read,
+            "total_output_tokens": reply.usage.output - reply.reasoning,
+            "total_thought_tokens": reply.reasoning,
+            "total_tokens": reply.usage.total,
+        },
+    }
+
+
 CHAT = Format("openai", chat_body, chat_events)
 RESPONSES = Format("openai", response_body, response_events)
 EMBEDDINGS = Format("openai", embeddings_body)
 MESSAGES = Format("anthropic", message_body, message_events)
 GEMINI = Format("gemini", gemini_body, gemini_events)
+INTERACTIONS = Format("gemini", interaction_body)

@@ -12,6 +12,9 @@ A prompt scripts its response with words such as `[output=40]`, which pass throu
 | Word | Effect |
 |---|---|
 | `output` | The number of tokens to generate |
+| `reasoning` | So many of those are billed, but not sent |
+| `compaction` | So many of the prompt's tokens appear only in `usage.iterations` |
+| `huge` | The account's first response with this number is padded to 34 MiB |
 | `status` | Fail with this HTTP status |
 | `cache_read`, `cache_write` | So many of the prompt's tokens are read from or written to a cache |
 | `slow_after` | The stream slows down after so many tokens |
@@ -29,9 +32,11 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from . import billing_formats as formats
+from .billing_deferred import BATCH_CALLS, BATCHES, background
 from .billing_formats import Events, Format, Reply, Usage
 from .server import Exchange, Server
 from .vendor import chunk
+from .wait import TIMEOUT_S
 
 # Dollars per million tokens, which equals microusd per token.
 PRICES = {
@@ -45,6 +50,7 @@ ROUTES = {
     r"/v1/chat/completions": formats.CHAT,
     r"/v1/responses": formats.RESPONSES,
     r"/v1/embeddings": formats.EMBEDDINGS,
+    r"/v1beta/interactions": formats.INTERACTIONS,
     r"/v1/messages": formats.MESSAGES,
     r"/openai/deployments/(?P<model>[^/]+)/chat/completions": formats.CHAT,
     r"/v1(beta)?/models/(?P<model>[^/:]+):(generateContent|streamGenerateContent)": formats.GEMINI,
@@ -67,6 +73,8 @@ STORED = {
     ),
 }
 DEFAULT_OUTPUT_TOKENS = 20
+HUGE_BYTES = 34 * 2**20
+BATCH_INPUT_TOKENS = 500
 LATENCY_S = 0.02
 TOKEN_INTERVAL_S = 0.002
 # No client can count the tokens that are in flight when it stops a stream. At this pace they are
@@ -121,6 +129,13 @@ class Account:
     calls: list[Call] = field(default_factory=list)
     running: int = 0
     lock: threading.Lock = field(default_factory=threading.Lock)
+    stored: dict[str, Any] = field(default_factory=STORED.copy)
+    padded: set[int] = field(default_factory=set)
+    # A test clears it to keep calls running.
+    may_respond: threading.Event = field(default_factory=threading.Event)
+
+    def __post_init__(self) -> None:
+        self.may_respond.set()
 
     def bill(self) -> dict[str, float]:
         with self.lock:
@@ -177,9 +192,11 @@ class BillingVendor:
 
 def route(exchange: Exchange, account: Account) -> None:
     path = urlsplit(exchange.path).path
-    if exchange.command == "GET" and path in STORED:
+    if path in account.stored:
         account.calls.append(Call(200))
-        return exchange.respond(200, STORED[path])
+        return send_stored(exchange, account.stored[path])
+    if exchange.command == "POST" and path in BATCHES:
+        return run_batch(exchange, account, path)
     for pattern, format in ROUTES.items():
         if exchange.command == "POST" and (match := re.fullmatch(pattern, path)):
             request = {**json.loads(exchange.body), **match.groupdict()}
@@ -190,8 +207,30 @@ def route(exchange: Exchange, account: Account) -> None:
     fail(exchange, 404)
 
 
+def send_stored(exchange: Exchange, body: Any) -> None:
+    if not isinstance(body, bytes):
+        return exchange.respond(200, body)
+    exchange.start(200, {"content-type": "application/binary", "content-length": str(len(body))})
+    exchange.wfile.write(body)
+
+
+def script_of(exchange: Exchange) -> dict[str, int]:
+    return {k.decode(): int(n) for k, n in re.findall(rb"\[(\w+)=(\d+)\]", exchange.body)}
+
+
+def run_batch(exchange: Exchange, account: Account, path: str) -> None:
+    """Batches have their own limits, and no discount here."""
+    model, start = BATCHES[path]
+    usage = Usage(BATCH_INPUT_TOKENS, output=script_of(exchange)["output"])
+    reply = Reply(f"id_{secrets.token_hex(8)}", f"{model}-2026-01-15", usage, {})
+    started = start(reply, exchange.server.url)
+    account.calls.extend([Call(200, model, usage)] * BATCH_CALLS)
+    account.stored.update(started.stored)
+    exchange.respond(200, started.response)
+
+
 def run_model(exchange: Exchange, account: Account, format: Format, request: Any) -> None:
-    script = {k.decode(): int(n) for k, n in re.findall(rb"\[(\w+)=(\d+)\]", exchange.body)}
+    script = script_of(exchange)
     usage, status = planned_usage(format, request, script), script.get("status", 200)
     if format.vendor == "openai":
         cost = {"tokens": max(formats.max_tokens(request), usage.prompt)}
@@ -201,6 +240,7 @@ def run_model(exchange: Exchange, account: Account, format: Format, request: Any
         account.calls.append(Call(429))
         return fail(exchange, 429, {"retry-after": str(math.ceil(wait_s))})
     time.sleep(LATENCY_S)
+    account.may_respond.wait(TIMEOUT_S)
     if status != 200:
         account.calls.append(Call(status))
         return fail(exchange, status)
@@ -209,11 +249,25 @@ def run_model(exchange: Exchange, account: Account, format: Format, request: Any
     account.calls.append(call)
     # Vendors respond with the dated snapshot that the requested name stands for.
     reply = Reply(f"id_{secrets.token_hex(8)}", f"{call.model}-2026-01-15", usage, request)
+    reply.reasoning = script.get("reasoning", 0)
     if request.get("stream") and format.events:
+        account.generate(call, reply.reasoning)
         stream(exchange, account, call, format.events(reply), script.get("slow_after", math.inf))
     else:
         account.generate(call, usage.output)
-        exchange.respond(200, format.body(reply))
+        body, path = format.body(reply), urlsplit(exchange.path).path
+        if request.get("background"):
+            started = background(path, body)
+            account.stored.update(started.stored)
+            body = started.response
+        elif format is formats.RESPONSES:
+            account.stored[f"{path}/{reply.id}"] = body
+        if "compaction" in script:
+            body = formats.with_compaction(body, script["compaction"])
+        if "huge" in script and script["huge"] not in account.padded:
+            account.padded.add(script["huge"])
+            body = {"padding": "A" * HUGE_BYTES, **body}
+        exchange.respond(200, body)
 
 
 def planned_usage(format: Format, request: Any, script: dict[str, int]) -> Usage:

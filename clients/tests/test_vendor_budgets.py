@@ -1,0 +1,140 @@
+"""A budget caps the vendor's bill. Every call has a tenant, and the budget is on a parent."""
+
+import json
+import time
+from contextlib import closing
+
+import pytest
+
+from harness.billing_calls import prompt
+from harness.billing_quota import monthly_rates, monthly_use
+from harness.billing_vendor import PRICES, BillingVendor
+from harness.scenario import Case, Each
+
+DOLLAR = 10**6
+
+
+@pytest.fixture
+def biller():
+    with closing(BillingVendor()) as vendor:
+        yield vendor
+
+
+class Budget:
+    def __init__(self, case, vendor, **counts):
+        self.cluster, self.url, self.account = case.cluster, vendor.url, vendor.account()
+        self.parent, self.quota = case.name(), case.name()
+        rates = [{**it, "count": counts.get(it["unit"], it["count"])} for it in monthly_rates()]
+        self.cluster.api("PUT", f"/v1/quotas/{self.parent}", {"rates": rates})
+        self.cluster.api("PUT", f"/v1/quotas/{self.quota}", {"parents": [self.parent]})
+
+    def request(self, path, body=None, **options):
+        target = {"url": self.url + path, "api_key": self.account.key, "body": body}
+        limits = {"preset": "openai", "quota": self.quota, "tenant": "acme", "prices": PRICES}
+        return {"op": "http", **target, **limits, **options}
+
+    def ask(self, limit, text="", background=False, **options):
+        """A token of output costs 10 microusd."""
+        body = {"model": "gpt-test", "input": text, "max_output_tokens": limit}
+        return self.request("/v1/responses", {**body, "background": background}, **options)
+
+    def assert_billed(self):
+        self.cluster.wait_for_usage(self.quota, running=0)
+        bill = pytest.approx(self.account.bill(), abs=len(self.account.calls))
+        assert monthly_use(self.cluster, self.parent) == bill
+
+
+def test_calls_with_a_maximum_never_overspend(each: Each, biller):
+    @each
+    def _(case: Case):
+        budget, driver = Budget(case, biller, microusd=DOLLAR), case.driver()
+        driver.call("spawn", calls=[budget.ask(16_000, prompt(100, output=15_000))] * 30)
+        refused = [reply for reply in driver.join() if reply["status"] == 429]
+        assert len(refused) == 24
+        assert all("worst case" in reply["text"] for reply in refused), refused
+        assert 0.9 * DOLLAR < budget.account.bill()["microusd"] <= DOLLAR
+        budget.assert_billed()
+
+
+def test_cached_calls_wait_for_settlement(each: Each, biller):
+    @each
+    def _(case: Case):
+        budget, driver = Budget(case, biller, microusd=DOLLAR), case.driver()
+        call = budget.ask(100, prompt(100_000, cache_read=100_000))
+        budget.account.may_respond.clear()
+        driver.call("spawn", calls=[call] * 3)
+        case.cluster.wait_for_usage(budget.quota, running=3)
+        other = case.driver()
+        other.call("spawn", calls=[call] * 10)
+        case.cluster.wait_for_usage(budget.quota, queued=10)
+        for timeout_s in (0, 2):
+            impatient = driver.call(**call, timeout_s=timeout_s)
+            assert impatient["status"] == 429
+            assert int(impatient["retry_after"] or 0) <= 2, (timeout_s, impatient)
+        budget.account.may_respond.set()
+        assert [reply["status"] for reply in driver.join() + other.join()] == [200] * 13
+        budget.assert_billed()
+
+
+def test_worst_case_above_a_whole_budget(each: Each, biller):
+    @each
+    def _(case: Case):
+        money, driver = Budget(case, biller, microusd=DOLLAR), case.driver()
+        refused = driver.call(**money.ask(128_000))
+        assert refused["status"] == 429 and "fermata_over_budget" in refused["text"]
+        assert driver.call(**money.ask(128_000, reserve_max=False))["status"] == 200
+        # Without a maximum, the worst case is only a guess.
+        assert driver.call(**Budget(case, biller, microusd=5000).ask(None))["status"] == 200
+        tokens = Budget(case, biller, tokens=100_000)
+        assert [driver.call(**tokens.ask(128_000))["status"] for _ in range(2)] == [200, 200]
+        assert driver.log().count("only its estimate is reserved") == 1
+
+
+def test_free_calls_pass_an_overspent_budget(each: Each, biller):
+    @each
+    def _(case: Case):
+        budget, driver = Budget(case, biller, microusd=DOLLAR), case.driver()
+        create = budget.request("/v1/batches", {"input_file_id": prompt(0, output=50_000)})
+        path = "/v1/batches/" + json.loads(driver.call(**create)["text"])["id"]
+        read, cancel = budget.request(path), budget.request(f"{path}/cancel", {})
+        free = budget.ask(10, prices={"*": {"input": 0}})
+        calls = [read, read, cancel, free, create, budget.ask(10)]
+        assert [driver.call(**call)["status"] for call in calls] == [200] * 4 + [429] * 2
+        assert not driver.call("try_take", quota=budget.quota, cost={"microusd": 0})["ok"]
+
+
+def test_background_call_keeps_its_reservation_until_it_is_read(each: Each, biller):
+    @each
+    def _(case: Case):
+        budget, driver = Budget(case, biller, microusd=DOLLAR), case.driver()
+        started = json.loads(driver.call(**budget.ask(60_000, background=True))["text"])
+        assert driver.call(**budget.ask(60_000, timeout_s=0))["status"] == 429
+        driver.call(**budget.request(f"/v1/responses/{started['id']}"))
+        foreground = json.loads(driver.call(**budget.ask(60_000, timeout_s=0))["text"])
+        driver.call(**budget.request(f"/v1/responses/{foreground['id']}"))
+        budget.assert_billed()
+
+
+def test_any_process_charges_deferred_work_once_to_its_tenant(cases, biller):
+    budget, drivers = Budget(cases[0], biller), [case.driver() for case in cases]
+    kinds = [
+        ("openai", "/v1/responses", ["/v1/responses/{}"]),
+        ("openai", "/v1/batches", ["/v1/batches/{}", "/v1/files/file-{}/content"]),
+        ("anthropic", "/v1/messages/batches", ["/v1/messages/batches/{}/results"]),
+        ("gemini", "/v1beta/interactions", ["/v1beta/interactions/{}"]),
+        ("gemini", "/v1beta/models/gemini-test:batchGenerateContent", ["/v1beta/{}"]),
+    ]
+    body = {"model": "gpt-test", "input": prompt(100, output=5000), "background": True}
+    other = {"quota": cases[0].quota(), "tenant": "reader"}
+    for at, starter in enumerate(drivers):
+        for preset, path, reads in kinds:
+            started = json.loads(starter.call(**budget.request(path, body, preset=preset))["text"])
+            for reader in drivers[at + 1 :] + drivers[: at + 1]:
+                for read in reads:
+                    url = read.format(started.get("id") or started["name"])
+                    reader.call(**budget.request(url, preset=preset, **other))
+                    budget.assert_billed()
+
+    query = f"month={time.strftime('%Y-%m', time.gmtime())}&by=tenant"
+    (row,) = budget.cluster.api("GET", f"/v1/usage/cap:{budget.quota}?{query}")["tenants"]
+    assert (row["tenant"], row["units"]["tokens"]) == ("acme", budget.account.bill()["tokens"])
