@@ -7,8 +7,8 @@ from conftest import metered
 from fermata_client import Fermata, _client, _declared, _definitions
 
 URL = "http://vendor.invalid/v1/responses"
-HEADERS = {"X-RateLimit-Limit": "60", "Retry-After": "0"}
-READINGS = [{"unit": "requests", "limit": 60}]
+HEADERS = {"X-RateLimit-Limit-Minute": "60", "Retry-After": "0"}
+READINGS = [{"unit": "requests", "limit": 60, "per_seconds": 60}]
 
 
 def send(quota, statuses, **options):
@@ -35,14 +35,14 @@ def test_new_parent_is_charged_and_followed_within_a_minute(node, quota, monkeyp
 @pytest.mark.parametrize("tenant_accounts", [False, True])
 def test_limits_are_reported_only_for_a_shared_account(node, quota, tenant_accounts):
     node.definition = {"follow_vendor": True}
-    send(quota, [429, 429, 200], tenant_accounts=tenant_accounts)
+    send(quota, [429, 200], tenant_accounts=tenant_accounts)
     with quota.permit() as permit:
         permit.report_limits(HEADERS)
         permit.throttled(0, tenant_only=tenant_accounts)
     throttled = {"retry_after_s": 0} | ({"tenant": True} if tenant_accounts else {})
     reports = node.bodies("completed")
-    assert [body.get("throttled") for body in reports] == [throttled, throttled, None, throttled]
-    assert [body.get("vendor") for body in reports] == [None if tenant_accounts else READINGS] * 4
+    assert [body.get("throttled") for body in reports] == [throttled, None, throttled]
+    assert [body.get("vendor") for body in reports] == [None if tenant_accounts else READINGS] * 3
 
 
 def test_unused_fields_are_not_sent(node):

@@ -38,6 +38,26 @@ def test_refusal(case, monkeypatch):
     assert getattr(presets, case["preset"]).refusal(response) == case["refusal"]
 
 
+@cases("reactions")
+def test_reaction(case, node, quota):
+    node.format, responses = case.get("format", 5), iter(case["responses"])
+
+    def vendor(_):
+        response = next(responses)
+        return httpx2.Response(response["status"], headers=response.get("headers"), json=response.get("body"))
+
+    client = quota.http_client(
+        case["preset"], inner=httpx2.MockTransport(vendor), retries=case.get("retries")
+    )
+    for model in case.get("models", ["a"]):
+        url = "http://vendor.invalid/v1/responses"
+        response = client.request(case["method"], url, headers=case.get("headers"), json={"model": model})
+    reports = [
+        {key: it[key] for key in ("throttled", "refused") if key in it} for it in node.bodies("completed")
+    ]
+    assert (response.status_code, reports) == (case["status"], case["reports"])
+
+
 @cases("readings")
 def test_readings(case, node, quota, monkeypatch):
     monkeypatch.setattr(time, "time", lambda: CASES["now"])

@@ -110,10 +110,10 @@ def test_refused_request_keeps_its_job(node, call):
 
 
 def test_retries_are_bounded(node, call):
-    response = call([(403, {"retry-after": "2"}, b"slow ", b"down")], "github", retries=2)
+    response = call([(403, {"retry-after": "0"}, b"slow ", b"down")], "github", retries=2)
     assert (response.status_code, response.headers["x-should-retry"]) == (429, "false")
     assert (response.text, call.calls) == ("slow down", 3)
-    assert all("throttled" in body for body in node.bodies("completed"))
+    assert ["throttled" in body for body in node.bodies("completed")] == [True, False, False]
 
 
 def test_overload_pauses_only_its_request_and_keeps_its_status(node, call):
@@ -131,7 +131,7 @@ def test_delay_beyond_the_timeout_is_not_awaited(call):
 
 
 def test_streamed_upload_backs_off_without_a_retry(node, call):
-    assert (call([(429, {})], "openai", content=None).status_code, call.calls) == (429, 1)
+    assert (call([(429, {"retry-after": "1"})], "openai", content=None).status_code, call.calls) == (429, 1)
     assert "throttled" in node.bodies("completed")[0]
 
 
@@ -231,8 +231,8 @@ def test_estimate_is_fitted_to_the_quota_and_charged_in_full(node, call):
         ((404, {}), [None]),
         ((429, {"retry-after": "0"}), [None, None]),
         ((429, {}, b"insufficient_quota"), ["HTTP 429"]),
-        ((503, {"retry-after": "0"}), ["HTTP 503", None]),
-        ((529, {"retry-after": "0"}), ["HTTP 529", None]),
+        ((503, {"retry-after": "0"}), [None, None]),
+        ((529, {"retry-after": "0"}), ["withdrawn", None]),
     ],
 )
 def test_failed_status_describes_only_its_attempt(node, call, response, descriptions):

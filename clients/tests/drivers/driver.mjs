@@ -155,6 +155,21 @@ const operations = {
     await Promise.all(calls.map(repeat));
     return result;
   },
+  async requests({ quota, url, preset = "default", method = "POST", ...load }) {
+    const { callers = 1, calls = 1, seconds = 0 } = load;
+    const fetch = fermata.fetch(preset, { quota });
+    const end = performance.now() + ms(seconds);
+    const statuses = {};
+    const repeat = async () => {
+      for (let sent = 0; sent < calls || performance.now() < end; sent++) {
+        const response = await fetch(url, { method });
+        await response.text();
+        statuses[response.status] = (statuses[response.status] ?? 0) + 1;
+      }
+    };
+    await Promise.all(Array.from({ length: callers }, repeat));
+    return statuses;
+  },
 };
 
 async function sdkClient(call) {

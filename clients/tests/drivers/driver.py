@@ -360,12 +360,30 @@ class Driver:
                 except Exception as error:
                     outcomes.append(type(error).__name__)
 
-        if IS_ASYNC:
-            await asyncio.gather(*map(repeat, calls))
-        else:
-            with ThreadPoolExecutor(len(calls)) as pool:
-                list(pool.map(lambda call: run(repeat(call)), calls))
+        await concurrently([repeat(call) for call in calls])
         return {"ok": outcomes.count(None), "errors": Counter(filter(None, outcomes))}
+
+    async def requests(
+        self, quota, url, preset="default", method="POST", callers=1, calls=1, seconds=0
+    ):
+        client = self.fermata.http_client(preset, quota=quota)
+        ends, statuses = time.monotonic() + seconds, []
+
+        async def repeat():
+            sent = 0
+            while (sent := sent + 1) <= calls or time.monotonic() < ends:
+                statuses.append((await result(client.request(method, url))).status_code)
+
+        await concurrently([repeat() for _ in range(callers)])
+        return Counter(statuses)
+
+
+async def concurrently(coroutines):
+    if IS_ASYNC:
+        await asyncio.gather(*coroutines)
+    else:
+        with ThreadPoolExecutor(len(coroutines)) as pool:
+            list(pool.map(run, coroutines))
 
 
 run(Driver(json.loads(sys.argv[2])).main())

@@ -132,8 +132,8 @@ function extended(
     estimate: own.estimate,
     skims: true,
     read,
-    get refusalMs() {
-      return own.refusalMs;
+    get refusal() {
+      return own.refusal;
     },
     result(status, isStream, isComplete) {
       const cost = own.result(status, isStream, isComplete);

@@ -12,6 +12,9 @@ import { checkBoolean } from "./options";
 import type { Permit } from "./permit";
 import type { Prices } from "./prices";
 import type { PresetCost, Cost } from "./protocol";
+import { readLimits } from "./readings";
+import { verdictOf, githubRefusal, isLong, type Verdict, withoutSlowdowns } from "./refusals";
+import { type Model, Resending } from "./resending";
 import { checkMs, now } from "./time";
 import { usageReader } from "./usage-reader";
 
@@ -29,7 +32,7 @@ export interface FetchOptions {
   leaseMs?: number;
   /** Whether a request may use the slot of an enclosing `run()`. Default: true. */
   borrow?: boolean;
-  /** How often a refused request waits its turn again, up to 10. Default: 3. */
+  /** How often a refused request is sent again, up to 10. By default, a 429 is until the timeout. */
   maxRetries?: number;
   /** Aborts a response body that is still open this long after its headers. Default: 10 minutes. */
   maxHoldMs?: number;
@@ -54,12 +57,16 @@ const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|E(HOST|NET)UNREACH|UND_ERR_CO
 
 /** @internal */
 export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: Acquire) {
-  const { maxRetries = 3, maxHoldMs = 600_000, fetch: send = globalThis.fetch } = options;
+  const { maxRetries, maxHoldMs = 600_000, fetch: send = globalThis.fetch } = options;
   const { timeoutMs = 600_000 } = options;
+  const isGithub = limiter.preset.refusal === githubRefusal;
   const tenantOnly = checkBoolean("tenantAccounts", options.tenantAccounts);
   if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
   checkMs("maxHoldMs", maxHoldMs, 1);
-  if (!Number.isInteger(maxRetries) || maxRetries < 0 || maxRetries > RETRIES_MAX) {
+  if (
+    maxRetries !== undefined &&
+    (!Number.isInteger(maxRetries) || maxRetries < 0 || maxRetries > RETRIES_MAX)
+  ) {
     throw new RangeError(
       `invalid maxRetries: got ${shown(maxRetries)}, expected 0 to ${RETRIES_MAX}`,
     );
@@ -77,7 +84,8 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
     }
     let meter = plan.newMeter();
     let next = acquire(plan.quota, meter.estimate, timeoutMs, signal);
-    for (let retries = isReplayable ? maxRetries : 0; ; retries--, meter = plan.newMeter()) {
+    const resending = new Resending(request, deadline, { maxRetries, tenantOnly });
+    for (; ; meter = plan.newMeter()) {
       const permit = await next.catch((error) => ownRefusal(error, signal));
       if (permit instanceof Response) return permit;
       const hold = new Hold(permit, signal);
@@ -87,36 +95,55 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         const response = await (plan.usageOption?.send(sendWith) ?? sendWith());
         hold.limit(maxHoldMs);
         const { status, headers } = response;
-        if (!tenantOnly) permit.reportLimits(headers);
+        const readings = tenantOnly ? undefined : readLimits(headers, { isGithub });
         const body = new ResponseBody(response);
         const json = () => body.json();
-        const refusal = await limiter.preset.refusal?.({ status, headers, url: request.url, json });
-        if (status >= 500 || refusal === "permanent") permit.noteFailedStatus(status);
-        if (refusal === undefined || refusal === null) {
-          hold.settleAtEnd(meter, response, tenantOnly);
+        const inContext = (verdict?: Verdict) =>
+          verdict && adjusted(verdict, limiter, plan.model, permit);
+        const react = (verdict: Verdict) => {
+          const reaction = resending.react(verdict);
+          if (reaction.pauses) permit.throttled(reaction.waitMs, { tenantOnly });
+          permit.noteResponse({
+            readings: reaction.isAboutAccount ? readings : undefined,
+            refused: reaction.report,
+          });
+          return reaction;
+        };
+        const verdict = inContext(
+          await verdictOf(limiter.preset, { status, headers, url: request.url, json }),
+        );
+        if (!verdict) {
+          permit.noteResponse({ readings });
+          if (status >= 500) permit.noteFailedStatus(status);
+          if (plan.model && status < 300) limiter.servedModels.noteSuccess(plan.model);
+          hold.settleAtEnd(meter, response, () => {
+            const inStream = inContext(meter.refusal);
+            if (inStream) react(inStream);
+          });
           const filter = plan.usageOption?.filter(headers);
           const stream = body.stream(usageReader(headers, meter), hold.end, filter);
           const relayed = await relay(response, stream, hold);
           if (filter) relayed.headers.delete("content-length");
           return relayed;
         }
-        permit.settleActual(
-          refusal === "permanent" ? refund(meter, true) : meter.result(429, false, true),
-        );
-        const backsOff = refusal !== "permanent" && !limiter.isOverload(status);
-        if (backsOff) permit.throttled(refusal, { tenantOnly });
-        const isInTime = refusal !== "permanent" && now() + refusal < deadline;
+        const { waitMs, pauses, resends } = react(verdict);
+        const isLasting = verdict.kind === "permanent" || isLong(verdict);
+        permit.settleActual(isLasting ? refund(meter, true) : meter.result(429, false, true));
         // Without the cluster there is no backoff to wait for.
-        if (!isInTime || retries === 0 || !permit.fencingToken) {
+        if (!resends || !isReplayable || !permit.fencingToken) {
+          if (isLasting || status >= 500) permit.noteFailedStatus(status);
           // The backoff must not wait for the caller to read the body.
           await permit.end("failed");
-          const final = { status: backsOff ? 429 : status, isFinal: true };
+          // After a 503 the SDK decides, which knows whether the request is safe.
+          const isFinal = verdict.kind !== "unavailable";
+          const keepsStatus = isLasting || !isFinal || verdict.kind === "overload";
+          const final = { status: keepsStatus ? status : 429, isFinal };
           return await relay(response, body.stream(undefined, hold.end), hold, final);
         }
         body.discard();
         const acquireAgain = () =>
           acquire(plan.quota, meter.estimate, Math.max(0, deadline - now()), signal);
-        next = backsOff ? hold.requeue() : hold.pause(refusal).then(acquireAgain);
+        next = pauses ? hold.requeue() : hold.pause(waitMs).then(acquireAgain);
       } catch (error) {
         // Otherwise the estimate stands, because the vendor may have done the work.
         if (UNSENT.test(String(pick(error, "cause", "code"))))
@@ -126,6 +153,18 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
       }
     }
   };
+}
+
+/** Adjusts a verdict to what other models got, and to what the cluster can do. */
+function adjusted(
+  verdict: Verdict,
+  limiter: Limiter,
+  model: Model | undefined,
+  permit: Permit,
+): Verdict | undefined {
+  if (verdict.kind === "limit" && model && limiter.servedModels.noteRefusal(model))
+    return { ...verdict, kind: "own" };
+  return permit.hasSlowdowns ? verdict : withoutSlowdowns(verdict);
 }
 
 /** One attempt's use of a permit. The attempt is aborted if the permit is lost or held too long. */
@@ -154,10 +193,10 @@ class Hold {
     return this.#controller.signal;
   }
 
-  settleAtEnd(meter: Meter, { status, headers }: Response, tenantOnly?: boolean): void {
+  settleAtEnd(meter: Meter, { status, headers }: Response, reportRefusal: () => void): void {
     this.#settle = (isComplete) => {
       this.#permit.settleActual(meter.result(status, isStream(headers), isComplete));
-      if (meter.refusalMs !== undefined) this.#permit.throttled(meter.refusalMs, { tenantOnly });
+      reportRefusal();
     };
     this.#permit.beforeExit = () => this.#settle?.(false);
   }

@@ -11,7 +11,7 @@ import { checkBoolean } from "./options";
 import { type Preset, vendorOf } from "./presets";
 import { forModel, Pricer, type Prices } from "./prices";
 import { type Cost, MONEY } from "./protocol";
-import { modelRefusal, OVERLOADED } from "./refusals";
+import { type Model, ServedModels } from "./resending";
 import { type ModelUsage, NO_USAGE, unitsOf } from "./tally";
 import { canAddUsageOption, UsageOption } from "./usage-option";
 import { routeKind, RULES, text, type Vendor } from "./vendors";
@@ -37,10 +37,12 @@ interface Plan {
   /** Called for each attempt. */
   newMeter: () => Meter;
   usageOption?: UsageOption;
+  model?: Model;
 }
 
 /** @internal */
 export class Limiter {
+  readonly servedModels = new ServedModels();
   readonly #cost: Cost;
   readonly #pricer: Pricer | undefined;
   readonly #reservesMax: boolean;
@@ -70,11 +72,6 @@ export class Limiter {
     this.#pricer = new Pricer(prices, vendor.price_provider, warnOnce);
   }
 
-  /** Whether a refusal is about the vendor's own load, and says nothing of the account's limits. */
-  isOverload(status: number): boolean {
-    return status === OVERLOADED && this.preset.refusal === modelRefusal;
-  }
-
   plan(request: VendorRequest, form?: FormData): Plan {
     const { estimate, usage } = this.preset;
     const vendor = vendorOf(usage);
@@ -90,7 +87,12 @@ export class Limiter {
       return { quota, newMeter: () => presetMeter(units, usage) };
     }
     const newMeter = this.#tokenMeters(vendor, request, body, path, model);
-    return { quota, newMeter, usageOption: this.#usageOption(request, body, path) };
+    return {
+      quota,
+      newMeter,
+      usageOption: this.#usageOption(request, body, path),
+      model: model ? [quota, model, text(body, RULES.estimates.tier_request)] : undefined,
+    };
   }
 
   #usageOption(request: VendorRequest, body: unknown, path: string): UsageOption | undefined {

@@ -3,7 +3,7 @@ import { checkCost, rounded } from "./cost";
 import { History, NO_PROMPT, type Prompt, reserved } from "./estimates";
 import type { Pricer } from "./prices";
 import { type PresetCost, type Cost, MONEY } from "./protocol";
-import { streamDelayMs } from "./refusals";
+import { streamVerdict, type Verdict } from "./refusals";
 import { type ModelUsage, Tally, unitsOf } from "./tally";
 import { find, RULES, sum, type Vendor } from "./vendors";
 
@@ -17,7 +17,7 @@ export interface Meter {
   /** Whether the body is JSON Lines, whatever its content type. */
   readonly readsLines?: boolean;
   /** Set if a successful response turned out to be a refusal. */
-  readonly refusalMs?: number;
+  readonly refusal?: Verdict;
   result(status: number, isStream: boolean, isComplete: boolean): PresetCost;
 }
 
@@ -66,7 +66,7 @@ export class TokenMeter implements Meter {
   readonly estimate: PresetCost;
   readonly read: Meter["read"];
   readonly skims = true;
-  refusalMs: number | undefined;
+  refusal: Verdict | undefined;
   readonly #likely: ModelUsage;
   readonly #reserved: number;
   readonly #baseCost: Cost;
@@ -116,7 +116,7 @@ export class TokenMeter implements Meter {
 
   #read(event: unknown): void {
     const { vendor } = this.billing;
-    this.refusalMs = streamDelayMs(event) ?? this.refusalMs;
+    this.refusal = streamVerdict(event) ?? this.refusal;
     for (const text of find(event, vendor.streamed)) {
       if (typeof text !== "string" || !text) continue;
       this.#streamedDeltas++;
@@ -130,7 +130,7 @@ export class TokenMeter implements Meter {
     if (status >= 300 && status < 400) return { units: this.#costOf([]).units };
     const { counts } = this.#tally;
     const hasBegun = this.#streamedDeltas > 0 || Object.keys(counts).length > 0;
-    const wasRefused = this.refusalMs !== undefined && !hasBegun;
+    const wasRefused = this.refusal !== undefined && !hasBegun;
     if (status >= 400 || wasRefused || !this.read) return this.#costOf([]);
     const { pricer, call } = this.billing;
     let [model, otherName] = [call.model, this.#tally.model];

@@ -5,14 +5,15 @@ import { checkCost } from "./cost";
 import { FermataError, LeaseLost, messageOf, shown } from "./errors";
 import { describe } from "./failure";
 import { checkBoolean, checkNames, checkNoOptions } from "./options";
-import type {
-  PresetCost,
-  Cost,
-  FencingToken,
-  Grant,
-  PermitDemand,
-  Report,
-  SharedTime,
+import {
+  BILLING_FORMAT,
+  type PresetCost,
+  type Cost,
+  type FencingToken,
+  type Grant,
+  type PermitDemand,
+  type Report,
+  type SharedTime,
 } from "./protocol";
 import { readLimits, type ResponseHeaders } from "./readings";
 import type { Session } from "./session";
@@ -144,6 +145,17 @@ export class Permit {
     }
     const readings = readLimits(headers);
     if (readings.length > 0) this.#report.readings = readings;
+  }
+
+  /** @internal */
+  get hasSlowdowns(): boolean {
+    return this.#clusterFormat >= BILLING_FORMAT;
+  }
+
+  /** @internal */
+  noteResponse({ readings, refused }: Pick<Report, "readings" | "refused">): void {
+    this.#report.readings = readings;
+    this.#report.refused = this.hasSlowdowns ? refused : undefined;
   }
 
   /** Frees the slot. It never rejects, and further calls do nothing. */

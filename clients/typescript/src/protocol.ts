@@ -143,6 +143,8 @@ export interface Report {
   actualCost?: PresetCost;
   throttledMs?: number;
   readings?: Reading[];
+  /** A refusal that counts toward slowing the quota. */
+  refused?: { repeat?: boolean; retry_after_s?: number };
   /** Whether the vendor's refusal and limits concern only the permit's tenant. */
   tenantOnly?: boolean;
 }
@@ -234,3 +236,6 @@ export function decodeError(data: ErrorData): FermataError {
 
 export const quotaPath = (name: string) => `/v1/quotas/${encodeURIComponent(name)}`;
 export const jobPath = (id: string) => `/v1/jobs/${encodeURIComponent(id)}`;
+
+/** The first format with `cost_max`, `usage_id` and `refused`. */
+export const BILLING_FORMAT = 5;

@@ -4,29 +4,87 @@ import type { Refusal, VendorResponse } from "./messages";
 import { find, RULES } from "./vendors";
 
 const rules = RULES.refusals;
-export const OVERLOADED = 529;
+const OVERLOADED = 529;
 const DELAY_MS_DEFAULT = 1000;
 const DELAY_MS_MAX = rules.delay_s_max * 1000;
 const GITHUB_DELAY_MS = 60_000;
 const UNITS_MS: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
 
-/** A 429, or a 503 that names a delay. */
-export function standardRefusal(response: VendorResponse): Refusal {
-  const { status, headers } = response;
-  if (status !== 429 && (status !== 503 || retryAfterMs(headers) === undefined)) return undefined;
-  return backoff(delayMs(headers, ""), DELAY_MS_DEFAULT);
+/**
+ * What a refusal is about.
+ *
+ * - `limit`: a limit of the account
+ * - `own`: only this call, its model or its tier
+ * - `overload`, `unavailable`: the vendor's 529, and its 503 without a delay
+ * - `permanent`: nothing that waiting cures
+ * - `pause`: a user's preset asks everyone to wait
+ */
+export interface Verdict {
+  kind: "limit" | "own" | "overload" | "unavailable" | "permanent" | "pause";
+  delayMs?: number;
 }
+
+export const isLong = ({ kind, delayMs = 0 }: Verdict) =>
+  kind !== "pause" && delayMs > DELAY_MS_MAX;
+
+/** Applies a preset's `refusal`. The built-in ones know more than they return. */
+export async function verdictOf(
+  preset: { refusal?: (response: VendorResponse) => Refusal | Promise<Refusal> },
+  response: VendorResponse,
+): Promise<Verdict | undefined> {
+  if (preset.refusal === standardRefusal) return standardVerdict(response);
+  if (preset.refusal === modelRefusal) return modelVerdict(response);
+  if (preset.refusal === githubRefusal) return githubVerdict(response);
+  return ofRefusal(await preset.refusal?.(response));
+}
+
+/** A cluster before format 5 can only be paused. */
+export const withoutSlowdowns = (verdict: Verdict) =>
+  verdict.kind === "own" || verdict.kind === "overload" ? verdict : ofRefusal(asRefusal(verdict));
+
+function ofRefusal(refusal: Refusal | null): Verdict | undefined {
+  if (refusal === undefined || refusal === null) return undefined;
+  return refusal === "permanent" ? { kind: "permanent" } : { kind: "pause", delayMs: refusal };
+}
+
+function asRefusal(verdict: Verdict | undefined): Refusal {
+  if (!verdict || verdict.kind === "unavailable") return undefined;
+  if (verdict.kind === "permanent" || isLong(verdict)) return "permanent";
+  return verdict.delayMs ?? DELAY_MS_DEFAULT;
+}
+
+/** A 429, or a 503 that names a delay. */
+export const standardRefusal = (response: VendorResponse) => asRefusal(standardVerdict(response));
 
 /** Also an overload. A spend limit, or a request above the whole limit, is permanent. */
-export async function modelRefusal(response: VendorResponse): Promise<Refusal> {
-  const { status, headers } = response;
-  if (status !== 429 && status !== OVERLOADED) return standardRefusal(response);
-  const text = JSON.stringify((await response.json()) ?? null);
-  if (status === 429 && new RegExp(rules.permanent).test(text)) return "permanent";
-  return backoff(delayMs(headers, text), DELAY_MS_DEFAULT);
+export const modelRefusal = (response: VendorResponse) => modelVerdict(response).then(asRefusal);
+
+export const githubRefusal = (response: VendorResponse) => githubVerdict(response).then(asRefusal);
+
+function standardVerdict({ status, headers }: VendorResponse): Verdict | undefined {
+  if (status !== 429 && status !== 503) return undefined;
+  if (status === 503 && (retryAfterMs(headers) ?? rateLimitMs(headers)) === undefined)
+    return { kind: "unavailable" };
+  const isOwn = Object.entries(rules.own_headers).some(([name, pattern]) =>
+    new RegExp(pattern).test(headers.get(name) ?? ""),
+  );
+  return { kind: isOwn ? "own" : "limit", delayMs: delayMs(headers, "") };
 }
 
-export async function githubRefusal(response: VendorResponse): Promise<Refusal> {
+async function modelVerdict(response: VendorResponse): Promise<Verdict | undefined> {
+  const { status, headers } = response;
+  if (status !== 429 && status !== OVERLOADED) return standardVerdict(response);
+  const text = JSON.stringify((await response.json()) ?? null);
+  if (status === OVERLOADED) return { kind: "overload", delayMs: delayMs(headers, text) };
+  return ofError(text, delayMs(headers, text));
+}
+
+function ofError(text: string, delayMs: number | undefined): Verdict {
+  if (new RegExp(rules.permanent).test(text)) return { kind: "permanent" };
+  return { kind: new RegExp(rules.own_body).test(text) ? "own" : "limit", delayMs };
+}
+
+async function githubVerdict(response: VendorResponse): Promise<Verdict | undefined> {
   const { status, headers, url = "" } = response;
   let isLimited = true;
   if (status === 200 && /\/graphql(\?|$)/.test(url)) {
@@ -40,25 +98,21 @@ export async function githubRefusal(response: VendorResponse): Promise<Refusal> 
       (retryAfterMs(headers) ?? rateLimitMs(headers)) !== undefined ||
       /rate limit/i.test(String(pick(await response.json(), "message")));
   } else if (status !== 429) {
-    return standardRefusal(response);
+    return standardVerdict(response);
   }
-  return isLimited ? backoff(delayMs(headers, ""), GITHUB_DELAY_MS) : undefined;
+  return isLimited
+    ? { kind: "limit", delayMs: delayMs(headers, "") ?? GITHUB_DELAY_MS }
+    : undefined;
 }
 
-/** The backoff for a refusal that arrives as an event of a successful response. */
-export function streamDelayMs(event: unknown): number | undefined {
+/** A refusal that arrives as an event of a successful response. */
+export function streamVerdict(event: unknown): Verdict | undefined {
   const errors = find(event, ["error", "response.error"]).filter(Boolean);
   if (errors.length === 0 && pick(event, "type") !== "error") return undefined;
   const text = JSON.stringify(errors.length > 0 ? errors : event);
   const isCurable =
     new RegExp(rules.in_stream).test(text) && !new RegExp(rules.permanent).test(text);
-  const delay = delayIn(text) || DELAY_MS_DEFAULT;
-  return isCurable && delay <= DELAY_MS_MAX ? delay : undefined;
-}
-
-/** One request, or one wrong header, must not stop everyone for a day. */
-function backoff(delay: number | undefined, fallback: number): Refusal {
-  return (delay ?? fallback) <= DELAY_MS_MAX ? (delay ?? fallback) : "permanent";
+  return isCurable ? ofError(text, delayIn(text)) : undefined;
 }
 
 function delayMs(headers: Headers, body: string): number | undefined {
@@ -74,8 +128,7 @@ function delayMs(headers: Headers, body: string): number | undefined {
 
 function retryAfterMs(headers: Headers): number | undefined {
   const text = headers.get("retry-after") ?? "";
-  // `Date.parse` alone would accept text such as "-1".
-  const date = /^[A-Z][a-z]+,.* GMT$/.test(text) ? untilMs(Date.parse(text)) : undefined;
+  const date = untilMs(httpDate(text), headers.get("date"));
   return scaled(headers.get("retry-after-ms"), 1) ?? scaled(text, 1000) ?? date;
 }
 
@@ -92,21 +145,30 @@ function rateLimitMs(headers: Headers): number | undefined {
 function exhausted(headers: Headers, names: string[]) {
   return names.flatMap((name) => {
     const get = (part: string) => headers.get(name.replace("*", part));
-    const resetMs = get("remaining") === "0" ? untilResetMs(get("reset") ?? "") : undefined;
+    const resetMs =
+      get("remaining") === "0" ? untilResetMs(get("reset") ?? "", headers.get("date")) : undefined;
     return resetMs === undefined ? [] : [{ resetMs, limit: scaled(get("limit"), 1) }];
   });
 }
 
 /** Reads seconds, a duration, a Unix time in seconds or milliseconds, or an RFC 3339 time. */
-export function untilResetMs(text: string): number | undefined {
+export function untilResetMs(text: string, date?: string | null): number | undefined {
   const number = scaled(text, 1);
   if (number === undefined) {
-    return /^\d{4}-/.test(text) ? untilMs(Date.parse(text)) : durationMs(text);
+    return /^\d{4}-/.test(text) ? untilMs(Date.parse(text), date) : durationMs(text);
   }
-  return number < 1e9 ? number * 1000 : untilMs(number < 1e12 ? number * 1000 : number);
+  return number < 1e9 ? number * 1000 : untilMs(number < 1e12 ? number * 1000 : number, date);
 }
 
-const untilMs = (time: number) => (Number.isNaN(time) ? undefined : Math.max(0, time - Date.now()));
+function untilMs(time: number, date: string | null | undefined): number | undefined {
+  const [vendors, own] = [httpDate(date ?? ""), Date.now()];
+  // This machine's clock is more precise than `Date`, unless it is wrong.
+  const isSkewed = Math.abs(vendors - own) >= RULES.windows.clock_skew_s_min * 1000;
+  return Number.isNaN(time) ? undefined : Math.max(0, time - (isSkewed ? vendors : own));
+}
+
+/** `Date.parse` alone would accept text such as "-1". */
+const httpDate = (text: string) => (/^[A-Z][a-z]+,.* GMT$/.test(text) ? Date.parse(text) : NaN);
 
 const delayIn = (text: string) => durationMs(new RegExp(rules.delay_in_body).exec(text)?.[1] ?? "");
 

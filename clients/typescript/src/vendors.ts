@@ -40,6 +40,15 @@ interface Rules {
   };
   refusals: {
     delay_s_max: number;
+    pause_s_max: number;
+    backoff_s_first: number;
+    backoff_s_max: number;
+    retries: number;
+    served_recently_s: number;
+    safe_methods: string[];
+    retry_header: string;
+    own_body: string;
+    own_headers: Record<string, string>;
     permanent: string;
     delay_in_body: string;
     in_stream: string;
@@ -48,6 +57,14 @@ interface Rules {
   };
   /** The unit of each family of limit headers. */
   readings: Record<string, string>;
+  windows: {
+    parts: string[];
+    by_family: Record<string, number>;
+    bucket_s: number;
+    bucket_tolerance: number;
+    github_resources: Record<string, number>;
+    clock_skew_s_min: number;
+  };
   outputs: { default_tokens: number; recent: number };
   estimates: {
     margin_percent: number;

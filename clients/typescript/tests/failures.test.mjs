@@ -45,8 +45,8 @@ for (const [status, ...expected] of [
   [500, "1 HTTP 500"],
   [404, "0 -"],
   [429, "1 withdrawn", "0 -"],
-  [503, "1 HTTP 503", "0 -"],
-  [529, "1 HTTP 529", "0 -"],
+  [503, "1 withdrawn", "0 -"],
+  [529, "1 withdrawn", "0 -"],
 ]) {
   test(`status ${status} describes only its attempt`, async (t) => {
     const { quota, outcomes } = await setUp(t);

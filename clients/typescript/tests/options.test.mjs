@@ -12,6 +12,7 @@ const WITHOUT_OPTIONS = [
   "settleActual",
   "lendTo",
   "noteFailedStatus",
+  "noteResponse",
   "fail",
   "end",
   "requeue",

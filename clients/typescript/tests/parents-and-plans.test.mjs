@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { Fermata } from "fermata-client";
 import { eventually, metered, node, problem } from "./stand-in.mjs";
 
-const headers = { "X-RateLimit-Limit": "60", "Retry-After": "0" };
-const READINGS = [{ unit: "requests", limit: 60 }];
+const headers = { "X-RateLimit-Limit-Minute": "60", "Retry-After": "0" };
+const READINGS = [{ unit: "requests", limit: 60, per_seconds: 60 }];
 
 const stored = (definition) => (request) => request.method === "GET" && [200, definition];
 
@@ -40,15 +40,15 @@ for (const tenantAccounts of [false, true]) {
   test(`limits are reported only for a shared account: ${tenantAccounts}`, async (t) => {
     const cluster = await node(t, stored({ follow_vendor: true }));
     const quota = new Fermata(cluster.url).quota("q");
-    await send(quota, [429, 429, 200], { tenantAccounts });
+    await send(quota, [429, 200], { tenantAccounts });
     await quota.run((permit) => {
       permit.reportLimits(headers);
       permit.throttled(0, { tenantOnly: tenantAccounts });
     });
     const throttled = { retry_after_s: 0, ...(tenantAccounts && { tenant: true }) };
     const sent = (field) => cluster.bodies("/completed").map((body) => body[field]);
-    assert.deepEqual(sent("throttled"), [throttled, throttled, undefined, throttled]);
-    assert.deepEqual(sent("vendor"), Array(4).fill(tenantAccounts ? undefined : READINGS));
+    assert.deepEqual(sent("throttled"), [throttled, undefined, throttled]);
+    assert.deepEqual(sent("vendor"), Array(3).fill(tenantAccounts ? undefined : READINGS));
   });
 }
 

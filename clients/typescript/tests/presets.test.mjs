@@ -47,12 +47,52 @@ for (const { preset, name, estimate, body, sse, cost } of cases.usage) {
   });
 }
 
+for (const {
+  preset,
+  name,
+  method,
+  headers,
+  models = ["a"],
+  format = 5,
+  ...rest
+} of cases.reactions) {
+  test(`${preset} reaction: ${name}`, async (t) => {
+    const cluster = await node(t, undefined, {
+      "fermata-members": "",
+      "fermata-format": String(format),
+    });
+    const responses = [...rest.responses];
+    const vendor = async () => {
+      const { body = null, ...init } = responses.shift();
+      return Response.json(body, init);
+    };
+    const fetch = new Fermata(cluster.url)
+      .quota("q")
+      .fetch(preset, { fetch: vendor, maxRetries: rest.retries });
+    let response;
+    for (const model of models) {
+      response = await fetch("http://vendor.invalid/v1/responses", {
+        method,
+        headers,
+        body: JSON.stringify({ model }),
+      });
+      await response.text();
+    }
+    const reports = cluster.bodies("/completed").map(({ throttled, refused }) => ({
+      ...(throttled && { throttled }),
+      ...(refused && { refused }),
+    }));
+    assert.deepEqual([response.status, reports], [rest.status, rest.reports]);
+  });
+}
+
 for (const { preset, name, headers, vendor } of cases.readings) {
   test(`${preset} readings: ${name}`, async (t) => {
     t.mock.method(Date, "now", () => cases.now * 1000);
     const cluster = await node(
       t,
       ({ method }) => method === "GET" && [200, { follow_vendor: true }],
+      { "fermata-members": "", "fermata-format": "5" },
     );
     const fetch = async () => new Response(null, { headers });
     await new Fermata(cluster.url).quota("q").fetch(preset, { fetch })("http://vendor.invalid");

@@ -150,7 +150,7 @@ class StartMeter(_DeferredMeter):
     def read(self, message: Any) -> None:
         if self._own.reads_body:
             self._own.read(message)
-            self.refusal_delay = self._own.refusal_delay
+            self.refusal = self._own.refusal
         self._work.read(message)
 
     def _extended(self, cost: PresetCost) -> PresetCost:

@@ -9,14 +9,16 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
+from ._costs import BILLING_FORMAT
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._lease import Lease
 from ._limiter import Limiter
-from ._messages import PERMANENT, Request, Response
-from ._options import DURATION_MAX_S
+from ._messages import Request, Response
 from ._outcome import WITHDRAWN, describe
 from ._readings import read_limits
-from ._runtime import log, now
+from ._refusals import Verdict, classify, github_refusal, without_slowdowns
+from ._resending import Reaction, Resending
+from ._runtime import log
 from ._usage import Framing, UsageReader
 from ._usage_option import UsageEventFilter
 
@@ -50,7 +52,6 @@ class Exchange:
     def __init__(self, limiter: Limiter, request: Request, is_replayable: bool, form: Headers) -> None:
         self.request = request
         self._limiter = limiter
-        self._retries = limiter.retries
         self._is_replayable = is_replayable
         self._is_graphql = urlsplit(request.url).path.endswith(("/graphql", "/graphql.json"))
         plan = limiter.plan(request, form)
@@ -58,6 +59,10 @@ class Exchange:
         self._filter: UsageEventFilter | None = None
         self._meter = self._new_meter()
         self.lease = Lease(limiter.cluster, plan.options, self._meter.estimate)
+        self._model = plan.model
+        self._resending = Resending(
+            request, self.lease.deadline, retries=limiter.retries, tenant_accounts=limiter.tenant_accounts
+        )
         self._reader: UsageReader | None = None
         self._status = 0
         self._is_sse = False
@@ -92,30 +97,51 @@ class Exchange:
     def should_retry(self, response: Response) -> bool:
         """Records a refusal, and returns whether the request should wait for another turn."""
         self._status = response.status
-        self.lease.outcome.readings = read_limits(response.headers)
-        self.lease.outcome.is_tenant_account = self._limiter.tenant_accounts
-        refusal = self._limiter.preset.refusal(response)
-        if response.status >= 500 or refusal == PERMANENT:
-            self.lease.outcome.failed_status = response.status
-        if refusal is None:
+        refusal, outcome = self._limiter.preset.refusal, self.lease.outcome
+        outcome.readings = read_limits(response.headers, is_github=refusal is github_refusal)
+        outcome.is_tenant_account = self._limiter.tenant_accounts
+        verdict = self._in_context(classify(refusal, response))
+        if verdict is None:
+            outcome.failed_status = response.status if response.status >= 500 else None
+            if self._model and response.status < 300:
+                self._limiter.served_models.note_success(self._model)
             return False
-        self._is_settled = True
-        if refusal == PERMANENT:
-            self.lease.actual_cost, self.added_headers = self._meter.refund(was_sent=True), _NO_RETRY
-            return False
-        self.lease.actual_cost = self._meter.result(429, is_stream=False, is_complete=True)
-        delay = self.lease.retry_after = float(min(max(0, refusal), DURATION_MAX_S))
-        is_overload = self._limiter.is_overload(response.status)
-        self.lease.shares_backoff = not is_overload
-        if not self._is_replayable:
-            return False
-        self._retries -= 1
-        if self._retries >= 0 and now() + delay < self.lease.deadline:
-            self._meter, self._is_settled = self._new_meter(), False
+        reaction, is_lasting = self._react(verdict), verdict.kind == "permanent" or verdict.is_long
+        meter = self._meter
+        self.lease.actual_cost = meter.refund(was_sent=True) if is_lasting else meter.result(429, False, True)
+        outcome.fail(None if reaction.pauses else WITHDRAWN)
+        if reaction.resends and self._is_replayable:
+            self._meter = self._new_meter()
             return True
-        self.status_override = None if is_overload else 429
-        self.added_headers = {**_NO_RETRY, "retry-after": str(math.ceil(delay))}
+        self._is_settled = True
+        outcome.failed_status = response.status if is_lasting or response.status >= 500 else None
+        if is_lasting:
+            self.added_headers = _NO_RETRY
+        # Otherwise the SDK decides, which can rebuild an upload and knows whether a request is safe.
+        elif self._is_replayable and verdict.kind != "unavailable":
+            self.status_override = None if verdict.kind == "overload" else 429
+            self.added_headers = {**_NO_RETRY, "retry-after": str(math.ceil(reaction.wait))}
         return False
+
+    def _has_slowdowns(self) -> bool:
+        return self._limiter.cluster.sender.cluster_format >= BILLING_FORMAT
+
+    def _in_context(self, verdict: Verdict | None) -> Verdict | None:
+        """Adjusts a verdict to what other models got, and to what the cluster can do."""
+        if verdict is None:
+            return None
+        if verdict.kind == "limit" and self._model and self._limiter.served_models.note_refusal(self._model):
+            return Verdict("own", verdict.delay)
+        return verdict if self._has_slowdowns() else without_slowdowns(verdict)
+
+    def _react(self, verdict: Verdict) -> Reaction:
+        """Adds a refusal to the permit's report."""
+        lease, reaction = self.lease, self._resending.react(verdict)
+        lease.retry_after, lease.shares_backoff = reaction.wait, reaction.pauses
+        lease.outcome.refused = reaction.report if self._has_slowdowns() else None
+        if not reaction.is_about_account:
+            lease.outcome.readings = None
+        return reaction
 
     def begin_body(self, status: int, headers: Headers) -> None:
         """The response goes to the caller."""
@@ -159,7 +185,8 @@ class Exchange:
             self.lease.actual_cost = self._meter.result(self._status, self._is_sse, is_complete)
         except (TypeError, ValueError) as error:
             log.warning("the preset returned an invalid usage: %s", error)
-        self.lease.retry_after, self.lease.shares_backoff = self._meter.refusal_delay, True
+        if verdict := self._in_context(self._meter.refusal):
+            self._react(verdict)
 
 
 def _media_type(headers: Headers) -> str:

@@ -478,7 +478,7 @@ class Lease:
             cost = await _definitions.adjusted(self.cluster, quota, preset_cost, _costs.counted)
         backoff = self.retry_after if self.shares_backoff else None
         report = present(attempt=self._attempt) | self.outcome.report(backoff)
-        readings = None if self.outcome.is_tenant_account else self.outcome.readings
+        readings = self.outcome.limits(self.cluster.sender.cluster_format)
         if readings and await _definitions.follows_vendor(self.cluster, quota):
             report["vendor"] = readings
         return await self._completion(self._launch, patience).settle(report, cost, preset_cost)

@@ -15,14 +15,13 @@ from ._messages import Request
 from ._meters import Billing, Meter, TokenMeter
 from ._options import DURATION_MAX_S, HttpOptions, Options, boolean, seconds
 from ._prices import Pricer, for_model
-from ._refusals import OVERLOADED, model_refusal
+from ._resending import Model, ServedModels
 from ._tally import ModelUsage, units_of
 from ._usage_option import UsageOption
 from ._vendors import RULES, Vendor, find, route_kind, text
 from .presets import Preset
 
 TIMEOUT_S = 600
-RETRIES = 3
 MAX_HOLD_S = 600
 # For how many models the recent calls are kept.
 MODELS_MAX = 100
@@ -40,6 +39,7 @@ class Plan:
     new_meter: Callable[[], Meter]
     """Called for each attempt."""
     usage_option: UsageOption | None = None
+    model: Model | None = None
 
 
 class Limiter:
@@ -56,7 +56,7 @@ class Limiter:
         self.cluster = cluster
         self.preset: Preset = preset if isinstance(preset, Preset) else _PRESETS[preset]
         rest: dict[str, Any] = {"timeout": TIMEOUT_S, **options}
-        self.retries: int = rest.pop("retries", RETRIES)
+        self.retries: int | None = rest.pop("retries", None)
         self.max_hold: float = rest.pop("max_hold", MAX_HOLD_S)
         self.tenant_accounts = boolean("tenant_accounts", rest.pop("tenant_accounts", False))
         prices, usage = rest.pop("prices", None), self.preset.usage
@@ -67,19 +67,16 @@ class Limiter:
         self.is_for_models = self._vendor is not None
         self._histories: dict[str | None, History] = {}
         self._accepts_usage_option: dict[str, bool] = {}
+        self.served_models = ServedModels()
         self._pricer = None
         if prices is not None and self._vendor:
             self._pricer = Pricer(prices, self._vendor["price_provider"], cluster.warn_once)
         elif prices is not None:
             raise ValueError("prices: expected the preset openai, anthropic or gemini, with its own usage")
-        if not self.retries >= 0:
+        if self.retries is not None and not self.retries >= 0:
             raise ValueError(f"retries: expected at least 0, got {self.retries!r}")
         if not 0 < seconds("max_hold", self.max_hold) <= DURATION_MAX_S:
             raise ValueError(f"max_hold: expected more than 0 seconds, up to 366 days, got {self.max_hold!r}")
-
-    def is_overload(self, status: int) -> bool:
-        """Whether a refusal is about the vendor's own load, and says nothing of the account's limits."""
-        return status == OVERLOADED and self.preset.refusal is model_refusal
 
     def plan(self, request: Request, form: Mapping[str, str]) -> Plan:
         body = (request.json() or form) if self._vendor or isinstance(self._quota, Mapping) else None
@@ -88,7 +85,8 @@ class Limiter:
         options = dataclasses.replace(self._options, quota=self._choose_quota(request, model))
         if self._vendor:
             new_meter = self._token_meters(self._vendor, request, body, path, model)
-            return Plan(options, new_meter, self._usage_option(request, body, path))
+            key = (options.quota, model, text(body, RULES["estimates"]["tier_request"])) if model else None
+            return Plan(options, new_meter, self._usage_option(request, body, path), key)
         estimate = {**(options.cost or {}), **(self.preset.estimate(request) if self.preset.estimate else {})}
         return Plan(options, lambda: Meter(estimate, self.preset.usage))
 

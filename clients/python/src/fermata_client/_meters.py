@@ -29,7 +29,7 @@ class Meter:
     def __init__(self, estimate: Cost, usage: Usage | None) -> None:
         self.estimate = PresetCost(checked(estimate))
         self.reads_body = usage is not None
-        self.refusal_delay: float | None = None
+        self.refusal: _refusals.Verdict | None = None
         """Set if a successful response turned out to be a refusal."""
         self._usage = usage
         self._cost: Cost = dict(estimate)
@@ -98,7 +98,7 @@ class TokenMeter(Meter):
     def read(self, message: Any) -> None:
         vendor = self._vendor
         for event in message if isinstance(message, list) else [message]:
-            self.refusal_delay = _refusals.stream_delay(event) or self.refusal_delay
+            self.refusal = _refusals.stream_verdict(event) or self.refusal
             for text in find(event, vendor["streamed"]):
                 if isinstance(text, str) and text:
                     self._streamed_deltas += 1
@@ -110,7 +110,7 @@ class TokenMeter(Meter):
             # The request that follows a redirect pays for the tokens.
             return PresetCost(self._cost_of([], 0).units)
         counts = self._tally.counts
-        was_refused = self.refusal_delay is not None and not (self._streamed_deltas or counts)
+        was_refused = self.refusal is not None and not (self._streamed_deltas or counts)
         if status >= 400 or was_refused or not self.reads_body:
             return self._cost_of([], 0)
         model, other_name = self._call.model, self._tally.model

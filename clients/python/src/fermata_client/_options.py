@@ -54,8 +54,8 @@ class PermitOptions(TakeOptions, total=False):
 
 
 class HttpOptions(PermitOptions, total=False):
-    retries: int
-    """How often a request waits its turn again after the vendor refused it."""
+    retries: int | None
+    """How often a refused request is sent again. By default, a 429 is until the timeout."""
     max_hold: float
     """Seconds from its headers after which a response that is left open loses its permit."""
     prices: Prices

@@ -4,6 +4,7 @@ import concurrent.futures
 from dataclasses import dataclass
 
 from ._call import Json, present
+from ._costs import BILLING_FORMAT
 
 # The description of a non-zero code that the cluster does not count as a failure.
 WITHDRAWN = "withdrawn"
@@ -28,6 +29,8 @@ class Outcome:
     failure: str | None = None
     readings: list[Json] | None = None
     """The limits that the vendor's headers state."""
+    refused: Json | None = None
+    """A refusal that counts toward slowing the quota."""
     is_tenant_account: bool = False
     """Whether the vendor's refusal and limits concern only the permit's tenant."""
 
@@ -46,4 +49,10 @@ class Outcome:
         throttled = None if backoff is None else {"retry_after_s": backoff}
         if throttled and self.is_tenant_account:
             throttled["tenant"] = True
-        return present(code=int(description is not None), description=description, throttled=throttled)
+        code = int(description is not None)
+        return present(code=code, description=description, throttled=throttled, refused=self.refused)
+
+    def limits(self, cluster_format: int) -> list[Json]:
+        """The readings that concern the whole quota. An older cluster cannot infer a window."""
+        readings = [] if self.is_tenant_account else self.readings or []
+        return [reading for reading in readings if reading["per_seconds"] or cluster_format >= BILLING_FORMAT]

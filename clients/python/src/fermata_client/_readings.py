@@ -13,18 +13,25 @@ from ._vendors import RULES
 READINGS_MAX = 8
 WINDOW_S_MAX = 7 * 86400
 
+# The cluster then infers the window from the resets.
+WINDOW_UNKNOWN = 0
+
+_WINDOWS = RULES["windows"]
 _QUOTED = r'"(?:[^"\\]|\\.)*"'
 
-# The text of a limit's `unit`, `limit`, `remaining`, `reset` and `window`.
+# The text of a limit's `family`, `unit`, `limit`, `remaining`, `reset` and `window`.
 _Fields = dict[str, str]
 
 
-def read_limits(headers: Mapping[str, str]) -> list[Json]:
+def read_limits(headers: Mapping[str, str], *, is_github: bool = False) -> list[Json]:
     """The tightest limit of each unit and window. Malformed values are dropped."""
     headers = {str(name).lower(): str(value).strip() for name, value in headers.items()}
+    if is_github:
+        headers = {"x-ratelimit-resource": "core", **headers}
     policies = list(_policies(headers))
     tightest: dict[tuple[str, int | None], Json] = {}
-    for reading in filter(None, map(_parse, [*_families(headers, policies), *policies])):
+    limits = [*_families(headers, policies), *policies]
+    for reading in filter(None, (_parse(fields, headers) for fields in limits)):
         key = reading["unit"], reading.get("per_seconds")
         tightest[key] = min(tightest.get(key, reading), reading, key=_room)
     return list(tightest.values())[:READINGS_MAX]
@@ -40,7 +47,27 @@ def _families(headers: Mapping[str, str], policies: list[_Fields]) -> Iterator[_
     for name, unit in RULES["readings"].items():
         if limit := headers.get(name.replace("*", "limit")):
             state = {part: headers.get(name.replace("*", part), "") for part in ("remaining", "reset")}
-            yield {"unit": unit, "limit": limit, "window": windows.get((unit, limit), ""), **state}
+            window = windows.get((unit, limit)) or _stated_window(headers, name)
+            yield {"family": name, "unit": unit, "limit": limit, "window": window, **state}
+
+
+def _stated_window(headers: Mapping[str, str], family: str) -> str:
+    stated = [headers.get(family.replace("*", part)) for part in _WINDOWS["parts"]]
+    of_github = _WINDOWS["github_resources"].get(headers.get("x-ratelimit-resource"))
+    texts = map(str, [*stated, _WINDOWS["by_family"].get(family), of_github])
+    return next(filter(str.isdecimal, texts), "")
+
+
+def _is_minute_bucket(fields: _Fields, limit: int, remaining: int | None, reset: float | None) -> bool:
+    """OpenAI and Anthropic refill in a minute. Others use the same headers, but their resets do not fit."""
+    if fields.get("family") not in RULES["refusals"]["bucket_headers"]:
+        return False
+    if remaining is None or reset is None:
+        return True
+    refill = _WINDOWS["bucket_s"] * max(0, limit - remaining) / limit
+    # A timestamp has whole seconds.
+    rounding = 1 if ":" in fields["reset"] else 0.01
+    return bool(abs(reset - refill) <= refill * _WINDOWS["bucket_tolerance"] + rounding)
 
 
 def _policies(headers: Mapping[str, str]) -> Iterator[_Fields]:
@@ -70,18 +97,21 @@ def _split(text: str, separator: str) -> list[str]:
     return [part.strip() for part in re.findall(f'(?:{_QUOTED}|[^"{separator}])+', text)]
 
 
-def _parse(fields: _Fields) -> Json | None:
+def _parse(fields: _Fields, headers: Mapping[str, str]) -> Json | None:
     limit, window = _integer(fields["limit"], COST_MAX), _integer(fields["window"], WINDOW_S_MAX)
-    # Without its window, a month's limit would pass for a minute's.
     if not limit or (fields["window"] and not window):
         return None
-    remaining, reset = _integer(fields["remaining"], math.inf), until_reset(fields["reset"])
+    remaining, reset = _integer(fields["remaining"], math.inf), until_reset(fields["reset"], headers)
+    if not window and _is_minute_bucket(fields, limit, remaining, reset):
+        window = _WINDOWS["bucket_s"]
+    if not window and (reset is None or reset > WINDOW_S_MAX):
+        return None
     return present(
         unit=fields["unit"],
         limit=limit,
         remaining=None if remaining is None else min(remaining, limit),
         reset_ms=None if reset is None or reset > WINDOW_S_MAX else round(reset * 1000),
-        per_seconds=window,
+        per_seconds=window or WINDOW_UNKNOWN,
     )
 
 

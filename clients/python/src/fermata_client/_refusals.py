@@ -6,14 +6,19 @@ import json
 import math
 import re
 import time
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Literal
 
 from ._call import unix_time
 from ._messages import PERMANENT, Refusal, Response
 from ._vendors import RULES, find
 
 OVERLOADED = 529
+# The cluster's longest backoff.
+LONGEST_S = 32 * 86400
+# What GitHub's manual asks for if a response names no delay.
+GITHUB_DELAY_S = 60
 
 _RULES = RULES["refusals"]
 _UNITS_S = {"ms": 0.001, "h": 3600, "m": 60, "s": 1}
@@ -27,32 +32,104 @@ def retry_after(response: Response) -> float | None:
         return milliseconds / 1000
     if (seconds := _number(headers.get("retry-after"))) is not None:
         return seconds
-    if date := email.utils.parsedate_tz(headers.get("retry-after", "")):
-        with contextlib.suppress(ValueError, OverflowError):
-            return max(0, email.utils.mktime_tz(date) - time.time())
+    if (date := _http_date(headers.get("retry-after", ""))) is not None:
+        return max(0, date - _vendor_time(headers))
     # Policy names are quoted, and may contain separators.
     policies = re.sub(r'"(?:[^"\\]|\\.)*"', "", headers.get("ratelimit", "")).split(",")
     fields = [dict(re.findall(r";\s*([rt])=(\d{1,15})", policy)) for policy in policies]
     return max((int(it["t"]) for it in fields if it.get("r") == "0" and "t" in it), default=None)
 
 
+@dataclass(frozen=True)
+class Verdict:
+    """What a refusal is about.
+
+    - `limit`: a limit of the account
+    - `own`: only this call, its model or its tier
+    - `overload`, `unavailable`: the vendor's 529, and its 503 without a delay
+    - `permanent`: nothing that waiting cures
+    - `pause`: a user's preset asks everyone to wait
+    """
+
+    kind: Literal["limit", "own", "overload", "unavailable", "permanent", "pause"]
+    delay: float | None = None
+
+    @property
+    def is_long(self) -> bool:
+        return self.kind != "pause" and (self.delay or 0) > _RULES["delay_s_max"]
+
+
+def classify(refusal: Callable[[Response], Refusal], response: Response) -> Verdict | None:
+    """Applies a preset's `refusal`. The built-in ones know more than they return."""
+    for public, verdict in ((default_refusal, _default), (model_refusal, _model), (github_refusal, _github)):
+        if refusal is public:
+            return verdict(response)
+    return _of_refusal(refusal(response))
+
+
+def without_slowdowns(verdict: Verdict) -> Verdict | None:
+    """A cluster before format 5 can only be paused."""
+    return verdict if verdict.kind in ("own", "overload") else _of_refusal(_as_refusal(verdict))
+
+
+def _of_refusal(refusal: Refusal) -> Verdict | None:
+    if refusal is None:
+        return None
+    return (
+        Verdict("permanent")
+        if refusal == PERMANENT
+        else Verdict("pause", float(min(max(0, refusal), LONGEST_S)))
+    )
+
+
+def _as_refusal(verdict: Verdict | None) -> Refusal:
+    if verdict is None or verdict.kind == "unavailable":
+        return None
+    if verdict.kind == "permanent" or verdict.is_long:
+        return PERMANENT
+    return 1 if verdict.delay is None else verdict.delay
+
+
 def default_refusal(response: Response) -> Refusal:
     """A 429, or a 503 that names a delay."""
-    is_refusal = response.status == 429 or (response.status == 503 and retry_after(response) is not None)
-    return _backoff(_delay(response), 1) if is_refusal else None
+    return _as_refusal(_default(response))
 
 
 def model_refusal(response: Response) -> Refusal:
     """Also an overload. A spend limit, or a request above the whole limit, is permanent."""
-    if response.status not in (429, OVERLOADED):
-        return default_refusal(response)
-    text = _text(response)
-    if response.status == 429 and re.search(_RULES["permanent"], text):
-        return PERMANENT
-    return _backoff(_delay(response, text), 1)
+    return _as_refusal(_model(response))
 
 
 def github_refusal(response: Response) -> Refusal:
+    return _as_refusal(_github(response))
+
+
+def _default(response: Response) -> Verdict | None:
+    if response.status not in (429, 503):
+        return None
+    if response.status == 503 and retry_after(response) is None:
+        return Verdict("unavailable")
+    patterns = _RULES["own_headers"].items()
+    is_own = any(re.search(pattern, response.headers.get(name, "")) for name, pattern in patterns)
+    return Verdict("own" if is_own else "limit", _delay(response))
+
+
+def _model(response: Response) -> Verdict | None:
+    if response.status not in (429, OVERLOADED):
+        return _default(response)
+    text = _text(response)
+    if response.status == OVERLOADED:
+        return Verdict("overload", _delay(response, text))
+    return _of_error(text, _delay(response, text))
+
+
+def _of_error(text: str, delay: float | None) -> Verdict:
+    if re.search(_RULES["permanent"], text):
+        return Verdict("permanent")
+    return Verdict("own" if re.search(_RULES["own_body"], text) else "limit", delay)
+
+
+def _github(response: Response) -> Verdict | None:
     if response.status == 200:
         body = response.json()
         # A response with data has had its effect, so it must not be sent again.
@@ -67,12 +144,13 @@ def github_refusal(response: Response) -> Refusal:
     elif response.status == 429:
         is_limited = True
     else:
-        return default_refusal(response)
-    return _backoff(_delay(response), 60) if is_limited else None
+        return _default(response)
+    delay = _delay(response)
+    return Verdict("limit", GITHUB_DELAY_S if delay is None else delay) if is_limited else None
 
 
-def stream_delay(event: Any) -> float | None:
-    """The backoff for a refusal that arrives as an event of a successful response."""
+def stream_verdict(event: Any) -> Verdict | None:
+    """A refusal that arrives as an event of a successful response."""
     errors = [error for error in find(event, ["error", "response.error"]) if error]
     if not errors and find(event, ["type"]) == ["error"]:
         errors = [event]
@@ -81,15 +159,7 @@ def stream_delay(event: Any) -> float | None:
     text = json.dumps(errors)
     if not re.search(_RULES["in_stream"], text) or re.search(_RULES["permanent"], text):
         return None
-    delay = _delay_in(text) or 1
-    return delay if delay <= _RULES["delay_s_max"] else None
-
-
-def _backoff(delay: float | None, fallback: float) -> Refusal:
-    if delay is None:
-        return fallback
-    # One request, or one wrong header, must not stop everyone for a day.
-    return delay if delay <= _RULES["delay_s_max"] else PERMANENT
+    return _of_error(text, _delay_in(text))
 
 
 def _delay(response: Response, message: str = "") -> float | None:
@@ -110,19 +180,32 @@ def _exhausted(headers: Mapping[str, str], names: list[str]) -> Iterator[tuple[f
         remaining, reset, limit = (
             headers.get(name.replace("*", part)) for part in ("remaining", "reset", "limit")
         )
-        if remaining == "0" and (seconds := until_reset(reset or "")) is not None:
+        if remaining == "0" and (seconds := until_reset(reset or "", headers)) is not None:
             yield seconds, _number(limit)
 
 
-def until_reset(reset: str) -> float | None:
+def until_reset(reset: str, headers: Mapping[str, str]) -> float | None:
     """Reads seconds, a duration, a Unix time in seconds or milliseconds, or an RFC 3339 time."""
     if (number := _number(reset)) is not None:
         if number < 1e9:
             return number
-        return max(0, (number if number < 1e12 else number / 1000) - time.time())
+        return max(0, (number if number < 1e12 else number / 1000) - _vendor_time(headers))
     with contextlib.suppress(ValueError, OverflowError):
-        return max(0, unix_time(reset) - time.time())
+        return max(0, unix_time(reset) - _vendor_time(headers))
     return _duration(reset)
+
+
+def _vendor_time(headers: Mapping[str, str]) -> float:
+    """This machine's clock is more precise than `Date`, unless it is wrong."""
+    date, own = _http_date(headers.get("date", "")), time.time()
+    return own if date is None or abs(date - own) < RULES["windows"]["clock_skew_s_min"] else date
+
+
+def _http_date(text: str) -> float | None:
+    with contextlib.suppress(ValueError, OverflowError):
+        if date := email.utils.parsedate_tz(text):
+            return email.utils.mktime_tz(date)
+    return None
 
 
 def _delay_in(text: str) -> float | None:

@@ -1,11 +1,18 @@
 // Ends a permit's job.
 import { ApiError, messageOf } from "../errors";
-import { type Charge, type Cost, jobPath, type JobView, quotaPath, type Report } from "../protocol";
+import {
+  BILLING_FORMAT,
+  type Charge,
+  type Cost,
+  jobPath,
+  type JobView,
+  quotaPath,
+  type Report,
+} from "../protocol";
 import { bodyOf } from "./answer";
 import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { hasEnded } from "./renewal";
-import { BILLING_FORMAT } from "./reservation";
 import { counted, isCostError, refunded } from "./units";
 
 /** The description of a non-zero code that the cluster does not count as a failure. */
@@ -27,19 +34,32 @@ export class Completion {
   /** Completes the job's attempt. Returns whether the job goes on to another one. */
   async complete(
     job: JobView,
-    { outcome, failure, cost, actualCost, throttledMs, readings, tenantOnly }: Report,
+    { outcome, failure, cost, actualCost, throttledMs, readings, refused, tenantOnly }: Report,
   ): Promise<boolean> {
     const description = failure ?? (outcome === "succeeded" ? undefined : WITHDRAWN);
     const code = description === undefined ? 0 : 1;
     const tenant = tenantOnly || undefined;
     const throttled =
       throttledMs === undefined ? undefined : { retry_after_s: throttledMs / 1000, tenant };
+    // An older cluster cannot infer a window.
+    const limits = readings?.filter(
+      (it) => it.per_seconds || this.cluster.format >= BILLING_FORMAT,
+    );
     const isFollowed =
-      readings && !tenantOnly && (await this.cluster.definitions.followsVendor(this.quota));
-    const vendor = isFollowed ? readings : undefined;
+      limits?.length && !tenantOnly && (await this.cluster.definitions.followsVendor(this.quota));
+    const vendor = isFollowed ? limits : undefined;
     const usage_id = this.cluster.format >= BILLING_FORMAT ? actualCost?.usageId : undefined;
     const send = async (cost?: Cost) => {
-      const body = { attempt: job.attempt, code, description, cost, throttled, vendor, usage_id };
+      const body = {
+        attempt: job.attempt,
+        code,
+        description,
+        cost,
+        throttled,
+        vendor,
+        refused,
+        usage_id,
+      };
       return !(await this.#post(`${jobPath(this.id)}/completed`, body)).ended_at;
     };
     try {

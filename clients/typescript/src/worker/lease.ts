@@ -6,7 +6,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ApiError, messageOf, QueueFull, QuotaTimeout, Unavailable } from "../errors";
-import { decodeError } from "../protocol";
+import { BILLING_FORMAT, decodeError } from "../protocol";
 import type { Cost, Grant, JobView, PermitDemand, PresetCost, Report } from "../protocol";
 import { now } from "../time";
 import { bodyOf, rejection } from "./answer";
@@ -17,7 +17,7 @@ import { groupOf } from "./line";
 import { EarlyTimeout, TimeoutChecks } from "./early-timeout";
 import type { Wait } from "./long-waits";
 import { type Holder, Renewal } from "./renewal";
-import { BILLING_FORMAT, Reservation } from "./reservation";
+import { Reservation } from "./reservation";
 import { FAILOVER_MS } from "./retry";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until, WITHDRAWAL_WAIT_MS } from "./tasks";

@@ -3,8 +3,6 @@ import { ApiError } from "../errors";
 import { type Cost, MONEY, type PresetCost } from "../protocol";
 import { budgetUnits, type Definition, limitedUnits } from "./units";
 
-/** The first format with `cost_max` and `usage_id`. */
-export const BILLING_FORMAT = 5;
 export const ADVICE = "lower the request's maximum output, or pass reserveMax: false";
 
 export class Reservation {
