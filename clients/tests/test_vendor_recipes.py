@@ -31,6 +31,41 @@ const PRICES = Object.fromEntries(
 const [PROMPT, TEXT] = ["[output=4]" + "Sum up this report. ".repeat(100), " a quota is held"];
 const fermata = new Fermata();
 """
+# Turns off tracing, update checks, downloads and the search for a .env file.
+OFFLINE_ENV = {
+    "HF_HUB_OFFLINE": "1",
+    "LITELLM_LOCAL_ANTHROPIC_BETA_HEADERS": "True",
+    "LITELLM_LOCAL_MODEL_COST_MAP": "True",
+    "LITELLM_MODE": "PRODUCTION",
+    "OPENAI_AGENTS_DISABLE_TRACING": "1",
+    "PYDANTIC_AI_NO_BANNER": "1",
+    "PYDANTIC_AI_NO_VERSION_CHECK": "1",
+}
+# Exits before Python looks up or connects to anything but the vendor and the nodes. The libraries
+# would swallow an exception.
+OFFLINE_GUARD = """
+import os
+from urllib.parse import urlsplit
+PEERS = {(u.hostname, u.port) for u in map(urlsplit, [URL, *os.environ["FERMATA_URL"].split(",")])}
+
+def check_peer(event, arguments):
+    if event in ("socket.connect", "socket.getaddrinfo"):
+        host, port = (arguments[1] if event == "socket.connect" else arguments)[:2]
+        if (host.decode() if isinstance(host, bytes) else host, port) not in PEERS:
+            print(f"unexpected connection to {host}:{port}", file=sys.stderr, flush=True)
+            os._exit(1)
+
+sys.addaudithook(check_peer)
+"""
+LITELLM_PRELUDE = """
+import httpx, litellm, os
+litellm.disable_hf_tokenizer_download = True
+os.environ.update(GEMINI_API_BASE=f"{URL}/v1beta", GEMINI_API_KEY=KEY)
+MODELS = [
+    "openai/gpt-test", "openai/responses/gpt-test", "anthropic/claude-test", "gemini/gemini-test"
+]
+MESSAGES = [{"role": "user", "content": PROMPT}]
+"""
 
 
 def documented(heading, model):
@@ -52,11 +87,19 @@ class Recipe:
     def python(self, *parts):
         self._run(self.installed.python, "-c", "\n".join([PYTHON_PRELUDE, *parts]))
 
+    def framework(self, *parts):
+        """Like `python`, with the packages of requirements-frameworks.txt."""
+        # No estimate knows of a cache read, so only the reported usage matches the bill.
+        cached = 'PROMPT = "[cache_read=200]" + PROMPT'
+        source = "\n".join([PYTHON_PRELUDE, OFFLINE_GUARD, cached, *parts])
+        path = str(self.installed.frameworks)
+        self._run(self.installed.python, "-c", source, PYTHONPATH=path, **OFFLINE_ENV)
+
     def node(self, *parts):
         source = "\n".join([NODE_PRELUDE, *parts])
         self._run("node", "--input-type=module", "-e", source, cwd=self.installed.node_dir)
 
-    def _run(self, *command, cwd=None):
+    def _run(self, *command, cwd=None, **variables):
         arguments = json.dumps([self.vendor.url, self.account.key, self.quota, PRICES])
         url, key = self.vendor.url, self.account.key
         sdks = ("OPENAI", "ANTHROPIC", "AZURE_OPENAI", "GOOGLE")
@@ -67,6 +110,7 @@ class Recipe:
             "ANTHROPIC_BASE_URL": url,
             "AZURE_OPENAI_ENDPOINT": url,
             "GOOGLE_GEMINI_BASE_URL": url,
+            **variables,
         }
         result = subprocess.run(
             [*command, arguments],
@@ -134,6 +178,117 @@ with fermata.context(tenant="acme"):
     recipe.python(imports, documented("LangChain", "gpt-test"), program)
     recipe.assert_billed(calls=17)
     assert set(recipe.tenants()) == {"acme"}
+
+
+def test_openai_agents_sdk(recipe):
+    imports = """
+import agents
+from openai import AsyncOpenAI
+"""
+    program = """
+agent.model_settings.include_usage = True
+
+async def main():
+    assert (await agents.Runner.run(agent, PROMPT)).final_output == TEXT
+    result = agents.Runner.run_streamed(agent, PROMPT)
+    assert [event async for event in result.stream_events()]
+    assert result.final_output == TEXT
+
+with fermata.context(tenant="acme"):
+    for api in ("responses", "chat_completions"):
+        agents.set_default_openai_api(api)
+        assert agents.Runner.run_sync(agent, PROMPT).final_output == TEXT
+        # The client's connections belong to the loop of run_sync.
+        asyncio.get_event_loop().run_until_complete(main())
+"""
+    recipe.framework(imports, documented("OpenAI Agents SDK", "gpt-test"), program)
+    recipe.assert_billed(calls=6)
+    assert set(recipe.tenants()) == {"acme"}
+
+
+def test_pydantic_ai(recipe):
+    imports = """
+import warnings
+from pydantic_ai import Agent
+from pydantic_ai.models.anthropic import AnthropicModel
+from pydantic_ai.models.google import GoogleModel
+from pydantic_ai.models.openai import OpenAIChatModel, OpenAIResponsesModel
+from pydantic_ai.providers.anthropic import AnthropicProvider
+from pydantic_ai.providers.google import GoogleProvider
+from pydantic_ai.providers.openai import OpenAIProvider
+warnings.filterwarnings("error", ".*default 5-second timeout")
+"""
+    program = """
+async def main():
+    assert (await agent.run(PROMPT)).output == TEXT
+    async with agent.run_stream(PROMPT) as result:
+        assert await result.get_output() == TEXT
+
+with fermata.context(tenant="acme"):
+    assert agent.run_sync(PROMPT).output == TEXT
+    # The client's connections belong to the loop of run_sync.
+    asyncio.get_event_loop().run_until_complete(main())
+"""
+
+    def variant(preset, model, model_class, provider_class):
+        code = documented("pydantic-ai", model).replace('"openai"', f'"{preset}"')
+        code = code.replace("OpenAIResponsesModel", model_class)
+        return code.replace("OpenAIProvider", provider_class) + program
+
+    recipe.framework(
+        imports,
+        documented("pydantic-ai", "gpt-test") + program,
+        variant("openai", "gpt-test", "OpenAIChatModel", "OpenAIProvider"),
+        variant("anthropic", "claude-test", "AnthropicModel", "AnthropicProvider"),
+        variant("gemini", "gemini-test", "GoogleModel", "GoogleProvider"),
+    )
+    recipe.assert_billed(calls=12)
+    assert set(recipe.tenants()) == {"acme"}
+
+
+def test_litellm(recipe):
+    program = """
+STREAM = {"messages": MESSAGES, "stream": True, "stream_options": {"include_usage": True}}
+
+def text(chunks):
+    return "".join(choice.delta.content or "" for chunk in chunks for choice in chunk.choices)
+
+async def main():
+    for model in MODELS:
+        assert (await acompletion(model, messages=MESSAGES)).choices[0].message.content == TEXT
+        assert text([chunk async for chunk in await acompletion(model, **STREAM)]) == TEXT
+    request = {"model": "openai/gpt-test", "input": PROMPT, "client": async_clients["openai"]}
+    assert (await litellm.aresponses(**request)).output_text == TEXT
+    assert [event async for event in await litellm.aresponses(**request, stream=True)]
+
+with fermata.context(tenant="acme"):
+    for model in MODELS:
+        assert completion(model, messages=MESSAGES).choices[0].message.content == TEXT
+        assert text(completion(model, **STREAM)) == TEXT
+    asyncio.run(main())
+"""
+    recipe.framework(LITELLM_PRELUDE, documented("LiteLLM", "gpt-test"), program)
+    recipe.assert_billed(calls=18)
+    assert set(recipe.tenants()) == {"acme"}
+
+
+def test_litellm_client_session_limits_only_openai_chat(recipe):
+    program = """
+litellm.client_session = fermata.http_client(quota=QUOTA)
+litellm.aclient_session = AsyncFermata().http_client(quota=QUOTA)
+
+async def main():
+    for model in MODELS:
+        with fermata.context(tenant=model.replace("/", "-")):
+            await asyncio.to_thread(litellm.completion, model, MESSAGES)
+            await litellm.acompletion(model, MESSAGES)
+
+asyncio.run(main())
+"""
+    recipe.framework(LITELLM_PRELUDE, program)
+    recipe.cluster.wait_for_usage(recipe.quota, running=0)
+    assert [call.status for call in recipe.account.calls] == [200] * 8
+    assert recipe.tenants() == ["openai-gpt-test"] * 2
 
 
 def test_azure_openai(recipe):

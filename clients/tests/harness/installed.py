@@ -42,6 +42,18 @@ class Installed:
         return python
 
     @cached_property
+    def frameworks(self) -> Path:
+        """A directory for `PYTHONPATH` with the packages of requirements-frameworks.txt.
+
+        Other tests must not see them: Gemini's SDK, for one, uses aiohttp if it is installed.
+        """
+        target = self.directory / "frameworks"
+        # Most of their modules are never imported, so compiling them would waste time.
+        options = ["--no-deps", "--no-compile", "--target", str(target)]
+        run(*PIP, "install", *options, "--requirement", "requirements-frameworks.txt", cwd=TESTS)
+        return target
+
+    @cached_property
     def node_dir(self) -> Path:
         """A project whose `node_modules` has the packed tarball and the vendors' SDKs."""
         here = self.directory
