@@ -278,6 +278,9 @@ pub struct Job {
     /// The enclosing permit, whose slots it may use (S142).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrows: Option<String>,
+    /// The most that an attempt can cost, by unit (S160).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cost_max: BTreeMap<String, u64>,
     /// If it was aborted to end a deadlock of nested permits, the quota whose slot it needed (S143).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadlock: Option<String>,

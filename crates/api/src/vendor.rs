@@ -1,9 +1,9 @@
-//! What a vendor says about its own limits, and the effect on a quota with `follow_vendor` (S134).
+//! What a vendor says about its own limits, and the effect on a quota (S157–S159).
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::bounds::{COUNT_MAX, WINDOW_S_MAX};
+use crate::bounds::{COUNT_MAX, LONG_BACKOFF_S_MAX, WINDOW_S_MAX};
 use crate::integer;
 use crate::named_quotas::unit_default;
 use crate::time::Timestamp;
@@ -25,13 +25,32 @@ pub struct VendorReading {
     /// The time until more are available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reset_ms: Option<u64>,
-    /// The vendor's window. By default that of the unit's longest rate of at most a minute.
+    /// The vendor's window. By default that of the unit's longest rate of at most a minute. With 0 it is
+    /// unknown, and inferred from `reset_ms`, which needs format 5.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "integer::optional::<_, _, 1, WINDOW_S_MAX>"
+        deserialize_with = "integer::optional::<_, _, 0, WINDOW_S_MAX>"
     )]
     pub per_seconds: Option<u64>,
+}
+
+/// Reports that the vendor refused an attempt's call. Refusals of several calls slow the quota (S158).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+#[serde(deny_unknown_fields, expecting = "an object")]
+pub struct VendorRefusal {
+    /// Whether the vendor had refused the same call before.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeat: bool,
+    /// A delay that is too long to trust from one call. If the next call gets one too, the quota backs off for
+    /// the shorter of them, up to a day.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 1, LONG_BACKOFF_S_MAX>"
+    )]
+    pub retry_after_s: Option<u64>,
 }
 
 /// How far reports have slowed a rate.

@@ -162,6 +162,9 @@ pub struct GateStatus {
     /// The gate in words, if it belongs to a quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// Whether the rate may open before `opens_at`, if running jobs cost less than they were charged (S65).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_settlement: bool,
 }
 
 impl GateStatus {
@@ -183,6 +186,7 @@ impl GateStatus {
             oversized: false,
             paced_until: None,
             name: None,
+            awaits_settlement: false,
         }
     }
 }

@@ -103,6 +103,7 @@ pub mod named_quota {
     pub use crate::model::quota_controls::{QuotaLimits, QuotaOverride, QuotaReset};
     pub use crate::model::receipt::Receipt;
     pub use crate::model::share::ShareClock;
+    pub use crate::model::slowdown::{Slowdown, VendorRefusal};
     pub use crate::model::tenant::{TenantRow, TenantSet};
     pub use crate::model::vendor::{VendorLimit, VendorReading};
 }

@@ -115,6 +115,14 @@ pub struct Launch {
     /// borrows the slots that the enclosing ones hold, and acquires the others (S142).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrows: Option<String>,
+    /// The most that an attempt can cost, by unit. Budgets hold this much until it ends. With 0 here and in
+    /// `cost`, the job passes the unit's rates even while they are exceeded (S160, S161).
+    #[serde(
+        default,
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "costs::<_, 0>"
+    )]
+    pub cost_max: BTreeMap<String, u64>,
 }
 
 /// The body of `POST /v1/jobs`: one job, or a batch.

@@ -12,7 +12,7 @@ use crate::costs::costs;
 use crate::problem::{ErrorCode, ProblemDetails, RetryWith};
 use crate::query::Consistency;
 use crate::quotas::Throttled;
-use crate::vendor::VendorReading;
+use crate::vendor::{VendorReading, VendorRefusal};
 use crate::{bounds, integer, object};
 
 pub(crate) use launch::decode_batch;
@@ -196,6 +196,17 @@ pub struct CompletionReport {
     /// Up to 8 limits from the vendor's response (S134).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub vendor: Vec<VendorReading>,
+    /// Reports that the vendor refused the call. Unlike `throttled`, it neither pauses nor requeues (S158).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "object::optional_by_name"
+    )]
+    pub refused: Option<VendorRefusal>,
+    /// Identifies work that goes on at the vendor. Its estimate and `cost_max` stay charged until a charge
+    /// with this ID gives its usage (S162).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage_id: Option<String>,
 }
 
 impl CompletionReport {

@@ -422,6 +422,13 @@ pub struct QuotaCharge {
     /// The tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// Identifies the work, in 1 to 128 bytes. `cost` is then its total by unit, which counts once and only in
+    /// rates of a day or more (S162).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage_id: Option<String>,
+    /// Charges nothing unless a completion or an earlier charge had this `usage_id`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub if_known: bool,
 }
 
 /// The response to a successful take or charge.

@@ -55,6 +55,9 @@ pub struct QuotaUsage {
     /// Its takes, permits and jobs that a limit denied in about the last minute.
     #[serde(default, skip_serializing_if = "integer::is_zero")]
     pub recent_denials: u64,
+    /// Until when its vendor's responses space out its starts, unless there are further ones (S157).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slowed_until: Option<Timestamp>,
 }
 
 /// The days and months of the budget that governs a quota, which may be an ancestor's (S153).

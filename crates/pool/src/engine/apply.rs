@@ -177,7 +177,12 @@ impl Pool {
             Command::AttemptMissing { job, attempt, from } => {
                 self.attempt_missing(job, *attempt, from, context)
             }
-            Command::UseQuota(request) => self.use_quota_scoped(request, attributes, context),
+            Command::UseQuota(request) => match find_attribute!(attributes, UsageId) {
+                Some(id) => self
+                    .charge_usage(request, id, attributes)
+                    .map(PendingOutcome::Plain),
+                None => self.use_quota_scoped(request, attributes, context),
+            },
             Command::Dismiss(job) => self.dismiss(*job),
             Command::AssignPlan(assignment) => self
                 .assign_plan(assignment, attributes)

@@ -115,6 +115,8 @@ impl Pool {
             }
             Row::ServerExpiry(_, at) => rewind.shift(at),
             Row::Receipt(_, receipt) => rewind.shift([&mut receipt.at]),
+            Row::Slowdown(_, slowdown) => slowdown.to_mut().rewind(rewind),
+            Row::DeferredUsage(_, usage) => usage.to_mut().at = usage.at.min(to.at),
             Row::Pace(_, pace) => {
                 rewind.shift([&mut pace.spent_until, &mut pace.shared_until]);
                 pace.vendor.rewind(rewind);

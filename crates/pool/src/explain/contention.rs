@@ -65,8 +65,11 @@ impl Pool {
     }
 
     pub(super) fn is_paced(&self, job: &Applicant, at: Instant) -> bool {
-        job.quota_needs()
-            .any(|need| self.gates().pace_credit(&need, at).is_some())
+        let mut slowdowns = job.pools().filter_map(|pool| self.windows.slowdown(pool));
+        slowdowns.any(|slowdown| at < slowdown.until())
+            || job
+                .quota_needs()
+                .any(|need| self.gates().pace_credit(&need, at).is_some())
     }
 
     /// Whether a job near the front of a queue is oversized, or may be when an override ends. The queue's order

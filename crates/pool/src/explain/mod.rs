@@ -14,6 +14,7 @@ mod prediction;
 pub mod report;
 mod retry_after;
 pub(crate) mod scarcest_rate;
+mod settlements;
 mod stall;
 mod supply;
 mod why;

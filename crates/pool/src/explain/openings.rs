@@ -177,7 +177,11 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> OpenIntervals {
         let first = self.gates().opening_for(job, number, at).time(at);
-        let later = match self.gates().need_at(job, number) {
+        let later = match self
+            .gates()
+            .need_at(job, number)
+            .filter(|need| !need.is_free)
+        {
             None => self.backoff_opens(number, at),
             Some(need) => match need.units(RateOverride::default()) {
                 Some(units) => self.rate_opens(number, units, at, calendar),

@@ -62,6 +62,11 @@ pub enum Stall {
         /// The ancestor's pool.
         pool: String,
     },
+    /// The vendor's responses space out the starts of a quota (S157).
+    Slowed {
+        /// The quota's pool.
+        by: String,
+    },
 }
 
 /// When a backlog will be gone.

@@ -156,9 +156,10 @@ impl Pool {
             .map_or(0, |jobs| jobs.len());
         let is_queued = self.jobs.get(job.number()).is_some() && subject.due.is_none();
         let has_neighbours = match job.queue.owner {
-            QueueOwner::Pool(pool) | QueueOwner::Takes(pool) | QueueOwner::Borrower(pool, _) => {
-                self.waiters.waiting_in(pool) > in_queue
-            }
+            QueueOwner::Pool(pool)
+            | QueueOwner::Free(pool)
+            | QueueOwner::Takes(pool)
+            | QueueOwner::Borrower(pool, _) => self.waiters.waiting_in(pool) > in_queue,
             QueueOwner::Spec(_) => in_queue > usize::from(is_queued),
         };
         let head = self.waiters.managed().get(job.number());

@@ -63,6 +63,7 @@ impl Pool {
             Gate::Server => self.server_shortage(&head).or(Some(Stall::BusyServers)),
             Gate::Rate(scope) => self
                 .suspension(scope, at)
+                .or_else(|| self.slowdown_stall(&head, scope, at))
                 .or_else(|| self.rate_stall(&head, scope, at)),
         }
     }
@@ -124,6 +125,13 @@ impl Pool {
                 .backoff_of(number, at)
                 .map(|_| Stall::BackingOff { by: name.into() })
         }
+    }
+
+    fn slowdown_stall(&self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Stall> {
+        let until = self.gates().slowed_until(scope, head.priority(), at)?;
+        let is_last = self.gates().opening_for(head, scope, at).time(at) == Some(until);
+        let by = self.scope_name(scope).filter(|_| is_last)?;
+        Some(Stall::Slowed { by: by.into() })
     }
 
     fn rate_stall(&self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Stall> {

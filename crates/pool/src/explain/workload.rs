@@ -93,9 +93,10 @@ impl Pool {
     ) -> Workload {
         let mut work = match job.queue.owner {
             QueueOwner::Spec(_) => self.own_workload(job, pool, 0, true),
-            QueueOwner::Pool(_) | QueueOwner::Takes(_) | QueueOwner::Borrower(..) => {
-                self.own_workload(job, pool, u64::MAX, false)
-            }
+            QueueOwner::Pool(_)
+            | QueueOwner::Free(_)
+            | QueueOwner::Takes(_)
+            | QueueOwner::Borrower(..) => self.own_workload(job, pool, u64::MAX, false),
         };
         self.add_other_queues(job, &mut work, |queue, _| {
             self.waiters

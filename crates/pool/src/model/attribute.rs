@@ -15,17 +15,19 @@ use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
     ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, LEDGER, NAMED_QUOTAS, PARENT_LIMITS,
-    QUOTA_CONTROLS, QUOTA_OPTIONS, SEPARATE_SENDERS, SHARED_CLUSTERS, WORKER_CHURN,
+    QUOTA_CONTROLS, QUOTA_OPTIONS, SEPARATE_SENDERS, SHARED_CLUSTERS, VENDOR_CALLS, WORKER_CHURN,
 };
+use crate::model::id::check_key;
 use crate::model::job::JobNumber;
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
 use crate::model::named_quota::{Quota, QuotaOptions};
 use crate::model::quota::{Cost, Report, Throttle};
 use crate::model::rerun::JobLink;
 use crate::model::restrictions::Restrictions;
+use crate::model::slowdown::VendorRefusal;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
-use crate::model::vendor::VendorReading;
+use crate::model::vendor::{VendorReading, WINDOW_UNKNOWN};
 
 /// An optional field. Stored by position: only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +97,14 @@ pub enum Attribute {
     BillingDay(u8),
     /// An assignment removes the plan or billing day that it does not give (S152).
     Replaces,
+    /// The vendor refused the call of a completed attempt (S158).
+    Refused(VendorRefusal),
+    /// The most that a launch's attempt can cost, by unit (S160, S161).
+    CostsMax(Arc<[Cost]>),
+    /// The ID under which the usage of a completion or charge counts once (S162).
+    UsageId(Box<str>),
+    /// A charge is ignored unless its usage ID is known (S162).
+    IfKnown,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -158,12 +168,23 @@ impl Attribute {
             Self::Dismissed => ("dismissed", QUOTA_CONTROLS, &[]),
             Self::PeriodStarts(_) => ("period starts", QUOTA_CONTROLS, &[Quota, Assignment]),
             Self::QuotaOptions(_) => ("parents, plans or follow_vendor", QUOTA_OPTIONS, &[Quota]),
+            Self::Vendor(readings)
+                if readings
+                    .iter()
+                    .any(|it| it.per_seconds == Some(WINDOW_UNKNOWN)) =>
+            {
+                ("vendor", VENDOR_CALLS, &[Completion])
+            }
             Self::Vendor(_) => ("vendor", QUOTA_OPTIONS, &[Completion]),
             Self::TenantOnly => ("throttled.tenant", QUOTA_OPTIONS, &[Completion]),
             Self::NamesHolder => ("borrows from the holder", PARENT_LIMITS, &[Launch]),
             Self::Units(_) => ("units", LEDGER, &[Quota]),
             Self::BillingDay(_) => ("starts_on", LEDGER, &[Assignment]),
             Self::Replaces => ("replace", LEDGER, &[Assignment]),
+            Self::Refused(_) => ("refused", VENDOR_CALLS, &[Completion]),
+            Self::CostsMax(_) => ("cost_max", VENDOR_CALLS, &[Launch]),
+            Self::UsageId(_) => ("usage_id", VENDOR_CALLS, &[Completion, QuotaUse]),
+            Self::IfKnown => ("if_known", VENDOR_CALLS, &[QuotaUse]),
             Self::Force => ("force", ABANDONED_WORK, &[Cancel]),
         }
     }
@@ -187,7 +208,8 @@ impl Attribute {
 
     /// Whether this is listed and counts toward the job's fingerprint (S40) and size (S57).
     pub(crate) fn is_job_data(&self) -> bool {
-        self.is_listed_on_job() && !matches!(self, Self::Trace(_))
+        // The request's hash covers maximum costs, which a key's restrictions may change between repeats.
+        self.is_listed_on_job() && !matches!(self, Self::Trace(_) | Self::CostsMax(_))
     }
 }
 
@@ -245,6 +267,7 @@ pub(crate) fn check_attributes(
             Attribute::Vendor(readings) => VendorReading::check_all(readings)?,
             Attribute::QueueTimeout(seconds) => within(name, *seconds, 0, DURATION_S_MAX)?,
             Attribute::Lease(seconds) => within(name, u64::from(*seconds), 1, DURATION_S_MAX)?,
+            Attribute::UsageId(id) => check_key(name, id)?,
             Attribute::BillingDay(day) => within(name, u64::from(*day), 1, 31)?,
             _ => {}
         }

@@ -3,7 +3,7 @@
 //! Sizes are nominal, because `size_of` differs between binaries and replicas must agree. Every
 //! constant here is part of a format.
 
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::definitions::{Node, StartAction};
 use crate::model::job::{Job, State};
 use crate::model::job_spec::{JobSpec, Rules};
@@ -189,7 +189,8 @@ pub(crate) fn options_bytes(job: &Job, options: &LaunchOptions) -> u64 {
 }
 
 pub(crate) fn attributes_bytes(attributes: &[Attribute]) -> u64 {
-    (attributes.iter().filter(|it| it.is_job_data()).count() * OPTION_BYTES) as u64
+    let costs = find_attribute!(attributes, CostsMax).map_or(0, |costs| 1 + costs.len());
+    ((attributes.iter().filter(|it| it.is_job_data()).count() + costs) * OPTION_BYTES) as u64
 }
 
 pub(crate) fn spec_bytes(spec: &JobSpec) -> u64 {

@@ -40,6 +40,7 @@ pub mod series;
 pub mod server;
 pub mod session;
 pub(crate) mod share;
+pub(crate) mod slowdown;
 pub(crate) mod stats;
 pub(crate) mod submission;
 pub(crate) mod tenant;

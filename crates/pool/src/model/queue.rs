@@ -32,12 +32,17 @@ pub enum QueueOwner {
     /// One permit of this pool that has borrowed a slot (S142). Behind jobs that need the slot, it would
     /// wait for its own lender. Since format 5.
     Borrower(ScopeNumber, JobNumber),
+    /// The jobs of a pool that cannot spend some unit (S161). Behind a job that waits for a budget, they
+    /// would wait as long. Since format 5.
+    Free(ScopeNumber),
 }
 
 impl QueueOwner {
     pub(crate) fn pool(self) -> Option<ScopeNumber> {
         match self {
-            Self::Pool(pool) | Self::Takes(pool) | Self::Borrower(pool, _) => Some(pool),
+            Self::Pool(pool) | Self::Free(pool) | Self::Takes(pool) | Self::Borrower(pool, _) => {
+                Some(pool)
+            }
             Self::Spec(_) => None,
         }
     }
@@ -179,9 +184,14 @@ impl Rank {
     }
 }
 
-/// A tenant's queue of jobs and queue of takes in a pool.
-pub(crate) fn queues_of(pool: ScopeNumber, tenant: Option<&Arc<str>>) -> [QueueKey; 2] {
-    [QueueOwner::Pool(pool), QueueOwner::Takes(pool)].map(|owner| QueueKey {
+/// A tenant's queues of jobs, takes and free jobs in a pool.
+pub(crate) fn queues_of(pool: ScopeNumber, tenant: Option<&Arc<str>>) -> [QueueKey; 3] {
+    [
+        QueueOwner::Pool(pool),
+        QueueOwner::Takes(pool),
+        QueueOwner::Free(pool),
+    ]
+    .map(|owner| QueueKey {
         owner,
         tenant: tenant.cloned(),
     })

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::id::{check_backoff_scope, check_key, check_scope_name, is_unit};
+use crate::model::id::{check_backoff_scope, check_key, check_scope_name, check_unit, is_unit};
 use crate::model::limits::{COUNT_MAX, InvalidField, RateLimit, validate_rate, within};
 
 pub use crate::model::rate::Rate;
@@ -205,6 +205,15 @@ pub(crate) fn check_tenant_and_costs(
         check_key("tenant", tenant)?;
     }
     check_costs(costs, 1)
+}
+
+/// Checks costs that may name only units.
+pub(crate) fn check_units(field: &str, costs: &[Cost]) -> Result<(), InvalidField> {
+    within(field, costs.len() as u64, 0, COSTS_MAX as u64)?;
+    costs.iter().try_for_each(|Cost { window, amount }| {
+        check_unit(field, window)?;
+        within(window, *amount, 0, COUNT_MAX).map_err(|error| error.under(field))
+    })
 }
 
 fn check_costs(costs: &[Cost], least: u64) -> Result<(), InvalidField> {

@@ -4,7 +4,7 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
 use crate::model::id::{check_id, check_key};
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::{LaunchOptions, check_units};
 
 /// A launch with its attributes.
 #[derive(Clone, Debug)]
@@ -58,6 +58,9 @@ impl<'a> Submission<'a> {
         }
         if let Some(lender) = find_attribute!(self.attributes, Borrows) {
             check_id("borrows", lender)?;
+        }
+        if let Some(costs) = find_attribute!(self.attributes, CostsMax) {
+            check_units("cost_max", costs)?;
         }
         self.options.check()
     }

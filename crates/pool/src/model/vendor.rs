@@ -1,4 +1,4 @@
-//! Infers from a vendor's headers and refusals how fast it accepts calls (S134). Stored since format 4.
+//! What a vendor's headers say, and how format 4 follows them (S134). Later formats use a `slowdown`.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -11,6 +11,9 @@ use super::time::{Instant, SECOND_US};
 use crate::model::id::check_unit;
 use crate::model::limits::{COUNT_MAX, InvalidField, WINDOW_S_MAX, within};
 use crate::model::time_change::Rewind;
+
+/// The `per_seconds` of a reading whose window is not known (S159).
+pub(crate) const WINDOW_UNKNOWN: u64 = 0;
 
 /// For how many steps a reading, and a repeated refusal, have an effect.
 const READING_STEPS: i64 = 5;
@@ -28,7 +31,7 @@ pub struct VendorReading {
     pub remaining: Option<u64>,
     /// The time until more are available.
     pub reset_ms: Option<u64>,
-    /// The window, if the vendor names it.
+    /// The window, if the vendor names it. With 0, it is inferred from `reset_ms`.
     pub per_seconds: Option<u64>,
 }
 
@@ -69,7 +72,7 @@ fn step_us(rate: &Rate) -> i64 {
     rate.length_us().min(60 * SECOND_US)
 }
 
-fn scale(units: u64, to_us: i64, from_us: i64) -> u64 {
+pub(super) fn scale(units: u64, to_us: i64, from_us: i64) -> u64 {
     u64::try_from(u128::from(units) * to_us as u128 / from_us as u128)
         .unwrap_or(u64::MAX)
         .max(1)
@@ -88,7 +91,7 @@ impl VendorReading {
                         within(
                             "per_seconds",
                             reading.per_seconds.unwrap_or(1),
-                            1,
+                            WINDOW_UNKNOWN,
                             WINDOW_S_MAX,
                         )
                     })

@@ -149,10 +149,11 @@ impl Pool {
         };
         let paced_until = |name: &str| {
             let at = at.max(self.now());
-            let need = self
-                .gates()
-                .paced_need(job, self.windows.number(name)?, at)?;
-            self.gates().paced_until(&need, at)
+            let (gates, scope) = (self.gates(), self.windows.number(name)?);
+            let paced = gates
+                .paced_need(job, scope, at)
+                .and_then(|need| gates.paced_until(&need, at));
+            paced.max(gates.slowed_until(scope, job.priority(), at))
         };
         let describe = |window: JobWindow| {
             let (name, declared) = (&*window.name, window.rate);

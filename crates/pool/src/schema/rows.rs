@@ -15,14 +15,15 @@ use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
     FORMAT_FIRST, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
     QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS,
-    SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, WORKER_CHURN,
+    SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, Job, JobNumber, Params, PastAttempts, ScopeNumber, ServerNumber, SpecNumber,
 };
 use crate::model::job_spec::JobSpec;
 use crate::model::ledger::{
-    AccountKey, Annotations, AttemptCharge, Book, Cells, Compaction, Migration, Reset, Segment,
+    AccountKey, Annotations, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Migration,
+    Reset, Segment,
 };
 use crate::model::named_quota::QuotaOptions;
 use crate::model::nesting::Nesting;
@@ -37,6 +38,7 @@ use crate::model::series::{
 use crate::model::server::Server;
 use crate::model::session::EndedSessions;
 use crate::model::share::ShareClock;
+use crate::model::slowdown::Slowdown;
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::schema::header::{Header, StoredCategory, StoredEvent, StoredQuota};
@@ -236,4 +238,8 @@ rows! {
     QuotaUnits(ScopeNumber, [Vec<Box<str>>; 2]) since LEDGER;
     /// The billing day of a tenant in a quota (S152).
     BillingDay((ScopeNumber, Arc<str>), u8) since LEDGER;
+    /// What a quota has learned from its vendor's responses, by its pool (S157).
+    Slowdown(ScopeNumber, Cow<'a, Slowdown>) since VENDOR_CALLS;
+    /// What was charged under a usage ID, by the ID's hashes (S162).
+    DeferredUsage((u64, u64), Cow<'a, DeferredUsage>) since VENDOR_CALLS;
 }

@@ -7,9 +7,10 @@ use fermata_api::quotas::{BackoffView, TakeRequest, TenantView, Throttled};
 use fermata_api::vendor;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::format::Features;
+use fermata_pool::id::check_key;
 use fermata_pool::limits::RateLimit;
-use fermata_pool::named_quota::VendorReading;
-use fermata_pool::quota::{Cost, LaunchOptions, Report, Take, Throttle};
+use fermata_pool::named_quota::{VendorReading, VendorRefusal};
+use fermata_pool::quota::{Cost, Report, Take, Throttle};
 use fermata_pool::scope::Gate;
 use fermata_pool::time::Instant;
 use fermata_pool::{Pool, query};
@@ -30,9 +31,11 @@ pub(super) fn costs(given: BTreeMap<String, u64>) -> Vec<Cost> {
     costs.collect()
 }
 
-pub(crate) fn costs_by_window(options: &LaunchOptions) -> BTreeMap<String, u64> {
-    let costs = options.costs.iter();
-    costs.map(|it| (it.window.to_string(), it.amount)).collect()
+pub(crate) fn costs_by_window(costs: &[Cost]) -> BTreeMap<String, u64> {
+    costs
+        .iter()
+        .map(|it| (it.window.to_string(), it.amount))
+        .collect()
 }
 
 /// Builds a report without validating its window ids. A vendor can ask for any backoff, so a long
@@ -64,6 +67,20 @@ pub(crate) fn vendor(given: Vec<vendor::VendorReading>) -> Option<Attribute> {
         reading
     }));
     (!readings.is_empty()).then_some(Attribute::Vendor(readings))
+}
+
+pub(crate) fn refused(given: &vendor::VendorRefusal) -> Attribute {
+    let mut refusal = VendorRefusal::default();
+    (refusal.is_repeat, refusal.retry_after_s) = (given.repeat, given.retry_after_s);
+    Attribute::Refused(refusal)
+}
+
+pub(crate) fn usage_id(given: Option<String>) -> Result<Option<Attribute>, ProblemDetails> {
+    given
+        .iter()
+        .try_for_each(|id| check_key("usage_id", id))
+        .map_err(invalid)?;
+    Ok(given.map(|id| Attribute::UsageId(id.into())))
 }
 
 pub(crate) fn take(body: TakeRequest, key: Box<str>) -> Result<Take, ProblemDetails> {

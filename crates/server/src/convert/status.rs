@@ -136,6 +136,7 @@ pub(crate) fn describe(state: &Pool, stall: &Stall) -> (PoolStatus, String) {
                 (PoolStatus::Throttled, why)
             }
         }
+        Stall::Slowed { by } => (PoolStatus::Throttled, slowed(state, by)),
         Stall::TooHeavy { weight } => (
             PoolStatus::Blocked,
             format!("the next job's weight of {weight} exceeds the capacity of every server"),
@@ -157,10 +158,17 @@ pub(crate) fn describe(state: &Pool, stall: &Stall) -> (PoolStatus, String) {
     }
 }
 
+pub(crate) fn slowed(state: &Pool, pool: &str) -> String {
+    format!(
+        "{} spaces out its starts to stay within its vendor's limit",
+        names::owner(state, pool)
+    )
+}
+
 /// The pool or bucket that a stall names.
 pub(crate) fn scope_of(stall: &Stall) -> Option<&str> {
     match stall {
-        Stall::Paused { by } | Stall::BackingOff { by } => Some(by),
+        Stall::Paused { by } | Stall::BackingOff { by } | Stall::Slowed { by } => Some(by),
         Stall::Rate { window, .. } => Some(window),
         _ => None,
     }

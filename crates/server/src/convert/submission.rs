@@ -99,6 +99,11 @@ fn take_attributes(request: &mut jobs::Launch) -> Vec<Attribute> {
     if !request.cost.is_empty() {
         attributes.push(Attribute::Costs(costs(mem::take(&mut request.cost))));
     }
+    if !request.cost_max.is_empty() {
+        attributes.push(Attribute::CostsMax(
+            costs(mem::take(&mut request.cost_max)).into(),
+        ));
+    }
     if let Some(tenant) = request.tenant.take() {
         attributes.push(Attribute::Tenant(tenant.into()));
     }

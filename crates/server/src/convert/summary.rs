@@ -23,7 +23,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
     shown.attempt = job.attempt;
     let options = pool.launch_options(view.number);
     if !options.is_default() {
-        shown.cost = costs_by_window(options);
+        shown.cost = costs_by_window(&options.costs);
     }
     for attribute in pool.job_attributes(view.number) {
         match attribute {

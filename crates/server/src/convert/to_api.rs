@@ -67,7 +67,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
     shown.throttles = pool.throttles(view.number);
     let options = pool.launch_options(view.number);
     if !options.is_default() {
-        shown.cost = costs_by_window(options);
+        shown.cost = costs_by_window(&options.costs);
         shown.tenant = options.tenant.as_deref().map(Into::into);
         shown.inherit_rates = options.drops_inherited_rates.then_some(false);
     }
@@ -124,6 +124,7 @@ fn show_links(pool: &Pool, view: &JobView<'_>, shown: &mut Job) {
     for attribute in pool.job_attributes(view.number) {
         match attribute {
             Attribute::DedupKey(key) => shown.dedup_key = Some(String::from(&**key)),
+            Attribute::CostsMax(costs) => shown.cost_max = costs_by_window(costs),
             Attribute::Dismissed => shown.dismissed = true,
             Attribute::Borrows(lender) => shown.borrows = Some(String::from(&**lender)),
             Attribute::RetryOf(link) => shown.retry_of = Some(pool.linked_id(link).into()),
@@ -161,7 +162,7 @@ pub(crate) fn offer(pool: &Pool, view: &JobView<'_>, attempt: &Attempt) -> JobOf
     offer.priority = priority(view.job.priority);
     offer.params = view.params.and_then(params);
     let options = pool.launch_options(view.number);
-    offer.cost = costs_by_window(options);
+    offer.cost = costs_by_window(&options.costs);
     offer.tenant = options.tenant.as_deref().map(Into::into);
     offer
 }

@@ -176,6 +176,10 @@ fn add_rate(pool: &Pool, subject: &Subject<'_>, at: Instant, shown: &mut GateSta
         shown.reserve = Some(rate.reserve).filter(|reserve| *reserve > 0);
         // A capacity of 0 is a hold, which blocks every cost alike.
         shown.oversized = *max > 0 && cost + rate.reserve > *max;
+        shown.awaits_settlement = !shown.open
+            && shown.backoff_until.is_none()
+            && (rate.paced_until.is_none() || shown.paced_until < shown.opens_at)
+            && pool.may_open_on_settlement(id, cost + rate.reserve, at);
     }
 }
 

@@ -170,20 +170,19 @@ impl Runner<'_> {
             description,
             from: None,
         };
-        let sender = app.reporter_attribute(principal, &report).or_else(|| {
-            vendor
-                .as_ref()
-                .and_then(|_| app.sender_attribute(principal))
-        });
-        let command = command.with(
-            report
-                .into_attributes()
+        let refused = body.refused.as_ref().map(quotas::refused);
+        let may_slow = vendor.is_some() || refused.is_some();
+        let sender = app
+            .reporter_attribute(principal, &report)
+            .or_else(|| may_slow.then(|| app.sender_attribute(principal))?);
+        let mut attributes = report.into_attributes();
+        let usage_id = quotas::usage_id(body.usage_id)?;
+        attributes.extend(
+            [sender, tenant_only, vendor, refused, usage_id]
                 .into_iter()
-                .chain(sender)
-                .chain(tenant_only)
-                .chain(vendor)
-                .collect(),
+                .flatten(),
         );
+        let command = command.with(attributes);
         Ok(Step::Propose(command, Pending::End(job, Some(attempt))))
     }
 

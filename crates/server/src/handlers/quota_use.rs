@@ -19,6 +19,8 @@ use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
+use fermata_pool::id::check_key;
+use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::{QuotaUse, RateLeft, pool_of};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::time::Instant;
@@ -85,6 +87,9 @@ pub(super) struct QuotaRequest {
     is_derived: bool,
     /// Whether that id belongs to the sender's owner (S111).
     is_scoped: bool,
+    /// The fields of a charge that counts once by its usage ID (S162).
+    usage_id: Option<String>,
+    if_known: bool,
 }
 
 impl QuotaRequest {
@@ -124,7 +129,11 @@ impl QuotaRequest {
         let mut request = named_quotas::quota_use(name, body.cost, body.tenant);
         request.is_charge = true;
         request.priority = principal.restrictions().cap_priority(0);
-        Self::new(app, request, key)
+        Self {
+            usage_id: body.usage_id,
+            if_known: body.if_known,
+            ..Self::new(app, request, key)
+        }
     }
 
     fn new(app: &AppState, mut request: QuotaUse, key: Option<&str>) -> Self {
@@ -133,6 +142,8 @@ impl QuotaRequest {
         Self {
             is_derived: request.id.is_some(),
             is_scoped: false,
+            usage_id: None,
+            if_known: false,
             count: None,
             request,
         }
@@ -181,6 +192,18 @@ impl Runner<'_> {
             request.tenant = principal.restrictions().default_tenant();
         }
         request.check().map_err(invalid)?;
+        match &it.usage_id {
+            Some(id) => check_key("usage_id", id).map_err(invalid)?,
+            None if it.if_known => {
+                return Err(invalid(InvalidField::new(
+                    "if_known",
+                    true,
+                    "false without a usage_id",
+                ))
+                .into());
+            }
+            None => {}
+        }
         if let Some(count) = it.count {
             request.check_count(count).map_err(invalid)?;
         }
@@ -242,6 +265,8 @@ impl Runner<'_> {
         let derived = it.is_scoped.then_some(Attribute::DerivedId);
         let mut attributes = Vec::from_iter(self.owner.clone().into_iter().chain(derived));
         attributes.extend(it.count.map(Attribute::Takes));
+        attributes.extend(it.usage_id.map(|id| Attribute::UsageId(id.into())));
+        attributes.extend(it.if_known.then_some(Attribute::IfKnown));
         if it.request.timeout_s > 0 {
             attributes.extend(self.app.take_lease());
         }

@@ -23,6 +23,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::convert::named_quotas::WindowLabel;
 use crate::convert::names;
+use crate::convert::status;
 use crate::convert::to_api::{millis_until, time};
 use crate::convert::visibility::Visibility;
 
@@ -111,13 +112,7 @@ pub(crate) fn blocking(
             format!("{name} is reserved for another job")
         })
     });
-    let slowed = rates.iter().find_map(|rate| {
-        let count = pool.vendor_limit(&rate.window, at)?.count;
-        Some(format!(
-            "{} follows its vendor, and spreads {count} evenly",
-            names::quota_rate(pool, &rate.window)?
-        ))
-    });
+    let slowed = slowdown(pool, &rates, pool_name, at);
     let shared = rates
         .iter()
         .find(|rate| rate.paced_until.is_some())
@@ -160,6 +155,27 @@ pub(crate) fn blocking(
         .or(reserved)
         .or(slowed)
         .or(shared)
+}
+
+fn slowdown(
+    pool: &Pool,
+    rates: &[JobRate],
+    pool_name: Option<&str>,
+    at: Instant,
+) -> Option<String> {
+    let slowed = rates.iter().find_map(|rate| {
+        let count = pool.vendor_limit(&rate.window, at)?.count;
+        Some(format!(
+            "{} follows its vendor, and spreads {count} evenly",
+            names::quota_rate(pool, &rate.window)?
+        ))
+    });
+    // A quota can be slowed without having a rate.
+    slowed.or_else(|| {
+        let mut lineage = pool.quota_lineage(&pool.quota_of_pool(pool_name?)?.name);
+        let quota = lineage.find(|quota| pool.slowed_until(&quota.name, at).is_some())?;
+        Some(status::slowed(pool, &pool_of(&quota.name)))
+    })
 }
 
 /// The cost and reserve by which a rate is compared. One without a unit compares by its units left.

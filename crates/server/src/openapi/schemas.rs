@@ -58,6 +58,12 @@ const RANGES: &[(&str, &str, u64, u64)] = &[
     ("TakeRequest", "count", 1, bounds::COUNT_MAX),
     ("TakeRequest", "per_seconds", 1, bounds::WINDOW_S_MAX),
     ("Retention", "failed_retention_s", 0, bounds::DURATION_S_MAX),
+    (
+        "VendorRefusal",
+        "retry_after_s",
+        1,
+        bounds::LONG_BACKOFF_S_MAX,
+    ),
     ("ServerBody", "max_jobs", 1, bounds::WEIGHT_MAX),
     (
         "MemoryBudget",
@@ -136,8 +142,9 @@ impl Schemas {
         let gates = gates["oneOf"].as_array().into_iter().flatten();
         let gates = Vec::from_iter(gates.map(|gate| json!({"allOf": [gate, common]})));
         all["GateView"] = json!({"oneOf": gates});
-        for name in COSTS {
-            let cost = &mut all[name]["properties"]["cost"];
+        let costs = COSTS.map(|name| (name, "cost"));
+        for (name, field) in costs.into_iter().chain([("LaunchRequest", "cost_max")]) {
+            let cost = &mut all[name]["properties"][field];
             cost["maxProperties"] = json!(bounds::COSTS_MAX);
             set_range(&mut cost["additionalProperties"], 0, bounds::COUNT_MAX);
         }

@@ -110,6 +110,6 @@ fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
         launched_at: to_api::time(job.launched_at),
         started_at: job.current().map(|attempt| to_api::time(attempt.at)),
         tenant: options.tenant.as_deref().map(str::to_owned),
-        cost: quotas::costs_by_window(options),
+        cost: quotas::costs_by_window(&options.costs),
     }
 }

@@ -5,7 +5,7 @@ use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Command, Executor, Launch};
 use fermata_pool::format::PARENT_LIMITS;
 use fermata_pool::limits::Limit;
-use fermata_pool::named_quota::VendorReading;
+use fermata_pool::named_quota::{VendorReading, VendorRefusal};
 use fermata_pool::quota::Throttle;
 
 use super::admin::SUBMITTER_KEY;
@@ -201,6 +201,9 @@ impl Caller {
                 reading.reset_ms = Some(client.draw(1..1_000));
                 reading.per_seconds = Some(WINDOW_S);
                 report.push(Attribute::Vendor(vec![reading]));
+            }
+            9 if client.has_format(PARENT_LIMITS) => {
+                report.push(Attribute::Refused(VendorRefusal::default()))
             }
             _ => {}
         }

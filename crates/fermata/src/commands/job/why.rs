@@ -200,6 +200,8 @@ fn quota(gate: &GateStatus) -> String {
         Some(reserve(gate)),
         gate.oversized
             .then(|| "; the cost exceeds the capacity".to_owned()),
+        gate.awaits_settlement
+            .then(|| "; running jobs may return enough sooner".to_owned()),
         gate.backoff_until.map(|at| format!("; backoff until {at}")),
         gate.paced_until
             .map(|at| format!("; starts are spread evenly, and its turn is at {at}")),

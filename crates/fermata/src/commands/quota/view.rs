@@ -253,6 +253,13 @@ fn further_lines(
     lines.extend(quota.rates.iter().zip(&usage.rates).filter_map(credit));
     lines.extend(usage.children.iter().map(|name| ("child", name.clone())));
     lines.extend(usage.oversized_job.clone().map(|id| ("oversized job", id)));
+    if usage.rates.iter().all(|rate| rate.vendor.is_none()) {
+        lines.extend(
+            usage
+                .slowed_until
+                .map(|until| ("vendor", format!("starts are spaced out until {until}"))),
+        );
+    }
     lines.extend(
         quota
             .rates

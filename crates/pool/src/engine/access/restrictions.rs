@@ -52,6 +52,7 @@ impl Pool {
         if find_attribute!(attributes, Tenant).is_none() {
             attributes.extend(restrictions.default_tenant().map(Attribute::Tenant));
         }
+        self.confine_costs_max(key, launch, attributes, pending);
         // The launch itself fails with the same error.
         let Ok(definition) = self.definition_of(launch, pending) else {
             return;

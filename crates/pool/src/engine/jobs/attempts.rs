@@ -2,7 +2,7 @@
 
 use crate::engine::Pool;
 use crate::engine::context::{ApplyContext, PendingOutcome};
-use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::attribute::Attribute;
 use crate::model::command::{CODE_NOT_BEGUN, DESCRIPTION_BYTES_MAX, Holder};
 use crate::model::job::{CODE_INTERRUPTED, JobNumber, RequeueCause, State};
 use crate::model::outcome::{Reason, Refusal};
@@ -192,7 +192,13 @@ impl Pool {
     ) -> Result<PendingOutcome, Refusal> {
         let report = Report::from_attributes(attributes);
         let is_interrupted = attributes.contains(&Attribute::Interrupted);
-        if !report.is_empty() || is_interrupted || find_attribute!(attributes, Vendor).is_some() {
+        let is_about_vendor = |it: &Attribute| {
+            matches!(
+                it,
+                Attribute::Vendor(_) | Attribute::Refused(_) | Attribute::UsageId(_)
+            )
+        };
+        if !report.is_empty() || is_interrupted || attributes.iter().any(is_about_vendor) {
             report.check().map_err(Refusal::Invalid)?;
             let number = self.attempt_of(job, attempt, from)?;
             if self.apply_report(number, &report, attributes, &mut code, context)

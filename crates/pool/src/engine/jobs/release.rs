@@ -31,6 +31,7 @@ impl Pool {
                 .apply(server, ServerChange::AttemptEnded { weight }, &self.header);
             self.scheduler().offer_server(server);
         }
+        self.release_reservation(number);
         let charge = self.release_charge(number, !was_active);
         if !was_active && let Some(job) = self.gates().applicant(number) {
             for window in self.gates().windows_of_job(number) {

@@ -1,6 +1,7 @@
 //! Applies what a completion reports: actual costs, and a *throttle* by the vendor (S65, S67).
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
@@ -29,6 +30,26 @@ impl JobWindows {
         let mut needs = self.job.tenant_costs().chain(self.job.quota_needs());
         let is_ancestors = needs.any(|need| need.pool != self.job.pool && need.window() == window);
         *self.pool == *window || (!is_ancestors && self.rates.iter().any(|it| it.name == window))
+    }
+}
+
+/// When the ledger settles an attempt.
+#[derive(Clone, Copy)]
+enum Posting<'a> {
+    Now(&'a LedgerSettlement<'a>),
+    /// With a charge under its usage ID (S162).
+    Later,
+    /// It has no quota, or the format no ledger.
+    Never,
+}
+
+impl Posting<'_> {
+    fn covers(self, window: &JobWindow) -> bool {
+        match self {
+            Self::Now(_) => window.is_budget,
+            Self::Later => window.is_long(),
+            Self::Never => false,
+        }
     }
 }
 
@@ -85,20 +106,7 @@ impl Pool {
             && let Some(windows) = self.reportable_windows(number)
         {
             let is_stopping = active.stop.is_some();
-            let key = find_attribute!(attributes, Key);
-            let costs = &*self.confine_report(&windows.job, &report.costs, key);
-            let (job, is_confined) = (&windows.job, self.is_confined_id(key));
-            let settlement = self.prepare_settlement(job, (&report.costs, costs), is_confined);
-            for cost in costs {
-                self.settle(number, &windows, (cost, costs), settlement.as_ref());
-            }
-            if let Some(settlement) = &settlement {
-                self.post_settlement(job, settlement);
-            }
-            self.scheduler()
-                .account_for_settlement(&windows.job, &report.costs);
-            self.record_report(job, report, settlement.is_some());
-            self.follow_vendor(&windows.job, attributes);
+            self.settle_report(&windows, report, attributes);
             if let Some(throttle) = &report.throttle {
                 let backs_off = self.back_off_throttled(number, &windows, throttle, attributes);
                 if backs_off && !is_stopping && self.jobs.count_throttle(number) {
@@ -113,6 +121,55 @@ impl Pool {
         false
     }
 
+    /// Replaces the estimates with the actual costs, and follows what the vendor said.
+    fn settle_report(
+        &mut self,
+        windows: &JobWindows,
+        report: &Report,
+        attributes: &[Attribute],
+    ) -> Option<()> {
+        let (job, number, key) = (
+            &windows.job,
+            windows.job.number(),
+            find_attribute!(attributes, Key),
+        );
+        let attempt = self.jobs.get(number)?.current()?.clone();
+        let costs = &*self.confine_report(job, &report.costs, key);
+        let is_deferred = find_attribute!(attributes, UsageId)
+            .and_then(|id| self.defer_usage(job, id))
+            .is_some();
+        self.release_reservation(number);
+        let settlement = if is_deferred {
+            None
+        } else {
+            self.prepare_settlement(job, (&report.costs, costs), self.is_confined_id(key))
+        };
+        let posting = match &settlement {
+            Some(settlement) => Posting::Now(settlement),
+            None if is_deferred => Posting::Later,
+            None => Posting::Never,
+        };
+        for cost in costs {
+            self.settle(number, windows, (cost, costs), posting);
+        }
+        if let Some(settlement) = &settlement {
+            self.post_settlement(job, settlement, attempt.confirmed_at.unwrap_or(attempt.at));
+            self.refund_former_ancestors((job, &attempt), settlement.ancestors(), &|unit| {
+                settlement.surplus(unit)
+            });
+        }
+        self.scheduler().account_for_settlement(job, &report.costs);
+        self.record_report(job, report, is_deferred || settlement.is_some());
+        if report.throttle.is_none() && find_attribute!(attributes, Refused).is_some() {
+            self.record_refusal(job);
+        }
+        if self.features().has_slowdowns() {
+            self.learn_from_vendor(job, costs, attributes)
+        } else {
+            self.follow_vendor(job, attributes)
+        }
+    }
+
     /// Refunds or charges the difference between an actual cost and its estimate (S65). A cost for a
     /// unit skips the windows that another cost in `all` names by ID (S81). Budgets follow the ledger
     /// instead, if there is one.
@@ -121,7 +178,7 @@ impl Pool {
         number: JobNumber,
         windows: &JobWindows,
         (cost, all): (&Cost, &[Cost]),
-        posted: Option<&LedgerSettlement<'_>>,
+        posting: Posting<'_>,
     ) {
         let is_meant = |window: &&JobWindow| {
             let has_own = all.iter().any(|it| *it.window == *window.name);
@@ -130,8 +187,13 @@ impl Pool {
         let attempt = self.jobs.get(number).and_then(|job| job.current().cloned());
         let mut first_charged = None;
         for window in windows.rates.iter().filter(is_meant) {
-            first_charged.get_or_insert(window.cost);
-            if window.is_budget && posted.is_some() {
+            // A budget may have held more than the estimate.
+            let estimate = window
+                .unit
+                .as_ref()
+                .map(|unit| windows.job.cost_of_rate(&window.name, unit));
+            first_charged.get_or_insert(estimate.unwrap_or(window.cost));
+            if posting.covers(window) {
                 continue;
             }
             if cost.amount > window.cost {
@@ -144,7 +206,11 @@ impl Pool {
                 );
             }
         }
-        let unlimited = posted.and_then(|it| it.differences().find(|it| *it.0 == *cost.window));
+        let unlimited = match posting {
+            Posting::Now(settlement) => settlement.differences().find(|it| *it.0 == *cost.window),
+            Posting::Later => return,
+            Posting::Never => None,
+        };
         let unlimited =
             unlimited.map(|(_, difference)| cost.amount.saturating_add_signed(-difference));
         let Some(charged) = first_charged.or(unlimited) else {
@@ -161,7 +227,7 @@ impl Pool {
             .log(number, Note::Settled(Box::new(settlement)), self.now());
     }
 
-    fn charge_overrun(&mut self, job: &Applicant, window: &JobWindow, cost: u64) {
+    pub(crate) fn charge_overrun(&mut self, job: &Applicant, window: &JobWindow, cost: u64) {
         self.claim_take_windows(job);
         let of_tenant = job.tenant_costs().find(|need| need.window() == window.name);
         if let Some(need) = of_tenant
@@ -217,11 +283,9 @@ impl Pool {
                 rates.map(|it| &*it.name).chain(own).collect()
             }
         };
-        let max_s = find_attribute!(self.jobs.attributes(number), BackoffMax).copied();
-        let limits = [max_s, self.access.backoff_max_s_of(key)]
-            .into_iter()
-            .flatten();
-        let retry_after_s = limits.fold(throttle.retry_after_s, u64::min);
+        let retry_after_s = throttle
+            .retry_after_s
+            .min(self.backoff_s_max_of(number, key));
         self.jobs
             .log(number, Note::Throttled { retry_after_s }, self.now());
         // With a `backoff_max_s` of 0, `back_off` rejects the duration, so the job is not requeued.
@@ -230,5 +294,14 @@ impl Pool {
             is_stored &= self.back_off(name, retry_after_s, key).is_ok();
         }
         is_stored
+    }
+
+    /// The longest backoff that this key's report on a job may cause (S106).
+    pub(crate) fn backoff_s_max_of(&self, job: JobNumber, key: Option<&Arc<str>>) -> u64 {
+        let of_job = find_attribute!(self.jobs.attributes(job), BackoffMax).copied();
+        of_job
+            .into_iter()
+            .chain(self.access.backoff_max_s_of(key))
+            .fold(u64::MAX, u64::min)
     }
 }

@@ -90,7 +90,10 @@ impl Pool {
         let is_kept = |it: &&Attribute| {
             matches!(
                 it,
-                Attribute::QueueTimeout(_) | Attribute::BackoffMax(_) | Attribute::DedupKey(_)
+                Attribute::QueueTimeout(_)
+                    | Attribute::BackoffMax(_)
+                    | Attribute::DedupKey(_)
+                    | Attribute::CostsMax(_)
             )
         };
         let mut attributes =

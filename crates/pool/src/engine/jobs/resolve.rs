@@ -244,7 +244,7 @@ impl Pool {
         };
         self.check_lender(submission, &resolved)
             .map_err(Refusal::Invalid)?;
-        if !options.costs.is_empty() {
+        if !options.costs.is_empty() || find_attribute!(submission.attributes, CostsMax).is_some() {
             let (job, pool) = (
                 self.applicant_for(submission, &resolved),
                 &*resolved.pool_name,
@@ -284,7 +284,10 @@ impl Pool {
                 .gates()
                 .new_applicant(pool.unwrap_or_default(), interned, options, spec, order)
         };
-        self.gates().with_lender(job, submission.attributes)
+        self.gates().with_lender(
+            job.with_costs_max(submission.attributes),
+            submission.attributes,
+        )
     }
 
     pub(crate) fn definition_of<'a>(

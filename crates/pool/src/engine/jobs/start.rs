@@ -43,6 +43,7 @@ impl Pool {
                     taken.push(self.charge(scope, &charge(need.rate.settings(), need.cost)));
                 }
             }
+            self.charge_slowdowns(job, None);
             self.scheduler().quota_charged(job);
         } else if let Some((rate, cost)) = job
             .interned

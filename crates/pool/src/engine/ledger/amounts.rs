@@ -65,7 +65,7 @@ impl Pool {
     ) -> Amounts {
         let mut amounts = Amounts::default();
         amounts.common.reserve(units.len() + 3);
-        let may_differ = job.is_confined || job.options().names_window();
+        let may_differ = job.is_confined || job.costs_max.is_some() || job.options().names_window();
         for &(unit, amount) in units {
             let column = self.ledger.ensure_unit(book, unit, self.header.now());
             amounts.common.extend(column.map(|it| (it, amount)));

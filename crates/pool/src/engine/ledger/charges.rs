@@ -14,6 +14,7 @@ use crate::model::limits::within;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::quota::Cost;
 use crate::model::series::Activity;
+use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
 
 /// What a report changes, worked out before any window does.
@@ -151,30 +152,52 @@ impl Pool {
         costs.first()?;
         let stored = self.ledger.charge_of(job.number()).cloned();
         // An attempt that began before its pool had a quota was charged nothing.
-        let charge = stored.or_else(|| {
-            let (book, amounts) = (self.open_book(job.pool)?, Amounts::default());
-            Some(AttemptCharge {
-                position: self.post((book, job.queue.tenant.as_ref()), &amounts)?,
-                amounts,
-                ancestors: job.pools().skip(1).collect(),
-            })
-        })?;
+        let charge = stored.or_else(|| self.empty_charge(job))?;
         let reported = Reported {
             costs,
             confined,
             is_confined,
         };
+        Some(self.settlement_of(job, charge, reported))
+    }
+
+    pub(super) fn empty_charge(&mut self, job: &Applicant) -> Option<AttemptCharge> {
+        let (book, amounts) = (self.open_book(job.pool)?, Amounts::default());
+        Some(AttemptCharge {
+            position: self.post((book, job.queue.tenant.as_ref()), &amounts)?,
+            amounts,
+            ancestors: job.pools().skip(1).collect(),
+        })
+    }
+
+    pub(super) fn settlement_of<'a>(
+        &mut self,
+        job: &'a Applicant,
+        charge: AttemptCharge,
+        reported: Reported<'a>,
+    ) -> LedgerSettlement<'a> {
         let changes =
             self.amounts_of_report((job, charge.position.book), &charge.amounts, reported);
-        Some(LedgerSettlement { charge, changes })
+        LedgerSettlement { charge, changes }
     }
 
     /// A surplus returns to where it was charged. An overrun is charged now, unless that would miss a
     /// parent that the quota has left since.
-    pub(crate) fn post_settlement(&mut self, job: &Applicant, settlement: &LedgerSettlement<'_>) {
+    pub(crate) fn post_settlement(
+        &mut self,
+        job: &Applicant,
+        settlement: &LedgerSettlement<'_>,
+        started_at: Instant,
+    ) {
         let (LedgerSettlement { charge, changes }, tenant) =
             (settlement, job.queue.tenant.as_ref());
-        let has_left = charge.ancestors.iter().any(|it| job.level(*it).is_none());
+        let book = job
+            .quota
+            .as_ref()
+            .and_then(|it| self.ledger.book_of(&it.quota.name));
+        // The columns of the changes are those of the start's book.
+        let has_left = book != Some(charge.position.book)
+            || charge.ancestors.iter().any(|it| job.level(*it).is_none());
         for (_, change) in changes {
             if !change.is_overrun() || has_left {
                 self.correct(charge.position, tenant, change);
@@ -186,18 +209,15 @@ impl Pool {
             }
         }
         let units = Vec::from_iter(settlement.differences());
-        let attempt = self.jobs.get(job.number()).and_then(|it| it.current());
-        if let Some(attempt) = attempt.cloned() {
-            self.refund_former_ancestors((job, &attempt), &charge.ancestors, &|unit| {
-                let difference = units.iter().find(|(of, _)| *of == unit);
-                difference.map_or(0, |(_, it)| (-it).max(0).unsigned_abs())
-            });
-            let at = attempt.confirmed_at.unwrap_or(attempt.at);
-            self.record_settlement(job, (at, &charge.ancestors), &units);
-        }
+        self.record_settlement(job, (started_at, &charge.ancestors), &units);
     }
 
-    fn correct(&mut self, position: Position, tenant: Option<&Arc<str>>, change: &Amounts) {
+    pub(super) fn correct(
+        &mut self,
+        position: Position,
+        tenant: Option<&Arc<str>>,
+        change: &Amounts,
+    ) {
         let budgets = self.budgets_at(position, tenant);
         self.ledger.correct(position, tenant, change);
         self.adjust_budgets(&budgets, (position, tenant), change);
@@ -230,5 +250,15 @@ impl LedgerSettlement<'_> {
     pub(crate) fn differences(&self) -> impl Iterator<Item = (&str, i64)> {
         let changes = self.changes.iter();
         changes.filter_map(|(unit, change)| Some((*unit, change.common.first()?.1)))
+    }
+
+    pub(crate) fn surplus(&self, unit: &str) -> u64 {
+        let difference = self.differences().find(|(of, _)| *of == unit);
+        difference.map_or(0, |(_, it)| (-it).max(0).unsigned_abs())
+    }
+
+    /// The ancestors that the job's quota had at the start.
+    pub(crate) fn ancestors(&self) -> &[ScopeNumber] {
+        &self.charge.ancestors
     }
 }

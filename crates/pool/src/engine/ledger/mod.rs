@@ -7,8 +7,10 @@ mod amounts;
 mod budgets;
 mod charges;
 mod credits;
+mod deferred;
 mod edits;
 mod migration;
+mod reservations;
 mod resets;
 
 use crate::engine::Pool;
@@ -27,6 +29,7 @@ impl Pool {
         if !self.keeps_ledger() {
             return;
         }
+        self.evict_usage();
         if self.ledger.migration().is_some() {
             return self.continue_migration();
         }

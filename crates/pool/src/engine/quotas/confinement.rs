@@ -10,11 +10,15 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
+use crate::engine::jobs::resolve::PendingSpecs;
 use crate::model::access::ApiKey;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::Launch;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::submission::Submission;
 use crate::parts::gates::{Applicant, Need};
 
 /// A shared rate of a day or more is a budget: using it up blocks the other tenants for hours.
@@ -87,6 +91,46 @@ impl Pool {
         let mut above = self.definitions.lineage(pool).skip(1).flat_map(rates_of);
         self.features().confines_to_child()
             && ((is_budget(rate) && below.next().is_some()) || above.any(is_budget))
+    }
+
+    /// Drops the maximum costs with which a confined key would hold more of a shared budget than its inner
+    /// rates allow.
+    pub(crate) fn confine_costs_max(
+        &self,
+        key: &ApiKey,
+        launch: &Launch,
+        attributes: &mut Vec<Attribute>,
+        pending: Option<&PendingSpecs>,
+    ) -> Option<()> {
+        let costs =
+            Arc::clone(find_attribute!(attributes, CostsMax).filter(|_| self.is_confined(key))?);
+        attributes.retain(|it| !matches!(it, Attribute::CostsMax(_)));
+        let submission = Submission::new(launch, attributes);
+        let job = self.applicant_for(
+            &submission,
+            &self.resolve_launch(&submission, pending).ok()?,
+        );
+        let is_unbounded = |budget: Need<'_>| {
+            let below = job.quota_needs().filter(|need| {
+                self.definitions
+                    .ancestors_of(need.pool)
+                    .contains(&budget.pool)
+            });
+            let mut inner = job
+                .tenant_costs()
+                .chain(below)
+                .filter(|need| need.rate.unit == budget.rate.unit)
+                .peekable();
+            inner.peek().is_some() && inner.all(|need| need.rate.period().is_none())
+        };
+        let kept = costs.iter().filter(|cost| {
+            let mut budgets = job
+                .quota_needs()
+                .filter(|need| need.rate.unit == cost.window && need.rate.period().is_some());
+            cost.amount == 0 || !budgets.any(is_unbounded)
+        });
+        attributes.push(Attribute::CostsMax(kept.cloned().collect()));
+        Some(())
     }
 
     /// Lowers what a confined key's charge adds to the shared rates.

@@ -125,6 +125,9 @@ impl Pool {
         });
         self.windows
             .reset_tenant_rates((&quota.name, None), of_all_tenants, self.header.stamp);
+        if tenant.is_none() {
+            self.end_slowdowns(pool);
+        }
         for scope in scopes {
             self.reset_scope(scope);
         }

@@ -213,6 +213,7 @@ impl Pool {
             self.windows.remove_pace(scope);
             self.change_credit(scope, None);
         }
+        self.windows.remove_slowdown(pool);
         self.before_deletion(name);
         self.waiters.forget_quota(pool);
         self.touch_quota(pool);

@@ -17,6 +17,7 @@ mod plans;
 mod preparation;
 mod receipts;
 mod recount;
+mod slowdowns;
 mod tenants;
 mod uses;
 mod windows;

@@ -1,4 +1,4 @@
-//! Charges the paces of rates, and adjusts them to what completions say about the vendor (S134).
+//! Charges the paces of rates, and on format 4 adjusts them to what completions say about the vendor (S134).
 
 use alloc::vec::Vec;
 
@@ -6,9 +6,10 @@ use crate::engine::Pool;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::calendar::Period;
 use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::named_quota::QuotaRate;
 use crate::model::rate::Rate;
 use crate::model::time::Instant;
-use crate::model::vendor::{Call, Vendor, VendorLimit, VendorReading};
+use crate::model::vendor::{Call, Vendor, VendorReading};
 use crate::model::window::meter::Charge;
 use crate::parts::gates::{Applicant, Need};
 use crate::schema::header::StoredQuota;
@@ -27,22 +28,16 @@ fn rate_of<'a>(reading: &VendorReading, needs: &'a [Need<'a>]) -> Option<&'a Nee
 }
 
 impl Pool {
-    /// How far the vendor's reports slow the rate with this window ID (S134).
-    #[must_use]
-    pub fn vendor_limit(&self, window: &str, at: Instant) -> Option<VendorLimit> {
-        let at = at.max(self.now());
-        self.windows
-            .pace(self.windows.number(window)?, at)?
-            .vendor
-            .limit()
-            .filter(|limit| at < limit.until)
-    }
-
     /// Ends the paces of a quota whose rates or `follow_vendor` change. If its rates are only reordered, each
     /// keeps its pace.
     pub(super) fn move_paces(&mut self, pool: ScopeNumber, old: &StoredQuota, new: &StoredQuota) {
         let (before, after) = (&old.quota.rates, &new.quota.rates);
         let keeps_following = old.quota.options.follow_vendor == new.quota.options.follow_vendor;
+        if old.quota.reserve_percent != new.quota.reserve_percent {
+            for pool in self.definitions.subtree(pool) {
+                self.windows.recheck_slowdown(pool);
+            }
+        }
         if keeps_following && before == after {
             return;
         }
@@ -50,6 +45,18 @@ impl Pool {
             && keeps_following
             && before.len() == after.len()
             && before.iter().all(|rate| after.contains(rate));
+        // A budget has no part in a slowdown, so topping it up must not end one.
+        let has_short_rates_of = |one: &[QuotaRate], other: &[QuotaRate]| {
+            other
+                .iter()
+                .all(|rate| rate.period().is_some() || one.contains(rate))
+        };
+        if !(keeps_following
+            && has_short_rates_of(before, after)
+            && has_short_rates_of(after, before))
+        {
+            self.end_slowdowns(pool);
+        }
         let paces = Vec::from_iter(
             old.scopes(pool)
                 .map(|scope| self.windows.remove_pace(scope)),
@@ -87,7 +94,7 @@ impl Pool {
 
     /// Whether a completion speaks for all users of the quota. A key that may not stop them for long may not
     /// slow them either.
-    fn may_slow_all_tenants(&self, job: JobNumber, attributes: &[Attribute]) -> bool {
+    pub(super) fn may_slow_all_tenants(&self, job: JobNumber, attributes: &[Attribute]) -> bool {
         let key = find_attribute!(attributes, Key);
         let is_capped = self.access.backoff_max_s_of(key).is_some()
             || find_attribute!(self.jobs.attributes(job), BackoffMax).is_some();
@@ -154,10 +161,8 @@ impl Pool {
         let (Some(scope), declared, now) = (need.scope, need.rate.settings(), self.now()) else {
             return;
         };
-        // Urgent work must not use its lead to pass a stop that the vendor has asked for.
-        let lead_us = self.gates().urgent_lead_us(need);
         self.windows.change_pace(scope, declared, now, |pace, _| {
-            let stop = learn(&mut pace.vendor, &declared).map(|until| until.plus_us(lead_us));
+            let stop = learn(&mut pace.vendor, &declared);
             pace.spent_until = pace.spent_until.max(stop.unwrap_or_default());
         });
     }

@@ -215,7 +215,7 @@ impl Pool {
     }
 
     /// The limit on jobs does not bound takes, so limit their windows and history rows (S72, S121).
-    fn check_window_room(&self, job: &Applicant) -> Result<(), Refusal> {
+    pub(crate) fn check_window_room(&self, job: &Applicant) -> Result<(), Refusal> {
         if let Some(stored) = job
             .quota
             .as_ref()

@@ -186,6 +186,15 @@ impl Pool {
         }
     }
 
+    /// Counts a refusal by the vendor that paused nothing.
+    pub(crate) fn record_refusal(&mut self, job: &Applicant) {
+        let activity = Activity {
+            backoffs: 1,
+            ..Activity::default()
+        };
+        self.record_with_ancestors(job.pool, (self.now(), job.queue.tenant.as_ref()), &activity);
+    }
+
     pub(crate) fn record_denials(
         &mut self,
         pool: ScopeNumber,

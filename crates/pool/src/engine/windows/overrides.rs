@@ -115,6 +115,7 @@ impl Pool {
         let was_open = row.is_some_and(|row| self.windows.live_window(scope, row, now).is_some());
         self.windows.close_window(scope);
         self.windows.remove_pace(scope);
+        self.windows.remove_slowdown(scope);
         self.touch_window(scope);
 
         if was_open {

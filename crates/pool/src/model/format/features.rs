@@ -5,7 +5,7 @@ use super::{
     FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET,
     MISSED_START, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, SEPARATE_SENDERS,
     SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES,
-    USAGE_BY_UNIT, USAGE_HISTORY, WORKER_CHURN,
+    USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{PARENT_LIMITS, QUOTA_OPTIONS};
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
@@ -314,5 +314,10 @@ impl Features {
     #[must_use]
     pub fn backs_off_tenants(self) -> bool {
         self.format >= QUOTA_OPTIONS
+    }
+
+    /// A vendor's responses slow the quota that made the call, instead of pacing rates (S157).
+    pub(crate) fn has_slowdowns(self) -> bool {
+        self.format >= VENDOR_CALLS
     }
 }

@@ -121,6 +121,9 @@ pub const LIMIT_OVERRIDES: u32 = 5;
 /// From this format on, a ledger has what was spent, and budgets have credits and billing days (S148–S155).
 pub const LEDGER: u32 = 5;
 
+/// From this format on, there are slowdowns, maximum costs and usage IDs (S157–S162).
+pub(crate) const VENDOR_CALLS: u32 = 5;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

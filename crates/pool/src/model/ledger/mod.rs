@@ -2,6 +2,7 @@
 //! part of that format.
 
 mod cells;
+mod deferred;
 mod requests;
 
 use alloc::boxed::Box;
@@ -18,6 +19,8 @@ use crate::model::time::{Instant, SECOND_US};
 
 pub use cells::Cells;
 pub(crate) use cells::{COLUMNS_MAX, Entries, Sums, column};
+pub use deferred::DeferredUsage;
+pub(crate) use deferred::{UsageKey, usage_key};
 pub use requests::{DENIALS_PER_COMMAND_MAX, Denials, QuotaCredit};
 
 /// How long days stay apart. It exceeds every period of a budget.

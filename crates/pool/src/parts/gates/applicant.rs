@@ -6,10 +6,11 @@ use alloc::vec::Vec;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Job, JobNumber, ScopeNumber, SpecNumber};
+use crate::model::named_quota::QuotaRate;
 use crate::model::nesting::Slot;
 use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::queue_order::{job_of, order_of, priority_of};
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::{Cost, LaunchOptions};
 use crate::parts::gates::Gates;
 use crate::schema::header::StoredQuota;
 
@@ -40,6 +41,8 @@ pub(crate) struct Applicant {
     pub(crate) borrowed: Option<Arc<[Slot]>>,
     /// Whether it is a charge by a key that may add only so much to shared rates (S118).
     pub(crate) is_confined: bool,
+    /// The most that it can cost, by unit (S160).
+    pub(crate) costs_max: Option<Arc<[Cost]>>,
 }
 
 #[derive(Clone, Debug)]
@@ -86,6 +89,36 @@ impl Applicant {
     /// The units that a start takes from a rate of its quota (S81).
     pub(crate) fn cost_of_rate(&self, window: &str, unit: &str) -> u64 {
         self.options().cost_of_rate(window, unit) * u64::from(self.count)
+    }
+
+    fn cost_max_of(&self, unit: &str) -> Option<u64> {
+        LaunchOptions::named_cost(self.costs_max.as_deref()?, unit, unit)
+    }
+
+    /// Its cost at a rate, or at a budget its maximum cost (S160).
+    pub(crate) fn charge_to(&self, window: &str, rate: &QuotaRate) -> u64 {
+        let reserved = self
+            .cost_max_of(&rate.unit)
+            .filter(|_| rate.period().is_some());
+        self.cost_of_rate(window, &rate.unit)
+            .max(reserved.unwrap_or(0))
+    }
+
+    /// Whether it cannot spend a rate's unit, and so passes the rate even while that is exceeded (S161).
+    pub(crate) fn is_free_at(&self, window: &str, unit: &str) -> bool {
+        self.cost_max_of(unit) == Some(0) && self.cost_of_rate(window, unit) == 0
+    }
+
+    /// Adds the maximum costs among a launch's attributes.
+    pub(crate) fn with_costs_max(mut self, attributes: &[Attribute]) -> Self {
+        self.costs_max = find_attribute!(attributes, CostsMax).cloned();
+        let mut costs = self.costs_max.iter().flat_map(|costs| costs.iter());
+        if costs.any(|cost| self.is_free_at(&cost.window, &cost.window))
+            && let QueueOwner::Pool(pool) = self.queue.owner
+        {
+            self.queue.owner = QueueOwner::Free(pool);
+        }
+        self
     }
 
     /// The units that a start takes from a pool's or bucket's window, unless it is a quota's (S62).
@@ -138,6 +171,7 @@ impl Gates<'_> {
             count: 1,
             borrowed: None,
             is_confined: false,
+            costs_max: None,
         }
     }
 
@@ -158,7 +192,8 @@ impl Gates<'_> {
             is_requeued: job.put_back,
             may_wait: !attributes.contains(&Attribute::QueueTimeout(0)),
             ..self.new_applicant(pool, interned, options, spec, order_of(number, job))
-        };
+        }
+        .with_costs_max(attributes);
         if find_attribute!(attributes, Borrows).is_some() {
             match self.jobs.nesting(number) {
                 Some(nesting) => return job.with_nesting(nesting),
@@ -171,7 +206,7 @@ impl Gates<'_> {
 
     /// The queue of a job that has a pool, unless that is the pool's queue without a tenant.
     pub(crate) fn tenant_queue_of(self, number: JobNumber) -> Option<QueueKey> {
-        // Takes and borrowers always have options.
+        // Takes, borrowers and free jobs always have options.
         self.jobs.options(number)?;
         let job = self.applicant(number)?;
         (job.queue != QueueKey::without_tenant(job.pool)).then_some(job.queue)

@@ -123,6 +123,11 @@ impl<'a> Gates<'a> {
 
     /// Whether a rate of a quota has what is needed.
     fn admits(self, need: &Need<'a>, at: Instant) -> bool {
+        if need.is_free {
+            return need
+                .scope
+                .is_none_or(|scope| self.windows.backoff_of(scope, at).is_none());
+        }
         let Some(units) = need.units(self.override_of(need)) else {
             return false;
         };
@@ -141,7 +146,7 @@ impl<'a> Gates<'a> {
 
     /// When the job's pool or one of its buckets next allows it to start.
     pub(crate) fn opening_for(self, job: &Applicant, scope: ScopeNumber, at: Instant) -> Opening {
-        match self.cost_at(job, scope) {
+        let opening = match self.cost_at(job, scope) {
             _ if self.exceeds_quota_at(job, scope) => Opening::Never,
             Some(cost) if scope.is_tenant_gate() => {
                 let window = self
@@ -154,11 +159,15 @@ impl<'a> Gates<'a> {
                     .and_then(|need| self.paced_until(&need, at)),
             ),
             None => Opening::Open.not_before(self.windows.backoff_of(scope, at)),
-        }
+        };
+        opening.not_before(self.slowed_until(scope, job.priority(), at))
     }
 
     /// Whether `opening_for` is `Open`.
     pub(crate) fn is_open_for(self, job: &Applicant, scope: ScopeNumber, at: Instant) -> bool {
+        if self.slowed_until(scope, job.priority(), at).is_some() {
+            return false;
+        }
         if let Some(need) = job.quota.as_ref().and_then(|_| self.need_at(job, scope)) {
             return self.admits(&need, at);
         }
@@ -185,11 +194,22 @@ impl<'a> Gates<'a> {
         matches!(gate, Gate::Rate(scope) if self.windows.backoff_of(scope, self.header.now()).is_some())
     }
 
-    /// Whether a backoff or an override of 0 closes the gate, which may last for days.
+    pub(crate) fn is_used_up_at_vendor(self, gate: Gate) -> bool {
+        let is_stopped = |scope| {
+            self.windows
+                .slowdown(scope)
+                .is_some_and(|it| it.is_stopped(self.header.now()))
+        };
+        matches!(gate, Gate::Rate(scope) if is_stopped(scope))
+    }
+
+    /// Whether a backoff, an override of 0 or a vendor's limit closes the gate, which may last for days.
     pub(crate) fn is_stopped(self, job: &Applicant, gate: Gate) -> bool {
         match gate {
             Gate::Rate(scope) => {
-                self.backs_off(gate) || self.windows.override_count_at(scope) == Some(0)
+                self.backs_off(gate)
+                    || self.windows.override_count_at(scope) == Some(0)
+                    || self.is_used_up_at_vendor(gate)
             }
             _ => {
                 self.slots_in(

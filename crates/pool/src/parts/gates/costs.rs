@@ -90,6 +90,9 @@ impl Gates<'_> {
             "at most {most}, the capacity of {whose} rate {}{ancestor}{less}",
             need.rate.name()
         );
+        if need.cost > job.cost_of_rate(&window, &need.rate.unit) {
+            return Err(InvalidField::new(&*need.rate.unit, need.cost, allowed).under("cost_max"));
+        }
         let is_by_id = job.options().costs.iter().any(|it| *it.window == *window);
         let field = if is_by_id { &*window } else { &need.rate.unit };
         Err(InvalidField::new(field, need.cost, allowed).under("cost"))

@@ -7,6 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::levels::Level;
+use crate::model::calendar::Period;
 use crate::model::id::{QuotaWindow, is_quota_bucket};
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::limits::Mode;
@@ -36,6 +37,8 @@ pub(crate) struct Need<'a> {
     row: Option<Tenant<'a>>,
     pub(crate) rate: &'a QuotaRate,
     pub(crate) cost: u64,
+    /// Whether only a backoff closes the rate for it (S161).
+    pub(crate) is_free: bool,
 
     pub(super) quota: &'a Quota,
     pub(super) priority: i8,
@@ -92,6 +95,13 @@ pub(crate) struct JobWindow {
     pub(crate) is_budget: bool,
 }
 
+impl JobWindow {
+    /// Whether it is a quota's rate of a day or more, which tracks the bill and not the vendor's limiter.
+    pub(crate) fn is_long(&self) -> bool {
+        self.unit.is_some() && self.rate.window_s >= Period::Day.nominal_s()
+    }
+}
+
 impl Applicant {
     /// What the job needs from its tenant's rates, without looking up their windows.
     pub(crate) fn tenant_costs(&self) -> impl Iterator<Item = Need<'_>> {
@@ -111,12 +121,14 @@ impl Applicant {
                 .iter()
                 .any(|cost| cost.window.ends_with(&**name));
             let window = may_name_it.then(|| rate.bucket_id(&quota.name, Some(name)));
+            let window = window.as_deref().unwrap_or(&rate.unit);
             Some(Need {
                 users: Users::Tenant(name),
                 scope: None,
                 row: None,
                 rate,
-                cost: self.cost_of_rate(window.as_deref().unwrap_or(&rate.unit), &rate.unit),
+                cost: self.charge_to(window, rate),
+                is_free: self.is_free_at(window, &rate.unit),
 
                 pool: level.pool,
                 quota,
@@ -138,7 +150,8 @@ impl Applicant {
                     row: None,
                     scope: Some(*scope),
                     rate,
-                    cost: self.cost_of_rate(window, &rate.unit),
+                    cost: self.charge_to(window, rate),
+                    is_free: self.is_free_at(window, &rate.unit),
 
                     pool: level.pool,
                     quota,
@@ -288,7 +301,7 @@ impl<'a> Gates<'a> {
     /// the reserve at a negative priority (S85). `None` if it has no rate there (S34).
     pub(crate) fn cost_at(self, job: &Applicant, scope: ScopeNumber) -> Option<u64> {
         if self.is_quota_window(job, scope) {
-            let need = self.need_at(job, scope)?;
+            let need = self.need_at(job, scope).filter(|need| !need.is_free)?;
             return Some(need.cost + need.reserve(self.override_of(&need)));
         }
         if scope == job.pool && job.interned.pool_rate.is_none() {

@@ -12,11 +12,13 @@
 //! | `budgets` | The count of a budget, and resets |
 //! | `reports` | The sums of a range |
 //! | `annotations` | Credits, former calendars and gaps |
+//! | `deferred` | What was charged under each usage ID |
 //! | `compaction` | Merges old days into months, and drops old months |
 
 mod annotations;
 mod budgets;
 mod compaction;
+mod deferred;
 mod postings;
 mod reports;
 mod segments;
@@ -64,7 +66,8 @@ struct Index {
     /// The hash of each credit's id, and that of its request.
     credit_ids: SortedMap<u64, u64>,
     credits: usize,
-    /// The size of the accounts, segments, resets and annotations.
+    deferred: deferred::DeferredIndex,
+    /// The size of the accounts, segments, resets, annotations and usage IDs.
     bytes: usize,
 }
 
@@ -153,6 +156,9 @@ impl Ledger {
         }
         for (key, annotations) in self.tables.annotations.iter() {
             index.add_annotations(key, annotations);
+        }
+        for (key, usage) in self.tables.deferred.iter() {
+            index.toggle_usage(*key, usage, true);
         }
         index
     }

@@ -7,7 +7,8 @@ use alloc::vec::Vec;
 use crate::collections::table::Table;
 use crate::model::job::JobNumber;
 use crate::model::ledger::{
-    AccountKey, Annotations, AttemptCharge, Book, Cells, Compaction, Migration, Reset, Segment,
+    AccountKey, Annotations, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Migration,
+    Reset, Segment, UsageKey,
 };
 use crate::parts::ledger::Ledger;
 use crate::schema::tables::tables;
@@ -46,4 +47,8 @@ tables! {
     migration: Table<(), Migration> as LedgerMigration(progress),
         write |(), progress| (progress.clone()),
         read ((), progress);
+
+    deferred: Table<UsageKey, DeferredUsage> as DeferredUsage(key, usage),
+        write |key, row| (*key, Cow::Borrowed(row)),
+        read (key, usage.into_owned());
 }

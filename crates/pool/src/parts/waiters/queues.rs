@@ -101,6 +101,9 @@ impl Scheduler<'_> {
         if let Some(options) = self.jobs.options(number) {
             waiters.costs.update(waits, queue, order, &options.costs);
         }
+        if let Some(costs) = find_attribute!(self.jobs.attributes(number), CostsMax) {
+            waiters.costs.update_amounts(waits, pool, costs);
+        }
         Some((tenant_queue, first))
     }
 

@@ -40,6 +40,7 @@ mod openings;
 mod overrides;
 mod paces;
 mod scopes;
+mod slowdowns;
 mod tables;
 mod tenants;
 #[cfg(test)]
@@ -147,6 +148,10 @@ impl Windows {
                 .map(|pace| Row::Pace(number, *pace)),
         );
         rows.extend(self.is_batch_pace(number).then_some(Row::BatchPace(number)));
+        rows.extend(
+            self.slowdown(number)
+                .map(|it| Row::Slowdown(number, Cow::Borrowed(it))),
+        );
         rows.extend(
             large_overrides
                 .get(&number)

@@ -8,6 +8,7 @@ use crate::collections::table::{PagedTable, Table};
 use crate::model::job::ScopeNumber;
 use crate::model::pace::Pace;
 use crate::model::scope::{Scope, SplitOverride};
+use crate::model::slowdown::Slowdown;
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::model::window::history::History;
@@ -73,4 +74,8 @@ tables! {
     credits: Table<ScopeNumber, (u64, Instant)> as WindowCredit(scope, credit),
         write |scope, credit| (*scope, *credit),
         read (scope, credit);
+
+    slowdowns: Table<ScopeNumber, Slowdown> as Slowdown(pool, slowdown),
+        write |pool, row| (*pool, Cow::Borrowed(row)),
+        read (pool, slowdown.into_owned());
 }

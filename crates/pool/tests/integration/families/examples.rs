@@ -210,10 +210,10 @@ fn lone_tenant_gets_each_window_at_once() {
     assert_eq!(times, [0, 5_000, 10_000]);
 }
 
-fn following() -> Cluster {
+fn following(formats: Formats) -> Cluster {
     let mut quota = quota("q", &[], None, 100);
     quota.options.follow_vendor = true;
-    cluster(&[&quota])
+    cluster_on(formats, &[&quota])
 }
 
 fn pace(cluster: &Cluster) -> Option<u64> {
@@ -224,8 +224,8 @@ fn pace(cluster: &Cluster) -> Option<u64> {
 }
 
 #[test]
-fn readings_only_lower_a_rate_in_order_and_for_a_while() {
-    let mut cluster = following();
+fn format_4_readings_only_lower_a_rate_in_order_and_for_a_while() {
+    let mut cluster = following(Formats::of(4));
     for id in ["high", "older", "newer", "stale"] {
         cluster.now = cluster.now.plus_us(1_000);
         cluster.apply(permit(id, ("q", ""), 1, 0));
@@ -246,8 +246,8 @@ fn readings_only_lower_a_rate_in_order_and_for_a_while() {
 }
 
 #[test]
-fn repeated_refusals_lower_a_rate_and_it_recovers() {
-    let mut cluster = following();
+fn format_4_repeated_refusals_lower_a_rate_and_it_recovers() {
+    let mut cluster = following(Formats::of(4));
     cluster.apply(permit("a", ("q", "t"), 1, 0));
     cluster.apply(completion(&cluster, "a").with(vec![throttle(None), Attribute::TenantOnly]));
     assert!(
@@ -376,7 +376,7 @@ fn count_of_zero_does_not_pause_a_child_without_rates() {
 
 #[test]
 fn pace_follows_its_rate_through_a_new_order() {
-    let mut cluster = following();
+    let mut cluster = following(LATEST);
     let mut quota = cluster.pool.quota("q").expect("a quota").definition.clone();
     let mut requests = quota.rates[0].clone();
     requests.unit = "requests".into();

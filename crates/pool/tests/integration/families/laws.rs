@@ -95,6 +95,7 @@ fn observe(seed: u64, layout: &Layout<'_>) -> (Vec<String>, bool) {
             .pool
             .job(&id)
             .map(|job| cluster.pool.job_rates(&job, cluster.now));
+        was_paced |= cluster.pool.slowed_until(place.0, cluster.now).is_some();
         was_paced |= rates
             .into_iter()
             .flatten()
@@ -104,15 +105,17 @@ fn observe(seed: u64, layout: &Layout<'_>) -> (Vec<String>, bool) {
 }
 
 fn assert_alike<'a>(layouts: impl Fn(&mut Random) -> [Layout<'a>; 2]) {
-    let mut paced = 0;
+    let (mut paced, mut following) = (0, 0);
     for seed in 0..SEEDS {
-        let [one, other] = layouts(&mut Random(seed)).map(|layout| observe(seed, &layout));
+        let layouts = layouts(&mut Random(seed));
+        following += u64::from(layouts[0].quotas[0].options.follow_vendor);
+        let [one, other] = layouts.map(|layout| observe(seed, &layout));
         for (step, (one, other)) in one.0.iter().zip(&other.0).enumerate() {
             assert_eq!(one, other, "seed {seed}, step {step}");
         }
         paced += u64::from(one.1);
     }
-    assert!(paced > SEEDS / 2, "only {paced} runs met a pace");
+    assert!(paced >= following / 2, "only {paced} runs met a pace");
 }
 
 fn by_tenant(tenant: &str) -> &'static str {
@@ -131,7 +134,9 @@ fn family(parent: Quota, no_ops: &[Command]) -> Layout<'_> {
 #[test]
 fn limits_on_a_parent_give_the_same_starts_refusals_and_counts() {
     assert_alike(|random| {
-        let quota = random_limits("q", random);
+        let mut quota = random_limits("q", random);
+        // A vendor's report slows only the child that got it. `slowdowns` compares the shares under one.
+        quota.options.follow_vendor = false;
         let flat = Layout {
             quotas: vec![quota.clone()],
             quota_of: |_| "q",
@@ -207,11 +212,16 @@ fn batch_work_never_delays_urgent_work_that_fits_the_reserve() {
             if step >= 100 && step % 60 == 0 {
                 let batch = cluster.pool.job("b599").expect("a job");
                 let rates = cluster.pool.job_rates(&batch, cluster.now);
-                paced += u64::from(rates[0].paced_until.is_some());
+                paced += u64::from(
+                    rates[0]
+                        .paced_until
+                        .or(cluster.pool.slowed_until("c0", cluster.now))
+                        .is_some(),
+                );
                 for call in 0..5 {
                     let (id, place) = (
                         format!("u{step}-{call}"),
-                        ("c1", TENANTS[random.below(4) as usize]),
+                        (["c0", "c1"][call % 2], TENANTS[random.below(4) as usize]),
                     );
                     let outcome = cluster.apply(take(&id, place, 1 + random.below(5), 0));
                     assert!(

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::limits::Style;
-use fermata_pool::named_quota::{Quota, QuotaOverride, QuotaRate, QuotaUse, VendorReading};
+use fermata_pool::named_quota::{
+    Quota, QuotaOverride, QuotaRate, QuotaUse, VendorReading, VendorRefusal,
+};
 use fermata_pool::outcome::Outcome;
 use fermata_pool::time::Instant;
 
@@ -167,8 +169,11 @@ impl Ledger {
                 let mut reading = VendorReading::default();
                 (reading.unit, reading.limit, reading.remaining) =
                     ("tokens".into(), 5 * cost, Some(random.below(20)));
-                completion(cluster, &self.running.pop_first().expect("a job").0)
-                    .with(vec![Attribute::Vendor(vec![reading])])
+                (reading.reset_ms, reading.per_seconds) =
+                    (Some(cost * 1_000), [None, Some(0), Some(2)][step % 3]);
+                let mut report = vec![Attribute::Vendor(vec![reading])];
+                report.extend((cost <= 3).then(|| Attribute::Refused(VendorRefusal::default())));
+                completion(cluster, &self.running.pop_first().expect("a job").0).with(report)
             }
             15..=17 => {
                 let mut take = Box::new(QuotaUse::new(quota));

@@ -7,6 +7,7 @@ mod ledger;
 pub(crate) mod long_line;
 mod nesting;
 mod shares;
+mod slowdowns;
 mod targets;
 
 use crate::quotas::harness;

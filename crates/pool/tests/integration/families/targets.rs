@@ -41,7 +41,10 @@ pub(crate) fn measure(windows: i64) -> Vec<Figure> {
             figures.push(Figure(format!("{style:?}, {name}"), percent, target));
         };
         sharing(style, windows, &mut add);
-        following(style, windows, &mut add);
+        following(style, None, windows, &mut add);
+        following(style, Some(0), windows, &mut |name, percent, target| {
+            add(&format!("unknown window, {name}"), percent, target)
+        });
     }
     figures
 }
@@ -111,7 +114,12 @@ fn sharing(style: Style, windows: i64, add: &mut impl FnMut(&str, f64, RangeIncl
 }
 
 /// `style` is the vendor's.
-fn following(style: Style, windows: i64, add: &mut impl FnMut(&str, f64, RangeInclusive<f64>)) {
+fn following(
+    style: Style,
+    per_seconds: Option<u64>,
+    windows: i64,
+    add: &mut impl FnMut(&str, f64, RangeInclusive<f64>),
+) {
     for (name, limit, others) in [
         ("half", 100, 0),
         ("half, 40% used by others", 100, 40),
@@ -121,6 +129,7 @@ fn following(style: Style, windows: i64, add: &mut impl FnMut(&str, f64, RangeIn
             style,
             limit,
             others,
+            per_seconds,
             ..Vendor::default()
         };
         let served = run(
@@ -143,6 +152,7 @@ fn following(style: Style, windows: i64, add: &mut impl FnMut(&str, f64, RangeIn
     }
     let mut vendor = Vendor {
         style,
+        per_seconds,
         ..Vendor::default()
     };
     let served = run(
@@ -164,6 +174,8 @@ fn following(style: Style, windows: i64, add: &mut impl FnMut(&str, f64, RangeIn
 /// A stand-in with a limit per window, of which another consumer evenly asks for `others`.
 #[derive(Default)]
 struct Vendor {
+    /// The window that its readings name.
+    per_seconds: Option<u64>,
     style: Style,
     limit: i64,
     others: i64,
@@ -215,6 +227,7 @@ impl Vendor {
         let (mut reading, (remaining, reset_ms)) = (VendorReading::default(), self.state(ms));
         (reading.unit, reading.limit) = ("tokens".into(), self.limit as u64);
         (reading.remaining, reading.reset_ms) = (Some(remaining as u64), Some(reset_ms as u64));
+        reading.per_seconds = self.per_seconds;
         let throttle = is_refused.then_some(Attribute::Throttle(Throttle {
             retry_after_s: 1,
             window: None,

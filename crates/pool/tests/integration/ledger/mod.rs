@@ -7,6 +7,7 @@ mod migration;
 mod oracle;
 mod property;
 mod reports;
+mod reservations;
 
 use std::ops::Range;
 

@@ -14,13 +14,13 @@ use fermata_replica::format::{decode_entry, encode_entry};
 
 use super::encoding::{fixture_of, restored_fixture};
 
-fn put(name: &str, change: impl FnOnce(&mut Quota)) -> Command {
+pub(super) fn put(name: &str, change: impl FnOnce(&mut Quota)) -> Command {
     let mut quota = Quota::new(name);
     change(&mut quota);
     Command::put_quota(quota, None, Vec::new(), Vec::new())
 }
 
-fn permit(id: &str, quota: &str, more: &[Attribute]) -> Command {
+pub(super) fn permit(id: &str, quota: &str, more: &[Attribute]) -> Command {
     let launch = Launch {
         id: id.into(),
         limits: vec![Limit::quota(quota)],

@@ -20,6 +20,7 @@ mod format_3_workers;
 mod format_4;
 mod format_5;
 mod format_5_parents;
+mod format_5_vendors;
 mod frozen_fixtures;
 mod fsync;
 mod full_disk;

@@ -1898,7 +1898,13 @@ export interface components {
             };
             /** @description A description of the result, at most `bounds::DESCRIPTION_BYTES_MAX` bytes. */
             description?: string | null;
+            refused?: components["schemas"]["VendorRefusal"] | null;
             throttled?: components["schemas"]["Throttled"] | null;
+            /**
+             * @description Identifies work that goes on at the vendor. Its estimate and `cost_max` stay charged until a charge
+             *     with this ID gives its usage (S162).
+             */
+            usage_id?: string | null;
             /** @description Up to 8 limits from the vendor's response (S134). */
             vendor?: components["schemas"]["VendorReading"][];
         };
@@ -2196,6 +2202,8 @@ export interface components {
              */
             running: number;
         } & {
+            /** @description Whether the rate may open before `opens_at`, if running jobs cost less than they were charged (S65). */
+            awaits_settlement?: boolean;
             backoff_until?: components["schemas"]["Timestamp"] | null;
             /**
              * Format: int64
@@ -2250,6 +2258,8 @@ export interface components {
             override?: components["schemas"]["Override"] | null;
             window?: components["schemas"]["WindowView"] | null;
         } & {
+            /** @description Whether the rate may open before `opens_at`, if running jobs cost less than they were charged (S65). */
+            awaits_settlement?: boolean;
             backoff_until?: components["schemas"]["Timestamp"] | null;
             /**
              * Format: int64
@@ -2296,6 +2306,8 @@ export interface components {
              */
             weight: number;
         } & {
+            /** @description Whether the rate may open before `opens_at`, if running jobs cost less than they were charged (S65). */
+            awaits_settlement?: boolean;
             backoff_until?: components["schemas"]["Timestamp"] | null;
             /**
              * Format: int64
@@ -2561,6 +2573,10 @@ export interface components {
             cost?: {
                 [key: string]: number;
             };
+            /** @description The most that an attempt can cost, by unit (S160). */
+            cost_max?: {
+                [key: string]: number;
+            };
             /** @description If it was aborted to end a deadlock of nested permits, the quota whose slot it needed (S143). */
             deadlock?: string | null;
             /** @description The key by which later launches join it while it waits (S101). */
@@ -2764,6 +2780,13 @@ export interface components {
             confirm?: boolean | null;
             /** @description The cost of a start, by unit or window id; 1 by default (S62, S81). */
             cost?: {
+                [key: string]: number;
+            };
+            /**
+             * @description The most that an attempt can cost, by unit. Budgets hold this much until it ends. With 0 here and in
+             *     `cost`, the job passes the unit's rates even while they are exceeded (S160, S161).
+             */
+            cost_max?: {
                 [key: string]: number;
             };
             /**
@@ -3480,8 +3503,15 @@ export interface components {
             cost?: {
                 [key: string]: number;
             };
+            /** @description Charges nothing unless a completion or an earlier charge had this `usage_id`. */
+            if_known?: boolean;
             /** @description The tenant. */
             tenant?: string | null;
+            /**
+             * @description Identifies the work, in 1 to 128 bytes. `cost` is then its total by unit, which counts once and only in
+             *     rates of a day or more (S162).
+             */
+            usage_id?: string | null;
         };
         /** @description The body of `POST /v1/quotas/{id}/overrides`. Limits that it does not name keep their values. */
         QuotaOverrideRequest: {
@@ -3622,6 +3652,7 @@ export interface components {
              * @description Jobs in `starting` and `active`.
              */
             running: number;
+            slowed_until?: components["schemas"]["Timestamp"] | null;
             status?: components["schemas"]["PoolStatus"] | null;
             /** @description The reason for a status other than `ok`, for humans. */
             status_detail?: string | null;
@@ -4626,7 +4657,8 @@ export interface components {
             limit: number;
             /**
              * Format: int64
-             * @description The vendor's window. By default that of the unit's longest rate of at most a minute.
+             * @description The vendor's window. By default that of the unit's longest rate of at most a minute. With 0 it is
+             *     unknown, and inferred from `reset_ms`, which needs format 5.
              */
             per_seconds?: number | null;
             /**
@@ -4641,6 +4673,17 @@ export interface components {
             reset_ms?: number | null;
             /** @description What the limit counts; `requests` by default. */
             unit?: string;
+        };
+        /** @description Reports that the vendor refused an attempt's call. Refusals of several calls slow the quota (S158). */
+        VendorRefusal: {
+            /** @description Whether the vendor had refused the same call before. */
+            repeat?: boolean;
+            /**
+             * Format: int64
+             * @description A delay that is too long to trust from one call. If the next call gets one too, the quota backs off for
+             *     the shorter of them, up to a day.
+             */
+            retry_after_s?: number | null;
         };
         /**
          * @description The point that a long poll waits for. A final state ends every wait.

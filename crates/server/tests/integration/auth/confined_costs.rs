@@ -125,3 +125,35 @@ async fn childs_rate_confines_what_reaches_its_parent() {
     node.expect(200, ROOT, "POST /v1/quotas/b/take", tokens(1_000))
         .await;
 }
+
+#[tokio::test]
+async fn maximum_cost_holds_a_shared_budget_only_within_the_tenants_own() {
+    let budget = |count: u64| json!({"unit": "tokens", "count": count, "period": "month"});
+    let short = json!({"unit": "tokens", "count": 1_000, "per_seconds": 60});
+    for (rate, used) in [(short, 100), (budget(9_000), 9_000)] {
+        let (node, [a, _]) = teams(DAY).await;
+        let quota = json!({"rates": [budget(10_000)], "per_tenant": {"rates": [rate]}});
+        node.expect(200, ROOT, "PUT /v1/quotas/q", quota).await;
+        let permit = json!({"quota": "q", "executor": "caller", "confirm": true, "cost": {"tokens": 100}, "cost_max": {"tokens": 9_000}});
+        node.expect(201, &a, "POST /v1/jobs", permit).await;
+        assert_eq!(shared_use(&node).await, used);
+    }
+}
+
+#[tokio::test]
+async fn usage_id_is_confined_and_belongs_to_its_tenant() {
+    let (node, [a, b]) = teams(DAY).await;
+    let usage = |total: u64| json!({"cost": {"tokens": total}, "usage_id": "batch"});
+    node.expect(200, &a, CHARGE, usage(300)).await;
+    node.expect(400, &b, CHARGE, usage(900)).await;
+    assert_eq!(shared_use(&node).await, 300);
+    node.expect(200, &a, CHARGE, usage(1_000_000_000)).await;
+    assert_eq!(shared_use(&node).await, 1_000);
+    for (body, field) in [
+        (json!({"usage_id": ""}), "usage_id"),
+        (json!({"if_known": true}), "if_known"),
+        (json!({"usage_id": "x", "cost": {"cap:q": 1}}), "cost"),
+    ] {
+        assert_eq!(node.expect(400, ROOT, CHARGE, body).await["field"], field);
+    }
+}

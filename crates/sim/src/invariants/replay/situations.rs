@@ -57,6 +57,7 @@ const SITUATIONS: [(&str, Test); 10] = [
         let parent = step.after.get(&(PARENT, None)).into_iter();
         let mut rates = parent.flat_map(|it| it.requests.values());
         rates.any(|rate| pool.vendor_limit(&rate.window, step.applied.at).is_some())
+            || pool.slowed_until(family::CHAT, step.applied.at).is_some()
     }),
     ("tenant-backoff", |step, pool| {
         let scopes = TENANTS.map(|tenant| family::tenant_scope(family::CHAT, tenant));

@@ -140,7 +140,7 @@ impl<'a> WaitersView<'a> {
                 .is_none_or(|it| u64::from(running) < it)
                 .then_some(Size::ANY);
         };
-        if self.gates.backs_off(gate) {
+        if self.gates.backs_off(gate) || self.gates.slowed_until(number, priority, now).is_some() {
             return None;
         }
         if !self.gates.windows.is_rate_open(number, 0, now) {
@@ -174,10 +174,11 @@ impl<'a> WaitersView<'a> {
         size: Size,
         priority: i8,
     ) -> Option<Instant> {
-        let Size::Units(cost) = size else {
-            return self.gates.windows.backoff_of(scope, self.now());
-        };
         let now = self.now();
+        let slowed = self.gates.slowed_until(scope, priority, now);
+        let Size::Units(cost) = size else {
+            return self.gates.windows.backoff_of(scope, now).max(slowed);
+        };
         let paced = self.gates.paced_need(job, scope, now).and_then(|mut need| {
             need.cost = cost;
             self.gates.paced_until(&need.at_priority(priority), now)
@@ -187,7 +188,7 @@ impl<'a> WaitersView<'a> {
             cost + self.gates.reserve_at(job, scope, priority),
             now,
         );
-        match opening.not_before(paced) {
+        match opening.not_before(paced.max(slowed)) {
             Opening::At(at) => Some(at),
             Opening::Open | Opening::Never => None,
         }

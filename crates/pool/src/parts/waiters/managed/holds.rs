@@ -282,7 +282,8 @@ impl WaitersView<'_> {
         let Status::Holds(gate, _) = head.status else {
             return false;
         };
-        self.waiters.keeps_gates(head.rank.job) && self.gates.backs_off(gate)
+        let is_paused = || self.gates.backs_off(gate) || self.gates.is_used_up_at_vendor(gate);
+        self.waiters.keeps_gates(head.rank.job) && is_paused()
             || self.is_at_own_limit(head)
             || self.is_stopped_below(&head.job, gate)
             || self.must_reserve_again(head)

@@ -9,22 +9,27 @@ use alloc::vec::Vec;
 use crate::model::queue::GateId;
 use crate::model::resource::Resource;
 use crate::model::scope::Gate;
-use crate::parts::gates::Applicant;
+use crate::parts::gates::{Applicant, Need};
 use crate::parts::waiters::WaitersView;
 use crate::parts::waiters::managed::index::Status;
 use crate::parts::waiters::managed::spare::Size;
+
+fn size_of(need: &Need<'_>) -> Size {
+    if need.is_free {
+        Size::Nothing
+    } else {
+        Size::Units(need.cost)
+    }
+}
 
 impl WaitersView<'_> {
     /// What a job needs of the gates that a head can hold, in gate order.
     pub(super) fn resources_of(self, job: &Applicant) -> Vec<(Resource, Size)> {
         let cost = |window: &str| Size::Units(job.cost_of(window));
         let of_tenant = self.gates.tenant_needs_of(job);
-        let mut needs = Vec::from_iter(of_tenant.map(|need| {
-            (
-                Resource::Bucket((*need.window()).into()),
-                Size::Units(need.cost),
-            )
-        }));
+        let mut needs = Vec::from_iter(
+            of_tenant.map(|need| (Resource::Bucket((*need.window()).into()), size_of(&need))),
+        );
         let amount = job.quota.as_ref().map_or(job.interned.rules.amount, |_| 0);
         // A head may keep a slot while it waits for a permit that encloses this one.
         let slot_size = match job.borrowed {
@@ -48,9 +53,7 @@ impl WaitersView<'_> {
                 needs.extend(
                     job.quota_needs()
                         .filter(|need| need.pool == pool)
-                        .filter_map(|need| {
-                            Some((Resource::Window(need.scope?), Size::Units(need.cost)))
-                        }),
+                        .filter_map(|need| Some((Resource::Window(need.scope?), size_of(&need)))),
                 );
                 if needs.len() == without_rates {
                     needs.push((

@@ -96,7 +96,9 @@ impl<'a> WaitersView<'a> {
     pub(super) fn share_us(self, job: &Applicant, pool: ScopeNumber, actual: &[Cost]) -> u64 {
         let shares = self.needs_from(job, pool).map(|need| {
             let cost = LaunchOptions::named_cost(actual, &need.window(), &need.rate.unit);
-            supply_us(need.rate, cost.unwrap_or(need.cost))
+            // What a budget reserves is not spent.
+            let estimate = || job.cost_of_rate(&need.window(), &need.rate.unit);
+            supply_us(need.rate, cost.unwrap_or_else(estimate))
         });
         let without_rates = || {
             let has_plans = job

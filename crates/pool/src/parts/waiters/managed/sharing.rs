@@ -18,6 +18,8 @@ const HEADS_MAX: usize = 64;
 const BACKLOG_MIN: usize = 8;
 /// Longer rates are budgets, which nobody expects to be spread evenly.
 const WINDOW_US_MAX: i64 = 3_600 * SECOND_US;
+/// How long a slowdown counts as the bottleneck after a head has waited for it.
+const SLOWDOWN_SCARCE_US: i64 = 60 * SECOND_US;
 
 impl Scheduler<'_> {
     /// Starts or extends the pace of the rates that a job has to share with a backlog.
@@ -103,10 +105,23 @@ impl Scheduler<'_> {
             if spans_children && self.waiters.ended_backoffs.contains(&scope) {
                 return None;
             }
-            let need = job.quota_needs().find(|need| need.scope == Some(scope))?;
-            let until = now.plus_us(need.rate.settings().length_us().min(WINDOW_US_MAX));
+            // A slowdown is a rate of its own, whichever rate shares its gate.
+            let (owner, length_us) = if self
+                .windows
+                .slowdown(scope)
+                .is_some_and(|it| now < it.until())
+            {
+                (scope, SLOWDOWN_SCARCE_US)
+            } else {
+                let need = job.quota_needs().find(|need| need.scope == Some(scope))?;
+                (
+                    need.pool,
+                    need.rate.settings().length_us().min(WINDOW_US_MAX),
+                )
+            };
+            let until = now.plus_us(length_us);
             let (pool, rows) = (
-                if spans_children { need.pool } else { job.pool },
+                if spans_children { owner } else { job.pool },
                 &mut self.waiters.tables.scarce_rates,
             );
             rows.insert(

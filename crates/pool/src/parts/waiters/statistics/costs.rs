@@ -20,15 +20,10 @@ pub(crate) struct QueuedCosts {
 impl QueuedCosts {
     /// Adds or removes a queued job.
     pub(crate) fn update(&mut self, waits: bool, queue: &QueueKey, order: u64, costs: &[Cost]) {
+        if let Some(pool) = queue.owner.pool() {
+            self.update_amounts(waits, pool, costs);
+        }
         for cost in costs {
-            if let Some(pool) = queue.owner.pool() {
-                let key = (pool, hash_of(&&*cost.window), cost.amount);
-                let jobs = self.amounts.entry(key).or_default();
-                *jobs = jobs.saturating_add_signed(if waits { 1 } else { -1 });
-                if *jobs == 0 {
-                    self.amounts.remove(&key);
-                }
-            }
             let key = (queue.clone(), cost.window.clone());
             if waits {
                 let jobs = self.orders.entry(key).or_default();
@@ -38,6 +33,18 @@ impl QueuedCosts {
                 if jobs.is_empty() {
                     self.orders.remove(&key);
                 }
+            }
+        }
+    }
+
+    /// Adds or removes costs that may make a queued job oversized.
+    pub(crate) fn update_amounts(&mut self, waits: bool, pool: ScopeNumber, costs: &[Cost]) {
+        for cost in costs {
+            let key = (pool, hash_of(&&*cost.window), cost.amount);
+            let jobs = self.amounts.entry(key).or_default();
+            *jobs = jobs.saturating_add_signed(if waits { 1 } else { -1 });
+            if *jobs == 0 {
+                self.amounts.remove(&key);
             }
         }
     }

@@ -1,0 +1,258 @@
+//! Tells a quota's slowdown about starts, settlements and the vendor's responses (S157–S159).
+
+use alloc::vec::Vec;
+
+use crate::engine::Pool;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::calendar::Period;
+use crate::model::job::ScopeNumber;
+use crate::model::named_quota::{QuotaRate, UNIT_DEFAULT, pool_of};
+use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::rate::Rate;
+use crate::model::slowdown::{OwnRates, Policy, Slowdown, VendorRefusal, supply_us};
+use crate::model::time::Instant;
+use crate::model::vendor::{Call, VendorLimit, VendorReading};
+use crate::parts::gates::{Applicant, Need};
+
+/// Refusals spread the rates of up to this length. Vendors allow bursts within longer ones.
+const SPREAD_WINDOW_S_MAX: u32 = 60;
+
+/// The shared rates of a unit that stand for the vendor's limiter.
+fn short_needs<'a>(job: &'a Applicant, unit: &str) -> impl Iterator<Item = Need<'a>> {
+    job.quota_needs().filter(move |need| {
+        *need.rate.unit == *unit && need.rate.settings().window_s < Period::Day.nominal_s()
+    })
+}
+
+fn cost_of(need: &Need<'_>, actual: &[Cost]) -> u64 {
+    LaunchOptions::named_cost(actual, &need.window(), &need.rate.unit).unwrap_or(need.cost)
+}
+
+/// What the vendor's limiter counts of a unit: the `actual` cost, or else the estimate.
+fn limiter_cost(job: &Applicant, unit: &str, actual: &[Cost]) -> u64 {
+    let of_rates = short_needs(job, unit)
+        .map(|need| cost_of(&need, actual))
+        .max();
+    of_rates
+        .or_else(|| LaunchOptions::named_cost(actual, unit, unit))
+        .unwrap_or_else(|| {
+            let estimate = LaunchOptions::named_cost(&job.options().costs, unit, unit);
+            estimate.unwrap_or((unit == UNIT_DEFAULT).into()) * u64::from(job.count)
+        })
+}
+
+impl Pool {
+    /// How far the vendor's responses slow the rate with this window ID (S134, S157).
+    #[must_use]
+    pub fn vendor_limit(&self, window: &str, at: Instant) -> Option<VendorLimit> {
+        let (at, scope) = (at.max(self.now()), self.windows.number(window)?);
+        let paced = self
+            .windows
+            .pace(scope, at)
+            .and_then(|pace| pace.vendor.limit());
+        paced.filter(|limit| at < limit.until).or_else(|| {
+            let (quota, declared, is_tenants) = self.definitions.quota_window(window)?;
+            let rate = declared
+                .settings()
+                .under(self.windows.rate_override_at(scope));
+            let pool = self.definitions.pool_of_quota(&quota.name)?;
+            let is_slowed = !is_tenants && rate.window_s < Period::Day.nominal_s();
+            let slowdown = self.windows.slowdown(pool).filter(|_| is_slowed)?;
+            let mut refusals = slowdown.refusals;
+            refusals.advance(self.refusal_policy(pool), at);
+            let limits = slowdown
+                .limits
+                .iter()
+                .filter(|limit| limit.unit == declared.unit);
+            limits
+                .filter_map(|limit| limit.applied_to(&rate, at))
+                .chain(refusals.applied_to(&rate, at))
+                .min_by_key(|limit| limit.count)
+        })
+    }
+
+    /// Until when the vendor's responses space out the starts of a quota, with or without a rate (S157).
+    #[must_use]
+    pub fn slowed_until(&self, quota: &str, at: Instant) -> Option<Instant> {
+        let until = self
+            .windows
+            .slowdown(self.definitions.pool_of_quota(quota)?)?
+            .until();
+        (at.max(self.now()) < until).then_some(until)
+    }
+
+    fn follows_vendor(&self, pool: ScopeNumber) -> bool {
+        let mut quotas = self
+            .definitions
+            .lineage(pool)
+            .filter_map(|pool| self.definitions.quota_at(pool));
+        quotas.any(|stored| stored.quota.options.follow_vendor)
+    }
+
+    fn refusal_policy(&self, pool: ScopeNumber) -> Policy {
+        if !self.follows_vendor(pool) {
+            return Policy::DEFAULT;
+        }
+        let quotas = self
+            .definitions
+            .lineage(pool)
+            .filter_map(|pool| self.definitions.quota_at(pool));
+        let rates = quotas
+            .flat_map(|stored| &stored.quota.rates)
+            .map(QuotaRate::settings);
+        Policy::following(
+            rates
+                .filter(|rate| rate.window_s <= SPREAD_WINDOW_S_MAX)
+                .map(|rate| rate.length_us())
+                .max(),
+        )
+    }
+
+    fn rate_in_effect(&self, need: &Need<'_>) -> Rate {
+        need.rate.settings().under(self.gates().override_of(need))
+    }
+
+    /// The time in which the rates of `pool` and its ancestors supply the job's cost.
+    fn even_gap_us(&self, job: &Applicant, pool: ScopeNumber, actual: &[Cost]) -> Option<i64> {
+        let needs = job
+            .quota_needs()
+            .filter(|need| self.definitions.is_under(pool, need.pool));
+        let gaps = needs.filter_map(|need| {
+            let rate = Some(self.rate_in_effect(&need))
+                .filter(|rate| rate.window_s <= SPREAD_WINDOW_S_MAX)?;
+            Some(supply_us(
+                cost_of(&need, actual),
+                rate.count,
+                rate.length_us(),
+            ))
+        });
+        gaps.max()
+    }
+
+    /// Counts a start in the slowdowns of the job's quotas, or with `actual` its settlement.
+    pub(crate) fn charge_slowdowns(&mut self, job: &Applicant, actual: Option<&[Cost]>) {
+        for pool in job.pools() {
+            if self.windows.slowdown(pool).is_none() {
+                continue;
+            }
+            let (now, policy) = (self.now(), self.refusal_policy(pool));
+            let class = self.gates().class_in(pool, job.priority());
+            let estimated_us = self.even_gap_us(job, pool, &[]);
+            let actual_us = actual.and_then(|actual| self.even_gap_us(job, pool, actual));
+            self.windows.change_slowdown(pool, now, |slowdown| {
+                for limit in &mut slowdown.limits {
+                    let units = limiter_cost(job, &limit.unit, actual.unwrap_or_default());
+                    let earlier = actual.map_or(0, |_| limiter_cost(job, &limit.unit, &[]));
+                    limit.charge(units, earlier, class, now);
+                }
+                slowdown.refusals.advance(policy, now);
+                if actual.is_none() {
+                    slowdown.refusals.start(estimated_us, class, now);
+                } else if let Some((actual_us, estimated_us)) = actual_us.zip(estimated_us) {
+                    slowdown
+                        .refusals
+                        .settle(actual_us, estimated_us, class, now);
+                }
+            });
+        }
+    }
+
+    /// Applies what the completion of an active attempt says about the vendor to the job's own quota.
+    pub(crate) fn learn_from_vendor(
+        &mut self,
+        job: &Applicant,
+        costs: &[Cost],
+        attributes: &[Attribute],
+    ) -> Option<()> {
+        job.quota.as_ref()?;
+        let (throttle, refusal) = (
+            find_attribute!(attributes, Throttle),
+            find_attribute!(attributes, Refused),
+        );
+        // A refused call keeps its gap, or the next would follow at once.
+        if !costs.is_empty() && throttle.is_none() && refusal.is_none() {
+            self.charge_slowdowns(job, Some(costs));
+        }
+        let began_at = self.jobs.get(job.number())?.current()?.confirmed_at?;
+        let follows =
+            self.follows_vendor(job.pool) && self.may_slow_all_tenants(job.number(), attributes);
+        let readings = find_attribute!(attributes, Vendor).filter(|_| follows);
+        let is_explained =
+            readings.is_some_and(|readings| self.read_limits(job, readings, began_at));
+        let of_throttle = throttle.filter(|_| follows).map(|_| VendorRefusal {
+            is_repeat: self.jobs.throttles(job.number()) > 0,
+            retry_after_s: None,
+        });
+        let refusal = refusal.copied().or(of_throttle)?;
+        let key = find_attribute!(attributes, Key);
+        let pause_s_max = self.backoff_s_max_of(job.number(), key);
+        if pause_s_max == 0
+            || (attributes.contains(&Attribute::TenantOnly) && job.queue.tenant.is_some())
+        {
+            return None;
+        }
+        let (now, policy) = (self.now(), self.refusal_policy(job.pool));
+        let confirmed_s =
+            self.windows
+                .change_slowdown(job.pool, now, |Slowdown { refusals, .. }| {
+                    refusals.advance(policy, now);
+                    if !is_explained {
+                        refusals.refuse(refusal, began_at, policy, now);
+                    }
+                    let delay_s = refusal.retry_after_s.filter(|_| !refusal.is_repeat);
+                    let confirmed_s =
+                        delay_s.and_then(|delay_s| refusals.confirm_delay(delay_s, now));
+                    if let Some(pause_s) =
+                        confirmed_s.or(throttle.map(|throttle| throttle.retry_after_s))
+                    {
+                        refusals.pause(now.plus_s(pause_s.min(pause_s_max)), now);
+                    }
+                    confirmed_s
+                })?;
+        let pool = pool_of(&job.quota.as_ref()?.quota.name);
+        self.back_off(&pool, confirmed_s.min(pause_s_max), key)
+            .ok()
+            .map(drop)
+    }
+
+    /// Returns whether a limit is used up, which explains a refusal.
+    fn read_limits(
+        &mut self,
+        job: &Applicant,
+        readings: &[VendorReading],
+        began_at: Instant,
+    ) -> bool {
+        let now = self.now();
+        let rates_of = |unit| {
+            OwnRates(
+                short_needs(job, unit)
+                    .map(|need| self.rate_in_effect(&need))
+                    .collect(),
+            )
+        };
+        let rates = Vec::from_iter(readings.iter().map(|reading| rates_of(&*reading.unit)));
+        self.windows.change_slowdown(job.pool, now, |slowdown| {
+            for (reading, own) in readings.iter().zip(&rates) {
+                let cost = limiter_cost(job, &reading.unit, &[]);
+                slowdown.read(
+                    reading,
+                    readings,
+                    own,
+                    Call {
+                        began_at,
+                        now,
+                        cost,
+                    },
+                );
+            }
+            slowdown.is_stopped(now)
+        })
+    }
+
+    /// Ends the slowdowns that depend on a quota's rates: its own and its descendants'.
+    pub(crate) fn end_slowdowns(&mut self, pool: ScopeNumber) {
+        for pool in self.definitions.subtree(pool) {
+            self.windows.remove_slowdown(pool);
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Usage that a vendor reports after the attempt that caused it has ended (S162). Stored since format 5.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::AttemptCharge;
+use crate::collections::digest::hash_of;
+use crate::model::quota::Cost;
+use crate::model::time::Instant;
+
+/// The hashes of a usage ID. With 64 bits alone, a busy cluster would see a collision within years.
+pub(crate) type UsageKey = (u64, u64);
+
+pub(crate) fn usage_key(id: &str) -> UsageKey {
+    let hash = hash_of(id);
+    (hash, hash_of(&(hash, id)))
+}
+
+/// What has been charged under one usage ID.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DeferredUsage {
+    pub(crate) quota: Arc<str>,
+    pub(crate) tenant: Option<Arc<str>>,
+    /// When it was first charged.
+    pub(crate) at: Instant,
+    /// The total of each unit.
+    pub(crate) costs: Vec<Cost>,
+    /// The attempt's charge, while `costs` are only its estimate.
+    pub(crate) estimate: Option<AttemptCharge>,
+}

@@ -1,0 +1,351 @@
+//! Slows a quota after the vendor has refused several calls (S158).
+//!
+//! Most vendors enforce a minute's limit over seconds, so the first remedy is to spread the quota's own rates
+//! evenly. Only if refusals go on are the gaps *stretched*, to what the vendor served in the last *sample*.
+
+use serde::{Deserialize, Serialize};
+
+use super::schedule::{Bounds, Class, Schedule};
+use crate::model::rate::Rate;
+use crate::model::time::{Instant, SECOND_US};
+use crate::model::time_change::Rewind;
+use crate::model::vendor::{VendorLimit, scale};
+
+/// How long refusals count toward a slowdown, and the longest gap.
+const MINUTE_US: i64 = 60 * SECOND_US;
+/// How long a slowdown outlasts its refusals.
+const SLOWDOWN_US: i64 = 5 * MINUTE_US;
+/// How long starts are spread after a pause, and the length of a sample without `follow_vendor`.
+const SHORT_US: i64 = 10 * SECOND_US;
+/// Lets the vendor's bucket drain, and bounds the refusals during an outage.
+const STOP_US: i64 = SECOND_US;
+/// The even gap of a quota without a short rate, during a slowdown and after a pause.
+const GAP_WITHOUT_RATE_US: i64 = 1_000;
+const RESUME_GAP_WITHOUT_RATE_US: i64 = 20_000;
+/// A gap is stretched to at most this many times its length, or to a second if that is more.
+const STRETCH_MAX: i64 = 10;
+/// The credit covers a late timer, and no more, because the vendor refuses bursts.
+const BOUNDS: Bounds = Bounds {
+    credit_us: 50_000,
+    window_us: MINUTE_US,
+};
+/// Stretches are in thousandths.
+const UNSTRETCHED: u64 = 1_000;
+/// Keeps a little below what the vendor is thought to allow.
+const MARGIN: u64 = 1_050;
+/// After this many samples without trouble, any stretch is gone.
+const RECOVERY_SAMPLES_MAX: u32 = 16;
+/// The longest pause that unconfirmed delays cause.
+const LONG_PAUSE_S_MAX: u64 = 86_400;
+
+/// The vendor refused an attempt's call.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct VendorRefusal {
+    /// Whether it had refused the same call before.
+    pub is_repeat: bool,
+    /// A delay that pauses the quota only if the next call gets one too.
+    pub retry_after_s: Option<u64>,
+}
+
+/// How readily refusals slow a quota.
+#[derive(Clone, Copy)]
+pub(crate) struct Policy {
+    /// How many calls are "several".
+    calls_min: u64,
+    /// A smaller share of refusals is taken for noise that slowing would not cure.
+    refused_percent_min: u64,
+    sample_us: i64,
+    /// Refusals that ended this long before their sample were an outage.
+    quiet_us: i64,
+    /// The first step of a recovery, in thousandths. Each further one is twice as large.
+    recovery: u64,
+}
+
+impl Policy {
+    /// Tolerates some refusals and recovers within a minute.
+    pub(crate) const DEFAULT: Self = Self {
+        calls_min: 3,
+        refused_percent_min: 10,
+        sample_us: SHORT_US,
+        quiet_us: SHORT_US / 3,
+        recovery: 50,
+    };
+
+    /// For `follow_vendor`. A vendor that counts a whole window refuses only near its end.
+    pub(crate) fn following(window_us: Option<i64>) -> Self {
+        Self {
+            calls_min: 2,
+            refused_percent_min: 1,
+            sample_us: window_us.unwrap_or(MINUTE_US).max(SHORT_US / 2),
+            quiet_us: i64::MAX,
+            recovery: 25,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Sample {
+    began_at: Instant,
+    starts: u64,
+    refusals: u64,
+    /// The refusals that were their call's first.
+    calls: u64,
+    /// The sum of the gaps before stretching.
+    even_us: i64,
+    /// How long gaps, stops and pauses closed the quota.
+    closed_us: i64,
+}
+
+impl Sample {
+    fn beginning(began_at: Instant) -> Self {
+        Self {
+            began_at,
+            ..Self::default()
+        }
+    }
+
+    fn has_refused(&self, calls: u64, percent: u64) -> bool {
+        self.calls >= calls && self.refusals * 100 >= self.starts * percent
+    }
+
+    /// The stretch at which the vendor served calls. Neither an outage nor a light load reveals it.
+    fn served_stretch(&self, length_us: i64) -> Option<u64> {
+        let served = self.starts.saturating_sub(self.refusals);
+        if served * 10 <= self.starts || self.closed_us < length_us / 2 {
+            return None;
+        }
+        let of_starts = scale(MARGIN, self.closed_us.min(length_us), self.even_us.max(1));
+        Some(scale(
+            of_starts,
+            self.starts.cast_signed(),
+            served.cast_signed(),
+        ))
+    }
+}
+
+/// The recent refusals of a quota's calls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Refusals {
+    sample: Sample,
+    refused_at: Instant,
+    slowed_until: Instant,
+    /// Until when starts are spread because of a pause.
+    resuming_until: Instant,
+    stopped_until: Instant,
+    stretch: u64,
+    /// How many samples in a row had no trouble.
+    good_samples: u32,
+    /// The end of an unconfirmed delay, and how many jobs have started since it was reported.
+    delayed_until: Instant,
+    starts_since_delay: u64,
+    urgent: Schedule,
+    batch: Schedule,
+}
+
+impl Refusals {
+    pub(super) fn until(&self) -> Instant {
+        self.slowed_until.max(self.resuming_until)
+    }
+
+    fn is_active(&self, at: Instant) -> bool {
+        at < self.until()
+    }
+
+    pub(super) fn is_recent(&self, now: Instant) -> bool {
+        self.is_active(now)
+            || now < self.refused_at.plus_us(MINUTE_US)
+            || self.awaits_confirmation(now)
+    }
+
+    fn awaits_confirmation(&self, now: Instant) -> bool {
+        now < self.delayed_until && self.starts_since_delay <= 1
+    }
+
+    pub(super) fn opens_at(&self, class: Class) -> Instant {
+        let of_batch = if class.is_batch {
+            self.batch.next_at
+        } else {
+            Instant::EPOCH
+        };
+        self.urgent
+            .next_at
+            .max(of_batch)
+            .max(self.stopped_until)
+            .min(self.until())
+    }
+
+    /// Ends the sample if it is over, and adjusts the stretch.
+    pub(crate) fn advance(&mut self, policy: Policy, now: Instant) {
+        let sample = self.sample;
+        let mut ended = now.since_us(sample.began_at) / policy.sample_us;
+        if self.slowed_until <= now || ended == 0 {
+            return;
+        }
+        let quiet_us = sample
+            .began_at
+            .plus_us(policy.sample_us)
+            .since_us(self.refused_at);
+        if sample.has_refused(policy.calls_min, policy.refused_percent_min)
+            && quiet_us <= policy.quiet_us
+        {
+            let mean_us = (sample.even_us / sample.starts.max(1).cast_signed()).max(1);
+            let most = scale(UNSTRETCHED, gap_max_us(mean_us), mean_us);
+            let served = sample.served_stretch(policy.sample_us).unwrap_or(0);
+            (self.stretch, self.good_samples) = (self.stretch.max(served.min(most)), 0);
+            ended -= 1;
+        }
+        for _ in 0..ended.min(RECOVERY_SAMPLES_MAX.into()) {
+            let speedup = UNSTRETCHED + (policy.recovery << self.good_samples);
+            self.stretch = (self.stretch * UNSTRETCHED / speedup).max(UNSTRETCHED);
+            self.good_samples = (self.good_samples + 1).min(RECOVERY_SAMPLES_MAX);
+        }
+        self.sample = Sample::beginning(now);
+    }
+
+    /// Counts a refusal of an attempt that began at `began_at`.
+    pub(crate) fn refuse(
+        &mut self,
+        refusal: VendorRefusal,
+        began_at: Instant,
+        policy: Policy,
+        now: Instant,
+    ) {
+        let is_slowed = now < self.slowed_until;
+        if !is_slowed && now.since_us(self.sample.began_at) >= MINUTE_US {
+            self.sample = Sample::beginning(now);
+        }
+        if is_slowed && began_at < self.sample.began_at {
+            return;
+        }
+        self.refused_at = now;
+        self.sample.refusals += 1;
+        // The calls that were under way at the last stop are part of its cause.
+        if refusal.is_repeat || began_at < self.stopped_until {
+            return;
+        }
+        self.sample.calls += 1;
+        if !self.sample.has_refused(policy.calls_min, 1) {
+            return;
+        }
+        self.slowed_until = self.slowed_until.max(now.plus_us(SLOWDOWN_US));
+        if !is_slowed {
+            (self.stretch, self.good_samples) = (MARGIN, 0);
+            self.stop(now);
+            self.sample = Sample::beginning(self.stopped_until);
+        } else if self.sample.calls.is_multiple_of(policy.calls_min)
+            && self
+                .sample
+                .has_refused(policy.calls_min, policy.refused_percent_min)
+        {
+            self.stop(now);
+        }
+    }
+
+    fn stop(&mut self, now: Instant) {
+        self.stopped_until = now.plus_us(STOP_US);
+        self.sample.closed_us += STOP_US;
+        self.urgent.resume_at(self.stopped_until);
+        self.batch.resume_at(self.stopped_until);
+    }
+
+    /// Spreads the starts that follow a pause.
+    pub(crate) fn pause(&mut self, until: Instant, now: Instant) {
+        let counted_until = self.resuming_until.plus_us(-SHORT_US).max(now);
+        self.sample.closed_us = self
+            .sample
+            .closed_us
+            .saturating_add(until.since_us(counted_until).min(MINUTE_US));
+        self.resuming_until = self.resuming_until.max(until.plus_us(SHORT_US));
+    }
+
+    /// Notes a delay. If the previous call got one too, returns the seconds to pause.
+    pub(crate) fn confirm_delay(&mut self, delay_s: u64, now: Instant) -> Option<u64> {
+        let delay_s = delay_s.min(LONG_PAUSE_S_MAX);
+        let earlier_s = self
+            .delayed_until
+            .since_us(now)
+            .cast_unsigned()
+            .div_ceil(SECOND_US.cast_unsigned());
+        let confirmed = self
+            .awaits_confirmation(now)
+            .then(|| delay_s.min(earlier_s));
+        (self.delayed_until, self.starts_since_delay) = (now.plus_s(delay_s), 0);
+        confirmed
+    }
+
+    /// `even_us` is the job's gap at the quota's own short rates, if it has any.
+    pub(crate) fn start(&mut self, even_us: Option<i64>, class: Class, now: Instant) {
+        // An admin may have ended the pause early.
+        self.resuming_until = self.resuming_until.min(now.plus_us(SHORT_US));
+        self.sample.starts += 1;
+        self.starts_since_delay += 1;
+        let gap_us = match even_us {
+            Some(even_us) => self.gap_us(even_us, now),
+            None if now < self.resuming_until => self
+                .gap_us(GAP_WITHOUT_RATE_US, now)
+                .max(RESUME_GAP_WITHOUT_RATE_US),
+            None => self.gap_us(GAP_WITHOUT_RATE_US, now),
+        };
+        self.add_gap(even_us.unwrap_or(GAP_WITHOUT_RATE_US), gap_us, class, now);
+    }
+
+    /// Replaces the gap of an estimate with that of the actual cost.
+    pub(crate) fn settle(&mut self, actual_us: i64, estimated_us: i64, class: Class, now: Instant) {
+        let gap_us = self.gap_us(actual_us, now) - self.gap_us(estimated_us, now);
+        self.add_gap(actual_us - estimated_us, gap_us, class, now);
+    }
+
+    fn gap_us(&self, even_us: i64, now: Instant) -> i64 {
+        if now < self.slowed_until {
+            (even_us.saturating_mul(self.stretch.cast_signed()) / UNSTRETCHED.cast_signed())
+                .min(gap_max_us(even_us))
+        } else {
+            // One pause is too little evidence to make the callers of a slow rate wait long.
+            even_us.min(SECOND_US)
+        }
+    }
+
+    fn add_gap(&mut self, even_us: i64, gap_us: i64, class: Class, now: Instant) {
+        if !self.is_active(now) {
+            return;
+        }
+        self.sample.even_us = self.sample.even_us.saturating_add(even_us);
+        self.sample.closed_us = self.sample.closed_us.saturating_add(gap_us);
+        self.batch.add(gap_us, BOUNDS, now);
+        // With a reserve, batch work must not delay urgent work.
+        if !class.is_batch || class.reserve_percent == 0 {
+            self.urgent.add(gap_us, BOUNDS, now);
+        }
+    }
+
+    /// Its effect in terms of one of the quota's rates.
+    pub(crate) fn applied_to(&self, rate: &Rate, at: Instant) -> Option<VendorLimit> {
+        (at < self.slowed_until && rate.length_us() <= MINUTE_US).then(|| VendorLimit {
+            limit: None,
+            count: scale(
+                rate.count,
+                UNSTRETCHED.cast_signed(),
+                self.stretch.cast_signed(),
+            ),
+            until: self.slowed_until,
+        })
+    }
+
+    pub(super) fn rewind(&mut self, rewind: Rewind) {
+        rewind.shift([
+            &mut self.sample.began_at,
+            &mut self.refused_at,
+            &mut self.slowed_until,
+            &mut self.resuming_until,
+            &mut self.stopped_until,
+            &mut self.delayed_until,
+        ]);
+        self.urgent.rewind(rewind);
+        self.batch.rewind(rewind);
+    }
+}
+
+fn gap_max_us(even_us: i64) -> i64 {
+    even_us.saturating_mul(STRETCH_MAX).max(SECOND_US)
+}

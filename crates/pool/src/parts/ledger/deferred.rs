@@ -1,0 +1,76 @@
+//! Stores what was charged under each usage ID, and chooses which to forget (S162).
+
+use super::{Index, Ledger, ROW_BYTES};
+use crate::collections::digest::hash_of;
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::ledger::{DeferredUsage, UsageKey};
+use crate::model::time::Instant;
+
+/// Vendors keep results for 30 days, and the ledger keeps single days for 40.
+const USAGE_KEPT_S: u64 = 35 * 86_400;
+/// The IDs take at most this fraction of the memory budget.
+const BUDGET_DIVISOR: u64 = 16;
+const USAGE_BYTES: usize = 2 * ROW_BYTES;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct DeferredIndex {
+    by_age: SortedSet<(Instant, UsageKey)>,
+    /// By the hash of the quota's name, as are the others.
+    by_quota: SortedSet<(u64, Instant, UsageKey)>,
+    counts: SortedMap<u64, usize>,
+    by_count: SortedSet<(usize, u64)>,
+}
+
+impl Index {
+    pub(super) fn toggle_usage(&mut self, key: UsageKey, usage: &DeferredUsage, is_stored: bool) {
+        let (index, quota) = (&mut self.deferred, hash_of(&*usage.quota));
+        index.by_age.toggle((usage.at, key), is_stored);
+        index.by_quota.toggle((quota, usage.at, key), is_stored);
+        let before = index.counts.remove(&quota);
+        let sign = if is_stored { 1 } else { -1 };
+        let after =
+            Some(before.unwrap_or(0).saturating_add_signed(sign)).filter(|count| *count > 0);
+        if let Some(count) = after {
+            index.counts.insert(quota, count);
+        }
+        index.by_count.reschedule(quota, before, after);
+        self.bytes = self
+            .bytes
+            .saturating_add_signed(sign * USAGE_BYTES.cast_signed());
+    }
+}
+
+impl Ledger {
+    pub(crate) fn usage(&self, key: UsageKey) -> Option<&DeferredUsage> {
+        self.tables.deferred.get(&key)
+    }
+
+    pub(crate) fn store_usage(&mut self, key: UsageKey, usage: DeferredUsage) {
+        self.take_usage(key);
+        self.index.toggle_usage(key, &usage, true);
+        self.tables.deferred.insert(key, usage);
+    }
+
+    fn take_usage(&mut self, key: UsageKey) -> Option<DeferredUsage> {
+        let usage = self.tables.deferred.remove(&key)?;
+        self.index.toggle_usage(key, &usage, false);
+        Some(usage)
+    }
+
+    /// Removes an expired ID, or if there are too many, the oldest of the quota that has the most.
+    pub(crate) fn evict_usage(&mut self, budget_bytes: u64, now: Instant) -> Option<DeferredUsage> {
+        let index = &self.index.deferred;
+        let (at, oldest) = *index.by_age.first()?;
+        if at.plus_s(USAGE_KEPT_S) <= now {
+            return self.take_usage(oldest);
+        }
+        let is_full =
+            (self.tables.deferred.len() * USAGE_BYTES) as u64 > budget_bytes / BUDGET_DIVISOR;
+        let (_, quota) = *index.by_count.last().filter(|_| is_full)?;
+        let (.., key) = *index
+            .by_quota
+            .range((quota, Instant::EPOCH, (0, 0))..)
+            .next()?;
+        self.take_usage(key)
+    }
+}
