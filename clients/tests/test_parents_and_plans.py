@@ -70,12 +70,12 @@ def test_backoff_pauses_one_tenant(each: Each, cluster, vendor, drivers):
         assert granted == [False, False, True]
 
 
-def test_parent_follows_the_vendor(each: Each, cluster, vendor, drivers):
+def test_child_follows_the_vendor_if_its_parent_does(each: Each, cluster, vendor, drivers):
     @each
     def _(case: Case):
         driver, org, child = drivers[case.kind], case.name(), case.name()
         driver.call("declare", quota=org, rate="1200/1m", follow_vendor=True)
         driver.call("declare", quota=child, parents=org)
-        driver.call("chat", **chat(vendor, vendor.account(requests_max=600), "openai", child))
-        effect = wait_for(lambda: cluster.usage(org)["rates"][0].get("vendor"), "the report")
-        assert effect["limit"] == 600
+        driver.call("chat", **chat(vendor, vendor.account(requests_max=2), "openai", child))
+        wait_for(lambda: cluster.usage(child).get("slowed_until"), "the report")
+        assert "slowed_until" not in cluster.usage(org)

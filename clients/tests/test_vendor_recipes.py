@@ -186,7 +186,6 @@ import agents
 from openai import AsyncOpenAI
 """
     program = """
-agent.model_settings.include_usage = True
 
 async def main():
     assert (await agents.Runner.run(agent, PROMPT)).final_output == TEXT
@@ -248,7 +247,7 @@ with fermata.context(tenant="acme"):
 
 def test_litellm(recipe):
     program = """
-STREAM = {"messages": MESSAGES, "stream": True, "stream_options": {"include_usage": True}}
+STREAM = {"messages": MESSAGES, "stream": True}
 
 def text(chunks):
     return "".join(choice.delta.content or "" for chunk in chunks for choice in chunk.choices)

@@ -19,10 +19,6 @@ def define(case, per_minute=None, **fields):
     return name
 
 
-def usage(case, quota):
-    return case.cluster.api("GET", f"/v1/quotas/{quota}")["usage"]
-
-
 def serve(case, respond):
     """Returns the URL and the times of its requests. `respond` gets those times."""
     times, lock = [], threading.Lock()
@@ -49,7 +45,7 @@ def test_published_rate_of_nginx_works(each: Each, status, method):
         wait_for(lambda: nginx.statuses().count(200) == got["200"], "the log")
         sent = nginx.statuses()
         assert status in sent and sent[-20:] == [200] * 20
-        assert usage(case, quota)["rates"][0]["vendor"]["count"] >= 255
+        assert case.cluster.usage(quota)["rates"][0]["vendor"]["count"] >= 255
         if (status, method) == (503, "POST"):
             assert len(sent) == 60
         else:
@@ -76,7 +72,7 @@ def test_long_delay_of_two_calls_pauses_the_account(each: Each):
         for has_paused in (False, True):
             driver = case.driver()
             assert driver.call("requests", **request) == {"429": 1}
-            assert ("backoff_until" in usage(case, request["quota"])) == has_paused
+            assert ("backoff_until" in case.cluster.usage(request["quota"])) == has_paused
         assert driver.call("requests", **request, callers=28) == {"429": 28}
         assert len(times) == 2
 
@@ -89,7 +85,7 @@ def test_call_that_is_always_refused_slows_no_other(each: Each):
         driver = case.driver()
         driver.send("requests", quota=quota, url=url)
         wait_for(lambda: len(times) > 4, "five attempts")
-        state = usage(case, quota)
+        state = case.cluster.usage(quota)
         assert not {"slowed_until", "backoff_until", "recent_failures"} & state.keys()
 
 
@@ -110,8 +106,8 @@ def test_headers_slow_only_their_child_by_their_own_window(each: Each):
 
             def reported(child=child, url=url, preset=preset):
                 driver.call("requests", quota=child, url=url, preset=preset)
-                return usage(case, child)["rates"][0].get("vendor")
+                return case.cluster.usage(child)["rates"][0].get("vendor")
 
-            assert "slowed_until" not in usage(case, child)
+            assert "slowed_until" not in case.cluster.usage(child)
             assert wait_for(reported, "the vendor's limit")["limit"] == per_minute
-        assert "slowed_until" not in usage(case, parent)
+        assert "slowed_until" not in case.cluster.usage(parent)

@@ -71,7 +71,7 @@ def test_report_of_a_throttled_attempt_is_no_permit(node, quota):
     def vendor(_):
         node.is_full = True
         attempts.append(next(iter(node.jobs.values()))["attempt"])
-        return httpx2.Response(429 if len(attempts) == 1 else 200)
+        return httpx2.Response(429 if len(attempts) == 1 else 200, headers={"retry-after": "1"})
 
     def intercept(request, body):
         if is_poll(request) and node.is_full:

@@ -2,6 +2,7 @@
 // limits reach the cluster.
 import { setTimeout as sleep } from "node:timers/promises";
 import { follow } from "./abort";
+import { Attempt } from "./attempt";
 import { abortable, isJson, isStream, ResponseBody } from "./body";
 import { ApiError, FermataError, LeaseLost, QuotaTimeout, shown, Unavailable } from "./errors";
 import { parseJson, pick } from "./json";
@@ -12,9 +13,8 @@ import { checkBoolean } from "./options";
 import type { Permit } from "./permit";
 import type { Prices } from "./prices";
 import type { PresetCost, Cost } from "./protocol";
-import { readLimits } from "./readings";
-import { verdictOf, githubRefusal, isLong, type Verdict, withoutSlowdowns } from "./refusals";
-import { type Model, Resending } from "./resending";
+import { isLong } from "./refusals";
+import { Resending } from "./resending";
 import { checkMs, now } from "./time";
 import { usageReader } from "./usage-reader";
 
@@ -59,7 +59,6 @@ const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|E(HOST|NET)UNREACH|UND_ERR_CO
 export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: Acquire) {
   const { maxRetries, maxHoldMs = 600_000, fetch: send = globalThis.fetch } = options;
   const { timeoutMs = 600_000 } = options;
-  const isGithub = limiter.preset.refusal === githubRefusal;
   const tenantOnly = checkBoolean("tenantAccounts", options.tenantAccounts);
   if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
   checkMs("maxHoldMs", maxHoldMs, 1);
@@ -95,48 +94,31 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         const response = await (plan.usageOption?.send(sendWith) ?? sendWith());
         hold.limit(maxHoldMs);
         const { status, headers } = response;
-        const readings = tenantOnly ? undefined : readLimits(headers, { isGithub });
         const body = new ResponseBody(response);
         const json = () => body.json();
-        const inContext = (verdict?: Verdict) =>
-          verdict && adjusted(verdict, limiter, plan.model, permit);
-        const react = (verdict: Verdict) => {
-          const reaction = resending.react(verdict);
-          if (reaction.pauses) permit.throttled(reaction.waitMs, { tenantOnly });
-          permit.noteResponse({
-            readings: reaction.isAboutAccount ? readings : undefined,
-            refused: reaction.report,
-          });
-          return reaction;
-        };
-        const verdict = inContext(
-          await verdictOf(limiter.preset, { status, headers, url: request.url, json }),
-        );
-        if (!verdict) {
-          permit.noteResponse({ readings });
-          if (status >= 500) permit.noteFailedStatus(status);
-          if (plan.model && status < 300) limiter.servedModels.noteSuccess(plan.model);
-          hold.settleAtEnd(meter, response, () => {
-            const inStream = inContext(meter.refusal);
-            if (inStream) react(inStream);
-          });
+        const attempt = new Attempt({ limiter, model: plan.model, resending, tenantOnly }, permit);
+        const refusal = await attempt.read({ status, headers, url: request.url, json });
+        if (!refusal) {
+          hold.settleAtEnd(meter, response, () => attempt.refuse(meter.refusal));
           const filter = plan.usageOption?.filter(headers);
           const stream = body.stream(usageReader(headers, meter), hold.end, filter);
           const relayed = await relay(response, stream, hold);
           if (filter) relayed.headers.delete("content-length");
           return relayed;
         }
-        const { waitMs, pauses, resends } = react(verdict);
-        const isLasting = verdict.kind === "permanent" || isLong(verdict);
-        permit.settleActual(isLasting ? refund(meter, true) : meter.result(429, false, true));
+        const { kind, waitMs, pauses, resends, isAboutAccount } = refusal;
+        const isLasting = kind === "permanent" || isLong(refusal);
+        // A limiter may count a refused call, but its repeats must not use up the rate of others.
+        const isCounted = isAboutAccount && !isLasting;
+        permit.settleActual(isCounted ? meter.result(429, false, true) : refund(meter, true));
         // Without the cluster there is no backoff to wait for.
         if (!resends || !isReplayable || !permit.fencingToken) {
           if (isLasting || status >= 500) permit.noteFailedStatus(status);
           // The backoff must not wait for the caller to read the body.
           await permit.end("failed");
           // After a 503 the SDK decides, which knows whether the request is safe.
-          const isFinal = verdict.kind !== "unavailable";
-          const keepsStatus = isLasting || !isFinal || verdict.kind === "overload";
+          const isFinal = kind !== "unavailable";
+          const keepsStatus = isLasting || !isFinal || kind === "overload";
           const final = { status: keepsStatus ? status : 429, isFinal };
           return await relay(response, body.stream(undefined, hold.end), hold, final);
         }
@@ -153,18 +135,6 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
       }
     }
   };
-}
-
-/** Adjusts a verdict to what other models got, and to what the cluster can do. */
-function adjusted(
-  verdict: Verdict,
-  limiter: Limiter,
-  model: Model | undefined,
-  permit: Permit,
-): Verdict | undefined {
-  if (verdict.kind === "limit" && model && limiter.servedModels.noteRefusal(model))
-    return { ...verdict, kind: "own" };
-  return permit.hasSlowdowns ? verdict : withoutSlowdowns(verdict);
 }
 
 /** One attempt's use of a permit. The attempt is aborted if the permit is lost or held too long. */

@@ -126,8 +126,10 @@ export class Limiter {
     const billing = { vendor, pricer: this.#pricer, call };
     const isBackground =
       pick(body, "background") === true && new RegExp(RULES.deferred.background_route).test(path);
+    // A read costs no money, even without prices.
+    const baseCost = kind === "free" ? { [MONEY]: 0, ...this.#cost } : this.#cost;
     return () => {
-      const meter = new TokenMeter(billing, prompt, this.#history(model), this.#cost, userEstimate);
+      const meter = new TokenMeter(billing, prompt, this.#history(model), baseCost, userEstimate);
       if (kind === "free") {
         meter.estimate.worst = { ...unitsOf([]), [MONEY]: 0 };
         return readerMeter(meter, billing, path);

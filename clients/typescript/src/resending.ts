@@ -40,7 +40,7 @@ export interface Reaction {
   /** Whether the quota or tenant waits too. */
   pauses: boolean;
   report: Report["refused"];
-  /** Whether the response's limits can be reported. */
+  /** Whether the response says something new about the account that the quota stands for. */
   isAboutAccount: boolean;
 }
 

@@ -58,7 +58,7 @@ for (const {
 } of cases.reactions) {
   test(`${preset} reaction: ${name}`, async (t) => {
     const cluster = await node(t, undefined, {
-      "fermata-members": "",
+      "fermata-members": "-",
       "fermata-format": String(format),
     });
     const responses = [...rest.responses];
@@ -92,7 +92,7 @@ for (const { preset, name, headers, vendor } of cases.readings) {
     const cluster = await node(
       t,
       ({ method }) => method === "GET" && [200, { follow_vendor: true }],
-      { "fermata-members": "", "fermata-format": "5" },
+      { "fermata-members": "-", "fermata-format": "5" },
     );
     const fetch = async () => new Response(null, { headers });
     await new Fermata(cluster.url).quota("q").fetch(preset, { fetch })("http://vendor.invalid");

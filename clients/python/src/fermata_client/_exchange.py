@@ -107,8 +107,11 @@ class Exchange:
                 self._limiter.served_models.note_success(self._model)
             return False
         reaction, is_lasting = self._react(verdict), verdict.kind == "permanent" or verdict.is_long
-        meter = self._meter
-        self.lease.actual_cost = meter.refund(was_sent=True) if is_lasting else meter.result(429, False, True)
+        # A limiter may count a refused call, but its repeats must not use up the rate of others.
+        if reaction.is_about_account and not is_lasting:
+            self.lease.actual_cost = self._meter.result(429, is_stream=False, is_complete=True)
+        else:
+            self.lease.actual_cost = self._meter.refund(was_sent=True)
         outcome.fail(None if reaction.pauses else WITHDRAWN)
         if reaction.resends and self._is_replayable:
             self._meter = self._new_meter()

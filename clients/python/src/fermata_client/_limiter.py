@@ -127,8 +127,11 @@ class Limiter:
         has_background_mode = re.search(RULES["deferred"]["background_route"], path)
         is_background = has_background_mode and find(body, ["background"]) == [True]
 
+        # A read costs no money, even without prices.
+        base_cost = {**({MONEY: 0} if kind == "free" else {}), **(self._options.cost or {})}
+
         def new_meter() -> Meter:
-            meter = TokenMeter(billing, prompt, history, self._options.cost or {}, user_estimate)
+            meter = TokenMeter(billing, prompt, history, base_cost, user_estimate)
             if kind == "free":
                 meter.estimate.worst = units_of() | {MONEY: 0}
                 return _deferred.reader(meter, billing, path)

@@ -53,7 +53,7 @@ class Reaction:
     report: Json | None
     """The completion's `refused`."""
     is_about_account: bool
-    """Whether the response's limits can be reported."""
+    """Whether the response says something new about the account that the quota stands for."""
 
 
 class Resending:

@@ -1,0 +1,62 @@
+// Adds what the vendor's response says to the report of one attempt's permit.
+import type { Limiter } from "./limiter";
+import type { VendorResponse } from "./messages";
+import type { Permit } from "./permit";
+import type { Reading } from "./protocol";
+import { readLimits } from "./readings";
+import { githubRefusal, type Verdict, verdictOf, withoutSlowdowns } from "./refusals";
+import type { Model, Reaction, Resending } from "./resending";
+
+/**
+ * What the attempts of one call share.
+ * @internal
+ */
+interface Call {
+  limiter: Limiter;
+  model: Model | undefined;
+  resending: Resending;
+  tenantOnly: boolean | undefined;
+}
+
+/** @internal */
+export class Attempt {
+  #readings: Reading[] | undefined;
+
+  constructor(
+    private readonly call: Call,
+    private readonly permit: Permit,
+  ) {}
+
+  /** Returns the refusal and what follows it, if the response is one. */
+  async read(response: VendorResponse): Promise<(Verdict & Reaction) | undefined> {
+    const { limiter, model, tenantOnly } = this.call;
+    const isGithub = limiter.preset.refusal === githubRefusal;
+    this.#readings = tenantOnly ? undefined : readLimits(response.headers, { isGithub });
+    this.permit.noteResponse({ readings: this.#readings });
+    const refusal = this.refuse(await verdictOf(limiter.preset, response));
+    if (refusal) return refusal;
+    if (response.status >= 500) this.permit.noteFailedStatus(response.status);
+    if (model && response.status < 300) limiter.servedModels.noteSuccess(model);
+    return undefined;
+  }
+
+  refuse(given: Verdict | undefined): (Verdict & Reaction) | undefined {
+    const verdict = given && this.#inContext(given);
+    if (!verdict) return undefined;
+    const { resending, tenantOnly } = this.call;
+    const reaction = resending.react(verdict);
+    if (reaction.pauses) this.permit.throttled(reaction.waitMs, { tenantOnly });
+    const readings = reaction.isAboutAccount ? this.#readings : undefined;
+    this.permit.noteResponse({ readings, refused: reaction.report });
+    return { ...verdict, ...reaction };
+  }
+
+  /** Adjusts a verdict to what other models got, and to what the cluster can do. */
+  #inContext(verdict: Verdict): Verdict | undefined {
+    const { limiter, model } = this.call;
+    if (verdict.kind === "limit" && model && limiter.servedModels.noteRefusal(model)) {
+      return { ...verdict, kind: "own" };
+    }
+    return this.permit.hasSlowdowns ? verdict : withoutSlowdowns(verdict);
+  }
+}
