@@ -14,9 +14,10 @@ import urllib3
 from conftest import metered
 from test_presets import CASES, cases
 
-from fermata_client import Fermata, _skimmer, _usage
+from fermata_client import Fermata, _exchange, _skimmer, _usage
 
 URL = "http://vendor.invalid"
+CHAT = f"{URL}/v1/chat/completions"
 RESULTS = f"{URL}/v1/messages/batches/b/results"
 
 
@@ -125,6 +126,43 @@ def test_price_function_gets_the_usage_and_its_error_fails_no_read(node, quota, 
     quota.http_client("anthropic", inner=vendor, prices=dollars).get(RESULTS)
     assert node.bodies("charge")[0]["cost"]["microusd"] == 2_500_000
     assert "no dollars for the model 'new'" in caplog.messages[0]
+
+
+@pytest.mark.parametrize(("waited", "output"), [(1, 1000), (20, 2000), (600, 3000)])
+def test_call_without_a_response_is_charged_by_its_time(waited, output, node, quota, monkeypatch):
+    def vendor(_):
+        monkeypatch.setattr(_exchange, "now", lambda: waited)
+        raise httpx2.ReadTimeout("")
+
+    metered(node)
+    monkeypatch.setattr(_exchange, "now", lambda: 0)
+    with pytest.raises(httpx2.ReadTimeout):
+        quota.http_client("openai", inner=httpx2.MockTransport(vendor)).post(CHAT, json={"max_tokens": 3000})
+    assert node.bodies("completed")[0]["cost"]["tokens"] == output
+
+
+def test_caller_that_stops_at_the_finish_reason_is_charged_in_full(node, quota):
+    metered(node)
+    events = b'data: {"choices": [{"finish_reason": "stop"}]}\n\ndata: {"usage": {"total_tokens": 2200}}\n\n'
+    vendor = responding(headers={"content-type": "text/event-stream"}, stream=Chunks(events))
+    with quota.http_client("openai", inner=vendor).stream("POST", CHAT, json={"stream": True}) as response:
+        assert "stop" in next(response.iter_lines())
+    assert node.bodies("completed")[0]["cost"]["tokens"] == 2200
+
+
+@pytest.mark.parametrize(("count", "held"), [(3000, 3000), (2999, 1000)])
+def test_rate_of_money_holds_a_worst_case_that_fits(count, held, node, quota):
+    node.definition = {"rates": [{"unit": "microusd", "count": count, "per_seconds": 3600}]}
+    client = quota.http_client("openai", inner=responding(), prices={"*": {"input": 0, "output": 1}})
+    client.post(CHAT, json={"max_tokens": 3000})
+    assert [node.bodies(it)[0]["cost"]["microusd"] for it in ("jobs", "completed")] == [held, 1000]
+
+
+def test_deletion_is_free_without_prices_and_ends_the_reservation(node, quota):
+    metered(node)
+    quota.http_client("openai", inner=responding(json={})).delete(f"{URL}/v1/responses/r")
+    assert node.bodies("jobs")[0]["cost_max"] == {"tokens": 0, "microusd": 0}
+    assert [(it["cost"], it["if_known"]) for it in node.bodies("charge")] == [({}, True)]
 
 
 def test_failed_charge_fails_no_read(node, quota, caplog):

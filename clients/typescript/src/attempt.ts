@@ -54,7 +54,7 @@ export class Attempt {
   /** Adjusts a verdict to what other models got, and to what the cluster can do. */
   #inContext(verdict: Verdict): Verdict | undefined {
     const { limiter, model } = this.call;
-    if (verdict.kind === "limit" && model && limiter.servedModels.noteRefusal(model)) {
+    if (verdict.kind === "limit" && model && limiter.servedModels.noteRefusal(model, verdict)) {
       return { ...verdict, kind: "own" };
     }
     return this.permit.hasSlowdowns ? verdict : withoutSlowdowns(verdict);

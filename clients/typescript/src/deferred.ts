@@ -192,14 +192,24 @@ function linesMeter(own: Meter, billing: Billing, { usageId, ifKnown, model }: B
  * The meter of a request that runs no model, but whose response may state earlier work's usage.
  * @internal
  */
-export function readerMeter(own: Meter, { vendor, pricer, call }: Billing, path: string): Meter {
+export function readerMeter(
+  own: Meter,
+  { vendor, pricer, call }: Billing,
+  method: string,
+  path: string,
+): Meter {
   for (const [kind, pattern] of Object.entries(vendor.reads)) {
     const [match, id = ""] = new RegExp(pattern).exec(path) ?? [];
     if (!match) continue;
     const billing = { vendor, pricer, call: { ...call, isBatch: kind !== "background" } };
     if (kind === "list") return listMeter(own, billing);
-    if (kind === "background" || kind === "batch") return objectMeter(own, new Work(billing, id));
     const usageId = usageIdOf(call.host, id);
+    if (kind === "background" && method === "DELETE") {
+      // Nobody can read the result any more, so its reservation ends. Its estimate stays charged.
+      const charges = [{ usage_id: usageId, cost: {}, if_known: true }];
+      return extended(own, undefined, (cost) => ({ ...cost, charges }));
+    }
+    if (kind === "background" || kind === "batch") return objectMeter(own, new Work(billing, id));
     const batch =
       kind === "results" ? { usageId, ifKnown: false, model: "" } : batchesByFile.get(usageId);
     if (batch) return linesMeter(own, billing, batch);

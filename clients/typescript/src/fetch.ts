@@ -88,6 +88,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
       const permit = await next.catch((error) => ownRefusal(error, signal));
       if (permit instanceof Response) return permit;
       const hold = new Hold(permit, signal);
+      const sentAt = now();
       try {
         const sendWith = (changes?: RequestInit) =>
           send(input, { ...sent, ...changes, signal: hold.signal });
@@ -127,9 +128,9 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
           acquire(plan.quota, meter.estimate, Math.max(0, deadline - now()), signal);
         next = pauses ? hold.requeue() : hold.pause(waitMs).then(acquireAgain);
       } catch (error) {
-        // Otherwise the estimate stands, because the vendor may have done the work.
-        if (UNSENT.test(String(pick(error, "cause", "code"))))
-          permit.settleActual(refund(meter, false));
+        const wasSent = !UNSENT.test(String(pick(error, "cause", "code")));
+        const cost = wasSent ? meter.unanswered?.(now() - sentAt) : refund(meter, false);
+        if (cost) permit.settleActual(cost);
         await hold.fail(error);
         throw error;
       }

@@ -132,7 +132,7 @@ export class Limiter {
       const meter = new TokenMeter(billing, prompt, this.#history(model), baseCost, userEstimate);
       if (kind === "free") {
         meter.estimate.worst = { ...unitsOf([]), [MONEY]: 0 };
-        return readerMeter(meter, billing, path);
+        return readerMeter(meter, billing, request.method.toUpperCase(), path);
       }
       if (runsModel) {
         this.#bound(meter, call);

@@ -18,6 +18,8 @@ export interface Meter {
   readonly readsLines?: boolean;
   /** Set if a successful response turned out to be a refusal. */
   readonly refusal?: Verdict;
+  /** The cost of a request that got no response in this time, but may have done its work. */
+  unanswered?(waitedMs: number): PresetCost;
   result(status: number, isStream: boolean, isComplete: boolean): PresetCost;
 }
 
@@ -144,6 +146,16 @@ export class TokenMeter implements Meter {
     if (this.prompt.outputLimit !== 0 && knowsOutput) this.history.addOutput(this.prompt, parts);
     if ("input" in counts) this.history.addInput(this.prompt, parts);
     return this.#costOf(parts, pricer && sum(parts.map((part) => pricer.billed(part, otherName))));
+  }
+
+  unanswered(waitedMs: number): PresetCost {
+    // The calls that time out are the long ones, so the mean output is too little.
+    const generated = Math.floor(waitedMs / 1000) * RULES.outputs.tokens_per_s;
+    const output = Math.min(generated, this.prompt.outputLimit ?? 0) * this.prompt.choices;
+    if (output <= this.#likely.output || Object.keys(this.userEstimate).length > 0)
+      return this.estimate;
+    const usage = { ...this.#likely, output };
+    return this.#costOf([usage], this.billing.pricer?.microusd(usage));
   }
 
   #costOf(parts: ModelUsage[], microusd = 0): PresetCost {

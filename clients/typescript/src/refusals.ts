@@ -22,10 +22,17 @@ const UNITS_MS: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_0
 export interface Verdict {
   kind: "limit" | "own" | "overload" | "unavailable" | "permanent" | "pause";
   delayMs?: number;
+  /** Whether the limit is one model's, which may not be the quota's only model. */
+  namesModel?: boolean;
 }
 
 export const isLong = ({ kind, delayMs = 0 }: Verdict) =>
   kind !== "pause" && delayMs > DELAY_MS_MAX;
+
+/** One wrong header, or one model's daily limit, must not stop everyone for long. */
+export const needsConfirmation = (verdict: Verdict) =>
+  isLong(verdict) ||
+  (verdict.namesModel && (verdict.delayMs ?? 0) > rules.model_delay_s_max * 1000);
 
 /** Applies a preset's `refusal`. The built-in ones know more than they return. */
 export async function verdictOf(
@@ -81,7 +88,8 @@ async function modelVerdict(response: VendorResponse): Promise<Verdict | undefin
 
 function ofError(text: string, delayMs: number | undefined): Verdict {
   if (new RegExp(rules.permanent).test(text)) return { kind: "permanent" };
-  return { kind: new RegExp(rules.own_body).test(text) ? "own" : "limit", delayMs };
+  const namesModel = new RegExp(rules.model_body).test(text);
+  return { kind: new RegExp(rules.own_body).test(text) ? "own" : "limit", delayMs, namesModel };
 }
 
 async function githubVerdict(response: VendorResponse): Promise<Verdict | undefined> {

@@ -4,7 +4,7 @@
 // pauses it for a delay that the vendor names for the account.
 import type { VendorRequest } from "./messages";
 import type { Report } from "./protocol";
-import { isLong, type Verdict } from "./refusals";
+import { needsConfirmation, type Verdict } from "./refusals";
 import { now } from "./time";
 import { RULES } from "./vendors";
 
@@ -25,11 +25,16 @@ export class ServedModels {
   }
 
   /** Returns whether only this model seems to be refused. */
-  noteRefusal(model: Model): boolean {
+  noteRefusal(model: Model, { namesModel }: Verdict): boolean {
     const own = this.#served.get(JSON.stringify(model));
     const refusedSince = own ? (own.refusedSince ??= now()) : -Infinity;
-    const since = Math.max(refusedSince, now() - rules.served_recently_s * 1000);
-    return [...this.#served.values()].some(({ quota, at }) => quota === model[0] && at > since);
+    const since = Math.max(
+      namesModel ? -Infinity : refusedSince,
+      now() - rules.served_recently_s * 1000,
+    );
+    return [...this.#served.values()].some(
+      (it) => it !== own && it.quota === model[0] && it.at > since,
+    );
   }
 }
 
@@ -60,8 +65,7 @@ export class Resending {
     const { tenantOnly = false } = this.options;
     const isSdkRetry = (this.request.headers.get(rules.retry_header) ?? "0") !== "0";
     const isRepeat = this.#refusals > 0 || isSdkRetry;
-    // One wrong header must not stop everyone for a day, so the cluster waits for a second call's.
-    const isNamed = delayMs !== undefined && !isLong(verdict);
+    const isNamed = delayMs !== undefined && !needsConfirmation(verdict);
     // A call pauses the others only once, because it may be the only one that is refused.
     const pauses =
       kind === "pause" || (kind === "limit" && !this.#hasPaused && (isNamed || tenantOnly));
@@ -72,7 +76,7 @@ export class Resending {
     const isShared = ["pause", "limit", "unavailable"].includes(kind) && !tenantOnly;
     const report = {
       repeat: isRepeat || undefined,
-      retry_after_s: isLong(verdict) ? Math.ceil(waitMs / 1000) : undefined,
+      retry_after_s: needsConfirmation(verdict) ? Math.ceil(waitMs / 1000) : undefined,
     };
     const resends = this.#refusals < this.#retriesMax(kind) && now() + waitMs < this.deadline;
     this.#refusals++;

@@ -5,6 +5,8 @@ import type { VendorRequest } from "./messages";
 import { RULES } from "./vendors";
 
 const rules = RULES.usage_option;
+const HAS_USAGE = /"usage"\s*:\s*\{/;
+const IS_FINISHED = /"finish_reason"\s*:\s*"/;
 const HOSTS_MAX = 100;
 /** A longer event is not the one with the usage, and is not held back. */
 const EVENT_BYTES_MAX = 64 * 1024;
@@ -71,6 +73,9 @@ export class UsageOption {
       const text = chunk ? held + Buffer.from(chunk).toString("latin1") : held;
       const events = text.split(/(?<=\r\n\r\n|\n\n|\r\r)/);
       held = chunk && !/(\r\n\r\n|\n\n|\r\r)$/.test(text.slice(-4)) ? (events.pop() ?? "") : "";
+      // A caller may stop reading at the finish reason, so that waits for the usage that follows it.
+      const last = events.at(-1) ?? "";
+      if (chunk && IS_FINISHED.test(last) && !HAS_USAGE.test(last)) held = events.pop()! + held;
       if (held.length > EVENT_BYTES_MAX) {
         // The last bytes may be a part of the blank line.
         events.push(held.slice(0, -3));
@@ -84,7 +89,7 @@ export class UsageOption {
 }
 
 function isOnlyUsage(event: string): boolean {
-  if (!/"usage"\s*:\s*\{/.test(event)) return false;
+  if (!HAS_USAGE.test(event)) return false;
   const data = parseJson(event.match(/(?<=^data:).*/gm)?.join("") ?? "");
   return Boolean(pick(data, "usage")) && !pick(data, "choices", "length") && !pick(data, "error");
 }

@@ -48,6 +48,8 @@ interface Rules {
     safe_methods: string[];
     retry_header: string;
     own_body: string;
+    model_body: string;
+    model_delay_s_max: number;
     own_headers: Record<string, string>;
     permanent: string;
     delay_in_body: string;
@@ -65,7 +67,7 @@ interface Rules {
     github_resources: Record<string, number>;
     clock_skew_s_min: number;
   };
-  outputs: { default_tokens: number; recent: number };
+  outputs: { default_tokens: number; recent: number; tokens_per_s: number };
   estimates: {
     margin_percent: number;
     margin_tokens: number;

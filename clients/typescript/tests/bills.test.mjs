@@ -5,6 +5,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { buildSync } from "esbuild";
 import { Fermata } from "fermata-client";
 import { metered, node, problem } from "./stand-in.mjs";
@@ -17,6 +18,8 @@ const cases = JSON.parse(
   (_, value) => (value?.$repeat ? "A".repeat(value.$repeat) : value),
 );
 const RESULTS = "http://vendor.invalid/v1/messages/batches/b/results";
+const CHAT = "http://vendor.invalid/v1/chat/completions";
+const post = (body) => ({ method: "POST", body: JSON.stringify(body) });
 const result = (model) =>
   JSON.stringify({ result: { message: { model, usage: { input_tokens: 10, output_tokens: 5 } } } });
 
@@ -88,6 +91,59 @@ test("price function gets the usage, and its error fails no read", async (t) => 
   await (await quota.fetch("anthropic", { fetch, prices })(RESULTS)).text();
   assert.equal(cluster.bodies("/charge")[0].cost.microusd, 2_500_000);
   assert.match(warnings[0], /no dollars for the model 'new'/);
+});
+
+test("call without a response is charged by its time", async (t) => {
+  const { cluster, quota } = await connect(t);
+  const responses = [Response.json({ usage: { total_tokens: 1 } })];
+  const fetch = async () => responses.pop() ?? sleep(1100).then(() => assert.fail("timed out"));
+  const limited = quota.fetch("openai", { fetch });
+  await (await limited(CHAT, post({ max_tokens: 80 }))).text();
+  await assert.rejects(limited(CHAT, post({ max_tokens: 80 })), /timed out/);
+  assert.equal(cluster.bodies("/completed")[1].cost.tokens, 80);
+});
+
+test("caller that stops at the finish reason is charged in full", async (t) => {
+  const { cluster, quota } = await connect(t);
+  async function* events() {
+    yield Buffer.from('data: {"choices": [{"finish_reason": "stop"}]}\n\n');
+    await sleep(20);
+    yield Buffer.from('data: {"usage": {"total_tokens": 2200}}\n\n');
+    await new Promise(() => {});
+  }
+  const headers = { "content-type": "text/event-stream" };
+  const fetch = async () => new Response(ReadableStream.from(events()), { headers });
+  const response = await quota.fetch("openai", { fetch })(CHAT, post({ stream: true }));
+  for await (const chunk of response.body) if (Buffer.from(chunk).includes("stop")) break;
+  assert.equal(cluster.bodies("/completed")[0].cost.tokens, 2200);
+});
+
+test("rate of money holds a worst case that fits", async (t) => {
+  for (const [count, held] of [
+    [3000, 3000],
+    [2999, 1000],
+  ]) {
+    const rates = [{ unit: "microusd", count, per_seconds: 3600 }];
+    const { cluster, quota } = await connect(
+      t,
+      ({ method }) => method === "GET" && [200, { rates }],
+    );
+    const options = { fetch: async () => new Response(), prices: { "*": { input: 0, output: 1 } } };
+    await quota.fetch("openai", options)(CHAT, post({ max_tokens: 3000 }));
+    assert.deepEqual(
+      ["/jobs", "/completed"].map((it) => cluster.bodies(it)[0].cost.microusd),
+      [held, 1000],
+    );
+  }
+});
+
+test("deletion is free without prices, and ends the reservation", async (t) => {
+  const { cluster, quota } = await connect(t);
+  const limited = quota.fetch("openai", { fetch: async () => new Response() });
+  await limited("http://vendor.invalid/v1/responses/r", { method: "DELETE" });
+  assert.deepEqual(cluster.bodies("/jobs")[0].cost_max, { tokens: 0, microusd: 0 });
+  const [{ cost, if_known }] = cluster.bodies("/charge");
+  assert.deepEqual([cost, if_known], [{}, true]);
 });
 
 test("failed charge fails no read", async (t) => {

@@ -49,8 +49,7 @@ class Adapter(HTTPAdapter):
         except BaseException as error:
             reason = getattr(error.args[0], "reason", None) if error.args else None
             # This includes a refused connection and an unknown host.
-            if isinstance(reason, urllib3.exceptions.ConnectTimeoutError):
-                exchange.refund_unsent()
+            exchange.note_no_response(was_sent=not isinstance(reason, urllib3.exceptions.ConnectTimeoutError))
             exchange.lease.release(describe(type(error)))
             raise
 
@@ -66,6 +65,7 @@ class Adapter(HTTPAdapter):
 
 
 def _outgoing(exchange: Exchange, request: Any) -> Any:
+    exchange.note_sending()
     if body := exchange.changed_body():
         request = request.copy()
         request.body, request.headers["content-length"] = body, str(len(body))

@@ -99,6 +99,11 @@ def fitted(
 ) -> Amounts:
     """Also lowers each amount to the most that one start may take. Settlement charges the rest."""
     cost = counted(preset_cost, definition)
+    # The cluster reserves the worst case only in budgets, but any other rate of money tracks the bill too.
+    others = [rate for rate in _all_rates(definition) if rate["unit"] == MONEY and not rate.get("period")]
+    smallest = min((rate.get("burst") or rate["count"] for rate in others), default=0)
+    if cost.get(MONEY, 0) < (worst := preset_cost.stated_worst.get(MONEY, 0)) <= smallest:
+        cost[MONEY] = worst
     rates = [(window, rate, reserve if priority < 0 else 0) for window, rate, reserve in _windows(definition)]
     if has_tenant or definition.get("has_default_tenant"):
         # Only the cluster knows a tenant's plan, so the smallest is assumed once it has rejected the cost.
@@ -128,12 +133,15 @@ def defined_units(definition: Json) -> set[str]:
 
 
 def limited_units(definition: Json) -> set[str]:
-    return {rate["unit"] for quota in lineage(definition) for rate in _rates(quota) + tenant_rates(quota)}
+    return {rate["unit"] for rate in _all_rates(definition)}
 
 
 def budget_units(definition: Json) -> set[str]:
-    rates = (rate for quota in lineage(definition) for rate in _rates(quota) + tenant_rates(quota))
-    return {rate["unit"] for rate in rates if rate.get("period")}
+    return {rate["unit"] for rate in _all_rates(definition) if rate.get("period")}
+
+
+def _all_rates(definition: Json) -> list[Json]:
+    return [rate for quota in lineage(definition) for rate in _rates(quota) + tenant_rates(quota)]
 
 
 def lineage(definition: Json) -> list[Json]:

@@ -173,6 +173,17 @@ class _ObjectMeter(_DeferredMeter):
         return replace(cost, charges=self._work.charges(if_known=False))
 
 
+class _DeletionMeter(_DeferredMeter):
+    """Ends the reservation of a result that nobody can read any more. Its estimate stays charged."""
+
+    def __init__(self, own: TokenMeter, id: str) -> None:
+        super().__init__(own)
+        self._charge = Charge(id, {}, if_known=True)
+
+    def _extended(self, cost: PresetCost) -> PresetCost:
+        return replace(cost, charges=[self._charge])
+
+
 class _ListMeter(_DeferredMeter):
     def __init__(self, own: TokenMeter, billing: Billing) -> None:
         super().__init__(own)
@@ -206,7 +217,7 @@ class _LinesMeter(_DeferredMeter):
         return replace(cost, charges=self._total.charges(self._batch.usage_id, self._batch.if_known))
 
 
-def reader(own: TokenMeter, billing: Billing, path: str) -> Meter:
+def reader(own: TokenMeter, billing: Billing, method: str, path: str) -> Meter:
     """The meter of a request that runs no model, but whose response may state the usage of earlier work."""
     for kind, pattern in billing.vendor["reads"].items():
         if not (match := re.search(pattern, path)):
@@ -214,6 +225,8 @@ def reader(own: TokenMeter, billing: Billing, path: str) -> Meter:
         billing = replace(billing, call=replace(billing.call, is_batch=kind != "background"))
         if kind == "list":
             return _ListMeter(own, billing)
+        if kind == "background" and method == "DELETE":
+            return _DeletionMeter(own, usage_id(billing.call.host, match[1]))
         if kind in ("background", "batch"):
             return _ObjectMeter(own, _Work(billing, match[1]))
         id = usage_id(billing.call.host, match[1])

@@ -56,7 +56,8 @@ class EarlyTimeout:
         if (late := unix_time(gate["opens_at"]) - unix_time(why["times_out_at"])) <= 0:
             return None
         self._awaited_gate = None
-        message = f"{gate.get('id')} has no room until {gate['opens_at']}, which is after the timeout"
+        cause = "is paused" if gate.get("backoff_until") == gate["opens_at"] else "has no room"
+        message = f"{gate.get('id')} {cause} until {gate['opens_at']}, which is after the timeout"
         has_rest = gate.get("period") and gate.get("window", {}).get("count", 0) < gate.get("max", 0)
         if has_rest and not gate.get("backoff_until") and (worst := cost_max.get(gate.get("unit"))):
             message += f"; the call's worst case of {worst} {gate['unit']} exceeds what is left; {ADVICE}"

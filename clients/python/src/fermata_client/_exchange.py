@@ -18,7 +18,7 @@ from ._outcome import WITHDRAWN, describe
 from ._readings import read_limits
 from ._refusals import Verdict, classify, github_refusal, without_slowdowns
 from ._resending import Reaction, Resending
-from ._runtime import log
+from ._runtime import log, now
 from ._usage import Framing, UsageReader
 from ._usage_option import UsageEventFilter
 
@@ -65,6 +65,7 @@ class Exchange:
         )
         self._reader: UsageReader | None = None
         self._status = 0
+        self._sent_at: float | None = None
         self._is_sse = False
         self._is_settled = False
         self.status_override: int | None = None
@@ -91,12 +92,18 @@ class Exchange:
         has_usage = self._meter.reads_body and (kind.endswith("json") or kind == "text/event-stream")
         return has_usage or self._meter.reads_lines or self.peeks(status, headers)
 
-    def refund_unsent(self) -> None:
-        self.lease.actual_cost = self._meter.refund(was_sent=False)
+    def note_sending(self) -> None:
+        self._sent_at = now()
+
+    def note_no_response(self, was_sent: bool) -> None:
+        if not was_sent:
+            self.lease.actual_cost = self._meter.refund(was_sent=False)
+        elif self._sent_at is not None:
+            self.lease.actual_cost = self._meter.unanswered(now() - self._sent_at)
 
     def should_retry(self, response: Response) -> bool:
         """Records a refusal, and returns whether the request should wait for another turn."""
-        self._status = response.status
+        self._status, self._sent_at = response.status, None
         refusal, outcome = self._limiter.preset.refusal, self.lease.outcome
         outcome.readings = read_limits(response.headers, is_github=refusal is github_refusal)
         outcome.is_tenant_account = self._limiter.tenant_accounts
@@ -133,7 +140,8 @@ class Exchange:
         """Adjusts a verdict to what other models got, and to what the cluster can do."""
         if verdict is None:
             return None
-        if verdict.kind == "limit" and self._model and self._limiter.served_models.note_refusal(self._model):
+        served = self._limiter.served_models
+        if verdict.kind == "limit" and self._model and served.note_refusal(self._model, verdict):
             return Verdict("own", verdict.delay)
         return verdict if self._has_slowdowns() else without_slowdowns(verdict)
 
@@ -178,7 +186,7 @@ class Exchange:
             self.lease.outcome.fail(failure)
 
     def settle(self, is_complete: bool) -> None:
-        """Replaces the estimate when a body ends. A request without a response keeps its estimate."""
+        """Replaces the estimate when a body ends."""
         if self._is_settled:
             return
         self._is_settled = True

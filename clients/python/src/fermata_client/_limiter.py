@@ -134,7 +134,7 @@ class Limiter:
             meter = TokenMeter(billing, prompt, history, base_cost, user_estimate)
             if kind == "free":
                 meter.estimate.worst = units_of() | {MONEY: 0}
-                return _deferred.reader(meter, billing, path)
+                return _deferred.reader(meter, billing, request.method, path)
             if runs_model:
                 self._bound(meter, call)
             elif kind != "unknown":

@@ -42,6 +42,10 @@ class Meter:
     def result(self, status: int, is_stream: bool, is_complete: bool) -> PresetCost:
         return PresetCost(self.estimate.units | checked(self._cost))
 
+    def unanswered(self, waited: float) -> PresetCost:
+        """The cost of a request that got no response in this many seconds, but may have done its work."""
+        return self.estimate
+
     def refund(self, was_sent: bool) -> PresetCost:
         """The cost of a request that did no work. If sent, it still counts as a request."""
         return PresetCost(dict.fromkeys(self.estimate.units, 0) | {"requests": int(was_sent)})
@@ -129,6 +133,14 @@ class TokenMeter(Meter):
             self._history.add_input(self._prompt, parts)
         pricer = self._pricer
         return self._cost_of(parts, sum(pricer.billed(part, other_name) for part in parts) if pricer else 0)
+
+    def unanswered(self, waited: float) -> PresetCost:
+        # The calls that time out are the long ones, so the mean output is too little.
+        output = self._prompt.output(math.floor(waited) * RULES["outputs"]["tokens_per_s"])
+        if not self._prompt.output_limit or output <= self._likely.output or self._user_estimate:
+            return self.estimate
+        usage = replace(self._likely, output=output)
+        return self._cost_of([usage], self._pricer.microusd(usage) if self._pricer else 0)
 
     def _cost_of(self, parts: list[ModelUsage], microusd: float | None) -> PresetCost:
         preset_cost = PresetCost(self._base_cost | units_of(*parts))

@@ -53,10 +53,17 @@ class Verdict:
 
     kind: Literal["limit", "own", "overload", "unavailable", "permanent", "pause"]
     delay: float | None = None
+    names_model: bool = False
+    """Whether the limit is one model's, which may not be the quota's only model."""
 
     @property
     def is_long(self) -> bool:
         return self.kind != "pause" and (self.delay or 0) > _RULES["delay_s_max"]
+
+    @property
+    def needs_confirmation(self) -> bool:
+        """One wrong header, or one model's daily limit, must not stop everyone for long."""
+        return self.is_long or (self.names_model and (self.delay or 0) > _RULES["model_delay_s_max"])
 
 
 def classify(refusal: Callable[[Response], Refusal], response: Response) -> Verdict | None:
@@ -126,7 +133,8 @@ def _model(response: Response) -> Verdict | None:
 def _of_error(text: str, delay: float | None) -> Verdict:
     if re.search(_RULES["permanent"], text):
         return Verdict("permanent")
-    return Verdict("own" if re.search(_RULES["own_body"], text) else "limit", delay)
+    names_model = bool(re.search(_RULES["model_body"], text))
+    return Verdict("own" if re.search(_RULES["own_body"], text) else "limit", delay, names_model)
 
 
 def _github(response: Response) -> Verdict | None:

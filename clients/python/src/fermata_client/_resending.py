@@ -35,12 +35,13 @@ class ServedModels:
         self._served_at[model] = now()
         self._refused_since.pop(model, None)
 
-    def note_refusal(self, model: Model) -> bool:
+    def note_refusal(self, model: Model, verdict: Verdict) -> bool:
         """Returns whether only this model seems to be refused."""
         since = self._refused_since.setdefault(model, now()) if model in self._served_at else -math.inf
-        since = max(since, now() - _RULES["served_recently_s"])
+        since = max(-math.inf if verdict.names_model else since, now() - _RULES["served_recently_s"])
         # A copy, because another thread may add to it.
-        return any(other[0] == model[0] and at > since for other, at in self._served_at.copy().items())
+        others = (other for other, at in self._served_at.copy().items() if at > since and other != model)
+        return any(other[0] == model[0] for other in others)
 
 
 @dataclass(frozen=True)
@@ -73,8 +74,7 @@ class Resending:
     def react(self, verdict: Verdict) -> Reaction:
         kind, delay = verdict.kind, verdict.delay
         is_repeat = self._refusals > 0 or self._is_sdk_retry
-        # One wrong header must not stop everyone for a day, so the cluster waits for a second call's.
-        is_named = delay is not None and not verdict.is_long
+        is_named = delay is not None and not verdict.needs_confirmation
         # A call pauses the others only once, because it may be the only one that is refused.
         pauses = kind == "pause" or (
             kind == "limit" and not self._has_paused and (is_named or self._tenant_accounts)
@@ -83,7 +83,9 @@ class Resending:
         if not (pauses and is_named):
             wait = min(max(wait, self._backoff()), _RULES["pause_s_max"])
         is_shared = kind in ("pause", "limit", "unavailable") and not self._tenant_accounts
-        report = present(repeat=is_repeat or None, retry_after_s=math.ceil(wait) if verdict.is_long else None)
+        report = present(
+            repeat=is_repeat or None, retry_after_s=math.ceil(wait) if verdict.needs_confirmation else None
+        )
         resends = self._refusals < self._retries_max(kind) and now() + wait < self._deadline
         self._refusals += 1
         self._has_paused |= pauses

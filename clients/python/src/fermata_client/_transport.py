@@ -64,6 +64,7 @@ class _Transport:
 
 
 def _outgoing(library: Any, exchange: Exchange, request: Any) -> Any:
+    exchange.note_sending()
     if request.method == "GET" or not (body := exchange.changed_body()):
         return request
     headers = request.headers.copy()
@@ -85,8 +86,7 @@ def _denied(library: Any, error: FermataError) -> Any:
 
 def _note_failure(library: Any, exchange: Exchange, error: BaseException) -> None:
     unsent = (library.ConnectError, library.ConnectTimeout, library.PoolTimeout, library.ProxyError)
-    if isinstance(error, (*unsent, library.UnsupportedProtocol)):
-        exchange.refund_unsent()
+    exchange.note_no_response(was_sent=not isinstance(error, (*unsent, library.UnsupportedProtocol)))
 
 
 def _relayed(library: Any, exchange: Exchange, response: Any, stream: Any) -> Any:

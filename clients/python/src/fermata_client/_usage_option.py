@@ -13,6 +13,7 @@ HOSTS_MAX = 100
 EVENT_BYTES_MAX = 64 * 1024
 
 _EVENT_END = re.compile(rb"\r\n\r\n|\n\n|\r\r")
+_IS_FINISHED = re.compile(rb'"finish_reason"\s*:\s*"')
 _HAS_USAGE = re.compile(rb'"usage"\s*:\s*\{')
 
 
@@ -60,6 +61,9 @@ class UsageEventFilter:
             events.append(data[start : match.end()])
             start = match.end()
         self._held = data[start:]
+        # A caller may stop reading at the finish reason, so that waits for the usage that follows it.
+        if events and _IS_FINISHED.search(events[-1]) and not _HAS_USAGE.search(events[-1]):
+            self._held = events.pop() + self._held
         if len(self._held) > EVENT_BYTES_MAX:
             # The last bytes may be a part of the blank line.
             events.append(self._held[:-3])
@@ -68,7 +72,8 @@ class UsageEventFilter:
 
     def end(self) -> bytes:
         rest, self._held = self._held, b""
-        return b"" if _is_only_usage(rest) else rest
+        start = match.end() if (match := _EVENT_END.search(rest)) else 0
+        return rest[:start] if _is_only_usage(rest[start:]) else rest
 
 
 def _is_only_usage(event: bytes) -> bool:

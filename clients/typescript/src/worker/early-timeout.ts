@@ -68,7 +68,8 @@ export class TimeoutChecks {
       .sort((a, b) => b.lateMs - a.lateMs);
     this.#awaitedGate = last ? undefined : closed.find((gate) => gate.awaits_settlement)?.id;
     if (!last) return undefined;
-    let message = `${last.id} has no room until ${last.opens_at}, which is after the timeout`;
+    const cause = last.backoff_until === last.opens_at ? "is paused" : "has no room";
+    let message = `${last.id} ${cause} until ${last.opens_at}, which is after the timeout`;
     const hasRest = last.period && (last.window?.count ?? 0) < (last.max ?? 0);
     const worst = this.costMax[last.unit ?? ""];
     if (hasRest && !last.backoff_until && worst) {

@@ -174,6 +174,12 @@ export function fit(
   definition: Definition,
 ) {
   const cost = counted(estimate, definition);
+  // The cluster reserves the worst case only in budgets, but other rates of money track the bill too.
+  const others = allRates(definition).filter(({ unit, period }) => unit === MONEY && !period);
+  const worst = estimate.statedWorst?.[MONEY] ?? 0;
+  const fitsAll =
+    others.length > 0 && others.every(({ burst, count }) => worst <= (burst ?? count));
+  if (fitsAll && worst > (cost[MONEY] ?? 0)) cost[MONEY] = worst;
   const limit = (rates: (Rate & { window?: string })[] = [], percent: number) => {
     for (const { unit, window, count, burst } of rates) {
       const name = window && window in cost ? window : unit;
