@@ -58,6 +58,9 @@ pub struct QuotaUsage {
     /// Until when its vendor's responses space out its starts, unless there are further ones (S157).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slowed_until: Option<Timestamp>,
+    /// Its usage IDs that no charge has settled yet. Budgets hold their maximum costs (S162).
+    #[serde(default, skip_serializing_if = "integer::is_zero")]
+    pub unsettled_usage: u64,
 }
 
 /// The days and months of the budget that governs a quota, which may be an ancestor's (S153).

@@ -1,42 +1,61 @@
-//! Predicts whether running work could open a rate by costing less than it was charged.
+//! Predicts whether unfinished work could open a rate by costing less than it was charged.
 
 use alloc::sync::Arc;
 
 use crate::engine::Pool;
 use crate::model::id::QuotaWindow;
-use crate::model::time::Instant;
+use crate::model::job::ScopeNumber;
+use crate::model::named_quota::QuotaRate;
+use crate::model::time::{Instant, SECOND_US};
+use crate::parts::gates::RateOwner;
 
 /// With more running jobs than this, a settlement is assumed to help.
-const SCANNED_JOBS_MAX: usize = 256;
+const SCANNED_MAX: usize = 256;
+/// How long the result of background work is expected soon. The caller that waits may be the one to read it.
+const UNREAD_US_MAX: i64 = 60 * SECOND_US;
 
 impl Pool {
-    /// Whether the rate of a quota with this window ID would have `units` left, if the running jobs returned
-    /// all that they were charged there.
+    /// Whether the rate of a quota with this window ID would have `units` left, if unfinished work returned
+    /// all that it was charged there.
     #[must_use]
     pub fn may_open_on_settlement(&self, window: &str, units: u64, at: Instant) -> bool {
         self.units_after_settlement(window, at.max(self.now()))
             .is_some_and(|left| units <= left)
     }
 
+    /// How many usage IDs of a quota and its descendants have only an estimate (S162).
+    #[must_use]
+    pub fn unsettled_usage(&self, quota: &str) -> u64 {
+        let names = self
+            .definitions
+            .pool_of_quota(quota)
+            .into_iter()
+            .flat_map(|pool| self.quota_names_under(pool));
+        names
+            .map(|name| self.ledger.unsettled_usage(name) as u64)
+            .sum()
+    }
+
+    fn quota_names_under(&self, pool: ScopeNumber) -> impl Iterator<Item = &str> {
+        self.definitions
+            .subtree(pool)
+            .filter_map(|pool| Some(&*self.definitions.quota_at(pool)?.quota.name))
+    }
+
     /// `None` if no settlement can help.
     fn units_after_settlement(&self, id: &str, at: Instant) -> Option<u64> {
         let (quota, rate, _) = self.definitions.quota_window(id)?;
-        let pool = self.definitions.pool_of_quota(&quota.name)?;
-        let pools = self.definitions.subtree(pool);
-        let mut running = pools.flat_map(|pool| self.jobs.states().running_in(pool));
         let tenant = QuotaWindow::parse(id)
             .and_then(|window| window.tenant)
-            .map(Arc::<str>::from);
-        let is_counted =
-            |job: &_| tenant.is_none() || self.jobs.launch_options(*job).tenant == tenant;
-        let jobs = running.by_ref().take(SCANNED_JOBS_MAX).filter(is_counted);
-        let mut charged: u64 = jobs
-            .filter_map(|job| Some(self.gates().applicant(job)?.charge_to(id, rate)))
-            .sum();
-        let may_have_more = tenant.is_none() || self.gates().slots_of(pool, tenant.as_ref()) > 0;
-        if running.next().is_some() && may_have_more {
-            charged = u64::MAX;
-        }
+            .map(Arc::from);
+        let owner = (
+            self.definitions.pool_of_quota(&quota.name)?,
+            tenant.as_ref(),
+        );
+        let unread = self.charged_to_unread(owner, rate, at).unwrap_or(0);
+        let charged = self
+            .charged_to_running(owner, id, rate)
+            .saturating_add(unread);
         let used = self
             .gates()
             .read_named(id, at)
@@ -44,5 +63,53 @@ impl Pool {
             .used(at);
         let capacity = self.rate_under_override(id, rate.settings()).capacity();
         capacity.checked_sub(used.saturating_sub(charged))
+    }
+
+    fn charged_to_running(&self, (pool, tenant): RateOwner<'_>, id: &str, rate: &QuotaRate) -> u64 {
+        let mut running = self
+            .definitions
+            .subtree(pool)
+            .flat_map(|pool| self.jobs.states().running_in(pool));
+        let is_counted =
+            |job: &_| tenant.is_none() || self.jobs.launch_options(*job).tenant.as_ref() == tenant;
+        let jobs = running.by_ref().take(SCANNED_MAX).filter(is_counted);
+        let charged = jobs
+            .filter_map(|job| Some(self.gates().applicant(job)?.charge_to(id, rate)))
+            .sum();
+        let may_have_more = tenant.is_none() || self.gates().slots_of(pool, tenant) > 0;
+        if running.next().is_some() && may_have_more {
+            u64::MAX
+        } else {
+            charged
+        }
+    }
+
+    fn charged_to_unread(
+        &self,
+        (pool, tenant): RateOwner<'_>,
+        rate: &QuotaRate,
+        at: Instant,
+    ) -> Option<u64> {
+        let whose = (
+            &*self.definitions.quota_at(pool)?.quota.name,
+            tenant.is_some(),
+        );
+        let (budget, since) = ((&*rate.unit, rate.period()?.1), at.plus_us(-UNREAD_US_MAX));
+        let recent = self
+            .quota_names_under(pool)
+            .flat_map(|name| self.ledger.usage_since(name, since));
+        let charges = recent.take(SCANNED_MAX).filter_map(|usage| {
+            let charge = usage
+                .estimate
+                .as_ref()
+                .filter(|_| tenant.is_none() || usage.tenant.as_ref() == tenant)?;
+            u64::try_from(self.ledger.book(charge.position.book)?.counted(
+                &charge.amounts,
+                whose,
+                budget,
+            ))
+            .ok()
+        });
+        Some(charges.sum())
     }
 }

@@ -156,6 +156,7 @@ pub(crate) fn view(
         usage.oversized_job = pool.oversized_job(&id).map(str::to_owned);
         usage.recent_failures = pool.recent_failures_under(&id, at);
         usage.recent_denials = pool.recent_denials(name, at);
+        usage.unsettled_usage = pool.unsettled_usage(name);
         usage.slowed_until = pool.slowed_until(name, at).map(time);
         usage.units = pool
             .quota_units(name)

@@ -145,7 +145,7 @@ impl Client {
         None
     }
 
-    fn violate(&self, what: String) {
+    pub(super) fn violate(&self, what: String) {
         self.user.observer.violate(what);
     }
 }

@@ -5,6 +5,7 @@
 //! on format 2, where the replica turns attributes into that format's commands.
 
 mod admin;
+mod billing;
 mod client;
 pub(crate) mod family;
 mod inline;
@@ -50,6 +51,7 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     }
     clients.spawn(permits::deadlock(client("cross")));
     clients.spawn(takes::run(client("takes")));
+    clients.spawn(billing::run(client("billing")));
     operator::run(operator).await;
 
     // Repeated, because a delayed request can bring an override back.

@@ -8,7 +8,7 @@ use fermata_pool::format::{LEDGER, PARENT_LIMITS};
 use fermata_pool::ledger::{Denials, QuotaCredit};
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::{
-    Assignment, Period, QuotaLimits, QuotaOverride, QuotaReset, ZoneCalendar,
+    Assignment, Period, Quota, QuotaLimits, QuotaOverride, QuotaReset, ZoneCalendar,
 };
 use fermata_pool::time::Instant;
 
@@ -64,15 +64,19 @@ fn months() -> (Instant, Vec<Instant>) {
 
 /// Stores a quota. Its calendar is short, so the next leader extends it (S83).
 pub(super) async fn put(client: &Client, name: &str, version: u64) {
-    let (mut calendars, mut attributes) = (Vec::new(), Vec::new());
-    if name == PARENT {
-        let (start, ends) = months();
-        calendars.push(ZoneCalendar::new(ZONE, Period::Month, ends));
-        attributes.push(Attribute::PeriodStarts(vec![start]));
-    }
     let mut quota = family::definition(name, version);
     if name == PARENT && client.has_format(LEDGER) {
         quota.units.push("images".into());
+    }
+    store(client, quota).await;
+}
+
+pub(super) async fn store(client: &Client, quota: Quota) {
+    let (mut calendars, mut attributes) = (Vec::new(), Vec::new());
+    if quota.periods().next().is_some() {
+        let (start, ends) = months();
+        calendars.push(ZoneCalendar::new(ZONE, Period::Month, ends));
+        attributes.push(Attribute::PeriodStarts(vec![start]));
     }
     let command = Command::put_quota(quota, None, calendars, attributes);
     // On format 4, an override can prevent a change of the first rate (S90).

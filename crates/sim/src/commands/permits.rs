@@ -203,7 +203,7 @@ impl Caller {
                 report.push(Attribute::Vendor(vec![reading]));
             }
             9 if client.has_format(PARENT_LIMITS) => {
-                report.push(Attribute::Refused(VendorRefusal::default()))
+                report.push(Attribute::Refused(VendorRefusal::default()));
             }
             _ => {}
         }

@@ -61,7 +61,15 @@ fn with_gates(mut text: String, why: &Explanation, printer: Printer) -> String {
 }
 
 fn earliest(why: &Explanation) -> String {
+    let awaits_budget = why.state == JobState::Queued
+        && why
+            .gates
+            .iter()
+            .any(|gate| gate.awaits_settlement && gate.period.is_some());
     match (why.earliest_at, why.aborts_at) {
+        _ if awaits_budget => {
+            "unknown: once running work has returned enough of the budget".to_owned()
+        }
         (Some(at), _) if why.earliest_is_exact == Some(true) => at.to_string(),
         (Some(at), _) => format!("not before {at}"),
         (None, Some(at)) => {

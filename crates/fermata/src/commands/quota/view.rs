@@ -253,6 +253,19 @@ fn further_lines(
     lines.extend(quota.rates.iter().zip(&usage.rates).filter_map(credit));
     lines.extend(usage.children.iter().map(|name| ("child", name.clone())));
     lines.extend(usage.oversized_job.clone().map(|id| ("oversized job", id)));
+    if usage.rates.is_empty() {
+        lines.extend(
+            usage
+                .backoff_until
+                .map(|until| ("backoff until", until.to_string())),
+        );
+    }
+    if let count @ 1.. = usage.unsettled_usage {
+        lines.push((
+            "unread results",
+            format!("{count}; budgets hold their worst case until they are read"),
+        ));
+    }
     if usage.rates.iter().all(|rate| rate.vendor.is_none()) {
         lines.extend(
             usage

@@ -144,7 +144,10 @@ impl ReportedLimit {
         }
         // After a whole window, the limit still holds, but what remained says nothing.
         let remaining = reading.remaining.filter(|_| age_us <= window_us);
-        let is_used_up = remaining.is_some() && reading.is_used_up(call.cost);
+        // A long window's last units are worth using, because the wait for more is long too.
+        let is_used_up = remaining.is_some_and(|left| {
+            left < call.cost.max(1) || (window_us <= MINUTE_US && reading.is_used_up(call.cost))
+        });
         // What remains must last for a tenth of the window, after the time that the report took.
         let count = remaining
             .filter(|_| !is_used_up)

@@ -58,6 +58,8 @@ pub(crate) struct Policy {
     sample_us: i64,
     /// Refusals that ended this long before their sample were an outage.
     quiet_us: i64,
+    /// Whether it takes two samples to begin stretching, because one may be the edge of an outage.
+    confirms: bool,
     /// The first step of a recovery, in thousandths. Each further one is twice as large.
     recovery: u64,
 }
@@ -69,6 +71,7 @@ impl Policy {
         refused_percent_min: 10,
         sample_us: SHORT_US,
         quiet_us: SHORT_US / 3,
+        confirms: true,
         recovery: 50,
     };
 
@@ -79,6 +82,7 @@ impl Policy {
             refused_percent_min: 1,
             sample_us: window_us.unwrap_or(MINUTE_US).max(SHORT_US / 2),
             quiet_us: i64::MAX,
+            confirms: false,
             recovery: 25,
         }
     }
@@ -134,6 +138,8 @@ pub(crate) struct Refusals {
     resuming_until: Instant,
     stopped_until: Instant,
     stretch: u64,
+    /// The stretch that the previous sample called for, or 0.
+    suspected_stretch: u64,
     /// How many samples in a row had no trouble.
     good_samples: u32,
     /// The end of an unconfirmed delay, and how many jobs have started since it was reported.
@@ -182,6 +188,7 @@ impl Refusals {
         if self.slowed_until <= now || ended == 0 {
             return;
         }
+        let suspected = core::mem::take(&mut self.suspected_stretch);
         let quiet_us = sample
             .began_at
             .plus_us(policy.sample_us)
@@ -191,7 +198,11 @@ impl Refusals {
         {
             let mean_us = (sample.even_us / sample.starts.max(1).cast_signed()).max(1);
             let most = scale(UNSTRETCHED, gap_max_us(mean_us), mean_us);
-            let served = sample.served_stretch(policy.sample_us).unwrap_or(0);
+            let mut served = sample.served_stretch(policy.sample_us).unwrap_or(0);
+            if policy.confirms && self.stretch <= MARGIN {
+                self.suspected_stretch = if ended == 1 { served } else { 0 };
+                served = served.min(suspected);
+            }
             (self.stretch, self.good_samples) = (self.stretch.max(served.min(most)), 0);
             ended -= 1;
         }
@@ -230,7 +241,7 @@ impl Refusals {
         }
         self.slowed_until = self.slowed_until.max(now.plus_us(SLOWDOWN_US));
         if !is_slowed {
-            (self.stretch, self.good_samples) = (MARGIN, 0);
+            (self.stretch, self.suspected_stretch, self.good_samples) = (MARGIN, 0, 0);
             self.stop(now);
             self.sample = Sample::beginning(self.stopped_until);
         } else if self.sample.calls.is_multiple_of(policy.calls_min)

@@ -19,6 +19,18 @@ pub(super) struct DeferredIndex {
     by_quota: SortedSet<(u64, Instant, UsageKey)>,
     counts: SortedMap<u64, usize>,
     by_count: SortedSet<(usize, u64)>,
+    unsettled: SortedMap<u64, usize>,
+}
+
+/// Returns the new count, unless it is 0 and thus removed.
+fn add(counts: &mut SortedMap<u64, usize>, quota: u64, change: isize) -> Option<usize> {
+    let count = counts
+        .remove(&quota)
+        .unwrap_or(0)
+        .checked_add_signed(change)
+        .filter(|count| *count > 0)?;
+    counts.insert(quota, count);
+    Some(count)
 }
 
 impl Index {
@@ -26,13 +38,12 @@ impl Index {
         let (index, quota) = (&mut self.deferred, hash_of(&*usage.quota));
         index.by_age.toggle((usage.at, key), is_stored);
         index.by_quota.toggle((quota, usage.at, key), is_stored);
-        let before = index.counts.remove(&quota);
         let sign = if is_stored { 1 } else { -1 };
-        let after =
-            Some(before.unwrap_or(0).saturating_add_signed(sign)).filter(|count| *count > 0);
-        if let Some(count) = after {
-            index.counts.insert(quota, count);
+        if usage.estimate.is_some() {
+            add(&mut index.unsettled, quota, sign);
         }
+        let before = index.counts.get(&quota).copied();
+        let after = add(&mut index.counts, quota, sign);
         index.by_count.reschedule(quota, before, after);
         self.bytes = self
             .bytes
@@ -43,6 +54,32 @@ impl Index {
 impl Ledger {
     pub(crate) fn usage(&self, key: UsageKey) -> Option<&DeferredUsage> {
         self.tables.deferred.get(&key)
+    }
+
+    /// How many of a quota's own IDs have only an estimate.
+    pub(crate) fn unsettled_usage(&self, quota: &str) -> usize {
+        self.index
+            .deferred
+            .unsettled
+            .get(&hash_of(quota))
+            .copied()
+            .unwrap_or(0)
+    }
+
+    /// A quota's own IDs from this time on, newest first.
+    pub(crate) fn usage_since(
+        &self,
+        quota: &str,
+        since: Instant,
+    ) -> impl Iterator<Item = &DeferredUsage> + use<'_> {
+        let quota = hash_of(quota);
+        let range = (quota, since, (0, 0))..=(quota, since.plus_us(i64::MAX), (u64::MAX, u64::MAX));
+        self.index
+            .deferred
+            .by_quota
+            .range(range)
+            .rev()
+            .filter_map(|(.., key)| self.usage(*key))
     }
 
     pub(crate) fn store_usage(&mut self, key: UsageKey, usage: DeferredUsage) {

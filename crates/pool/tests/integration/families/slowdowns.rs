@@ -137,8 +137,12 @@ fn refusals_find_a_lower_limit() {
 
 #[test]
 fn outage_and_noise_leave_the_rate_as_it_is() {
-    for outage in [0..10_000, 0..45_000] {
-        assert!(load(per_minute(300), |ms| !outage.contains(&ms)).0 >= 270);
+    for outage in [0..10_000, 0..45_000, 50_000..59_000, 40_000..59_000] {
+        let mut accepts = leaky_bucket(300);
+        assert!(
+            load(per_minute(300), |ms| !outage.contains(&ms) && accepts(ms)).0 >= 270,
+            "{outage:?}"
+        );
     }
     let mut calls = 0;
     let one_in_20 = |_| {
@@ -253,6 +257,7 @@ fn window_comes_from_the_reading() {
         (reading(50, 49, 1_000, 1), Some(3_000)),
         (reading(100, 99, 10_000, 10), Some(600)),
         (reading(3_600, 3_599, 3_600_000, 3_600), Some(60)),
+        (reading(5_000, 90, 3_000_000, 3_600), Some(15)),
         (reading(1_000, 1, 1_000, 86_400), None),
         (reading(50, 49, 1_000, 0), None),
         (reading(50, 20, 1_900, 0), Some(3_000)),

@@ -43,7 +43,7 @@ pub(crate) fn measure(windows: i64) -> Vec<Figure> {
         sharing(style, windows, &mut add);
         following(style, None, windows, &mut add);
         following(style, Some(0), windows, &mut |name, percent, target| {
-            add(&format!("unknown window, {name}"), percent, target)
+            add(&format!("unknown window, {name}"), percent, target);
         });
     }
     figures

@@ -131,6 +131,29 @@ fn settlement_may_open_a_budget_only_if_running_work_holds_enough() {
 }
 
 #[test]
+fn unread_result_is_counted_and_awaited_for_a_minute() {
+    let mut cluster = family();
+    cluster.apply_all(vec![
+        permit("a", "a", 10, 400),
+        completion("a", usage_id("r")),
+    ]);
+    for window in ["cap:org", "quota:org/tokens/month/a"] {
+        let is_awaited = |after_s| {
+            cluster
+                .pool
+                .may_open_on_settlement(window, 600, cluster.now.plus_s(after_s))
+        };
+        assert_eq!([59, 61].map(is_awaited), [true, false]);
+    }
+    assert_eq!(
+        ["org", "other"].map(|quota| cluster.pool.unsettled_usage(quota)),
+        [1, 0]
+    );
+    cluster.succeed(read("r", 5));
+    assert_eq!(cluster.pool.unsettled_usage("org"), 0);
+}
+
+#[test]
 fn maximum_above_a_whole_budget_is_rejected() {
     let Outcome::Refused(Refusal::Invalid(error)) = family().apply(permit("a", "a", 1, 601)) else {
         panic!("it was accepted");

@@ -70,7 +70,7 @@ fn slowdowns_free_queues_and_usage_ids_are_restored() {
     let mut usage_ids = 0;
     pool.begin_walk().unwrap();
     while pool.walk(100, &mut |row| {
-        usage_ids += u32::from(matches!(row, Row::DeferredUsage(..)))
+        usage_ids += u32::from(matches!(row, Row::DeferredUsage(..)));
     }) {}
     assert_eq!(usage_ids, 1);
 }

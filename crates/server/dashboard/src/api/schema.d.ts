@@ -3659,6 +3659,11 @@ export interface components {
             tenant_memory?: components["schemas"]["TenantMemory"] | null;
             /** @description Every unit that a cost may name, including those whose last rate was removed. */
             units?: string[];
+            /**
+             * Format: int64
+             * @description Its usage IDs that no charge has settled yet. Budgets hold their maximum costs (S162).
+             */
+            unsettled_usage?: number;
         };
         /** @description Another count for a rate of a quota. */
         RateCount: {

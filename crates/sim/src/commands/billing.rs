@@ -1,0 +1,79 @@
+//! A caller whose work outlasts its permit, and whose result is read several times (S160–S162).
+
+use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::format::LEDGER;
+use fermata_pool::limits::Limit;
+use fermata_pool::named_quota::{Quota, QuotaUse};
+
+use super::client::{Client, completed, costs};
+use super::family::{self, TOKENS};
+use super::operator;
+
+const QUOTA: &str = "billed";
+
+pub(super) async fn run(client: Client) {
+    if client.wait_for_format(LEDGER).await.is_err() {
+        return;
+    }
+    let (mut quota, mut budget) = (Quota::new(QUOTA), family::budget());
+    budget.unit = TOKENS.into();
+    quota.rates = vec![budget];
+    operator::store(&client, quota).await;
+    while client.continues() {
+        let before = client.read(counted);
+        let Some(billed) = call(&client).await else {
+            continue;
+        };
+        // Another client's reset can only lower the count.
+        let after = client.read(counted);
+        if after > before + billed {
+            client.violate(format!(
+                "work of {billed} tokens raised its budget from {before} to {after}"
+            ));
+        }
+        client.pause(300..900).await;
+    }
+}
+
+fn counted(pool: &Pool) -> u64 {
+    let usage = pool.quota_usage(QUOTA, None, pool.stamp().at);
+    usage.map_or(0, |usage| usage.rates[0].used)
+}
+
+/// Returns what the work has cost.
+async fn call(client: &Client) -> Option<u64> {
+    let (id, most) = (client.new_id(), client.pick(&[0, 100, 500]));
+    let launch = Launch {
+        id: id.as_str().into(),
+        limits: vec![Limit::quota(QUOTA)],
+        executor: Some(Executor::Caller),
+        lease_s: Some(3_600),
+        ..Launch::default()
+    };
+    let attributes = vec![
+        Attribute::Confirm,
+        Attribute::Costs(costs(TOKENS, most / 10)),
+        Attribute::CostsMax(costs(TOKENS, most).into()),
+    ];
+    client
+        .commit(Command::Launch(Box::new(launch)).with(attributes))
+        .await?;
+    let (attempt, usage_id) = (
+        client.wait_for_start(&id).await?,
+        Attribute::UsageId(id.as_str().into()),
+    );
+    client
+        .commit(completed(&id, attempt, 0, None).with(vec![usage_id.clone()]))
+        .await?;
+    let billed = client.draw(0..most + 1);
+    for total in [billed / 2, billed, billed] {
+        let mut charge = Box::new(QuotaUse::new(QUOTA));
+        (charge.is_charge, charge.costs) = (true, costs(TOKENS, total));
+        client
+            .commit(Command::UseQuota(charge).with(vec![usage_id.clone(), Attribute::IfKnown]))
+            .await?;
+    }
+    Some(billed)
+}
