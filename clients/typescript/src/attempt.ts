@@ -5,7 +5,7 @@ import type { Permit } from "./permit";
 import type { Reading } from "./protocol";
 import { readLimits } from "./readings";
 import { githubRefusal, type Verdict, verdictOf, withoutSlowdowns } from "./refusals";
-import type { Model, Reaction, Resending } from "./resending";
+import type { Model, RetryDecision, RetryState } from "./retry-state";
 
 /**
  * What the attempts of one call share.
@@ -14,7 +14,7 @@ import type { Model, Reaction, Resending } from "./resending";
 interface Call {
   limiter: Limiter;
   model: Model | undefined;
-  resending: Resending;
+  retryState: RetryState;
   tenantOnly: boolean | undefined;
 }
 
@@ -28,7 +28,7 @@ export class Attempt {
   ) {}
 
   /** Returns the refusal and what follows it, if the response is one. */
-  async read(response: VendorResponse): Promise<(Verdict & Reaction) | undefined> {
+  async read(response: VendorResponse): Promise<(Verdict & RetryDecision) | undefined> {
     const { limiter, model, tenantOnly } = this.call;
     const isGithub = limiter.preset.refusal === githubRefusal;
     this.#readings = tenantOnly ? undefined : readLimits(response.headers, { isGithub });
@@ -40,15 +40,15 @@ export class Attempt {
     return undefined;
   }
 
-  refuse(given: Verdict | undefined): (Verdict & Reaction) | undefined {
+  refuse(given: Verdict | undefined): (Verdict & RetryDecision) | undefined {
     const verdict = given && this.#inContext(given);
     if (!verdict) return undefined;
-    const { resending, tenantOnly } = this.call;
-    const reaction = resending.react(verdict);
-    if (reaction.pauses) this.permit.throttled(reaction.waitMs, { tenantOnly });
-    const readings = reaction.isAboutAccount ? this.#readings : undefined;
-    this.permit.noteResponse({ readings, refused: reaction.report });
-    return { ...verdict, ...reaction };
+    const { retryState, tenantOnly } = this.call;
+    const decision = retryState.decide(verdict);
+    if (decision.pauses) this.permit.throttled(decision.waitMs, { tenantOnly });
+    const readings = decision.isAboutAccount ? this.#readings : undefined;
+    this.permit.noteResponse({ readings, refused: decision.report });
+    return { ...verdict, ...decision };
   }
 
   /** Adjusts a verdict to what other models got, and to what the cluster can do. */

@@ -14,7 +14,7 @@ import type { Permit } from "./permit";
 import type { Prices } from "./prices";
 import type { PresetCost, Cost } from "./protocol";
 import { isLong } from "./refusals";
-import { Resending } from "./resending";
+import { RetryState } from "./retry-state";
 import { checkMs, now } from "./time";
 import { usageReader } from "./usage-reader";
 
@@ -83,7 +83,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
     }
     let meter = plan.newMeter();
     let next = acquire(plan.quota, meter.estimate, timeoutMs, signal);
-    const resending = new Resending(request, deadline, { maxRetries, tenantOnly });
+    const retryState = new RetryState(request, deadline, { maxRetries, tenantOnly });
     for (; ; meter = plan.newMeter()) {
       const permit = await next.catch((error) => ownRefusal(error, signal));
       if (permit instanceof Response) return permit;
@@ -97,7 +97,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         const { status, headers } = response;
         const body = new ResponseBody(response);
         const json = () => body.json();
-        const attempt = new Attempt({ limiter, model: plan.model, resending, tenantOnly }, permit);
+        const attempt = new Attempt({ limiter, model: plan.model, retryState, tenantOnly }, permit);
         const refusal = await attempt.read({ status, headers, url: request.url, json });
         if (!refusal) {
           hold.settleAtEnd(meter, response, () => attempt.refuse(meter.refusal));

@@ -11,7 +11,7 @@ import { checkBoolean } from "./options";
 import { type Preset, vendorOf } from "./presets";
 import { forModel, Pricer, type Prices } from "./prices";
 import { type Cost, MONEY } from "./protocol";
-import { type Model, ServedModels } from "./resending";
+import { type Model, ServedModels } from "./retry-state";
 import { type ModelUsage, NO_USAGE, unitsOf } from "./tally";
 import { canAddUsageOption, UsageOption } from "./usage-option";
 import { routeKind, RULES, text, type Vendor } from "./vendors";

@@ -1,25 +1,19 @@
 // In a bundle, an import cycle makes a constant undefined instead of failing the build.
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
-import { buildSync } from "esbuild";
 
-test("worker has no import cycle at run time", () => {
-  const main = "src/worker/main.ts";
-  const { metafile } = buildSync({
-    absWorkingDir: fileURLToPath(new URL("..", import.meta.url)),
-    entryPoints: [main],
-    bundle: true,
-    platform: "node",
-    metafile: true,
-    write: false,
-  });
+test("worker has no import cycle, even of types", () => {
+  const checked = new Set();
   const visit = (file, importers) => {
-    const chain = [...importers, file];
-    assert.ok(!importers.includes(file), chain.join(" imports "));
-    for (const { path, external } of metafile.inputs[file].imports) {
-      if (!external) visit(path, chain);
+    const chain = [...importers, file.href];
+    assert.ok(!importers.includes(file.href), chain.join(" imports "));
+    if (checked.has(file.href)) return;
+    checked.add(file.href);
+    for (const [, path] of readFileSync(file, "utf8").matchAll(/(?:from|import) "(\.[^"]+)";/g)) {
+      visit(new URL(`${path}.ts`, file), chain);
     }
   };
-  visit(main, []);
+  visit(new URL("../src/worker/main.ts", import.meta.url), []);
+  assert.ok(checked.size > 1);
 });

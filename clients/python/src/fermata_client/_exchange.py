@@ -17,7 +17,7 @@ from ._messages import Request, Response
 from ._outcome import WITHDRAWN, describe
 from ._readings import read_limits
 from ._refusals import Verdict, classify, github_refusal, without_slowdowns
-from ._resending import Reaction, Resending
+from ._retry_state import RetryDecision, RetryState
 from ._runtime import log, now
 from ._usage import Framing, UsageReader
 from ._usage_option import UsageEventFilter
@@ -60,7 +60,7 @@ class Exchange:
         self._meter = self._new_meter()
         self.lease = Lease(limiter.cluster, plan.options, self._meter.estimate)
         self._model = plan.model
-        self._resending = Resending(
+        self._retry_state = RetryState(
             request, self.lease.deadline, retries=limiter.retries, tenant_accounts=limiter.tenant_accounts
         )
         self._reader: UsageReader | None = None
@@ -113,14 +113,14 @@ class Exchange:
             if self._model and response.status < 300:
                 self._limiter.served_models.note_success(self._model)
             return False
-        reaction, is_lasting = self._react(verdict), verdict.kind == "permanent" or verdict.is_long
+        decision, is_lasting = self._decide(verdict), verdict.kind == "permanent" or verdict.is_long
         # A limiter may count a refused call, but its repeats must not use up the rate of others.
-        if reaction.is_about_account and not is_lasting:
+        if decision.is_about_account and not is_lasting:
             self.lease.actual_cost = self._meter.result(429, is_stream=False, is_complete=True)
         else:
             self.lease.actual_cost = self._meter.refund(was_sent=True)
-        outcome.fail(None if reaction.pauses else WITHDRAWN)
-        if reaction.resends and self._is_replayable:
+        outcome.fail(None if decision.pauses else WITHDRAWN)
+        if decision.resends and self._is_replayable:
             self._meter = self._new_meter()
             return True
         self._is_settled = True
@@ -130,7 +130,7 @@ class Exchange:
         # Otherwise the SDK decides, which can rebuild an upload and knows whether a request is safe.
         elif self._is_replayable and verdict.kind != "unavailable":
             self.status_override = None if verdict.kind == "overload" else 429
-            self.added_headers = {**_NO_RETRY, "retry-after": str(math.ceil(reaction.wait))}
+            self.added_headers = {**_NO_RETRY, "retry-after": str(math.ceil(decision.wait))}
         return False
 
     def _has_slowdowns(self) -> bool:
@@ -145,14 +145,14 @@ class Exchange:
             return Verdict("own", verdict.delay)
         return verdict if self._has_slowdowns() else without_slowdowns(verdict)
 
-    def _react(self, verdict: Verdict) -> Reaction:
+    def _decide(self, verdict: Verdict) -> RetryDecision:
         """Adds a refusal to the permit's report."""
-        lease, reaction = self.lease, self._resending.react(verdict)
-        lease.retry_after, lease.shares_backoff = reaction.wait, reaction.pauses
-        lease.outcome.refused = reaction.report if self._has_slowdowns() else None
-        if not reaction.is_about_account:
+        lease, decision = self.lease, self._retry_state.decide(verdict)
+        lease.retry_after, lease.shares_backoff = decision.wait, decision.pauses
+        lease.outcome.refused = decision.report if self._has_slowdowns() else None
+        if not decision.is_about_account:
             lease.outcome.readings = None
-        return reaction
+        return decision
 
     def begin_body(self, status: int, headers: Headers) -> None:
         """The response goes to the caller."""
@@ -197,7 +197,7 @@ class Exchange:
         except (TypeError, ValueError) as error:
             log.warning("the preset returned an invalid usage: %s", error)
         if verdict := self._in_context(self._meter.refusal):
-            self._react(verdict)
+            self._decide(verdict)
 
 
 def _media_type(headers: Headers) -> str:

@@ -15,7 +15,7 @@ from ._messages import Request
 from ._meters import Billing, Meter, TokenMeter
 from ._options import DURATION_MAX_S, HttpOptions, Options, boolean, seconds
 from ._prices import Pricer, for_model
-from ._resending import Model, ServedModels
+from ._retry_state import Model, ServedModels
 from ._tally import ModelUsage, units_of
 from ._usage_option import UsageOption
 from ._vendors import RULES, Vendor, find, route_kind, text
@@ -85,7 +85,8 @@ class Limiter:
         options = dataclasses.replace(self._options, quota=self._choose_quota(request, model))
         if self._vendor:
             new_meter = self._token_meters(self._vendor, request, body, path, model)
-            key = (options.quota, model, text(body, RULES["estimates"]["tier_request"])) if model else None
+            tier = text(body, RULES["estimates"]["tier_request"])
+            key = Model(options.quota, model, tier) if model else None
             return Plan(options, new_meter, self._usage_option(request, body, path), key)
         estimate = {**(options.cost or {}), **(self.preset.estimate(request) if self.preset.estimate else {})}
         return Plan(options, lambda: Meter(estimate, self.preset.usage))

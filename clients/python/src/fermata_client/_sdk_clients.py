@@ -3,9 +3,15 @@
 `timeout` itself keeps httpx's default, because OpenAI's and Anthropic's SDKs adopt any other value.
 """
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import httpx2
+
+# The clients' common base is private, so only the type checker relies on it.
+if TYPE_CHECKING:
+    from httpx2._client import BaseClient as _Base
+else:
+    _Base = object
 
 # These identify an SDK under a preset that is not a model vendor's.
 _SDK_HEADERS = ("x-stainless-lang", "x-goog-api-client")
@@ -19,45 +25,34 @@ def _is_from_sdk(request: httpx2.Request) -> bool:
     return any(name in request.headers for name in _SDK_HEADERS)
 
 
-class _Defaults:
-    def __init__(self, is_for_models: bool, timeout: httpx2.Timeout) -> None:
-        self._is_for_models, self._initial_timeout = is_for_models, timeout
+class _SdkDefaults(_Base):
+    """A mixin for both of httpx's clients."""
 
-    def lift_timeout(self, request: httpx2.Request, current: httpx2.Timeout, options: dict[str, Any]) -> None:
+    def __init__(self, transport: Any) -> None:
+        self._is_for_models: bool = transport.is_for_models
+        options: dict[str, Any] = {"transport": transport, "follow_redirects": self._is_for_models}
+        super().__init__(**options)
+        self._initial_timeout = self.timeout
+
+    def build_request(self, *args: Any, **options: Any) -> httpx2.Request:
+        request = super().build_request(*args, **options)
         is_given = not _is_default(options, "timeout") or "timeout" in (options.get("extensions") or {})
-        is_chosen = is_given or current is not self._initial_timeout
+        is_chosen = is_given or self.timeout is not self._initial_timeout
         if not is_chosen and (self._is_for_models or _is_from_sdk(request)):
             request.extensions["timeout"] = httpx2.Timeout(None).as_dict()
+        return request
 
-    def for_send(self, request: httpx2.Request, options: dict[str, Any]) -> dict[str, Any]:
+    def _send_options(self, request: httpx2.Request, options: dict[str, Any]) -> dict[str, Any]:
         if not self._is_for_models and _is_from_sdk(request) and _is_default(options, "follow_redirects"):
             return options | {"follow_redirects": True}
         return options
 
 
-class Client(httpx2.Client):
-    def __init__(self, transport: Any) -> None:
-        super().__init__(transport=transport, follow_redirects=transport.is_for_models)
-        self._sdk_defaults = _Defaults(transport.is_for_models, self.timeout)
-
-    def build_request(self, *args: Any, **options: Any) -> httpx2.Request:
-        request = super().build_request(*args, **options)
-        self._sdk_defaults.lift_timeout(request, self.timeout, options)
-        return request
-
+class Client(_SdkDefaults, httpx2.Client):
     def send(self, request: httpx2.Request, **options: Any) -> httpx2.Response:
-        return super().send(request, **self._sdk_defaults.for_send(request, options))
+        return super().send(request, **self._send_options(request, options))
 
 
-class AsyncClient(httpx2.AsyncClient):
-    def __init__(self, transport: Any) -> None:
-        super().__init__(transport=transport, follow_redirects=transport.is_for_models)
-        self._sdk_defaults = _Defaults(transport.is_for_models, self.timeout)
-
-    def build_request(self, *args: Any, **options: Any) -> httpx2.Request:
-        request = super().build_request(*args, **options)
-        self._sdk_defaults.lift_timeout(request, self.timeout, options)
-        return request
-
+class AsyncClient(_SdkDefaults, httpx2.AsyncClient):
     async def send(self, request: httpx2.Request, **options: Any) -> httpx2.Response:
-        return await super().send(request, **self._sdk_defaults.for_send(request, options))
+        return await super().send(request, **self._send_options(request, options))

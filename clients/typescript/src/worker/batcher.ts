@@ -2,7 +2,7 @@
 import { pick } from "../json";
 import { now } from "../time";
 import { type Answer, isFinal, rejection } from "./answer";
-import type { Cluster } from "./cluster";
+import type { Sender } from "./sender";
 import { Failure, pauseMs, RESPONSE_MS, type Retry } from "./retry";
 import type { Signal } from "./signal";
 import { coalesced } from "./tasks";
@@ -61,7 +61,7 @@ interface Item {
 }
 
 export class Batcher {
-  readonly #cluster: Cluster;
+  readonly #sender: Sender;
   /** Only renewals have it. They need no commit, and count from when they were sent. */
   readonly #renewalMs: number | undefined;
   #waiting: Item[] = [];
@@ -71,8 +71,8 @@ export class Batcher {
   #failures = 0;
   #pause: NodeJS.Timeout | undefined;
 
-  constructor(cluster: Cluster, renewalMs?: number) {
-    this.#cluster = cluster;
+  constructor(sender: Sender, renewalMs?: number) {
+    this.#sender = sender;
     this.#renewalMs = renewalMs;
   }
 
@@ -99,7 +99,7 @@ export class Batcher {
   #sendAlone(post: Post, { delivery, follows, ...options }: PostOptions): Promise<Answer> {
     const epoch = (follows ?? delivery)?.epoch;
     const onSent = delivery && (() => (delivery.wasSent = true));
-    return this.#cluster.send({ ...post, method: "POST" }, { ...options, onSent, epoch });
+    return this.#sender.send({ ...post, method: "POST" }, { ...options, onSent, epoch });
   }
 
   readonly #flush = coalesced(() => {
@@ -126,8 +126,8 @@ export class Batcher {
       taken++;
       if (options.signal?.reason) continue;
       try {
-        this.#cluster.throwIfReplaced(item.epoch ?? (options.follows ?? options.delivery)?.epoch);
-        item.retry ??= this.#cluster.begin(item.began, options.persistMs, time);
+        this.#sender.throwIfReplaced(item.epoch ?? (options.follows ?? options.delivery)?.epoch);
+        item.retry ??= this.#sender.begin(item.began, options.persistMs, time);
         items.push(item);
         length += post.path.length + (post.body?.length ?? 0);
       } catch (error) {
@@ -150,19 +150,19 @@ export class Batcher {
       this.#flush();
     };
     const timers = [setTimeout(makeRoom, SLOW_AFTER_MS)];
-    const hedgedMs = this.#renewalMs ? undefined : this.#cluster.hedgedMs;
+    const hedgedMs = this.#renewalMs ? undefined : this.#sender.hedgedMs;
     for (const { retry, reject } of items) {
       // The batch goes on for its other items if the time of a retry ends first.
       const leftMs = retry?.failures ? retry.limitMs - retry.failedMs : Infinity;
       if (leftMs < (hedgedMs ?? 0))
-        timers.push(setTimeout(() => reject(this.#cluster.unavailable()), leftMs));
+        timers.push(setTimeout(() => reject(this.#sender.unavailable()), leftMs));
     }
     const body = `{"requests":[${items.map(encode).join()}]}`;
     const onSent = () => {
       for (const { options } of items) if (options.delivery) options.delivery.wasSent = true;
     };
     try {
-      const outcome = await this.#cluster.attempt(
+      const outcome = await this.#sender.attempt(
         { method: "POST", path: "/v1/batch", body, prefer: "return=minimal" },
         // A full batch gets one more second.
         { responseMs: (this.#renewalMs ?? RESPONSE_MS) + items.length, onSent, hedgedMs },
@@ -202,10 +202,10 @@ export class Batcher {
       cause ??= rejection(status, body).message;
       failed.push(item);
     });
-    if (hasWritten && !this.#renewalMs) this.#cluster.outage?.end();
+    if (hasWritten && !this.#renewalMs) this.#sender.outage?.end();
     if (cause === undefined) return;
     // Only these items pause, so that they delay no others.
-    const again = this.#charge(failed, this.#cluster.failed(url, new Error(cause), sentAt));
+    const again = this.#charge(failed, this.#sender.failed(url, new Error(cause), sentAt));
     const failures = again[0]?.retry?.failures;
     if (failures) setTimeout(() => this.#requeue(again), pauseMs(failures));
   }
@@ -232,7 +232,7 @@ export class Batcher {
   /** Rejects the items that have run out of time, and returns the others. */
   #charge(items: Item[], failure: Failure): Item[] {
     return items.filter(({ retry, reject }) => {
-      const error = retry && this.#cluster.charge(retry, failure);
+      const error = retry && this.#sender.charge(retry, failure);
       if (error) reject(error);
       return !error;
     });

@@ -36,7 +36,18 @@ function nextSlot(): SharedTime {
 }
 
 /** The one timer of all leases of one length. They are renewed together, so a new one is early. */
-export class Schedule {
+class Schedule {
+  /** The schedules in progress, by the length of their lease. */
+  static readonly #active = new WeakMap<Cluster, Map<number, Schedule>>();
+
+  static of(cluster: Cluster, leaseMs: number): Schedule {
+    let schedules = Schedule.#active.get(cluster);
+    if (!schedules) Schedule.#active.set(cluster, (schedules = new Map<number, Schedule>()));
+    let schedule = schedules.get(leaseMs);
+    if (!schedule) schedules.set(leaseMs, (schedule = new Schedule(cluster, leaseMs)));
+    return schedule;
+  }
+
   readonly batcher: Batcher;
   readonly #renewals = new Table<Renewal>();
   #lastKey = 0;
@@ -66,7 +77,7 @@ export class Schedule {
   delete(key: number): void {
     if (!this.#renewals.take(key) || this.#renewals.size > 0) return;
     clearTimeout(this.#timer);
-    this.cluster.schedules.delete(this.leaseMs);
+    Schedule.#active.get(this.cluster)?.delete(this.leaseMs);
   }
 
   wakeBy(time: number): void {
@@ -116,8 +127,7 @@ export class Renewal {
     this.#cluster = cluster;
     this.#id = id;
     this.#leaseMs = leaseMs;
-    this.#schedule = cluster.schedules.get(leaseMs) ?? new Schedule(cluster, leaseMs);
-    cluster.schedules.set(leaseMs, this.#schedule);
+    this.#schedule = Schedule.of(cluster, leaseMs);
     this.#key = this.#schedule.add(this);
   }
 

@@ -4,7 +4,7 @@ import { ApiError } from "../errors";
 import { type PresetCost, type Cost, type Demand, MONEY, quotaPath } from "../protocol";
 import { now } from "../time";
 import { bodyOf } from "./answer";
-import type { Cluster } from "./cluster";
+import type { Sender } from "./sender";
 import { Signal } from "./signal";
 import { CLEANUP_MS, until } from "./tasks";
 
@@ -53,12 +53,12 @@ export const isCostError = (error: unknown) =>
 
 /** Caches the definitions of quotas. */
 export class Definitions {
-  readonly #cluster: Cluster;
+  readonly #sender: Sender;
   readonly #cache = new Map<string, Entry>();
   readonly #refreshes = new Map<string, Promise<Definition | undefined>>();
 
-  constructor(cluster: Cluster) {
-    this.#cluster = cluster;
+  constructor(sender: Sender) {
+    this.#sender = sender;
   }
 
   /** Returns the definition if it can be read. If `adjust` changes the cost, it is a recent one. */
@@ -93,7 +93,7 @@ export class Definitions {
   }
 
   async read(quota: string, signal?: Signal): Promise<Definition> {
-    const get = (path: string) => this.#cluster.send({ method: "GET", path }, { signal });
+    const get = (path: string) => this.#sender.send({ method: "GET", path }, { signal });
     const answer = await get(quotaPath(quota));
     const body = bodyOf<Definition>(answer);
     const ancestors = await Promise.all((body.usage?.ancestors ?? []).map(quotaPath).map(get));

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { JobView } from "../protocol";
 import { now } from "../time";
 import { type Answer, bodyOf } from "./answer";
-import type { Cluster } from "./cluster";
+import type { Sender } from "./sender";
 import { Failure, pauseMs, RESPONSE_MS, type Retry } from "./retry";
 import { ABORTED, Signal } from "./signal";
 import { coalesced } from "./tasks";
@@ -55,15 +55,15 @@ class Registration {
 }
 
 export class Watch {
-  readonly #cluster: Cluster;
+  readonly #sender: Sender;
   readonly #waiters = new Map<string, Set<Waiter>>();
   #current = new Registration([]);
   /** Registrations that failed in a row. */
   #failures = 0;
   #pause: NodeJS.Timeout | undefined;
 
-  constructor(cluster: Cluster) {
-    this.#cluster = cluster;
+  constructor(sender: Sender) {
+    this.#sender = sender;
   }
 
   get hasRoom(): boolean {
@@ -120,7 +120,7 @@ export class Watch {
     const signal = new Signal();
     registration.requests.add(signal);
     try {
-      const outcome = await this.#cluster.attempt(
+      const outcome = await this.#sender.attempt(
         { method: "POST", path: `/v1/watches/${registration.id}`, body },
         { responseMs: waitMs + RESPONSE_MS, signal },
       );
@@ -183,8 +183,8 @@ export class Watch {
   #recover(failure?: Failure): void {
     if (failure) {
       this.#dropIf((waiter) => {
-        waiter.retry ??= this.#cluster.begin(Infinity, 0, now());
-        return this.#cluster.charge(waiter.retry, failure);
+        waiter.retry ??= this.#sender.begin(Infinity, 0, now());
+        return this.#sender.charge(waiter.retry, failure);
       });
     }
     this.#restart();

@@ -38,7 +38,7 @@ export class ServedModels {
   }
 }
 
-export interface Reaction {
+export interface RetryDecision {
   /** The time until the call may be sent again. */
   waitMs: number;
   resends: boolean;
@@ -50,7 +50,7 @@ export interface Reaction {
 }
 
 /** The refusals of one call. */
-export class Resending {
+export class RetryState {
   #refusals = 0;
   #hasPaused = false;
 
@@ -60,7 +60,7 @@ export class Resending {
     private readonly options: { maxRetries?: number; tenantOnly?: boolean },
   ) {}
 
-  react(verdict: Verdict): Reaction {
+  decide(verdict: Verdict): RetryDecision {
     const { kind, delayMs } = verdict;
     const { tenantOnly = false } = this.options;
     const isSdkRetry = (this.request.headers.get(rules.retry_header) ?? "0") !== "0";

@@ -7,6 +7,7 @@ for a delay that the vendor names for the account.
 import math
 import random
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from ._call import Json, present
 from ._messages import Request
@@ -18,8 +19,11 @@ _RULES = RULES["refusals"]
 # For how many quotas, models and tiers the last responses are kept.
 MODELS_MAX = 100
 
-# A quota, a model and a service tier.
-Model = tuple[str, str, str | None]
+
+class Model(NamedTuple):
+    quota: str
+    name: str
+    service_tier: str | None
 
 
 class ServedModels:
@@ -41,11 +45,11 @@ class ServedModels:
         since = max(-math.inf if verdict.names_model else since, now() - _RULES["served_recently_s"])
         # A copy, because another thread may add to it.
         others = (other for other, at in self._served_at.copy().items() if at > since and other != model)
-        return any(other[0] == model[0] for other in others)
+        return any(other.quota == model.quota for other in others)
 
 
 @dataclass(frozen=True)
-class Reaction:
+class RetryDecision:
     wait: float
     """The seconds until the call may be sent again."""
     resends: bool
@@ -57,7 +61,7 @@ class Reaction:
     """Whether the response says something new about the account that the quota stands for."""
 
 
-class Resending:
+class RetryState:
     """The refusals of one call."""
 
     def __init__(
@@ -71,7 +75,7 @@ class Resending:
         self._refusals = 0
         self._has_paused = False
 
-    def react(self, verdict: Verdict) -> Reaction:
+    def decide(self, verdict: Verdict) -> RetryDecision:
         kind, delay = verdict.kind, verdict.delay
         is_repeat = self._refusals > 0 or self._is_sdk_retry
         is_named = delay is not None and not verdict.needs_confirmation
@@ -89,7 +93,9 @@ class Resending:
         resends = self._refusals < self._retries_max(kind) and now() + wait < self._deadline
         self._refusals += 1
         self._has_paused |= pauses
-        return Reaction(wait, resends, pauses, report if is_shared else None, is_shared and not is_repeat)
+        return RetryDecision(
+            wait, resends, pauses, report if is_shared else None, is_shared and not is_repeat
+        )
 
     def _backoff(self) -> float:
         first = _RULES["backoff_s_first"]

@@ -1,0 +1,371 @@
+// Sends requests to the leader, and repeats them until one gets a final response.
+import { setTimeout as sleep } from "node:timers/promises";
+import { readKey } from "../config";
+import { FermataError, messageOf, QuotaTimeout, type Unavailable } from "../errors";
+import { pick } from "../json";
+import type { ApiRequest, Connection } from "../protocol";
+import { Table } from "../table";
+import { now } from "../time";
+import { type Answer, isFinal, rejection } from "./answer";
+import { hedged } from "./hedge";
+import { HandshakeError, Http } from "./http";
+import { Nodes } from "./nodes";
+import { Outage, unavailable } from "./outage";
+import { ATTEMPT_MS_MIN, FAILOVER_MS, Failure, PAUSE_MS_MAX, pauseMs } from "./retry";
+import { REPLACED, RESPONSE_MS, type Retry } from "./retry";
+import { Semaphore } from "./semaphore";
+import { ABORTED, Signal } from "./signal";
+import { TIMED_OUT } from "./tasks";
+
+/** A frozen node looks like an idle long poll, so a node with slow requests is probed. */
+const PROBE_AFTER_MS = 2000;
+const PROBE_INTERVAL_MS = 1000;
+const PROBE_TIMEOUT_MS = 2000;
+/** When a response is this late, another node is asked who leads. */
+const ASK_AFTER_MS = 300;
+const ASK_INTERVAL_MS = 250;
+const ASK_TIMEOUT_MS = 500;
+/** The unavailable timeout may be longer than a timer allows. */
+const HEDGED_MS_MAX = 3_600_000;
+/** The connections for requests that cannot be batched. */
+const LONE_REQUESTS_MAX = 64;
+
+interface AttemptOptions {
+  signal?: Signal;
+  /** Replaces `RESPONSE_MS`. */
+  responseMs?: number;
+  /** Called whenever the request may have reached a node. */
+  onSent?: () => void;
+  /** How long the request stays open, while copies are sent after `responseMs`. */
+  hedgedMs?: number;
+}
+
+interface SendOptions extends AttemptOptions {
+  /** When the caller began to wait, if that was earlier. */
+  began?: number;
+  /** The shortest time to keep trying, even if the cluster counts as unavailable. */
+  persistMs?: number;
+  /** Binds the request to the cluster of this epoch. */
+  epoch?: number;
+}
+
+interface Attempt {
+  url: string;
+  sentAt: number;
+  signal: Signal;
+  isLongPoll: boolean;
+}
+
+export class Sender {
+  /** Absent unless the client fails open. */
+  readonly outage: Outage | undefined;
+  readonly #lone = new Semaphore(LONE_REQUESTS_MAX);
+  readonly #connection: Connection;
+  readonly #nodes: Nodes;
+  readonly #http: Http;
+  readonly #attempts = new Table<Attempt>();
+  #lastAttempt = 0;
+  /** The nodes whose TLS handshake failed before any node had responded. */
+  readonly #untrusted = new Set<string>();
+  readonly #addressProbes = new Set<string>();
+  #apiKey: string | undefined;
+  #isProbing = false;
+  #isSeeking = false;
+  #respondedAt = -Infinity;
+  /** The failures since a node last responded. */
+  #failure: { message: string; firstAt: number; lastAt: number } | undefined;
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+    this.#nodes = new Nodes(connection.urls, (url) => void this.#probeAddress(url));
+    this.#http = new Http(connection.caCert);
+    this.#apiKey = connection.apiKey;
+    const probe = (request: ApiRequest) => this.#probeRecovery(request);
+    if (connection.failsOpen) this.outage = new Outage(connection.unavailableTimeoutMs, probe);
+  }
+
+  /** The longest that a hedged request stays open. */
+  get hedgedMs(): number {
+    return Math.min(Math.max(this.#connection.unavailableTimeoutMs, ATTEMPT_MS_MIN), HEDGED_MS_MAX);
+  }
+
+  get format(): number {
+    return this.#nodes.format;
+  }
+
+  isReplaced(epoch: number | undefined): boolean {
+    return epoch !== undefined && epoch !== this.#nodes.epoch;
+  }
+
+  /** What one cluster may have applied is never sent to its replacement. */
+  throwIfReplaced(epoch: number | undefined): void {
+    if (this.isReplaced(epoch)) throw unavailable(REPLACED);
+  }
+
+  sharesUrl(other: Sender): boolean {
+    return this.#connection.urls.some((url) => other.#connection.urls.includes(url));
+  }
+
+  /** Repeats a request on its own route until it gets a final response. */
+  send(request: ApiRequest, options: SendOptions = {}): Promise<Answer> {
+    const { signal = new Signal(), persistMs, began = now() } = options;
+    return this.#lone.run(signal, async () => {
+      const retry = this.begin(began, persistMs, now());
+      for (let { epoch } = options; ;) {
+        this.throwIfReplaced(epoch);
+        const leftMs = Math.max(retry.limitMs - retry.failedMs, ATTEMPT_MS_MIN);
+        const hedgedMs = Math.min(leftMs, this.hedgedMs);
+        const outcome = await this.attempt(request, { ...options, hedgedMs });
+        if (!(outcome instanceof Failure)) return outcome;
+        if (request.method !== "GET") epoch ??= outcome.epoch;
+        const error = this.charge(retry, outcome);
+        if (error) throw error;
+        await sleep(pauseMs(retry.failures));
+      }
+    });
+  }
+
+  /** Runs a call that may fail open. */
+  unlessDown<T>(quotaPath: string, signal: Signal, call: () => Promise<T>): Promise<T> {
+    return this.outage ? this.outage.guard(quotaPath, signal, call) : call();
+  }
+
+  /** The error for a wait that ran out. `isAnswered` is whether the withdrawal got a response. */
+  timeoutError(quota: string, isAnswered: boolean, wasQueued = true): FermataError {
+    const isSilent = !isAnswered && (!wasQueued || this.#respondedAt < now() - RESPONSE_MS);
+    if (this.#failure || isSilent) return this.unavailable();
+    return new QuotaTimeout(`quota "${quota}" had no room before the timeout`);
+  }
+
+  unavailable(cause = this.#failure?.message ?? TIMED_OUT.message): Unavailable {
+    return unavailable(cause);
+  }
+
+  /** Starts the count for a call. One that spent the outage in a line does not wait for it again. */
+  begin(began: number, persistMs = 0, countedAt: number): Retry {
+    const limitMs = Math.max(persistMs, this.#connection.unavailableTimeoutMs);
+    const outage = this.#failure;
+    const failedMs = outage ? Math.max(0, outage.lastAt - Math.max(began, outage.firstAt)) : 0;
+    if (failedMs > limitMs) throw this.unavailable();
+    return { limitMs, failedMs, countedAt, failures: 0 };
+  }
+
+  /** Counts a failure against a call, and returns an error if the call must give up. */
+  charge(retry: Retry, failure: Failure): Unavailable | undefined {
+    retry.failedMs += this.#countedSince(retry.countedAt);
+    retry.countedAt = now();
+    retry.failures++;
+    // A node responds a little before the timeout, which leaves no time for another attempt.
+    if (retry.failedMs < retry.limitMs - Math.min(PAUSE_MS_MAX, retry.limitMs / 8))
+      return undefined;
+    return (failure.error ??= this.unavailable(failure.message));
+  }
+
+  /** If every timeout is long past, this process was paused, and gets another attempt. */
+  #countedSince(time: number): number {
+    const elapsedMs = now() - time;
+    const wasPaused = elapsedMs > this.hedgedMs + ATTEMPT_MS_MIN;
+    return wasPaused ? this.#connection.unavailableTimeoutMs / 2 : elapsedMs;
+  }
+
+  /** Sends a request once, to the presumed leader. */
+  async attempt(
+    request: ApiRequest,
+    { signal, responseMs = RESPONSE_MS, onSent, hedgedMs }: AttemptOptions,
+  ): Promise<(Answer & { url: string; epoch: number }) | Failure> {
+    const attempt: Attempt = {
+      url: this.#nodes.current,
+      sentAt: now(),
+      signal: new Signal(),
+      isLongPoll: responseMs > FAILOVER_MS,
+    };
+    const { url, sentAt } = attempt;
+    const key = this.#apiKey;
+    const id = ++this.#lastAttempt;
+    signal?.onAbort((reason) => this.#attempts.get(id)?.signal.abort(reason));
+    signal?.throwIfAborted();
+    this.#attempts.set(id, attempt);
+    void this.#probeSlowNodes();
+    if (!this.#isSeeking && !attempt.isLongPoll) void this.#seekSuccessor();
+    const { epoch } = this.#nodes;
+    let deliveries = 0;
+    const send = async (url: string, waitMs: number, signal: Signal) => {
+      this.throwIfReplaced(epoch);
+      const response = await this.#exchange(url, request, waitMs, signal, () => {
+        deliveries++;
+        onSent?.();
+      });
+      return { ...response, url, signal };
+    };
+    try {
+      let pending = send(url, hedgedMs ?? responseMs, attempt.signal);
+      if (hedgedMs) {
+        const delayMs = Math.min(responseMs, hedgedMs / 2);
+        let next = url;
+        const options = { delayMs, endsAt: sentAt + hedgedMs, isRead: request.method === "GET" };
+        pending = hedged(pending, options, (it) =>
+          send((next = this.#nodes.after(next)), hedgedMs, it),
+        );
+      }
+      const response = await pending;
+      const { status, body, header } = response;
+      if (response.signal !== attempt.signal) attempt.signal.abort(ABORTED);
+      if (response.url !== url) {
+        this.#nodes.failed(url, true);
+        this.#nodes.current = response.url;
+      }
+      if (status === 421) {
+        deliveries--;
+        this.#nodes.adopt(url, header("fermata-cluster"), this.#connection.unavailableTimeoutMs);
+      } else this.#nodes.learn(response.url, header);
+      if (!isFinal(status, body)) throw new Error(rejection(status, body).message);
+      this.#responded();
+      if (status === 401 && this.#rereadKey() !== key) throw new Error("the API key was replaced");
+      return { status, body, sentAt, epoch, url: response.url };
+    } catch (error) {
+      signal?.throwIfAborted();
+      const failure = this.failed(url, error, hedgedMs ? sentAt : now());
+      if (deliveries > 0) failure.epoch = epoch;
+      return failure;
+    } finally {
+      this.#attempts.take(id);
+    }
+  }
+
+  async #exchange(
+    url: string,
+    { method, path, body, idempotencyKey, prefer }: ApiRequest,
+    timeoutMs: number,
+    signal = new Signal(),
+    onSent?: () => void,
+  ) {
+    const headers = {
+      authorization: this.#apiKey && `Bearer ${this.#apiKey}`,
+      "content-type": body && "application/json",
+      "idempotency-key": idempotencyKey,
+      prefer,
+      "fermata-cluster": this.#nodes.clusterId,
+      // A little shorter, so that a follower of a frozen leader responds before we give up on it.
+      "fermata-timeout-ms": String(Math.round(timeoutMs - 100)),
+    };
+    const timer = setTimeout(() => signal.abort(TIMED_OUT), timeoutMs);
+    try {
+      return await this.#http.exchange(url, { method, path, body, headers, signal, onSent });
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  #responded(): void {
+    this.#respondedAt = now();
+    this.#failure = undefined;
+  }
+
+  /** Records a failure and moves on to another node. An outage would count from `since`. */
+  failed(url: string, error: unknown, since: number): Failure {
+    const message = `${url}: ${messageOf(error).trim()}`;
+    this.#nodes.failed(url, error === TIMED_OUT);
+    this.#nodes.probeOthers();
+    if (error instanceof HandshakeError && this.#respondedAt === -Infinity) {
+      // A wrong CA is not an outage, so it must not fail open.
+      this.#untrusted.add(url);
+      if (this.#nodes.seeds.every((seed) => this.#untrusted.has(seed))) {
+        this.outage?.end();
+        throw new FermataError(`TLS handshake failed; check the URL and the CA: ${message}`);
+      }
+    }
+    this.#failure = { message, firstAt: this.#failure?.firstAt ?? now(), lastAt: now() };
+    this.outage?.requestFailed(message, now() - this.#countedSince(since));
+    return new Failure(message);
+  }
+
+  #rereadKey(): string | undefined {
+    const file = this.#connection.apiKeyFile;
+    try {
+      if (file) this.#apiKey = readKey(file);
+    } catch {
+      // The file is being replaced; the caller gets the 401.
+    }
+    return this.#apiKey;
+  }
+
+  async #probeSlowNodes(): Promise<void> {
+    if (this.#isProbing) return;
+    this.#isProbing = true;
+    while (this.#attempts.size > 0) {
+      await sleep(PROBE_INTERVAL_MS);
+      const slow = this.#attempts.values().filter((it) => it.sentAt <= now() - PROBE_AFTER_MS + 10);
+      if (slow.length > 0) this.#nodes.probeOthers();
+      await Promise.all([...new Set(slow.map((it) => it.url))].map((url) => this.#probe(url)));
+    }
+    this.#isProbing = false;
+  }
+
+  /** The others replace a frozen leader long before a request to it times out. */
+  async #seekSuccessor(): Promise<void> {
+    this.#isSeeking = true;
+    const oldest = () => this.#attempts.values().find((it) => !it.isLongPoll);
+    let askedAt = -Infinity;
+    for (let attempt = oldest(); attempt; attempt = oldest()) {
+      const dueMs = Math.max(attempt.sentAt + ASK_AFTER_MS, askedAt + ASK_INTERVAL_MS) - now();
+      if (dueMs > 0) {
+        await sleep(dueMs);
+        continue;
+      }
+      askedAt = now();
+      this.#nodes.probeOthers();
+      const { url } = attempt;
+      const other = this.#nodes.other(url);
+      if (!other) continue;
+      const { term } = this.#nodes;
+      const path = `/v1/cluster/leader?after_term=${term}`;
+      const asked = this.#exchange(other, { method: "GET", path }, ASK_TIMEOUT_MS);
+      const leader = pick((await asked.catch(() => undefined))?.body, "leader");
+      if (this.#nodes.follow(url, other, pick(leader, "term"), pick(leader, "url"))) {
+        for (const it of this.#attempts.values()) if (it.url === url) it.signal.abort(TIMED_OUT);
+      } else if (this.#nodes.term > term) {
+        // With the current term, the next request waits for the election.
+        askedAt = -Infinity;
+      }
+    }
+    this.#isSeeking = false;
+  }
+
+  async #probeRecovery(request: ApiRequest): Promise<boolean> {
+    // Callers must see a misconfiguration, so it ends the outage too.
+    const outcome = await this.attempt(request, { hedgedMs: this.hedgedMs }).catch(() => undefined);
+    return !(outcome instanceof Failure);
+  }
+
+  /** Finds out whether an address leads to our cluster. */
+  async #probeAddress(url: string): Promise<void> {
+    if (this.#addressProbes.has(url)) return;
+    this.#addressProbes.add(url);
+    const response = await this.#askForLeader(url);
+    if (response && response.status !== 421) this.#nodes.responded(url);
+    else this.#nodes.failed(url, false);
+    await sleep(PAUSE_MS_MAX);
+    this.#addressProbes.delete(url);
+  }
+
+  #askForLeader(url: string) {
+    const request = { method: "GET", path: "/v1/cluster/leader" } as const;
+    return this.#exchange(url, request, PROBE_TIMEOUT_MS).catch(() => undefined);
+  }
+
+  /** Restarts the requests of a node that is silent or knows no leader. */
+  async #probe(url: string): Promise<void> {
+    const response = await this.#askForLeader(url);
+    const isWorking = response?.status === 200 && Boolean(pick(response.body, "leader"));
+    if (isWorking) {
+      this.#nodes.learn(url, response.header);
+      this.#responded();
+    }
+    // Another status says nothing about the node's other requests.
+    if (isWorking || (response && response.status !== 200)) return;
+    for (const attempt of this.#attempts.values()) {
+      if (attempt.url !== url) continue;
+      attempt.signal.abort(response ? new Error("the node knows no leader") : TIMED_OUT);
+    }
+  }
+}
