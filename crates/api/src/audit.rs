@@ -70,6 +70,9 @@ pub struct AuditEntry {
     /// The tenant, if it concerns only one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// `change` with money in dollars and quotas by name, if that differs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
 }
 
 impl From<AuditRecord> for AuditEntry {
@@ -82,6 +85,7 @@ impl From<AuditRecord> for AuditEntry {
             operation: None,
             quota: None,
             tenant: None,
+            description: None,
         }
     }
 }

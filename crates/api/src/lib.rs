@@ -31,12 +31,14 @@
 
 #![forbid(unsafe_code)]
 
+pub mod amount;
 pub mod audit;
 pub mod auth;
 pub mod batch;
 pub mod bounds;
 pub mod cluster;
 mod compat;
+pub mod condition;
 mod costs;
 pub mod credits;
 pub mod decode;

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::condition::Condition;
 use crate::flow::{Flow, PoolStatus};
 use crate::limits::{Align, Style};
 use crate::named_quotas::Period;
@@ -83,6 +84,9 @@ pub struct Pool {
     /// The first queued job that has no tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub head_without_tenant: Option<String>,
+    /// Its status with typed reasons, which supersedes `status`. Absent before 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Condition>,
 }
 
 /// A pool's effective limits, including overrides.
@@ -181,6 +185,9 @@ pub struct Window {
     /// The status of its pool or bucket (S105). Absent inside a pool or gate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<PoolStatus>,
+    /// Its status with typed reasons, which supersedes `status`. Absent before 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Condition>,
 }
 
 /// An override of a pool or `rate:KEY` (S33): the body of `PUT /v1/overrides/{id}`.

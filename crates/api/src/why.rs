@@ -14,6 +14,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::condition::Reason;
 use crate::jobs::{AbortReason, JobState};
 use crate::limits::Mode;
 use crate::named_quotas::Period;
@@ -98,6 +99,9 @@ pub struct Explanation {
     /// Whether the launch of a dry run would join a waiting job, which this then explains (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
+    /// The rate, backoff or slowdown that holds a queued job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Reason>,
 }
 
 /// The queue whose turn it is.

@@ -93,6 +93,12 @@ pub mod command {
     pub use crate::model::time_change::TimeChange;
 }
 
+/// The limits of a caller, and why its work waits or is refused.
+pub mod condition {
+    pub use crate::explain::limits::{LimitView, Measure};
+    pub use crate::explain::reason::{Cause, Reason};
+}
+
 /// Named quotas and their calendars.
 pub mod named_quota {
     pub use crate::explain::scarcest_rate::RateLeft;

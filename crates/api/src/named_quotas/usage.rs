@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::condition::{Condition, LimitUsage};
 use crate::flow::{Flow, PoolStatus};
 use crate::integer;
 use crate::quota_controls::LimitOverride;
@@ -61,6 +62,12 @@ pub struct QuotaUsage {
     /// Its usage IDs that no charge has settled yet. Budgets hold their maximum costs (S162).
     #[serde(default, skip_serializing_if = "integer::is_zero")]
     pub unsettled_usage: u64,
+    /// Its status with typed reasons, which supersedes `status`. Absent before 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Condition>,
+    /// Its shared limits, and then those of each ancestor.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<LimitUsage>,
 }
 
 /// The days and months of the budget that governs a quota, which may be an ancestor's (S153).
@@ -106,7 +113,7 @@ pub struct RateUsage {
     /// if there is no such time.
     pub resets_at: Option<Timestamp>,
     /// When a calendar rate is used up at its current pace, if that is before it resets (S103).
-    /// Absent for tenants and in receipts.
+    /// Absent in a tenant's `rates` and in receipts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runs_out_at: Option<Timestamp>,
     /// When the window's backoff ends (S66).

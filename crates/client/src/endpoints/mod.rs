@@ -20,7 +20,6 @@ mod servers;
 pub(crate) mod submit;
 mod upgrade;
 mod usage;
-pub(crate) mod window_id;
 
 use std::fmt::Display;
 

@@ -11,10 +11,10 @@ use fermata_api::excerpt::excerpt;
 use fermata_api::problem::ErrorCode;
 use fermata_api::quotas::{CODE_THROTTLED, Throttled};
 use fermata_api::servers::CompletedAttempt;
+use fermata_ids::{is_scope, is_unit};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use crate::endpoints::window_id::{is_unit, is_window_id};
 use crate::transport::request::seconds_rounded_up;
 
 /// What an attempt actually cost, and whether a vendor throttled it.
@@ -75,7 +75,7 @@ impl Report {
     /// Removes or clamps what would make the cluster reject the whole request.
     pub(crate) fn sanitized(mut self, job: &str) -> Self {
         let is_valid = |window: &str| {
-            let is_valid = is_window_id(window);
+            let is_valid = is_scope(window);
             if !is_valid {
                 warn!(job, window = %excerpt(window), "ignoring an invalid window id in a report");
             }

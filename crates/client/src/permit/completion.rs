@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use fermata_api::jobs::{CompletionReport, Job, JobState};
+use fermata_api::limits::Limit;
 use fermata_api::problem::ErrorCode;
 use fermata_api::quotas::Throttled;
+use fermata_ids::{QUOTA_RATE, RATE, is_unit};
 use tracing::warn;
 
 use super::CODE_WITHDRAWN;
 use crate::description::tail;
 use crate::endpoints::report::{Report, may_reject_report, reduce};
-use crate::endpoints::window_id;
 use crate::error::ClientError;
 use crate::transport::Client;
 
@@ -117,7 +118,15 @@ fn drop_unused_windows(
     cost: &mut BTreeMap<String, u64>,
     throttled: &mut Option<Throttled>,
 ) -> bool {
-    let is_used = |window: &str| window_id::is_used_by(job, window);
+    let is_used = |window: &str| match fermata_ids::split(window) {
+        Some((RATE, key)) => {
+            let mut limits = job.limits.iter();
+            limits.any(|it| matches!(&it.limit, Limit::Rate(rate) if rate.key == key))
+        }
+        Some((QUOTA_RATE, _)) => job.quota.is_some(),
+        _ if is_unit(window) => job.quota.is_some(),
+        _ => job.pool.as_deref() == Some(window),
+    };
     let costs_before = cost.len();
     cost.retain(|window, _| is_used(window));
     let window = throttled.as_mut().map(|it| &mut it.window);

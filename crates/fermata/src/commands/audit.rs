@@ -67,13 +67,7 @@ fn row(entry: &AuditEntry) -> [Cell; 6] {
         cell(action(entry)),
         maybe(target(entry)),
         maybe(record.revision),
-        // The filter of a bulk action names a quota by its pool.
-        maybe(
-            record
-                .change
-                .as_ref()
-                .map(|change| change.replace(r#""pool":"cap:"#, r#""quota":""#)),
-        ),
+        maybe(entry.description.as_ref().or(record.change.as_ref())),
     ]
 }
 

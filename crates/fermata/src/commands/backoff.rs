@@ -4,6 +4,7 @@ use clap::Subcommand;
 use fermata_api::bounds::LONG_BACKOFF_S_MAX;
 use fermata_api::quotas::BackoffView;
 use fermata_client::Client;
+use fermata_ids as ids;
 
 use super::batch::for_each;
 use super::impact::Impact;
@@ -12,7 +13,6 @@ use super::quota::overrides::subject;
 use crate::config::arguments::{is_quota, key, name_or_id};
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
-use crate::config::scope::ScopeKind;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::output::table::{Cell, cell, maybe, table};
@@ -104,7 +104,7 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
 }
 
 fn name(given: &str, tenant: Option<&str>) -> String {
-    ScopeKind::of(given).map_or_else(|| subject(given, tenant), |_| given.to_owned())
+    ids::prefix(given).map_or_else(|| subject(given, tenant), |_| given.to_owned())
 }
 
 /// Points out a mistyped id. The change has succeeded, so a failed lookup is ignored.

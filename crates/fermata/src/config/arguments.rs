@@ -8,36 +8,29 @@ use std::str::FromStr;
 
 use fermata_api::bounds::{ID_BYTES_MAX, KEY_BYTES_MAX};
 use fermata_api::jobs::Priority;
+use fermata_ids as ids;
 
-use crate::config::scope::{ScopeKind, pool_id};
 use crate::error::CommandError;
 
 const UNIT_BYTES_MAX: usize = 32;
 
 /// Parses a limit key (S11).
 pub(crate) fn key(text: &str) -> Result<String, String> {
-    let is_allowed = (1..=KEY_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control);
-    is_allowed.then(|| text.to_owned()).ok_or_else(|| {
+    ids::is_key(text).then(|| text.to_owned()).ok_or_else(|| {
         format!("expected 1 to {KEY_BYTES_MAX} bytes of UTF-8 without control characters")
     })
 }
 
 /// Parses a resource id (S11).
 pub(crate) fn id(text: &str) -> Result<String, String> {
-    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"._:-".contains(&byte);
-    let is_allowed = (1..=ID_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_part);
-    is_allowed.then(|| text.to_owned()).ok_or_else(|| {
+    ids::is_id(text).then(|| text.to_owned()).ok_or_else(|| {
         format!("expected 1 to {ID_BYTES_MAX} letters, digits or characters from `._:-`")
     })
 }
 
 /// Parses the unit of a quota's rate (S78).
 pub(crate) fn unit(text: &str) -> Result<String, String> {
-    let is_part = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
-    let is_allowed = text.len() <= UNIT_BYTES_MAX
-        && text.starts_with(|first: char| first.is_ascii_lowercase())
-        && text.bytes().all(is_part);
-    is_allowed.then(|| text.to_owned()).ok_or_else(|| {
+    ids::is_unit(text).then(|| text.to_owned()).ok_or_else(|| {
         format!(
             "expected 1 to {UNIT_BYTES_MAX} lowercase letters, digits or underscores, starting \
              with a letter"
@@ -47,17 +40,12 @@ pub(crate) fn unit(text: &str) -> Result<String, String> {
 
 /// Parses a pool or rate bucket id, including its prefix.
 pub(crate) fn pool(text: &str) -> Result<String, String> {
-    let is_allowed = match ScopeKind::split(text) {
-        Some((ScopeKind::Capacity | ScopeKind::Rate, name)) => key(name).is_ok(),
-        Some((ScopeKind::Event | ScopeKind::Job, name)) => id(name).is_ok(),
-        Some((ScopeKind::Node, name)) => name
-            .split_once('@')
-            .is_some_and(|(node, job)| id(node).is_ok() && id(job).is_ok()),
-        // The server checks the parts.
-        Some((ScopeKind::QuotaRate, path)) => {
+    let is_allowed = match ids::split(text) {
+        // The server checks the parts, since a backoff may also name a whole tenant.
+        Some((ids::QUOTA_RATE, path)) => {
             path.split('/').count() >= 3 && !path.contains(char::is_control)
         }
-        None => false,
+        _ => ids::is_scope(text),
     };
     is_allowed.then(|| text.to_owned()).ok_or_else(|| {
         "expected cap:KEY, event:ID, node:NODE@JOB, job:ID, rate:KEY or quota:NAME/UNIT/LENGTH"
@@ -65,9 +53,9 @@ pub(crate) fn pool(text: &str) -> Result<String, String> {
     })
 }
 
-/// Parses a name, or the id of a pool or rate bucket. [`ScopeKind::of`] tells them apart.
+/// Parses a name, or the id of a pool or rate bucket. [`ids::prefix`] tells them apart.
 pub(crate) fn name_or_id(text: &str) -> Result<String, String> {
-    match ScopeKind::of(text) {
+    match ids::prefix(text) {
         None => key(text).or_else(|_| pool(text)),
         Some(_) => pool(text),
     }
@@ -76,6 +64,12 @@ pub(crate) fn name_or_id(text: &str) -> Result<String, String> {
 /// Parses the name of a quota or the id of a pool, and returns the id.
 pub(crate) fn as_pool_id(text: &str) -> Result<String, String> {
     name_or_id(text).map(|text| pool_id(&text))
+}
+
+/// The pool of a quota. An ID stays as it is.
+pub(crate) fn pool_id(name_or_id: &str) -> String {
+    let prefix = ids::prefix(name_or_id).map_or(ids::CAPACITY, |_| "");
+    ids::join(prefix, name_or_id)
 }
 
 /// Returns a parser for integers in the given range.
@@ -103,7 +97,7 @@ pub(crate) fn priority(text: &str) -> Result<Priority, String> {
 
 /// Whether a result of [`name_or_id`] is a name. Only a quota can be given with a tenant.
 pub(crate) fn is_quota(target: &str, tenant: Option<&str>) -> Result<bool, CommandError> {
-    match (ScopeKind::of(target), tenant) {
+    match (ids::prefix(target), tenant) {
         (Some(_), Some(tenant)) => Err(CommandError::Setting {
             name: "--tenant",
             given: tenant.to_owned(),

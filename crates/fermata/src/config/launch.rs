@@ -3,11 +3,11 @@
 use fermata_api::bounds::{COSTS_MAX, DURATION_S_MAX};
 use fermata_api::jobs::{Launch, Priority};
 use fermata_api::limits::Limit;
+use fermata_ids as ids;
 
 use super::arguments::{key, priority};
 use super::cost::launch_cost;
 use super::duration::seconds;
-use crate::config::scope::ScopeKind;
 use crate::error::CommandError;
 
 #[derive(Debug, clap::Args)]
@@ -82,11 +82,14 @@ impl LaunchArgs {
 /// The window of the only rate in the launch's own limits.
 fn only_window(launch: &Launch) -> Option<String> {
     let mut windows = launch.limits.iter().filter_map(|limit| match limit {
-        Limit::Rate(limit) if limit.enabled => Some(Some(ScopeKind::Rate.id(&limit.key))),
+        Limit::Rate(limit) if limit.enabled => Some(Some(ids::join(ids::RATE, &limit.key))),
         Limit::Job(limit) if limit.enabled && limit.rate > 0 => {
             let key = limit.cap_key.as_deref().filter(|key| !key.is_empty());
-            let of_event = || launch.event.as_ref().map(|id| ScopeKind::Event.id(id));
-            Some(key.map(|key| ScopeKind::Capacity.id(key)).or_else(of_event))
+            let of_event = || launch.event.as_ref().map(|id| ids::join(ids::EVENT, id));
+            Some(
+                key.map(|key| ids::join(ids::CAPACITY, key))
+                    .or_else(of_event),
+            )
         }
         _ => None,
     });

@@ -10,7 +10,6 @@ pub(crate) mod launch;
 pub(crate) mod quota_rate;
 pub(crate) mod rate;
 pub(crate) mod remote;
-pub(crate) mod scope;
 pub(crate) mod secrets;
 pub(crate) mod settings;
 pub(crate) mod time;

@@ -1,28 +1,63 @@
 //! Formats the status of a pool, its rates and its time to drain (S105).
 
+use fermata_api::condition::{Condition, Reason, Severity};
 use fermata_api::flow::{Drain, Flow, PoolStatus};
 use fermata_api::time::Timestamp;
 
 use super::printer::Tone;
-use super::table::{Cell, cell};
+use super::table::{Cell, Line, cell, maybe};
+use crate::config::time::after_s;
 use crate::text::json_name;
 
-pub(crate) fn status(status: Option<PoolStatus>) -> Cell {
-    status.map_or_else(Cell::default, |it| Cell::new(tone(it), json_name(&it)))
-}
-
-fn tone(status: PoolStatus) -> Tone {
-    match status {
-        PoolStatus::Ok => Tone::Good,
-        PoolStatus::Failing => Tone::Bad,
-        _ if status <= PoolStatus::BackingOff => Tone::Bad,
-        _ => Tone::Busy,
+/// Nodes before 0.5.0 have only the `released` status.
+pub(crate) fn status(condition: Option<&Condition>, released: Option<PoolStatus>) -> Cell {
+    match condition {
+        Some(it) => Cell::new(tone(it.severity), json_name(&it.state)),
+        None => maybe(released.as_ref().map(json_name)),
     }
 }
 
-pub(crate) fn status_with_detail(status: Option<PoolStatus>, detail: Option<&str>) -> Option<Cell> {
-    let detail = detail.map_or_else(String::new, |it| format!(": {it}"));
-    status.map(|it| Cell::new(tone(it), format!("{}{detail}", json_name(&it))))
+fn tone(severity: Severity) -> Tone {
+    match severity {
+        Severity::Critical => Tone::Bad,
+        Severity::Warning => Tone::Busy,
+        Severity::Ok => Tone::Good,
+        _ => Tone::Plain,
+    }
+}
+
+/// One line for each reason, the most severe first.
+pub(crate) fn status_lines(
+    condition: Option<&Condition>,
+    released: Option<PoolStatus>,
+) -> Vec<Line> {
+    let reasons = condition.iter().flat_map(|it| &it.reasons).enumerate();
+    let mut lines = Vec::from_iter(reasons.map(|(position, it)| match position {
+        0 => (
+            "status",
+            Some(Cell::new(
+                tone(it.severity),
+                format!("{}: {}", json_name(&it.state), reason(it)),
+            )),
+        ),
+        _ => ("also", Some(cell(reason(it)))),
+    }));
+    if lines.is_empty() {
+        lines.push(("status", Some(status(condition, released))));
+    }
+    lines
+}
+
+pub(crate) fn reason(reason: &Reason) -> String {
+    let verb = match reason.code.as_str() {
+        "running_out" => "runs out",
+        "spent" | "used_up" => "resets",
+        _ => "ends",
+    };
+    let time = reason
+        .at
+        .map(|at| format!("; it {verb} {}", estimate(at, after_s(0))));
+    reason.message.clone() + &time.unwrap_or_default()
 }
 
 /// The cells of a list: arrivals, starts and the time to drain.
@@ -35,7 +70,7 @@ pub(crate) fn columns(flow: Option<Flow>, now: Timestamp) -> [Cell; 3] {
 }
 
 /// The same as named lines.
-pub(crate) fn lines(flow: Option<Flow>, now: Timestamp) -> [(&'static str, Option<Cell>); 3] {
+pub(crate) fn lines(flow: Option<Flow>, now: Timestamp) -> [Line; 3] {
     let drain = |flow: Flow| {
         let time = flow.drains_at.map(|at| cell(estimate(at, now)));
         time.or_else(|| without_time(flow))

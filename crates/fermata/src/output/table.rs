@@ -4,6 +4,8 @@
 
 use std::fmt::Write as _;
 
+use fermata_api::amount::{MONEY, part};
+
 use super::printer::{Printer, Tone};
 use crate::text::{printable, printable_lines};
 
@@ -15,6 +17,9 @@ pub(crate) struct Cell {
     text: String,
     tone: Tone,
 }
+
+/// A name and its value, for [`fields`].
+pub(crate) type Line = (&'static str, Option<Cell>);
 
 impl Cell {
     pub(crate) fn new(tone: Tone, text: impl Into<String>) -> Self {
@@ -48,6 +53,15 @@ pub(crate) fn of(count: u64, most: Option<u64>) -> Cell {
         Some(most) if count >= most => Cell::new(Tone::Busy, format!("{count}/{most}")),
         Some(most) => cell(format!("{count}/{most}")),
         None => cell(count),
+    }
+}
+
+/// Like [`of`], in a unit.
+pub(crate) fn amount_of(unit: &str, count: u64, most: u64) -> Cell {
+    let plain = of(count, Some(most));
+    match unit {
+        MONEY => Cell::new(plain.tone, part(unit, count, most)),
+        _ => plain.with_suffix(unit),
     }
 }
 

@@ -106,7 +106,7 @@ impl Pool {
         }
     }
 
-    fn gate_of_head(&self, head: &Applicant) -> Gate {
+    pub(super) fn gate_of_head(&self, head: &Applicant) -> Gate {
         let managed = self.waiters.managed();
         match managed.get(head.number()) {
             Some(head) => managed.awaited_gate(head),

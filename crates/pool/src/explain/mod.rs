@@ -2,15 +2,18 @@
 
 mod backlog;
 pub mod batch_dry_run;
+mod condition;
 mod contention;
 mod dry_run;
 mod estimate;
 mod forecast;
 mod gate_views;
+pub(crate) mod limits;
 mod openings;
 pub mod outlook;
 mod partial_copy;
 mod prediction;
+pub(crate) mod reason;
 pub mod report;
 mod retry_after;
 pub(crate) mod scarcest_rate;

@@ -1,11 +1,16 @@
-//! The rate of a quota that would run out first if a take were repeated.
+//! Which of a request's rates runs out first, and what denies the request.
 
-use crate::engine::Pool;
-use crate::model::named_quota::QuotaUse;
-use crate::model::time::{Calendar, Instant};
-use crate::parts::gates::Need;
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 use core::cmp::Reverse;
+
+use super::outlook::Stall;
+use super::reason::{Cause, Reason};
+use crate::engine::Pool;
+use crate::model::id::QuotaWindow;
+use crate::model::named_quota::{QuotaUse, pool_of};
+use crate::model::time::{Calendar, Instant};
+use crate::query::JobRate;
 
 /// What is left of one rate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,26 +26,31 @@ pub struct RateLeft {
     pub full_at: Option<Instant>,
 }
 
-struct Level<'a> {
-    need: Need<'a>,
-    limit: u64,
-    remaining: u64,
-    reserve: u64,
-    replenished_at: Option<Instant>,
-}
-
-impl Level<'_> {
-    fn takes_left(&self) -> u64 {
-        self.remaining
-            .saturating_sub(self.reserve)
-            .checked_div(self.need.cost)
-            .unwrap_or(u64::MAX)
-    }
+/// A quota's rates have different units, so they compare by how often the request could be repeated.
+fn requests_left(rate: &JobRate) -> u64 {
+    let cost = rate.unit.as_ref().map_or(1, |_| rate.cost);
+    let units = rate.available().saturating_sub(rate.reserve);
+    units.checked_div(cost).unwrap_or(u64::MAX)
 }
 
 impl Pool {
-    /// The rate that allows the fewest further takes like this one, and among equals the one that
-    /// recovers last. `None` if the take is invalid or has no rate.
+    /// The rate that allows the fewest further requests, and among equals the one that recovers last.
+    pub fn scarcest(
+        &self,
+        rates: impl IntoIterator<Item = JobRate>,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<JobRate> {
+        // This searches the window, so only a tie pays for it.
+        let recovery =
+            |rate: &JobRate| Reverse(self.recovers_in_s(rate, at, calendar).unwrap_or(u64::MAX));
+        rates.into_iter().min_by(|one, other| {
+            let order = requests_left(one).cmp(&requests_left(other));
+            order.then_with(|| recovery(one).cmp(&recovery(other)))
+        })
+    }
+
+    /// The [scarcest](Pool::scarcest) rate of a take. `None` if the take is invalid or has no rate.
     #[must_use]
     pub fn scarcest_rate(
         &self,
@@ -48,64 +58,92 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<RateLeft> {
-        let (at, gates) = (at.max(self.now()), self.gates());
-        let take = self.applicant_of_use(request).ok()?;
-        let backoff = |need: &Need<'_>| self.windows.backoff_of(need.scope?, at);
-        let levels = gates.needs_of(&take).map(|need| {
-            let (r#override, window) = (gates.override_of(&need), gates.read(&need, at));
-            let limit = need.rate.settings().under(r#override).capacity();
-            let used = window.as_ref().map_or(0, |window| window.used(at));
-            Level {
-                limit,
-                remaining: backoff(&need).map_or(limit.saturating_sub(used), |_| 0),
-                reserve: need.reserve(r#override),
-                replenished_at: window.and_then(|window| window.replenished_at()),
-                need,
-            }
-        });
-        let recovery = |level: &Level<'_>| Reverse(self.recovers_in_s(level, at, calendar));
-        let Level {
-            need,
-            limit,
-            remaining,
-            replenished_at,
-            ..
-        } = levels.min_by(|one, other| {
-            one.takes_left()
-                .cmp(&other.takes_left())
-                .then_with(|| recovery(one).cmp(&recovery(other)))
-        })?;
-        // An override may expire first.
-        let full_at = if gates.override_of(&need).is_set() {
-            self.rate_resets_at(&need.window(), at, calendar)
-        } else {
-            replenished_at
-        };
+        let at = at.max(self.now());
+        let rate = self.scarcest(self.quota_use_rates(request, at), at, calendar)?;
+        let full_at = rate
+            .replenished_at
+            .or_else(|| self.rate_resets_at(&rate.window, at, calendar));
         Some(RateLeft {
-            unit: need.rate.unit.clone(),
-            limit,
-            remaining,
-            full_at: full_at.max(backoff(&need)),
+            limit: rate.capacity,
+            remaining: rate.available(),
+            full_at: full_at.max(rate.backoff_until),
+            unit: rate.unit?,
         })
     }
 
-    /// The seconds until the rate has more units, and at least enough for the take.
-    fn recovers_in_s(&self, level: &Level<'_>, at: Instant, calendar: Calendar<'_>) -> u64 {
-        let Level {
-            need, remaining, ..
-        } = level;
-        let time = if *remaining > 0 && *remaining >= level.limit {
-            level.replenished_at
+    /// The seconds until a rate has more units, and at least enough for the request.
+    #[must_use]
+    pub fn recovers_in_s(
+        &self,
+        rate: &JobRate,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<u64> {
+        let time = if rate.available() >= rate.rate.capacity().max(1) {
+            self.rate_resets_at(&rate.window, at, calendar)
         } else {
-            self.rate_allows_at(
-                &need.window(),
-                (need.cost + level.reserve).max(remaining + 1),
-                at,
-                calendar,
-            )
+            let units = (rate.cost + rate.reserve).max(rate.available() + 1);
+            self.rate_allows_at(&rate.window, units, at, calendar)
         };
-        time.map_or(u64::MAX, |time| {
-            time.since_us(at).unsigned_abs().div_ceil(1_000_000)
-        })
+        Some(
+            time?
+                .max(at)
+                .since_us(at)
+                .unsigned_abs()
+                .div_ceil(1_000_000),
+        )
+    }
+
+    /// The rate, backoff, reservation or slowdown that holds a tenant's request with these rates in a pool.
+    #[must_use]
+    pub fn denial(
+        &self,
+        rates: &[JobRate],
+        (pool, tenant): (&str, Option<&str>),
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<Reason> {
+        let is_short = |rate: &JobRate| rate.cost > 0 && rate.remaining < rate.cost + rate.reserve;
+        let closed = rates
+            .iter()
+            .filter(|rate| rate.backoff_until.is_some() || is_short(rate));
+        if let Some(rate) = self.scarcest(closed.cloned(), at, calendar) {
+            let id = rate.window.clone();
+            return self
+                .backoff_reason(&id, at)
+                .or(Some(Cause::Short(rate).of(&id, None)));
+        }
+        // A pool or tenant can back off, and a quota be slowed, without having a rate.
+        let quota = self.definitions.quota_of_pool(pool).into_iter();
+        let lineage = Vec::from_iter(
+            quota
+                .flat_map(|it| self.quota_lineage(&it.name))
+                .map(|it| &*it.name),
+        );
+        let backoff = |quota: &&str| {
+            let of_tenant = || self.backoff_reason(&QuotaWindow::whole_tenant(quota, tenant?), at);
+            self.backoff_reason(&pool_of(quota), at).or_else(of_tenant)
+        };
+        let slowed = |quota: &&str| {
+            let (until, id) = (self.slowed_until(quota, at)?, pool_of(quota));
+            Some(Cause::Stalled(Stall::Slowed { by: id.clone() }).of(&id, Some(until)))
+        };
+        let first = |cause: &dyn Fn(&JobRate) -> Option<Cause>| {
+            rates
+                .iter()
+                .find_map(|rate| Some(cause(rate)?.of(&rate.window, None)))
+        };
+        self.backoff_reason(pool, at)
+            .or_else(|| lineage.iter().find_map(backoff))
+            .or_else(|| first(&|rate| rate.reserved_by.clone().map(Cause::Reserved)))
+            .or_else(|| {
+                first(&|rate| {
+                    Some(Cause::Paced(Some(
+                        self.vendor_limit(&rate.window, at)?.count,
+                    )))
+                })
+            })
+            .or_else(|| lineage.iter().find_map(slowed))
+            .or_else(|| first(&|rate| rate.paced_until.map(|_| Cause::Paced(None))))
     }
 }

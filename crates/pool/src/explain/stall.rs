@@ -1,16 +1,20 @@
 //! Names what holds up a pool or bucket (S105).
 
 use super::backlog::SCANNED_MAX;
+use super::reason::{Cause, Reason};
 use crate::engine::Pool;
 use crate::explain::outlook::Stall;
 use crate::model::command::Executor;
-use crate::model::id::is_bucket_name;
+use crate::model::id::{QuotaWindow, is_bucket_name};
 use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::queue::queues_of;
 use crate::model::queue_order::job_of;
 use crate::model::resource::Resource;
 use crate::model::scope::Gate;
+use crate::model::slowdown::Slowdown;
 use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
+use crate::parts::windows::OverriddenLimit;
 
 /// With more matching servers than this, one of them is assumed to be usable.
 const SERVERS_MAX: usize = 256;
@@ -20,18 +24,17 @@ impl Pool {
     /// counts even while nothing waits.
     #[must_use]
     pub fn stall(&self, name: &str, at: Instant) -> Option<Stall> {
-        let at = at.max(self.now());
-        let number = self.windows.number(name)?;
-        if let Some(stall) = self.suspension(number, at) {
-            return Some(stall);
+        match self.first_stall(name, at.max(self.now()))?.cause {
+            Cause::Stalled(stall) => Some(stall),
+            _ => None,
         }
-        if let Some(stall) = self
-            .definitions
-            .ancestors_of(number)
-            .iter()
-            .find_map(|pool| self.suspension(*pool, at))
-        {
-            return Some(stall);
+    }
+
+    pub(super) fn first_stall(&self, name: &str, at: Instant) -> Option<Reason> {
+        let number = self.windows.number(name)?;
+        let mut lineage = self.definitions.lineage(number);
+        if let Some(reason) = lineage.find_map(|scope| self.suspension(scope, at)) {
+            return Some(reason);
         }
         if let Some(job) = self.first_oversized(number) {
             return self.rate_stall(&self.gates().applicant(job)?, number, at);
@@ -52,15 +55,48 @@ impl Pool {
                 .or_else(|| Some((self.first_waiter_at(number)?, Gate::Rate(number))))
                 .or_else(|| self.descendant_at_ancestor(number))?
         };
+        self.stall_at(name, (head, gate), at)
+    }
+
+    /// What holds up a tenant's next job in a quota or its descendants.
+    pub(super) fn tenant_stall(&self, name: &str, tenant: &str, at: Instant) -> Option<Reason> {
+        let (pools, tenant) = (
+            self.definitions.subtree(self.windows.number(name)?),
+            tenant.into(),
+        );
+        let mut queues = pools.flat_map(|pool| queues_of(pool, Some(&tenant)));
+        let (job, _) = queues.find_map(|queue| self.waiters_view().head_of(&queue))?;
+        let head = self.gates().applicant(job)?;
+        self.stall_at(
+            self.scope_name(head.pool)?,
+            (job, self.gate_of_head(&head)),
+            at,
+        )
+    }
+
+    fn stall_at(&self, name: &str, (head, gate): (JobNumber, Gate), at: Instant) -> Option<Reason> {
         let head = self.gates().applicant(head)?;
+        let stalled = |stall, scope: &str| Some(Cause::Stalled(stall).of(scope, None));
+        let tenant_in = |pool| {
+            let quota = &head.level(pool)?.stored.quota.name;
+            Some(QuotaWindow::whole_tenant(
+                quota,
+                head.queue.tenant.as_ref()?,
+            ))
+        };
         match gate {
             Gate::Due => None,
-            Gate::Slot => Some(Stall::Slot),
-            Gate::ParentSlot(pool) => Some(Stall::ParentSlot {
-                pool: self.scope_name(pool)?.into(),
-            }),
-            Gate::TenantSlot | Gate::ParentTenantSlot(_) => Some(Stall::TenantSlot),
-            Gate::Server => self.server_shortage(&head).or(Some(Stall::BusyServers)),
+            Gate::Slot => stalled(Stall::Slot, name),
+            Gate::ParentSlot(pool) => {
+                let pool = self.scope_name(pool)?;
+                stalled(Stall::ParentSlot { pool: pool.into() }, pool)
+            }
+            Gate::TenantSlot => stalled(Stall::TenantSlot, &tenant_in(head.pool)?),
+            Gate::ParentTenantSlot(pool) => stalled(Stall::TenantSlot, &tenant_in(pool)?),
+            Gate::Server => stalled(
+                self.server_shortage(&head).unwrap_or(Stall::BusyServers),
+                name,
+            ),
             Gate::Rate(scope) => self
                 .suspension(scope, at)
                 .or_else(|| self.slowdown_stall(&head, scope, at))
@@ -110,54 +146,53 @@ impl Pool {
     }
 
     /// The pause or backoff of a scope.
-    fn suspension(&self, number: ScopeNumber, at: Instant) -> Option<Stall> {
+    pub(super) fn suspension(&self, number: ScopeNumber, at: Instant) -> Option<Reason> {
         let scope = self.windows.scope(number)?;
         let name = &*scope.name;
-        let is_paused = scope.sizes.as_ref().is_some_and(|r#override| {
-            let has_rate = || is_bucket_name(name) || self.pool_rate(name).is_some();
-            r#override.amount == Some(0)
-                || (self.windows.override_count(name) == Some(0) && has_rate())
-        });
-        if is_paused {
-            Some(Stall::Paused { by: name.into() })
-        } else {
-            self.windows
-                .backoff_of(number, at)
-                .map(|_| Stall::BackingOff { by: name.into() })
-        }
+        let has_rate = || is_bucket_name(name) || self.pool_rate(name).is_some();
+        let limit = match &scope.sizes {
+            Some(r#override) if r#override.amount == Some(0) => OverriddenLimit::Max,
+            Some(_) if self.windows.override_count(name) == Some(0) && has_rate() => {
+                OverriddenLimit::Rate
+            }
+            _ => return self.backoff_reason(name, at),
+        };
+        let until = self.windows.override_end(number, limit);
+        Some(Cause::Stalled(Stall::Paused { by: name.into() }).of(name, until))
     }
 
-    fn slowdown_stall(&self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Stall> {
+    pub(super) fn backoff_reason(&self, id: &str, at: Instant) -> Option<Reason> {
+        let until = self.backoff_until(id, at)?;
+        Some(Cause::Stalled(Stall::BackingOff { by: id.into() }).of(id, Some(until)))
+    }
+
+    fn slowdown_stall(&self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Reason> {
         let until = self.gates().slowed_until(scope, head.priority(), at)?;
         let is_last = self.gates().opening_for(head, scope, at).time(at) == Some(until);
         let by = self.scope_name(scope).filter(|_| is_last)?;
-        Some(Stall::Slowed { by: by.into() })
+        Some(
+            Cause::Stalled(Stall::Slowed { by: by.into() })
+                .of(by, self.windows.slowdown(scope).map(Slowdown::until)),
+        )
     }
 
-    fn rate_stall(&self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Stall> {
+    fn rate_stall(&self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Reason> {
         let name = self.scope_name(scope)?;
-        let windows = self.gates().windows_of(head, self.scope_name(head.pool)?);
-        let capacity = |window: &str, rate| self.rate_under_override(window, rate).capacity();
+        let pool = self.scope_name(head.pool)?;
+        let rates = self.rates_of(head, pool, at);
         // A tenant's rate that is too small may have no gate of its own.
-        let oversized = windows.iter().find(|it| {
-            let capacity = capacity(&it.name, it.rate);
-            capacity > 0 && it.cost + it.reserve > capacity
-        });
-        let window = oversized.or_else(|| windows.iter().find(|it| it.name == name));
-        let Some(window) = window else {
-            return Some(Stall::Slot);
+        let oversized = rates.iter().find(|rate| rate.is_oversized());
+        let Some(rate) = oversized.or_else(|| rates.iter().find(|rate| rate.window == name)) else {
+            return Some(Cause::Stalled(Stall::Slot).of(pool, None));
         };
-        let capacity = capacity(&window.name, window.rate);
-        let usage = self.window_usage(&window.name, at);
-        Some(Stall::Rate {
-            window: window.name.clone(),
-            unit: window.unit.clone(),
-            cost: window.cost,
-            left: usage
-                .map_or(capacity, |it| it.remaining)
-                .saturating_sub(window.reserve),
-            capacity: capacity.saturating_sub(window.reserve),
-        })
+        let stall = Stall::Rate {
+            window: rate.window.clone(),
+            unit: rate.unit.clone(),
+            cost: rate.cost,
+            left: rate.remaining.saturating_sub(rate.reserve),
+            capacity: rate.capacity.saturating_sub(rate.reserve),
+        };
+        Some(Cause::Stalled(stall).of(&rate.window, None))
     }
 
     /// Why no server would take a job even if all were idle.

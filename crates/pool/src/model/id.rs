@@ -8,7 +8,6 @@ use alloc::format;
 use alloc::string::String;
 
 use crate::model::limits::InvalidField;
-use crate::model::scope_id::is_key;
 
 pub use crate::model::scope_id::{KEY_BYTES_MAX, QuotaWindow, ScopeId, is_unit};
 
@@ -20,11 +19,7 @@ pub const ID_BYTES_MAX: usize = 64;
 /// # Errors
 /// Reports `field` as invalid otherwise.
 pub fn check_id(field: &str, id: &str) -> Result<(), InvalidField> {
-    let allowed =
-        |byte| matches!(byte, b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_' | b':' | b'-');
-    // Avoids a branch per byte, because this runs on every launch.
-    let all = |id: &str| id.bytes().fold(true, |good, byte| good & allowed(byte));
-    if (1..=ID_BYTES_MAX).contains(&id.len()) && all(id) {
+    if fermata_ids::is_id(id) {
         return Ok(());
     }
     Err(InvalidField::new(
@@ -39,7 +34,7 @@ pub fn check_id(field: &str, id: &str) -> Result<(), InvalidField> {
 /// # Errors
 /// Reports `field` as invalid otherwise.
 pub fn check_key(field: &str, key: &str) -> Result<(), InvalidField> {
-    if is_key(key) {
+    if fermata_ids::is_key(key) {
         return Ok(());
     }
     let allowed = "1 to 128 bytes of UTF-8 without control characters";
@@ -74,16 +69,7 @@ pub(crate) fn is_quota_bucket(scope: &str) -> bool {
 /// # Errors
 /// Reports `field` as invalid otherwise.
 pub fn check_scope_name(field: &str, name: &str) -> Result<(), InvalidField> {
-    let is_id = |id| check_id(field, id).is_ok();
-    let good = ScopeId::parse(name).is_some_and(|scope| match scope {
-        ScopeId::Capacity(key) | ScopeId::Rate(key) => is_key(key),
-        ScopeId::Event(id) | ScopeId::Job(id) => is_id(id),
-        ScopeId::Node { node, job } => is_id(node) && is_id(job),
-        ScopeId::QuotaRate(_) => scope
-            .quota_window()
-            .is_some_and(|window| !window.is_whole_tenant()),
-    });
-    if good {
+    if fermata_ids::is_scope(name) {
         return Ok(());
     }
     let allowed = if is_quota_bucket(name) {

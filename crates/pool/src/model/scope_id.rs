@@ -1,8 +1,10 @@
-//! The typed form of a pool's or bucket's ID. No other code knows the prefixes (S9, S78).
+//! The typed form of a pool's or bucket's ID (S9, S78).
 
 use alloc::borrow::Cow;
 use alloc::string::String;
 use core::fmt;
+
+use fermata_ids::{ANY, CAPACITY, EVENT, JOB, NODE, QUOTA_RATE, RATE, join};
 
 /// The ID of a pool or bucket, split at its prefix. [`check_scope_name`] validates the rest.
 ///
@@ -43,31 +45,13 @@ pub struct QuotaWindow<'a> {
     pub tenant: Option<&'a str>,
 }
 
-/// The unit and length in the ID of a whole tenant.
-const ANY: &str = "*";
-
 /// Maximum length of a key, in bytes.
 pub const KEY_BYTES_MAX: usize = 128;
-
-/// Maximum length of a unit, in bytes.
-const UNIT_BYTES_MAX: usize = 32;
-
-pub(crate) fn is_key(key: &str) -> bool {
-    (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.chars().any(char::is_control)
-}
 
 /// Whether the text matches `[a-z][a-z0-9_]{0,31}`, as the unit of a rate does (S78).
 #[must_use]
 pub fn is_unit(text: &str) -> bool {
-    let allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
-    text.len() <= UNIT_BYTES_MAX
-        && text.starts_with(|first: char| first.is_ascii_lowercase())
-        && text.bytes().all(allowed)
-}
-
-fn is_length(text: &str) -> bool {
-    let is_seconds = |digits: &str| digits.len() <= 6 && digits.parse::<u32>().is_ok();
-    matches!(text, "day" | "week" | "month") || text.strip_suffix('s').is_some_and(is_seconds)
+    fermata_ids::is_unit(text)
 }
 
 impl<'a> ScopeId<'a> {
@@ -75,17 +59,16 @@ impl<'a> ScopeId<'a> {
     #[must_use]
     #[inline]
     pub fn parse(id: &'a str) -> Option<Self> {
-        let colon = id.bytes().position(|byte| byte == b':')?;
-        Some(match (&id[..colon], &id[colon + 1..]) {
-            ("cap", key) => Self::Capacity(key),
-            ("event", event) => Self::Event(event),
-            ("node", rest) => {
+        Some(match fermata_ids::split(id)? {
+            (CAPACITY, key) => Self::Capacity(key),
+            (EVENT, event) => Self::Event(event),
+            (NODE, rest) => {
                 let (node, job) = rest.split_once('@')?;
                 Self::Node { node, job }
             }
-            ("job", job) => Self::Job(job),
-            ("rate", key) => Self::Rate(key),
-            ("quota", rest) => Self::QuotaRate(rest),
+            (JOB, job) => Self::Job(job),
+            (RATE, key) => Self::Rate(key),
+            (QUOTA_RATE, rest) => Self::QuotaRate(rest),
             _ => return None,
         })
     }
@@ -94,12 +77,12 @@ impl<'a> ScopeId<'a> {
     #[must_use]
     pub fn name(self) -> String {
         match self {
-            Self::Capacity(key) => ["cap:", key].concat(),
-            Self::Event(event) => ["event:", event].concat(),
-            Self::Node { node, job } => ["node:", node, "@", job].concat(),
-            Self::Job(job) => ["job:", job].concat(),
-            Self::Rate(key) => ["rate:", key].concat(),
-            Self::QuotaRate(rest) => ["quota:", rest].concat(),
+            Self::Capacity(key) => join(CAPACITY, key),
+            Self::Event(event) => join(EVENT, event),
+            Self::Node { node, job } => [NODE, node, "@", job].concat(),
+            Self::Job(job) => join(JOB, job),
+            Self::Rate(key) => join(RATE, key),
+            Self::QuotaRate(rest) => join(QUOTA_RATE, rest),
         }
     }
 
@@ -142,18 +125,8 @@ impl<'a> ScopeId<'a> {
         let Self::QuotaRate(rest) = self else {
             return None;
         };
-        let mut parts = rest.splitn(4, '/');
-        let (quota, unit, length) = (parts.next()?, parts.next()?, parts.next()?);
-        let quota = if quota.contains('%') {
-            Cow::Owned(quota.replace("%2F", "/").replace("%25", "%"))
-        } else {
-            Cow::Borrowed(quota)
-        };
-        let tenant = parts.next();
-        let names_rates = (is_unit(unit) && is_length(length))
-            || ([unit, length] == [ANY; 2] && tenant.is_some());
-        let is_valid = is_key(&quota) && names_rates && tenant.is_none_or(is_key);
-        is_valid.then_some(QuotaWindow {
+        let (quota, unit, length, tenant) = fermata_ids::split_quota_rate(rest)?;
+        Some(QuotaWindow {
             quota,
             unit,
             length,
@@ -180,9 +153,9 @@ impl<'a> QuotaWindow<'a> {
     pub fn prefix(quota: &str) -> String {
         if quota.contains(['%', '/']) {
             let escaped = quota.replace('%', "%25").replace('/', "%2F");
-            return ["quota:", &escaped, "/"].concat();
+            return [QUOTA_RATE, &escaped, "/"].concat();
         }
-        ["quota:", quota, "/"].concat()
+        [QUOTA_RATE, quota, "/"].concat()
     }
 
     /// The ID under which a tenant backs off, whatever rates it has (S128).

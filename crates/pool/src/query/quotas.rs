@@ -29,7 +29,7 @@ pub struct QuotaUsage {
 }
 
 /// The usage of one rate of a quota.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RateUsage {
     /// The window ID.
@@ -104,7 +104,7 @@ impl Pool {
         })
     }
 
-    fn rate_usage(
+    pub(crate) fn rate_usage(
         &self,
         pool: ScopeNumber,
         rate: &QuotaRate,

@@ -8,7 +8,7 @@ use crate::model::named_quota::{QuotaRate, QuotaUse, pool_of};
 use crate::model::rate::Rate;
 use crate::model::submission::Submission;
 use crate::model::time::Instant;
-use crate::parts::gates::{Applicant, JobWindow};
+use crate::parts::gates::{Applicant, Need};
 use crate::query::jobs::JobView;
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -51,6 +51,23 @@ pub struct JobRate {
     pub reserve: u64,
     /// When the rate's pace allows the cost, if it does not now (S134, S135).
     pub paced_until: Option<Instant>,
+    /// The capacity of a new window, which an open one with other settings may lack (S26).
+    pub(crate) capacity: u64,
+    /// When the open window of a quota has all its units again, unless an override may end first.
+    pub(crate) replenished_at: Option<Instant>,
+}
+
+impl JobRate {
+    /// The units left; 0 during a backoff.
+    #[must_use]
+    pub fn available(&self) -> u64 {
+        self.backoff_until.map_or(self.remaining, |_| 0)
+    }
+
+    /// A capacity of 0 is a pause, which blocks every cost alike.
+    pub(crate) fn is_oversized(&self) -> bool {
+        self.capacity > 0 && self.cost + self.reserve > self.capacity
+    }
 }
 
 impl Pool {
@@ -137,45 +154,68 @@ impl Pool {
         )
     }
 
-    fn rates_of(&self, job: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
-        let reserved_by = |name: &str, cost| {
-            let holder = self.waiters_view().blocking_holder(
-                self.windows.number(name)?,
-                cost,
-                at.max(self.now()),
-            );
-            let holder = holder.filter(|holder| holder.rank < self.waiters_view().rank_of(job))?;
+    /// An inline rate, which has the `declared` settings unless a window is open.
+    #[must_use]
+    pub fn inline_rate(&self, id: &str, declared: Rate, cost: u64, at: Instant) -> JobRate {
+        let (usage, unused) = (
+            self.window_usage(id, at),
+            self.rate_under_override(id, declared),
+        );
+        JobRate {
+            window: id.into(),
+            cost,
+            rate: usage.map_or(unused, |usage| usage.rate),
+            remaining: usage.map_or(unused.capacity(), |usage| usage.remaining),
+            backoff_until: self.backoff_until(id, at),
+            reserved_by: None,
+            unit: None,
+            reserve: 0,
+            paced_until: None,
+            capacity: unused.capacity(),
+            replenished_at: None,
+        }
+    }
+
+    pub(crate) fn rates_of(&self, job: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
+        let (at, gates, waiters) = (at.max(self.now()), self.gates(), self.waiters_view());
+        let reserved_by = |scope: Option<_>, cost| {
+            let holder = waiters.blocking_holder(scope?, cost, at);
+            let holder = holder.filter(|holder| holder.rank < waiters.rank_of(job))?;
             Some(Arc::clone(&self.jobs.get(holder.rank.job)?.id))
         };
-        let paced_until = |name: &str| {
-            let at = at.max(self.now());
-            let (gates, scope) = (self.gates(), self.windows.number(name)?);
-            let paced = gates
-                .paced_need(job, scope, at)
-                .and_then(|need| gates.paced_until(&need, at));
-            paced.max(gates.slowed_until(scope, job.priority(), at))
-        };
-        let describe = |window: JobWindow| {
-            let (name, declared) = (&*window.name, window.rate);
-            let usage = self.window_usage(name, at);
-            let rate = usage.map_or_else(|| self.rate_under_override(name, declared), |it| it.rate);
+        // Every take reads these, so they are not looked up by their IDs.
+        let of_quota = |need: Need<'_>| {
+            let (r#override, window) = (gates.override_of(&need), gates.read(&need, at));
+            let (rate, scope) = (
+                need.rate.settings().under(r#override),
+                need.scope.unwrap_or_default(),
+            );
+            let used = window.as_ref().map_or(0, |window| window.used(at));
             JobRate {
-                cost: window.cost,
+                window: need.window().into_owned(),
+                cost: need.cost,
                 rate,
-                remaining: usage.map_or(rate.capacity(), |it| it.remaining),
-                backoff_until: self.backoff_until(name, at),
-                reserved_by: reserved_by(name, window.cost),
-                paced_until: paced_until(name),
-                unit: window.unit,
-                reserve: window.reserve,
-                window: window.name,
+                remaining: rate.capacity().saturating_sub(used),
+                backoff_until: self.windows.backoff_of(scope, at),
+                reserved_by: reserved_by(need.scope, need.cost),
+                unit: Some(need.rate.unit.clone()),
+                reserve: need.reserve(r#override),
+                paced_until: gates.paced_until(&need, at).max(gates.slowed_until(
+                    scope,
+                    job.priority(),
+                    at,
+                )),
+                capacity: rate.capacity(),
+                replenished_at: window
+                    .filter(|_| !r#override.is_set())
+                    .and_then(|window| window.replenished_at()),
             }
         };
-        self.gates()
-            .windows_of(job, pool)
-            .into_iter()
-            .map(describe)
-            .collect()
+        let inline = job.inline_rates(pool).map(|(id, rate)| JobRate {
+            reserved_by: reserved_by(self.windows.number(id), job.cost_of(id)),
+            ..self.inline_rate(id, rate, job.cost_of(id), at)
+        });
+        gates.needs_of(job).map(of_quota).chain(inline).collect()
     }
 
     /// The override of a pool or bucket.

@@ -288,6 +288,12 @@ impl Pool {
             .sum()
     }
 
+    pub(crate) fn has_failed_worker_jobs(&self, pool: &str, at: Instant) -> bool {
+        let by_pool = &self.jobs.worker_failures().pools;
+        let mut failures = self.pools_under(pool).filter_map(|pool| by_pool.get(pool));
+        failures.any(|it| failures_since(it, recent_since(at)) > 0)
+    }
+
     /// The shared pools after the cursor that have [recent failures](Pool::recent_failures), by name.
     pub fn pools_with_recent_failures(
         &self,

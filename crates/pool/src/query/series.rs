@@ -8,6 +8,7 @@ use core::ops::Range;
 
 use crate::engine::Pool;
 use crate::model::calendar::Period;
+use crate::model::id::QuotaWindow;
 use crate::model::ledger::Gap;
 use crate::model::named_quota::{UNIT_DEFAULT, pool_of};
 use crate::model::series::{Counts, Peaks, Step, Totals, UNIT_UNNAMED, round_down};
@@ -271,7 +272,7 @@ impl Pool {
     }
 
     /// When a calendar rate of a quota is used up at its current pace, if that is before it resets
-    /// (S103). `usage` is one of the quota's own rates, as of `now`.
+    /// (S103). `usage` is one of the quota's or a tenant's rates, as of `now`.
     #[must_use]
     pub fn runs_out_at(&self, quota: &str, usage: &RateUsage, now: Instant) -> Option<Instant> {
         let (rate, now) = (
@@ -285,10 +286,21 @@ impl Pool {
         if usage.remaining == 0 {
             return (usage.limit > 0).then_some(now);
         }
-        let reader = self.usage.reader(&pool_of(quota), Step::Hour)?;
-        let start = Step::Hour.start_of(now).plus_us(-hours * 3_600 * SECOND_US);
-        let start = start.max(reader.recorded_since(now));
-        let used = u128::from(reader.units(&rate.unit, start..now.plus_us(1)));
+        let (start, used) =
+            if let Some(tenant) = QuotaWindow::parse(&usage.window).and_then(|id| id.tenant) {
+                // The history has only the largest tenants, so this is the mean pace of the period.
+                let day = self.billing_day(quota, &tenant.into());
+                (
+                    self.definitions.period_at(rate.period()?, day, now).start,
+                    u128::from(usage.used),
+                )
+            } else {
+                let reader = self.usage.reader(&pool_of(quota), Step::Hour)?;
+                let start = Step::Hour.start_of(now).plus_us(-hours * 3_600 * SECOND_US);
+                let start = start.max(reader.recorded_since(now));
+                let used = u128::from(reader.units(&rate.unit, start..now.plus_us(1)));
+                (start, used)
+            };
         let elapsed_us = now.since_us(start).max(PACE_US_MIN).cast_unsigned();
         let left_us = (u128::from(usage.remaining) * u128::from(elapsed_us)).checked_div(used)?;
         let at = now.plus_us(i64::try_from(left_us).ok()?);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fermata_api::amount;
 use fermata_api::audit::{self, AuditAction, AuditEntry, FieldValues};
 use fermata_pool::Pool;
 use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, Value};
@@ -15,6 +16,8 @@ pub(crate) const REDACTED: &str = "<redacted>";
 
 /// Selects the old or the new value.
 type Side = fn(&FieldChange) -> &Value;
+/// Writes an amount of a unit.
+type Number = fn(&str, u64) -> String;
 const BEFORE: Side = |change| &change.before;
 const AFTER: Side = |change| &change.after;
 
@@ -70,7 +73,7 @@ pub(crate) fn record(
         },
         revision: record.revision,
         change: match values {
-            Some(values) => summary(record.action, values),
+            Some(values) => summary(record.action, values, |_, count| count.to_string()),
             None => text(&record.change),
         },
     }
@@ -126,9 +129,33 @@ pub(crate) fn subject(pool: &Pool, record: &AuditRecord) -> (Option<String>, Opt
     }
 }
 
+pub(crate) fn description(pool: &Pool, action: Action, values: &AuditValues) -> Option<String> {
+    let Some(FieldChange {
+        field: Field::Filter,
+        after: Value::Json(filter),
+        ..
+    }) = values.fields.first()
+    else {
+        return summary(action, values, amount::number);
+    };
+    let mut filter: serde_json::Value = serde_json::from_slice(filter).ok()?;
+    let id = filter.as_object_mut()?.remove("pool")?;
+    filter["quota"] = (*pool.quota_of_pool(id.as_str()?)?.name).into();
+    Some(format!(
+        "{} matching {filter}",
+        json(&values.fields.last()?.after)?
+    ))
+}
+
+/// An amount of a rate whose name is `UNIT/LENGTH`.
+fn amount_of((name, count): &(Box<str>, u64), number: Number) -> String {
+    let unit = name.split('/').next().unwrap_or_default();
+    format!("{} of {name}", number(unit, *count))
+}
+
 /// The `change` field. It reads as in format 1, so that scripts see no difference after an upgrade.
 /// A reset has one only from format 4.
-fn summary(action: Action, values: &AuditValues) -> Option<String> {
+fn summary(action: Action, values: &AuditValues, number: Number) -> Option<String> {
     let first = values.fields.first().map(|it| (&it.before, &it.after));
     Some(match (action, first) {
         (
@@ -149,10 +176,10 @@ fn summary(action: Action, values: &AuditValues) -> Option<String> {
             let jobs = json(&values.fields.last()?.after)?;
             format!("{jobs} matching {}", String::from_utf8_lossy(filter))
         }
-        (Action::Reset | Action::ResetAll, Some(_)) => reset_summary(values)?,
+        (Action::Reset | Action::ResetAll, Some(_)) => reset_summary(values, number)?,
         (Action::AssignPlan, Some(_)) => assignment_summary(values)?,
-        (Action::CreditQuota, _) => credit_summary("credited", values, AFTER),
-        (Action::ClearCredits, _) => credit_summary("withdrew", values, BEFORE),
+        (Action::CreditQuota, _) => credit_summary("credited", values, AFTER, number),
+        (Action::ClearCredits, _) => credit_summary("withdrew", values, BEFORE, number),
         (Action::BackOff, Some((_, Value::Instant(until)))) => format!("paused until {until}"),
         (Action::SetTime, Some((Value::Instant(old), Value::Instant(new)))) => {
             format!("cluster time from {old} to {new}")
@@ -163,9 +190,9 @@ fn summary(action: Action, values: &AuditValues) -> Option<String> {
             format!("backoff cleared; it was set until {until}")
         }
         (Action::ClearBackoff, _) => "no backoff was set".to_owned(),
-        (Action::PutOverride, _) => override_summary(values, AFTER),
+        (Action::PutOverride, _) => override_summary(values, AFTER, number),
         (Action::DeleteOverride, None) => "none was set".to_owned(),
-        (Action::DeleteOverride, _) => format!("was: {}", override_summary(values, BEFORE)),
+        (Action::DeleteOverride, _) => format!("was: {}", override_summary(values, BEFORE, number)),
         (Action::AddMember, Some((_, Value::Text(peer)))) => {
             format!("reached by its peers at {peer}")
         }
@@ -200,12 +227,12 @@ fn assignment_summary(values: &AuditValues) -> Option<String> {
     Some(changes.collect::<Option<Vec<_>>>()?.join(", "))
 }
 
-fn credit_summary(verb: &str, values: &AuditValues, side: Side) -> String {
+fn credit_summary(verb: &str, values: &AuditValues, side: Side, number: Number) -> String {
     let mut parts = Vec::new();
     for change in &values.fields {
         match side(change) {
             Value::Amounts(amounts) => {
-                parts.extend(amounts.iter().map(|(name, it)| format!("{it} of {name}")));
+                parts.extend(amounts.iter().map(|it| amount_of(it, number)));
             }
             Value::Text(note) => parts.push(format!("note {note:?}")),
             _ => {}
@@ -214,15 +241,11 @@ fn credit_summary(verb: &str, values: &AuditValues, side: Side) -> String {
     format!("{verb} {}", parts.join(", "))
 }
 
-fn reset_summary(values: &AuditValues) -> Option<String> {
+fn reset_summary(values: &AuditValues, number: Number) -> Option<String> {
     let (mut parts, mut whose) = (Vec::new(), String::new());
     for change in &values.fields {
         match &change.before {
-            Value::Amounts(amounts) => parts.extend(
-                amounts
-                    .iter()
-                    .map(|(name, used)| format!("{used} of {name}")),
-            ),
+            Value::Amounts(amounts) => parts.extend(amounts.iter().map(|it| amount_of(it, number))),
             Value::Rates(rates) => parts.extend(
                 rates
                     .iter()
@@ -235,7 +258,7 @@ fn reset_summary(values: &AuditValues) -> Option<String> {
     (!parts.is_empty()).then(|| format!("discarded {}{whose}", parts.join(", ")))
 }
 
-fn override_summary(values: &AuditValues, side: Side) -> String {
+fn override_summary(values: &AuditValues, side: Side, number: Number) -> String {
     let defined = |field| {
         values
             .fields
@@ -256,9 +279,9 @@ fn override_summary(values: &AuditValues, side: Side) -> String {
                 return Some(format!("max from {max} to {value}"));
             }
             (Field::Count, Value::Unsigned(value), _, Some(Value::Rates(rates))) => {
-                return rates
-                    .first()
-                    .map(|rate| format!("{} from {} to {value}", rate.name(), rate.count));
+                let rate = rates.first()?;
+                let [old, new] = [rate.count, *value].map(|it| number(&rate.unit, it));
+                return Some(format!("{} from {old} to {new}", rate.name()));
             }
             _ => {}
         }

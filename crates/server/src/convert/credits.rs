@@ -6,8 +6,10 @@ use fermata_pool::Pool;
 use fermata_pool::ledger::QuotaCredit;
 use fermata_pool::time::Instant;
 
-use super::named_quotas::{rate_usage, stored_rates};
+use super::limits::limits;
+use super::named_quotas::stored_rates;
 use super::quota_controls::named_rate;
+use super::visibility::Visibility;
 
 pub(crate) fn stored_credit(
     quota: &str,
@@ -37,17 +39,14 @@ pub(crate) fn stored_withdrawal(
 /// Omits a budget that has been removed since.
 pub(crate) fn view(pool: &Pool, request: &QuotaCredit, at: Instant) -> CreditView {
     let tenant = request.tenant.as_deref();
-    let current = || {
-        let quota = pool.quota(&request.quota)?.definition;
-        let rates = tenant.map_or(&quota.rates, |it| &pool.tenant_limits(quota, it).rates);
-        let usage = pool.quota_usage(&request.quota, tenant, at)?;
-        Some(Vec::from_iter(rates.iter().zip(usage.rates)))
-    };
-    let current = current().unwrap_or_default();
-    let named = request.rates.iter();
-    let named = named.filter_map(|named| current.iter().find(|it| it.0.name() == named.name()));
+    let mut own = limits(pool, (&request.quota, tenant), &Visibility::ALL, at);
+    own.retain(|limit| limit.quota == *request.quota && limit.tenant.as_deref() == tenant);
+    let named = request
+        .rates
+        .iter()
+        .filter_map(|rate| own.iter().find(|limit| limit.name == rate.name()));
     let mut view = CreditView::default();
     (view.quota, view.tenant) = (request.quota.to_string(), tenant.map(str::to_owned));
-    view.rates = named.cloned().map(rate_usage).collect();
+    view.rates = named.map(|limit| limit.usage.clone()).collect();
     view
 }

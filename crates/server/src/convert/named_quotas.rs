@@ -17,10 +17,11 @@ use fermata_pool::query::{self, Stored};
 use fermata_pool::time::{Calendar, Instant};
 
 use super::from_api::{self, invalid};
+use super::limits::{limits, own_rates};
 use super::quotas::costs;
 use super::status;
 use super::to_api::{self, time};
-use super::usage::add_projections;
+use super::visibility::Visibility;
 
 /// Validates everything but the time zones, which only the leader can check.
 pub(crate) fn stored(body: api::Quota, name: &str) -> Result<Quota, ProblemDetails> {
@@ -133,6 +134,7 @@ fn length(rate: &api::QuotaRate) -> Result<Length, InvalidField> {
 pub(crate) fn view(
     pool: &Pool,
     stored: &Stored<'_, Quota>,
+    visibility: &Visibility,
     (at, calendar): (Instant, Calendar<'_>),
 ) -> api::Quota {
     let name = &stored.definition.name;
@@ -141,10 +143,11 @@ pub(crate) fn view(
     shown.pool = Some(pool_of(name));
     shown.usage = usage(pool, name, at);
     if let Some(usage) = &mut shown.usage {
-        add_projections(pool, name, at, &mut usage.rates);
+        usage.limits = limits(pool, (name, None), visibility, at);
+        usage.rates = own_rates(&usage.limits, name);
         let id = pool_of(name);
-        let (status, detail) = status::status(pool, &id, at);
-        (usage.status, usage.status_detail) = (Some(status), detail);
+        (usage.status, usage.status_detail, usage.condition) =
+            status::status(pool, (&id, None), visibility, at);
         usage.flow = status::flow(pool, &id, (at, calendar));
         usage.backoff_until = pool.backoff_until(&id, at).map(time);
         usage.ancestors = pool
@@ -153,7 +156,13 @@ pub(crate) fn view(
             .map(|quota| quota.name.to_string())
             .collect();
         usage.children = pool.quota_children(name).map(str::to_owned).collect();
+        usage
+            .children
+            .retain(|child| visibility.sees_quota(pool, child));
         usage.oversized_job = pool.oversized_job(&id).map(str::to_owned);
+        usage
+            .oversized_job
+            .take_if(|job| !visibility.sees_job_id(pool, job));
         usage.recent_failures = pool.recent_failures_under(&id, at);
         usage.recent_denials = pool.recent_denials(name, at);
         usage.unsettled_usage = pool.unsettled_usage(name);
@@ -255,12 +264,8 @@ pub(crate) fn usage(pool: &Pool, name: &str, at: Instant) -> Option<QuotaUsage> 
     let mut shown = QuotaUsage::default();
     shown.running = usage.running;
     shown.queued = usage.queued;
-    shown.rates = quota
-        .rates
-        .iter()
-        .zip(usage.rates)
-        .map(rate_usage)
-        .collect();
+    let units = quota.rates.iter().map(|rate| &*rate.unit);
+    shown.rates = units.zip(usage.rates).map(rate_usage).collect();
     Some(shown)
 }
 
@@ -278,14 +283,15 @@ pub(crate) fn tenant(pool: &Pool, name: &str, tenant: &str, at: Instant) -> Opti
         .map(time);
     shown.running = usage.running;
     shown.queued = usage.queued;
-    shown.rates = rates.iter().zip(usage.rates).map(rate_usage).collect();
+    let units = rates.iter().map(|rate| &*rate.unit);
+    shown.rates = units.zip(usage.rates).map(rate_usage).collect();
     Some(shown)
 }
 
-pub(super) fn rate_usage((rate, usage): (&QuotaRate, query::RateUsage)) -> RateUsage {
+pub(super) fn rate_usage((unit, usage): (&str, query::RateUsage)) -> RateUsage {
     let mut shown = RateUsage::default();
     shown.window = usage.window;
-    shown.unit = rate.unit.to_string();
+    unit.clone_into(&mut shown.unit);
     shown.used = usage.used;
     shown.limit = usage.limit;
     shown.credit = usage.credit;

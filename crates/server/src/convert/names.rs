@@ -1,7 +1,9 @@
 //! Names pools and windows in messages. Those of a quota get words, and all others keep their IDs.
 
+use fermata_api::amount::MONEY;
 use fermata_pool::Pool;
 use fermata_pool::id::QuotaWindow;
+use fermata_pool::named_quota::{Period, QuotaRate};
 
 /// The quota or tenant that a pool or window belongs to.
 pub(crate) fn owner(pool: &Pool, id: &str) -> String {
@@ -26,5 +28,19 @@ pub(crate) fn quota_rate(pool: &Pool, id: &str) -> Option<String> {
     match pool.quota_rate_of(id) {
         Some(rate) => Some(format!("{} of {owner}", rate.name())),
         None => (owner != id).then_some(owner),
+    }
+}
+
+/// The same in a sentence. Outside quotas, it is the ID.
+pub(crate) fn limit(pool: &Pool, id: &str) -> String {
+    let name = pool.quota_rate_of(id).map(|defined| rate(defined) + " of ");
+    name.unwrap_or_default() + &owner(pool, id)
+}
+
+pub(crate) fn rate(rate: &QuotaRate) -> String {
+    match rate.period().filter(|_| *rate.unit == *MONEY) {
+        Some((_, Period::Day)) => "the daily budget".to_owned(),
+        Some((_, period)) => format!("the {}ly budget", period.word()),
+        None => format!("the rate {}", rate.name()),
     }
 }

@@ -81,43 +81,37 @@ pub(crate) fn stored_reset(
 
 /// Omits an override whose ID is that of no rate, which has no effect.
 pub(crate) fn overrides(pool: &Pool, name: &str) -> Option<QuotaOverrides> {
-    overrides_at(pool, name, pool.quota_overrides(name).map(|(id, _)| id))
-}
-
-/// The overrides of some of a quota's windows.
-pub(crate) fn overrides_at<'a>(
-    pool: &Pool,
-    name: &str,
-    ids: impl Iterator<Item = &'a str>,
-) -> Option<QuotaOverrides> {
-    let quota = pool.quota(name)?.definition;
+    pool.quota(name)?;
     let mut view = QuotaOverrides::default();
-    for id in ids {
-        let item_of = |r#override: &Override, actor: Option<&str>| {
-            let mut item = LimitOverride::default();
-            item.tenant = WindowLabel::of(pool, id).tenant;
-            item.expires_at = r#override.expires_at.map(time);
-            item.note = text(&r#override.note);
-            item.author = actor.map(author);
-            item
-        };
-        if let Some(r#override) = pool.override_of_max(id)
-            && let Some(max) = r#override.amount
-        {
-            let mut item = item_of(r#override, pool.max_override_author(id));
-            (item.defined, item.value) = (quota.max, max.into());
-            view.items.push(item);
-        }
-        if let Some((rate, r#override)) = pool.quota_rate_of(id).zip(pool.override_of_rate(id)) {
-            let mut item = item_of(r#override, pool.override_author(id));
-            item.rate = named_quotas::rate(rate);
-            item.defined = Some(rate.count);
-            item.value = pool.override_count(id).unwrap_or(rate.count);
-            item.window_s = r#override.window_s.map(u64::from);
-            view.items.push(item);
-        }
+    for (id, _) in pool.quota_overrides(name) {
+        view.items.extend(max_override(pool, id));
+        view.items.extend(rate_override(pool, id));
     }
     Some(view)
+}
+
+pub(super) fn max_override(pool: &Pool, id: &str) -> Option<LimitOverride> {
+    let r#override = pool.override_of_max(id)?;
+    let mut item = limit_override(r#override, pool.max_override_author(id));
+    (item.defined, item.value) = (pool.quota_of_pool(id)?.max, r#override.amount?.into());
+    Some(item)
+}
+
+pub(super) fn rate_override(pool: &Pool, id: &str) -> Option<LimitOverride> {
+    let (r#override, rate) = (pool.override_of_rate(id)?, pool.quota_rate_of(id)?);
+    let mut item = limit_override(r#override, pool.override_author(id));
+    item.tenant = WindowLabel::of(pool, id).tenant;
+    (item.rate, item.defined) = (named_quotas::rate(rate), Some(rate.count));
+    item.value = pool.override_count(id).unwrap_or(rate.count);
+    item.window_s = r#override.window_s.map(u64::from);
+    Some(item)
+}
+
+fn limit_override(r#override: &Override, actor: Option<&str>) -> LimitOverride {
+    let mut item = LimitOverride::default();
+    item.expires_at = r#override.expires_at.map(time);
+    (item.note, item.author) = (text(&r#override.note), actor.map(author));
+    item
 }
 
 /// Viewers read this too, and only admins may see the address that a key was used from.

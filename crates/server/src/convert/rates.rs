@@ -14,21 +14,24 @@ use super::named_quotas::WindowLabel;
 use super::rejections::reason;
 use super::status;
 use super::to_api::{align, millis_until, style, text, time};
+use super::visibility::Visibility;
 
 /// A pool with its flow and next start, even if only its recent failures are left.
 pub(crate) fn named_pool(
     state: &Pool,
     id: &str,
+    visibility: &Visibility,
     seen: (Instant, Calendar<'_>),
 ) -> Option<pools::Pool> {
     let Some(view) = state.pool(id, seen.0) else {
         return status::failed_pool(state, id, seen.0);
     };
-    let mut shown = pool(state, &view, seen);
+    let mut shown = pool(state, &view, visibility, seen);
     shown.flow = status::flow(state, id, seen);
     status::add_disagreement(state, seen.0, &mut shown);
     shown.next_start_at = state.next_start(id, seen.0, seen.1).map(time);
     shown.head_without_tenant = state.head_without_tenant(id).map(str::to_owned);
+    visibility.redact_job(state, shown.head_without_tenant.as_mut());
     Some(shown)
 }
 
@@ -36,6 +39,7 @@ pub(crate) fn named_pool(
 pub(crate) fn pool(
     state: &Pool,
     view: &query::PoolView<'_>,
+    visibility: &Visibility,
     seen: (Instant, Calendar<'_>),
 ) -> pools::Pool {
     let (name, at) = (view.name, seen.0);
@@ -67,7 +71,9 @@ pub(crate) fn pool(
     shown.waits_for_tenant_slot = matches!(view.head, Some((_, scope::Gate::TenantSlot)));
     let label = WindowLabel::of(state, name);
     (shown.quota, shown.unit, shown.period) = (label.quota, label.unit, label.period);
-    status::add_status(state, at, &mut shown);
+    visibility.redact_job(state, shown.head.as_mut());
+    visibility.redact_gate(state, &mut shown.waits_for);
+    status::add_status(state, visibility, at, &mut shown);
     shown
 }
 
@@ -116,11 +122,13 @@ pub(crate) fn used(usage: &WindowUsage) -> u64 {
 pub(crate) fn window(
     pool: &Pool,
     view: &query::WindowView<'_>,
+    visibility: &Visibility,
     seen: (Instant, Calendar<'_>),
 ) -> Window {
     let mut shown = nested_window(pool, view, seen);
     shown.backoff_until = pool.backoff_until(view.name, seen.0).map(time);
-    shown.status = Some(status::status(pool, view.name, seen.0).0);
+    (shown.status, _, shown.condition) =
+        status::status(pool, (view.name, None), visibility, seen.0);
     shown
 }
 

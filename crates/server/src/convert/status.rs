@@ -1,209 +1,88 @@
-//! The one place that decides a pool's status and words its reason (S105).
+//! Sums up the status and flow of a pool (S105, S163).
 
+use fermata_api::condition::{Condition, ConditionState, Reason, Severity};
 use fermata_api::flow::{Drain, Flow, PoolStatus};
 use fermata_api::pools;
 use fermata_api::time::Timestamp;
 use fermata_pool::Pool;
+use fermata_pool::condition::Cause;
 use fermata_pool::id::{QuotaWindow, ScopeId};
-use fermata_pool::outlook::{self, Stall};
+use fermata_pool::outlook;
 use fermata_pool::time::{Calendar, Instant};
 
-use super::named_quotas::{WindowLabel, further_windows};
-use super::names;
+use super::reasons;
 use super::to_api::time;
+use super::visibility::Visibility;
 
 /// The events that a pool names.
 const EVENTS_MAX: usize = 16;
 
-/// The status of a pool or bucket, and the reason unless it is `ok`.
-pub(crate) fn status(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option<String>) {
-    let (status, reason) = status_of_work(state, id, at);
-    let warnings = denial_warning(state, id, at)
-        .into_iter()
-        .chain(tenant_warning(state, id));
-    let reasons = Vec::from_iter(reason.into_iter().chain(warnings));
-    match status {
-        _ if reasons.is_empty() => (status, None),
-        PoolStatus::Ok => (PoolStatus::AtLimit, Some(reasons.join("; "))),
-        _ => (status, Some(reasons.join("; "))),
-    }
-}
+/// The released `status` and `status_detail`, and the `condition` that supersedes them.
+type Status = (Option<PoolStatus>, Option<String>, Option<Condition>);
 
-/// A tenant at its own limit uses up none of the quota's rates, so nothing else would show it.
-fn denial_warning(state: &Pool, id: &str, at: Instant) -> Option<String> {
-    match state.recent_denials(&state.quota_of_pool(id)?.name, at) {
-        0 => None,
-        1 => Some("1 request was denied in the last minute".to_owned()),
-        denied => Some(format!("{denied} requests were denied in the last minute")),
-    }
-}
+/// The status of a pool or bucket, or of one tenant of a quota's pool.
+pub(crate) fn status(
+    pool: &Pool,
+    (id, tenant): (&str, Option<&str>),
+    visibility: &Visibility,
+    at: Instant,
+) -> Status {
+    let (mut status, mut details, mut condition) =
+        (PoolStatus::Ok, Vec::new(), Condition::default());
+    for (position, reason) in pool.reasons(id, tenant, at).iter().enumerate() {
+        let (mut released, mut shown) = reasons::convert(pool, reason, visibility);
 
-fn tenant_warning(state: &Pool, id: &str) -> Option<String> {
-    let quota = state
-        .quota_of_pool(id)
-        .filter(|quota| quota.tenant_rates().next().is_some())?;
-    let memory = state.tenant_memory(&quota.name)?;
-    if memory.is_full() {
-        return Some(
-            "tenants have filled their memory, so some are rejected; raise the memory budget"
-                .to_owned(),
-        );
-    }
-    let percent = memory.used_bytes * 100 / memory.limit_bytes;
-    memory
-        .is_nearly_full()
-        .then(|| format!("tenants use {percent}% of their memory; raise the memory budget"))
-}
-
-fn status_of_work(state: &Pool, id: &str, at: Instant) -> (PoolStatus, Option<String>) {
-    let failing = match state.recent_failures_under(id, at) {
-        0 => None,
-        1 => Some("1 job failed in the last 24 hours".to_owned()),
-        jobs => Some(format!("{jobs} jobs failed in the last 24 hours")),
-    };
-    let further = || further_windows(state, id);
-    let stall = state
-        .stall(id, at)
-        .or_else(|| further().find_map(|window| state.stall(&window, at)));
-    let is_used_up = |window: &String| {
-        state
-            .window_usage(window, at)
-            .is_some_and(|usage| usage.remaining == 0)
-    };
-    let used_up = || {
-        let window = [id.to_owned()]
-            .into_iter()
-            .chain(further())
-            .find(is_used_up)?;
-        let rate = state
-            .quota_rate_of(&window)
-            .map_or("the rate".to_owned(), |_| name(state, &window));
-        Some(format!("{rate} is used up"))
-    };
-    let (status, why) = match stall.map(|stall| describe(state, &stall)) {
-        Some((status, why)) => (status, Some(why)),
-        None if failing.is_some() => (PoolStatus::Failing, used_up()),
-        None => used_up().map_or((PoolStatus::Ok, None), |why| {
-            (PoolStatus::AtLimit, Some(why))
-        }),
-    };
-    let reasons = why.into_iter().chain(failing);
-    (
-        status,
-        reasons.reduce(|why, failing| format!("{why}; {failing}")),
-    )
-}
-
-/// Names no job or tenant, since those may be another owner's (S113).
-pub(crate) fn describe(state: &Pool, stall: &Stall) -> (PoolStatus, String) {
-    match stall {
+        let is_one_tenants = tenant.is_none()
+            && reason.scope != id
+            && QuotaWindow::parse(&reason.scope).is_some_and(|it| it.tenant.is_some());
+        let holds_next_job = position == 0
+            && matches!(reason.cause, Cause::Stalled(_))
+            && (!is_one_tenants || pool.stall(id, at).is_some());
+        if !holds_next_job && !visibility.sees_scope(pool, &reason.scope) {
+            continue;
+        }
         // The quota still serves its other tenants.
-        Stall::Paused { by } | Stall::BackingOff { by } if is_tenant_window(by) => (
-            PoolStatus::Throttled,
-            "the next job's tenant is paused".to_owned(),
-        ),
-        Stall::Paused { by } => {
-            let why = format!(
-                "an override of {} allows no starts",
-                names::owner(state, by)
-            );
-            (PoolStatus::Paused, why)
-        }
-        Stall::BackingOff { by } => (
-            PoolStatus::BackingOff,
-            format!("{} is in a backoff", names::owner(state, by)),
-        ),
-        Stall::Rate {
-            window,
-            unit,
-            cost,
-            left,
-            capacity,
-        } => {
-            let limit = state
-                .quota_rate_of(window)
-                .map_or("the rate limit of ", |_| "");
-            let (window, unit) = (name(state, window), unit.as_deref().unwrap_or("units"));
-            let needs = format!("the next job needs {cost} {unit} of {window}");
-            if cost > capacity {
-                let why = format!("{needs}, which never has more than {capacity}");
-                (PoolStatus::Blocked, why)
-            } else if *cost > 1 && left < cost {
-                let why = format!("{needs}, which has {left} left");
-                (PoolStatus::Throttled, why)
+        if is_one_tenants && shown.state != ConditionState::Blocked {
+            (released, shown.state) = if holds_next_job {
+                (released.max(PoolStatus::Throttled), ConditionState::Waiting)
             } else {
-                let why = format!("jobs wait for {limit}{window}");
-                (PoolStatus::Throttled, why)
-            }
+                (PoolStatus::Ok, ConditionState::AtLimit)
+            };
+            shown.severity = Severity::Info;
         }
-        Stall::Slowed { by } => (PoolStatus::Throttled, slowed(state, by)),
-        Stall::TooHeavy { weight } => (
-            PoolStatus::Blocked,
-            format!("the next job's weight of {weight} exceeds the capacity of every server"),
-        ),
-        Stall::NoServer => (
-            PoolStatus::NoServer,
-            "no server that could run the next job is available".to_owned(),
-        ),
-        Stall::BusyServers => (PoolStatus::Saturated, "the servers are full".to_owned()),
-        Stall::ParentSlot { pool } => (
-            PoolStatus::Saturated,
-            format!("all slots of {} are taken", names::owner(state, pool)),
-        ),
-        Stall::TenantSlot => (
-            PoolStatus::Saturated,
-            "all slots of the next job's tenant are taken".to_owned(),
-        ),
-        _ => (PoolStatus::Saturated, "all slots are taken".to_owned()),
+        // The released status is that of the first thing that holds up work.
+        if status >= PoolStatus::Failing {
+            status = status.min(released);
+        }
+        details.extend((released != PoolStatus::Ok).then(|| shown.message.clone()));
+        condition.reasons.push(shown);
     }
-}
-
-pub(crate) fn slowed(state: &Pool, pool: &str) -> String {
-    format!(
-        "{} spaces out its starts to stay within its vendor's limit",
-        names::owner(state, pool)
+    condition
+        .reasons
+        .sort_by_key(|reason| (reason.severity, reason.state));
+    if let Some(first) = condition.reasons.first() {
+        (condition.state, condition.severity) = (first.state, first.severity);
+    }
+    (
+        Some(status),
+        (!details.is_empty()).then(|| details.join("; ")),
+        Some(condition),
     )
-}
-
-/// The pool or bucket that a stall names.
-pub(crate) fn scope_of(stall: &Stall) -> Option<&str> {
-    match stall {
-        Stall::Paused { by } | Stall::BackingOff { by } | Stall::Slowed { by } => Some(by),
-        Stall::Rate { window, .. } => Some(window),
-        _ => None,
-    }
-}
-
-fn is_tenant_window(window: &str) -> bool {
-    QuotaWindow::parse(window).is_some_and(|window| window.tenant.is_some())
-}
-
-fn is_parent_window(state: &Pool, window: &str) -> bool {
-    WindowLabel::of(state, window)
-        .quota
-        .is_some_and(|quota| state.quota_children(&quota).next().is_some())
-}
-
-fn name(state: &Pool, window: &str) -> String {
-    match state.quota_rate_of(window) {
-        _ if is_tenant_window(window) => "its tenant's rate".to_owned(),
-        Some(rate) if is_parent_window(state, window) => format!(
-            "the rate {} of {}",
-            rate.name(),
-            names::owner(state, window)
-        ),
-        Some(rate) => format!("the rate {}", rate.name()),
-        None => window.to_owned(),
-    }
 }
 
 /// Adds the status, the recent failures and the events.
-pub(super) fn add_status(state: &Pool, at: Instant, shown: &mut pools::Pool) {
-    let (status, detail) = status(state, &shown.id, at);
-    (shown.status, shown.status_detail) = (Some(status), detail);
+pub(super) fn add_status(
+    state: &Pool,
+    visibility: &Visibility,
+    at: Instant,
+    shown: &mut pools::Pool,
+) {
+    (shown.status, shown.status_detail, shown.condition) =
+        status(state, (&shown.id, None), visibility, at);
     shown.recent_failures = state.recent_failures(&shown.id, at);
     let (events, has_more) = state.events_in(&shown.id, EVENTS_MAX);
     shown.events = events.into_iter().map(str::to_owned).collect();
+    shown.events.retain(|id| visibility.sees_event(state, id));
     shown.more_events = has_more;
 }
 
@@ -220,16 +99,21 @@ pub(super) fn add_disagreement(state: &Pool, at: Instant, shown: &mut pools::Poo
         // Another pool's settings may be another owner's (S113).
         "their rate buckets".clone_into(&mut what);
     }
-    let reason = shown.status_detail.take();
-    let reason = reason.map_or_else(String::new, |it| format!("{it}; "));
-    shown.status_detail = Some(format!("{reason}jobs disagree on {what}"));
+    let mut reason = Reason::default();
+    (reason.code, reason.message) = (
+        "mixed_limits".to_owned(),
+        format!("jobs disagree on {what}"),
+    );
+    let earlier = shown.status_detail.take().map(|detail| detail + "; ");
+    shown.status_detail = Some(earlier.unwrap_or_default() + &reason.message);
+    shown.condition.get_or_insert_default().reasons.push(reason);
 }
 
 /// A pool of which only recent failures are left.
 pub(crate) fn failed_pool(state: &Pool, id: &str, at: Instant) -> Option<pools::Pool> {
     let mut shown = pools::Pool::default();
     id.clone_into(&mut shown.id);
-    add_status(state, at, &mut shown);
+    add_status(state, &Visibility::ALL, at, &mut shown);
     (shown.recent_failures > 0).then_some(shown)
 }
 

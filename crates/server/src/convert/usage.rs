@@ -2,14 +2,11 @@
 
 use std::ops::Range;
 
-use fermata_api::named_quotas::RateUsage;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::usage::{
     RatePeak, TenantCounts, UsageCounts, UsageFigures, UsageGap, UsageHistory, UsagePoint,
     UsageQuery, UsageStep,
 };
-use fermata_api::vendor::VendorLimit;
-use fermata_pool::Pool;
 use fermata_pool::ledger::Gap;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::query::{self, Figures, Resolution};
@@ -147,18 +144,4 @@ fn peak(sample: &RateSample) -> Option<RatePeak> {
     shown.unit = sample.unit.to_string();
     (shown.used, shown.limit) = (sample.used, sample.limit);
     Some(shown)
-}
-
-/// Adds to the rates of a quota when they run out, and what their vendor allows.
-pub(crate) fn add_projections(pool: &Pool, quota: &str, at: Instant, rates: &mut [RateUsage]) {
-    let usage = pool.quota_usage(quota, None, at).into_iter();
-    for (shown, rate) in rates.iter_mut().zip(usage.flat_map(|it| it.rates)) {
-        shown.runs_out_at = pool.runs_out_at(quota, &rate, at).map(time);
-        shown.vendor = pool.vendor_limit(&rate.window, at).map(|vendor| {
-            let mut limit = VendorLimit::default();
-            (limit.limit, limit.count, limit.until) =
-                (vendor.limit, vendor.count, time(vendor.until));
-            limit
-        });
-    }
 }

@@ -15,9 +15,11 @@ use fermata_pool::why::{self, What, Why};
 
 use super::named_quotas::WindowLabel;
 use super::rates::{nested_window, overridden};
+use super::reasons;
 use super::rejections::reason;
 use super::status::whole_second;
 use super::to_api::{mode, queue_timeout_s, standing, time};
+use super::visibility::Visibility;
 
 /// What an explanation needs from a job or a launch.
 struct Subject<'a> {
@@ -134,6 +136,16 @@ fn explain(
     shown.gates = tenant_slots.chain(gates).collect();
     if let Some(outlook) = &subject.outlook {
         add_outlook(why, outlook, &mut shown);
+        let whose = (why.pool.as_deref().unwrap_or_default(), tenant);
+        let is_held = shown
+            .gates
+            .iter()
+            .any(|gate| !gate.open && matches!(gate.what, GateDetail::Rate { .. }));
+        let cause = pool
+            .denial(&subject.rates, whose, seen.0, seen.1)
+            .filter(|_| is_held);
+        // It names only the job's own limits, as the gates do.
+        shown.cause = cause.map(|reason| reasons::convert(pool, &reason, &Visibility::ALL).1);
     }
     shown
 }

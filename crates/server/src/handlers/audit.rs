@@ -46,6 +46,11 @@ pub(crate) async fn list(
                 let mut entry = audit::entry(view, values.filter(|_| with_values));
                 entry.operation = audit::operation(record.action);
                 (entry.quota, entry.tenant) = audit::subject(pool, record);
+                entry.description =
+                    values.and_then(|it| audit::description(pool, record.action, it));
+                entry
+                    .description
+                    .take_if(|text| Some(&*text) == entry.record.change.as_ref());
                 entry
             })
             .collect();

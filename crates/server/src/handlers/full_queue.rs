@@ -1,7 +1,7 @@
-//! Explains why a queue has no room for a launch or take (S16, S80, S84).
+//! Explains why there is no slot, or no room in a queue, for a launch or take (S16, S80, S84).
 
 use fermata_pool::Pool;
-use fermata_pool::named_quota::{QUEUE_DEFAULT, Quota};
+use fermata_pool::condition::{LimitView, Measure};
 
 use crate::convert::names;
 use crate::convert::visibility::Visibility;
@@ -20,56 +20,68 @@ pub(crate) fn cause(
     tenant: Option<&str>,
     visibility: &Visibility,
 ) -> Cause {
-    let limited =
-        |tenant| limiting_quotas(pool, name).find_map(|quota| tenant_limit(pool, quota, tenant));
-    let of_tenant = tenant.and_then(limited);
-    let field = of_tenant.is_some().then(|| "tenant".to_owned());
-    let detail = of_tenant.unwrap_or_else(|| {
-        if let Some(ancestor) = full_ancestor(pool, name) {
-            return format!("the queue of quota \"{}\" is full", ancestor.name);
+    let (detail, field) = match fullest(pool, name, tenant, Measure::Queue) {
+        Some(limit) if limit.tenant.is_some() => {
+            (at_tenant_limit(&limit, "queue"), Some("tenant".to_owned()))
         }
-        let largest = largest_backlog(pool, name, visibility).unwrap_or_default();
-        format!("the queue of {} is full{largest}", names::owner(pool, name))
-    });
+        Some(limit) if limit.usage.window != name => (
+            format!("the queue of quota \"{}\" is full", limit.quota.name),
+            None,
+        ),
+        _ => {
+            let largest = largest_backlog(pool, name, visibility).unwrap_or_default();
+            (
+                format!("the queue of {} is full{largest}", names::owner(pool, name)),
+                None,
+            )
+        }
+    };
     Cause { detail, field }
 }
 
-/// The quota of a pool, and the ancestors whose queue limits cover it (S145).
-pub(crate) fn limiting_quotas<'a>(
+pub(crate) fn no_slot(pool: &Pool, name: &str, tenant: Option<&str>) -> String {
+    match fullest(pool, name, tenant, Measure::Max) {
+        Some(limit) if limit.tenant.is_some() => at_tenant_limit(&limit, "max"),
+        limit => {
+            names::owner(pool, limit.as_ref().map_or(name, |it| &it.usage.window))
+                + " has no free slot"
+        }
+    }
+}
+
+/// A tenant's limit that is reached, or else the shared one with the least room. The work's priority is
+/// not known here, so each counts without its reserve.
+fn fullest<'a>(
     pool: &'a Pool,
     name: &str,
-) -> impl Iterator<Item = &'a Quota> + use<'a> {
-    let own = pool.quota_of_pool(name).into_iter();
-    let levels = if pool.features().limits_queues_of_descendants() {
-        usize::MAX
-    } else {
-        1
-    };
-    own.flat_map(|quota| pool.quota_lineage(&quota.name))
-        .take(levels)
+    tenant: Option<&'a str>,
+    measure: Measure<'_>,
+) -> Option<LimitView<'a>> {
+    let quota = &pool.quota_of_pool(name)?.name;
+    let mut limits = pool.limits(quota, tenant, pool.stamp().at);
+    limits.retain(|limit| {
+        limit.measure == measure && (limit.tenant.is_none() || limit.usage.remaining == 0)
+    });
+    limits.retain(|limit| {
+        pool.quota_lineage(quota)
+            .any(|it| it.name == limit.quota.name)
+    });
+    limits.into_iter().min_by_key(|limit| {
+        let reserve = limit.quota.reserve(limit.usage.limit, -1);
+        (
+            limit.tenant.is_none(),
+            limit.usage.remaining.saturating_sub(reserve),
+        )
+    })
 }
 
-/// The ancestor whose queue has the least room, if that is less than the pool's own has. The work's
-/// priority is not known here, so each counts without its reserve.
-fn full_ancestor<'a>(pool: &'a Pool, name: &str) -> Option<&'a Quota> {
-    let own = pool.quota_of_pool(name)?;
-    let room = |quota: &&Quota| {
-        let usage = pool.quota_usage(&quota.name, None, pool.stamp().at);
-        let places = quota.queue - quota.reserve(quota.queue, -1);
-        places.saturating_sub(usage.map_or(0, |usage| usage.queued))
-    };
-    let limiting =
-        limiting_quotas(pool, name).filter(|it| it.name == own.name || it.queue != QUEUE_DEFAULT);
-    limiting
-        .min_by_key(room)
-        .filter(|quota| quota.name != own.name)
-}
-
-fn tenant_limit(pool: &Pool, quota: &Quota, tenant: &str) -> Option<String> {
-    let (quota, limit) = (&quota.name, pool.tenant_limits(quota, tenant).queue?);
-    let usage = pool.quota_usage(quota, Some(tenant), pool.stamp().at)?;
-    (usage.queued >= limit)
-        .then(|| format!("tenant \"{tenant}\" is at per_tenant.queue {limit} of quota \"{quota}\""))
+fn at_tenant_limit(view: &LimitView<'_>, field: &str) -> String {
+    let (tenant, limit, quota) = (
+        view.tenant.unwrap_or_default(),
+        view.usage.limit,
+        &view.quota.name,
+    );
+    format!("tenant \"{tenant}\" is at per_tenant.{field} {limit} of quota \"{quota}\"")
 }
 
 fn largest_backlog(pool: &Pool, name: &str, visibility: &Visibility) -> Option<String> {

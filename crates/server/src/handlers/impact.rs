@@ -16,7 +16,6 @@ use tokio::task::yield_now;
 use super::override_warnings::warnings;
 use crate::convert::named_quotas::WindowLabel;
 use crate::convert::rates;
-use crate::convert::scope_prefix;
 use crate::protocol::extract::{Query, Scope};
 use crate::protocol::response::json;
 use crate::state::AppState;
@@ -149,7 +148,7 @@ async fn search_events(replica: &Replica, impact: &mut ImpactView, nearest: &mut
                     impact.in_use = true;
                     impact.has_rate |= has_rate;
                 }
-                nearest.consider(scope_prefix::strip(name), name);
+                nearest.consider(without_prefix(name), name);
             }
             if scopes.iter().any(|(name, _)| name == nearest.id) {
                 match impact.events.len() < EVENTS_MAX {
@@ -169,7 +168,7 @@ async fn search_events(replica: &Replica, impact: &mut ImpactView, nearest: &mut
 /// Considers quotas, and the keys that launches brought with them.
 async fn search_keys(replica: &Replica, nearest: &mut Nearest<'_>) {
     let at = replica.now();
-    for prefix in [scope_prefix::CAPACITY, scope_prefix::RATE] {
+    for prefix in [fermata_ids::CAPACITY, fermata_ids::RATE] {
         let mut after = prefix.to_owned();
         for _ in 0..STEPS_MAX {
             let names: Vec<_> = replica.read(|pool| {
@@ -186,7 +185,7 @@ async fn search_keys(replica: &Replica, nearest: &mut Nearest<'_>) {
             }
             for (name, is_in_use) in names {
                 if is_in_use {
-                    nearest.consider(scope_prefix::strip(&name), &name);
+                    nearest.consider(without_prefix(&name), &name);
                 }
                 after = name;
             }
@@ -204,11 +203,15 @@ struct Nearest<'a> {
 impl Nearest<'_> {
     /// Suggests `name` if `spelling` is the closest so far.
     fn consider(&mut self, spelling: &str, name: &str) {
-        let given = scope_prefix::strip(self.id).to_lowercase();
+        let given = without_prefix(self.id).to_lowercase();
         let edits = strsim::osa_distance(&given, &spelling.to_lowercase());
         let is_best = self.best.as_ref().is_none_or(|(best, _)| edits < *best);
         if is_best && edits <= given.chars().count() / 3 {
             self.best = Some((edits, name.to_owned()));
         }
     }
+}
+
+fn without_prefix(id: &str) -> &str {
+    fermata_ids::split(id).map_or(id, |(_, rest)| rest)
 }

@@ -108,8 +108,7 @@ pub(crate) async fn list(
         let (names, all) = (visibility.quotas(pool), pool.quotas(after));
         let quotas = select(names, after, all, |name| pool.quota(name)).take(most);
         quotas
-            .map(|stored| named_quotas::view(pool, &stored, (at, &app.calendar())))
-            .map(|view| visibility.redact_quota(pool, view))
+            .map(|stored| named_quotas::view(pool, &stored, &visibility, (at, &app.calendar())))
             .collect()
     };
     let page = app.page(&query, quotas, |it: &Quota| {
@@ -158,8 +157,12 @@ fn quota_response(
         let stored = pool
             .quota(name)
             .filter(|_| visibility.sees_quota(pool, name))?;
-        let view = named_quotas::view(pool, &stored, (at, &app.calendar()));
-        Some(visibility.redact_quota(pool, view))
+        Some(named_quotas::view(
+            pool,
+            &stored,
+            visibility,
+            (at, &app.calendar()),
+        ))
     });
     let quota = quota.ok_or_else(|| app.unknown_quota(name, visibility))?;
     Ok(with_etag(&quota, quota.revision))

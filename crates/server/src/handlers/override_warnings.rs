@@ -3,11 +3,12 @@
 
 use fermata_api::incidents::{ImpactQuery, ImpactView};
 use fermata_pool::Pool;
+use fermata_pool::condition::Cause;
 use fermata_pool::id::is_bucket_name;
 use fermata_pool::outlook::Stall;
 use fermata_pool::time::Instant;
 
-use crate::convert::status::{describe, scope_of};
+use crate::convert::reasons::message;
 
 pub(super) fn warnings(
     pool: &Pool,
@@ -39,9 +40,12 @@ fn wrong_id(id: &str, impact: &ImpactView) -> Option<String> {
 /// Compares the override with what the next job waits for. One that only tightens a limit is not
 /// meant to help.
 fn cannot_help(pool: &Pool, id: &str, sizes: &ImpactQuery, at: Instant) -> Option<String> {
-    let stall = pool.stall(id, at)?;
-    let is_here = scope_of(&stall) == Some(id);
-    if let (Stall::Rate { cost, .. }, Some(count)) = (&stall, sizes.count)
+    let reason = pool.reasons(id, None, at).into_iter().next()?;
+    let Cause::Stalled(stall) = &reason.cause else {
+        return None;
+    };
+    let is_here = reason.scope == id;
+    if let (Stall::Rate { cost, .. }, Some(count)) = (stall, sizes.count)
         && is_here
         && (1..*cost).contains(&count)
     {
@@ -50,7 +54,7 @@ fn cannot_help(pool: &Pool, id: &str, sizes: &ImpactQuery, at: Instant) -> Optio
         ));
     }
     let sets_rate = sizes.count.is_some() || sizes.window_s.is_some();
-    let addresses_it = match &stall {
+    let addresses_it = match stall {
         // The new override replaces the one that pauses.
         Stall::Paused { .. } => is_here,
         Stall::Rate { .. } => is_here && sets_rate,
@@ -58,7 +62,7 @@ fn cannot_help(pool: &Pool, id: &str, sizes: &ImpactQuery, at: Instant) -> Optio
         _ => false,
     };
     (!addresses_it && loosens(pool, id, sizes, at)).then(|| {
-        let (_, why) = describe(pool, &stall);
+        let why = message(pool, &reason);
         format!("this override starts no waiting job: {why}")
     })
 }

@@ -13,8 +13,9 @@ use http::StatusCode;
 
 use super::named_quotas::period_starts;
 use crate::convert::from_api::invalid;
+use crate::convert::limits::limits;
+use crate::convert::named_quotas;
 use crate::convert::visibility::Visibility;
-use crate::convert::{named_quotas, quota_controls};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, Query, Tenant};
@@ -39,8 +40,9 @@ pub(crate) async fn assign(
     let at = app.replica.now();
     let usage = app.replica.read(|pool| {
         let mut usage = named_quotas::tenant(pool, &name, &tenant, at)?;
-        let windows = usage.rates.iter().map(|rate| rate.window.as_str());
-        usage.overrides = quota_controls::overrides_at(pool, &name, windows)?.items;
+        let limits = limits(pool, (&name, Some(&tenant)), &Visibility::ALL, at).into_iter();
+        let own = limits.filter(|limit| limit.quota == *name && limit.tenant.is_some());
+        usage.overrides = own.filter_map(|limit| limit.r#override).collect();
         Some(usage)
     });
     Ok(json(

@@ -8,6 +8,7 @@ use axum::response::Response;
 use fermata_api::flow::{PoolSort, PoolsQuery};
 use fermata_api::pools;
 use fermata_api::query::{Page, PageQuery};
+use fermata_ids::{CAPACITY, EVENT, JOB, NODE};
 use fermata_pool::Pool;
 use fermata_pool::id::ScopeId;
 use fermata_pool::time::Instant;
@@ -15,7 +16,6 @@ use http::StatusCode;
 use tokio::task::yield_now;
 
 use super::pagination::{self, Numbered, items_max};
-use crate::convert::scope_prefix::{CAPACITY, EVENT, JOB, NODE};
 use crate::convert::visibility::{Visibility, select};
 use crate::convert::{rates, status};
 use crate::protocol::extract::Query;
@@ -48,9 +48,9 @@ pub(crate) async fn list(
     let mut items = Vec::new();
     for step in ids.items.chunks(POOLS_PER_STEP) {
         app.replica.read(|pool| {
-            let view = |id: &String| rates::named_pool(pool, id, (at, &app.calendar()));
-            let views = step.iter().filter_map(view);
-            items.extend(views.map(|view| visibility.redact_pool(pool, view)));
+            let view =
+                |id: &String| rates::named_pool(pool, id, &visibility, (at, &app.calendar()));
+            items.extend(step.iter().filter_map(view));
         });
         yield_now().await;
     }
@@ -82,9 +82,13 @@ fn place(pool: &Pool, id: String, at: Instant) -> Place {
     if matches!(ScopeId::parse(&id), Some(ScopeId::Job(_))) {
         return (UNRANKED, Reverse(0), id);
     }
-    let (status, _) = status::status(pool, &id, at);
+    let (status, ..) = status::status(pool, (&id, None), &Visibility::ALL, at);
     let waiting = pool.pool(&id, at).map_or(0, |view| view.waiting);
-    (status as u64, Reverse(waiting), id)
+    (
+        status.map_or(UNRANKED, |it| it as u64),
+        Reverse(waiting),
+        id,
+    )
 }
 
 /// Up to `most` pools of one kind after a cursor, by id.

@@ -35,9 +35,8 @@ pub(crate) async fn get(
 ) -> Result<Response, ApiError> {
     let at = app.replica.now();
     let view = app.replica.read(|pool| {
-        let view = rates::named_pool(pool, &id, (at, &app.calendar()));
-        let view = view.filter(|_| visibility.sees_scope(pool, &id))?;
-        Some(visibility.redact_pool(pool, view))
+        let view = rates::named_pool(pool, &id, &visibility, (at, &app.calendar()));
+        view.filter(|_| visibility.sees_scope(pool, &id))
     });
     let view = view.ok_or_else(|| unknown_pool(&app, &visibility, &id))?;
     Ok(json(StatusCode::OK, &view))
@@ -123,7 +122,9 @@ pub(crate) async fn list_windows(
             let mut last = None;
             for id in ids.take(IDS_PER_STEP) {
                 let view = pool.window_with_id(&id, at);
-                items.extend(view.map(|view| rates::window(pool, &view, (at, &app.calendar()))));
+                items.extend(
+                    view.map(|view| rates::window(pool, &view, &visibility, (at, &app.calendar()))),
+                );
                 if items.len() > most {
                     return None;
                 }
@@ -148,7 +149,12 @@ pub(crate) async fn get_window(
         let view = pool
             .window(&id, at)
             .filter(|_| visibility.sees_scope(pool, &id))?;
-        Some(rates::window(pool, &view, (at, &app.calendar())))
+        Some(rates::window(
+            pool,
+            &view,
+            &visibility,
+            (at, &app.calendar()),
+        ))
     });
     let view = view.ok_or_else(|| {
         let detail = format!("window \"{id}\" not found; the next job start opens one");

@@ -19,6 +19,7 @@ use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
+use fermata_pool::condition::Measure;
 use fermata_pool::id::check_key;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::{QuotaUse, RateLeft, pool_of};
@@ -32,7 +33,7 @@ use super::take::contended_if_zero;
 use super::{full_queue, rate_headers};
 use crate::convert::from_api::invalid;
 use crate::convert::visibility::Visibility;
-use crate::convert::{named_quotas, rates, to_api};
+use crate::convert::{named_quotas, rates, reasons, to_api};
 use crate::idempotency::job_id::{self, IdSeed};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{self, Key, OptionalJson, Query};
@@ -418,7 +419,10 @@ impl AppState {
         let name = pool_of(&request.quota);
         let cause = self.replica.read(|pool| {
             pool.quota_of_pool(&name)?;
-            let has_queue = full_queue::limiting_quotas(pool, &name).all(|quota| quota.queue > 0);
+            let has_queue = pool
+                .limits(&request.quota, None, pool.stamp().at)
+                .iter()
+                .all(|limit| limit.measure != Measure::Queue || limit.usage.limit > 0);
             has_queue.then(|| full_queue::cause(pool, &name, request.tenant.as_deref(), visibility))
         });
         let Some(cause) = cause else {
@@ -443,15 +447,15 @@ impl AppState {
                     ))
                 })
             };
-            rate_headers::blocking(
-                pool,
-                needs,
-                (Some(&name), request.tenant.as_deref()),
-                visibility,
+            let denial = pool.denial(
+                &needs,
+                (&name, request.tenant.as_deref()),
                 at,
                 &self.calendar(),
-            )
-            .or_else(overridden)
+            );
+            denial
+                .map(|reason| reasons::denial(pool, &reason, visibility))
+                .or_else(overridden)
         });
         let mut cause = cause.unwrap_or_else(|| {
             format!(

@@ -17,8 +17,9 @@ use fermata_pool::quota::Take;
 use http::StatusCode;
 
 use super::operation::{Operation, Pending, Reply, Runner, Step};
-use super::rate_headers::Rate;
-use crate::convert::{quotas, rejections, to_api};
+use super::rate_headers::{Rate, tightest_of};
+use crate::convert::visibility::Visibility;
+use crate::convert::{quotas, reasons, rejections, to_api};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, Query};
 use crate::protocol::principal::Principal;
@@ -95,22 +96,26 @@ impl AppState {
         &self,
         take: &Take,
         result: RateResult,
-    ) -> (Result<TakeView, ProblemDetails>, Rate) {
+    ) -> (Result<TakeView, ProblemDetails>, Option<Rate>) {
         let (id, at) = (bucket_id(take), self.replica.now());
-        let rate = self.replica.read(|pool| {
-            Rate::of_bucket(
-                pool,
-                id.clone(),
-                (take.rate(), take.cost),
-                at,
-                &self.calendar(),
+        let calendar = self.calendar();
+        let (remaining, cause, rate) = self.replica.read(|pool| {
+            let rates = [pool.inline_rate(&id, take.rate(), take.cost, at)];
+            let denial = result
+                .err()
+                .and_then(|_| pool.denial(&rates, (&id, None), at, &calendar));
+            let cause = denial.map(|reason| reasons::denial(pool, &reason, &Visibility::ALL));
+            (
+                rates[0].available(),
+                cause,
+                tightest_of(pool, rates, at, &calendar),
             )
         });
         let Err(wait_ms) = result else {
-            return (Ok(TakeView::new(id, take.cost, rate.remaining())), rate);
+            return (Ok(TakeView::new(id, take.cost, remaining)), rate);
         };
         let contended = || format!("{id} is in use by waiting jobs or other takes");
-        let cause = rate.shortfall(take.cost).unwrap_or_else(contended);
+        let cause = cause.unwrap_or_else(contended);
         let mut problem =
             ProblemDetails::new(ErrorCode::RateLimited, format!("take denied; {cause}"));
         problem.retry_after_ms = wait_ms;
@@ -123,7 +128,7 @@ impl AppState {
             Ok(view) => json(StatusCode::OK, &view),
             Err(problem) => response::problem(&problem),
         };
-        rate.write(response.headers_mut());
+        rate.inspect(|rate| rate.write(response.headers_mut()));
         response
     }
 }

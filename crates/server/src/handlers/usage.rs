@@ -21,9 +21,10 @@ use tokio::time::sleep;
 
 use super::billing_months::BillingMonths;
 use crate::convert::from_api::invalid;
+use crate::convert::limits::{limits, own_rates};
 use crate::convert::to_api::time;
+use crate::convert::usage;
 use crate::convert::visibility::Visibility;
-use crate::convert::{named_quotas, usage};
 use crate::protocol::extract::{Query, Scope};
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
@@ -72,11 +73,9 @@ pub(crate) async fn get(
             check_exists(pool, &id, now)?;
         }
         let quota = pool.quota_of_pool(&id).map(|it| it.name.to_string());
-        let rates = quota.as_deref().and_then(|name| {
-            let mut rates = named_quotas::usage(pool, name, now)?.rates;
-            usage::add_projections(pool, name, now, &mut rates);
-            Some(rates)
-        });
+        let rates = quota
+            .as_deref()
+            .map(|name| own_rates(&limits(pool, (name, None), &visibility, now), name));
         Ok((scan, quota, rates))
     })?;
     let history = match scan {

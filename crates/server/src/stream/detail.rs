@@ -78,8 +78,12 @@ impl<'a> PoolEvent<'a> {
                 tenants.map(|it| visibility.redact_tenant(pool, quotas::tenant(pool, id, &it)));
             Self {
                 id,
-                row: Row::named(pool, id, (at, &|at| replica.boundaries_after(at)))
-                    .map(|row| row.redacted(pool, visibility)),
+                row: Row::named(
+                    pool,
+                    id,
+                    visibility,
+                    (at, &|at| replica.boundaries_after(at)),
+                ),
                 queue: queue.map(|view| job(pool, &view)).collect(),
                 running: running.map(|view| job(pool, &view)).collect(),
                 tenant_queues: tenants.take(TENANTS_MAX).collect(),

@@ -14,6 +14,7 @@ use tokio::task::yield_now;
 use super::STREAMS_MAX;
 use super::row::Row;
 use super::starts::Pending;
+use crate::convert::visibility::Visibility;
 
 pub(super) const HISTORY_S: i64 = 300;
 const SERIES_MAX: usize = 2 * STREAMS_MAX;
@@ -79,7 +80,7 @@ impl History {
         replica.read(|pool| {
             for (id, series) in &mut self.0 {
                 let view = pool.scope_view(id, at);
-                let row = view.and_then(|view| Row::new(pool, view, at));
+                let row = view.and_then(|view| Row::new(pool, view, &Visibility::ALL, at));
                 let point = series.point(second(at));
                 point.sample_window(row.as_ref());
                 // A bucket's jobs are known only from the whole table.

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU64;
 
+use fermata_api::condition::Condition;
 use fermata_api::flow::{Flow, PoolStatus};
 use fermata_api::limits::Style;
 use fermata_api::named_quotas::Period;
@@ -27,6 +28,7 @@ pub(super) struct Row {
     pub(super) status: PoolStatus,
     #[serde(skip_serializing_if = "Option::is_none")]
     status_detail: Option<String>,
+    pub(super) condition: Condition,
     #[serde(skip_serializing_if = "Option::is_none")]
     flow: Option<Flow>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,9 +74,14 @@ pub(super) struct Window {
 
 impl Row {
     /// The full row of a pool or bucket, even if only its recent failures are left.
-    pub(super) fn named(state: &Pool, id: &str, seen: (Instant, Calendar<'_>)) -> Option<Self> {
+    pub(super) fn named(
+        state: &Pool,
+        id: &str,
+        visibility: &Visibility,
+        seen: (Instant, Calendar<'_>),
+    ) -> Option<Self> {
         match state.scope_view(id, seen.0) {
-            Some(view) => Some(Self::new(state, view, seen.0)?.with_flow(state, seen)),
+            Some(view) => Some(Self::new(state, view, visibility, seen.0)?.with_flow(state, seen)),
             None => Some(Self::of_pool(
                 state,
                 status::failed_pool(state, id, seen.0)?,
@@ -88,11 +95,16 @@ impl Row {
     }
 
     /// Returns `None` if there is no open window, unfinished job, recent failure, override or backoff.
-    pub(super) fn new(state: &Pool, mut view: ScopeView<'_>, at: Instant) -> Option<Self> {
+    pub(super) fn new(
+        state: &Pool,
+        mut view: ScopeView<'_>,
+        visibility: &Visibility,
+        at: Instant,
+    ) -> Option<Self> {
         let name = view.pool.name;
         // Without a window, the conversion makes no forecast and never uses the calendar.
         let window = view.pool.window.take();
-        let pool = rates::pool(state, &view.pool, (at, &Boundaries::utc));
+        let pool = rates::pool(state, &view.pool, visibility, (at, &Boundaries::utc));
         let backoff_until = pool.backoff_until;
         let jobs = pool.running + pool.waiting + pool.delayed + pool.recent_failures;
         if jobs == 0 && window.is_none() && pool.r#override.is_none() && backoff_until.is_none() {
@@ -113,6 +125,9 @@ impl Row {
         let usage = state.window_usage(name, at);
         let mut row = Self::of_pool(state, pool);
         row.event = view.event.map(str::to_owned);
+        row.event.take_if(|id| !visibility.sees_event(state, id));
+        row.backoff_key
+            .take_if(|id| !visibility.sees_key(state, id));
         row.window = window.zip(usage).map(|(window, usage)| Window {
             used: rates::used(&usage),
             max: usage.max,
@@ -138,6 +153,7 @@ impl Row {
             more_events: pool.more_events,
             status: pool.status.unwrap_or(PoolStatus::Ok),
             status_detail: pool.status_detail,
+            condition: pool.condition.unwrap_or_default(),
             flow: None,
             recent_failures: NonZeroU64::new(pool.recent_failures),
             running: pool.running,
@@ -159,17 +175,6 @@ impl Row {
             allowance_after_reset: state.allowance_after_reset(&pool.id).unwrap_or(0),
             id: pool.id,
         }
-    }
-
-    /// Removes the names that the reader does not see (S113).
-    pub(super) fn redacted(mut self, pool: &Pool, visibility: &Visibility) -> Self {
-        self.event.take_if(|id| !visibility.sees_event(pool, id));
-        self.events.retain(|id| visibility.sees_event(pool, id));
-        visibility.redact_status(pool, &self.id, &mut self.status_detail);
-        self.backoff_key
-            .take_if(|id| !visibility.sees_key(pool, id));
-        visibility.redact_gate(pool, &mut self.waits_for);
-        self
     }
 
     /// The bucket that the head waits for.

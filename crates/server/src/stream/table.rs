@@ -5,13 +5,14 @@ use std::collections::HashMap;
 use std::num::NonZeroU64;
 use std::sync::OnceLock;
 
+use fermata_api::condition::Severity;
+use fermata_ids::{CAPACITY, EVENT, JOB, NODE, RATE};
 use fermata_replica::Replica;
 use serde::{Deserialize, Serialize};
 use tokio::task::yield_now;
 
 use super::row::Row;
 use crate::convert::named_quotas::further_windows;
-use crate::convert::scope_prefix::{CAPACITY, EVENT, JOB, NODE, RATE};
 use crate::convert::visibility::Visibility;
 
 pub(super) const ROWS_MAX: usize = 50_000;
@@ -57,6 +58,7 @@ pub(super) struct PoolsEvent<'a> {
     matched: usize,
     truncated: bool,
     in_trouble: usize,
+    critical: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     recent_failures: Option<NonZeroU64>,
     starts_after_reset: u64,
@@ -99,10 +101,8 @@ impl Table {
                 let calendar = |at| replica.boundaries_after(at);
                 let rows = step
                     .iter()
-                    .filter_map(|id| Row::named(pool, id, (at, &calendar)));
-                table
-                    .rows
-                    .extend(rows.map(|row| row.redacted(pool, visibility)));
+                    .filter_map(|id| Row::named(pool, id, visibility, (at, &calendar)));
+                table.rows.extend(rows);
             });
             yield_now().await;
         }
@@ -151,7 +151,8 @@ impl Table {
                 if pool.pool(last, at).is_none() {
                     // Half of the rows are left for pools that have jobs.
                     *budget = budget.checked_sub(1).filter(|it| *it >= ROWS_MAX / 2)?;
-                    self.rows.extend(Row::named(pool, last, (at, &calendar)));
+                    self.rows
+                        .extend(Row::named(pool, last, &Visibility::ALL, (at, &calendar)));
                 }
             }
             Some(last.to_owned())
@@ -176,13 +177,14 @@ impl Table {
                 self.is_truncated = *budget == 0;
                 *budget = budget.checked_sub(1)?;
                 last = view.pool.name;
-                let row = Row::new(pool, view, at);
+                let row = Row::new(pool, view, &Visibility::ALL, at);
                 self.rows
                     .extend(row.map(|it| it.with_flow(pool, (at, &calendar))));
                 // Scanning `quota:` instead would visit the windows of every tenant.
                 for id in further_windows(pool, last) {
                     *budget = budget.saturating_sub(1);
-                    self.rows.extend(Row::named(pool, &id, (at, &calendar)));
+                    self.rows
+                        .extend(Row::named(pool, &id, &Visibility::ALL, (at, &calendar)));
                 }
             }
             Some(last.to_owned())
@@ -255,6 +257,11 @@ impl Table {
                 .rows
                 .iter()
                 .filter(|row| row.status.is_trouble())
+                .count(),
+            critical: self
+                .rows
+                .iter()
+                .filter(|row| row.condition.severity == Severity::Critical)
                 .count(),
             recent_failures: NonZeroU64::new(self.recent_failures),
             starts_after_reset: self.starts_after_reset,

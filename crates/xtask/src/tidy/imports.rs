@@ -19,7 +19,7 @@ struct Row {
 const TABLE: &[Row] = &[
     Row {
         package: "fermata-pool",
-        allowed: &[],
+        allowed: &["fermata-ids"],
         allowed_in_tests: &["fermata-calendar"],
         forbidden: &[
             "tokio",
@@ -32,6 +32,12 @@ const TABLE: &[Row] = &[
             "jiff",
             "time",
         ],
+    },
+    Row {
+        package: "fermata-ids",
+        allowed: &[],
+        allowed_in_tests: &[],
+        forbidden: &[],
     },
     Row {
         package: "fermata-calendar",
@@ -53,13 +59,14 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "fermata-client",
-        allowed: &["fermata-api", "fermata-tls"],
+        allowed: &["fermata-ids", "fermata-api", "fermata-tls"],
         allowed_in_tests: &[],
         forbidden: &[],
     },
     Row {
         package: "fermata-server",
         allowed: &[
+            "fermata-ids",
             "fermata-api",
             "fermata-pool",
             "fermata-replica",
@@ -83,6 +90,7 @@ const TABLE: &[Row] = &[
     Row {
         package: "fermata",
         allowed: &[
+            "fermata-ids",
             "fermata-api",
             "fermata-client",
             "fermata-server",

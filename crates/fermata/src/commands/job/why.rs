@@ -53,6 +53,10 @@ fn with_gates(mut text: String, why: &Explanation, printer: Printer) -> String {
         let name = printer.paint(Tone::Strong, "estimated start");
         text.push_str(&format!("{name} {}\n", flow::estimate(at, after_s(0))));
     }
+    if let Some(cause) = &why.cause {
+        let name = printer.paint(Tone::Strong, "held because");
+        text.push_str(&format!("{name}    {}\n", printable(&cause.message)));
+    }
     if let Some(at) = why.times_out_at {
         let name = printer.paint(Tone::Strong, "queue timeout");
         text.push_str(&format!("{name}   {at}\n"));

@@ -6,12 +6,12 @@ mod revoke;
 use clap::Subcommand;
 use fermata_api::auth::KeyView;
 use fermata_client::Client;
+use fermata_ids as ids;
 
 use self::create::{CreateArgs, create};
 use self::revoke::revoke;
 use super::pagination::{ListArgs, show_page};
 use crate::config::remote::RemoteArgs;
-use crate::config::scope::ScopeKind;
 use crate::error::CommandError;
 use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, maybe, table};
@@ -81,11 +81,11 @@ async fn list(client: &Client, args: &ListArgs, printer: Printer) -> Result<(), 
 }
 
 fn row(key: &KeyView) -> [Cell; 7] {
-    let events = key.events.iter().map(|id| ScopeKind::Event.id(id));
+    let events = key.events.iter().map(|id| ids::join(ids::EVENT, id));
     let capacity_keys = key
         .capacity_keys
         .iter()
-        .map(|key| ScopeKind::Capacity.id(key));
+        .map(|key| ids::join(ids::CAPACITY, key));
     let server = key.server.iter().map(|id| format!("server:{id}"));
     let bindings: Vec<_> = events.chain(capacity_keys).chain(server).collect();
     [

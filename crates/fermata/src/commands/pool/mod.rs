@@ -5,6 +5,7 @@ mod window;
 
 use clap::{ArgGroup, Subcommand, ValueEnum};
 use fermata_client::Client;
+use fermata_ids as ids;
 
 use super::batch::for_each;
 use super::impact::{Impact, count};
@@ -12,7 +13,6 @@ use super::pagination::ListArgs;
 use super::quota::reset as quota_reset;
 use crate::config::arguments::{as_pool_id, name_or_id};
 use crate::config::remote::RemoteArgs;
-use crate::config::scope::ScopeKind;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::process::runtime::block_on;
@@ -99,7 +99,9 @@ pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError>
         match &args.action {
             PoolAction::List { sort, list } => view::show_list(&client, *sort, list, printer).await,
             PoolAction::Windows(list) => view::show_windows(&client, list, printer).await,
-            PoolAction::Show { id } if ScopeKind::of(id).is_some_and(ScopeKind::is_bucket) => {
+            PoolAction::Show { id }
+                if matches!(ids::prefix(id), Some(ids::RATE | ids::QUOTA_RATE)) =>
+            {
                 window::show(&client, id, printer).await
             }
             PoolAction::Show { id } => view::show(&client, id, printer).await,
@@ -128,13 +130,13 @@ pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError>
 }
 
 async fn reset(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
-    if ScopeKind::of(id).is_none() {
+    if ids::prefix(id).is_none() {
         return quota_reset::run(client, &quota_reset::ResetArgs::of(id), printer).await;
     }
     let for_item = |error| CommandError::for_item("window", id, error);
     let impact = Impact::read(client, id).await.map_err(for_item)?;
     let quota = impact.view.as_ref().and_then(|view| view.quota.as_ref());
-    let quota = match quota.filter(|_| ScopeKind::of(id) == Some(ScopeKind::Capacity)) {
+    let quota = match quota.filter(|_| ids::prefix(id) == Some(ids::CAPACITY)) {
         Some(name) => Some(client.get_quota(name).await.map_err(for_item)?),
         None => None,
     };

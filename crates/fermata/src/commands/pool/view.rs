@@ -9,11 +9,11 @@ use fermata_api::query::PageQuery;
 use fermata_api::quotas::TenantView;
 use fermata_api::time::Timestamp;
 use fermata_client::{Client, ClientError};
+use fermata_ids as ids;
 
 use super::{PoolOrder, TenantOrder};
 use crate::commands::impact::{count, unless_refused};
 use crate::commands::pagination::{ListArgs, quoted, show_page};
-use crate::config::scope::ScopeKind;
 use crate::config::time::after_s;
 use crate::error::CommandError;
 use crate::output::flow;
@@ -74,7 +74,7 @@ pub(super) async fn show_list(
 /// Replaces the first window of a quota with the one that its head waits for.
 async fn use_blocking_windows(client: &Client, pools: &mut [Pool]) -> Result<(), ClientError> {
     let blocked = pools.iter_mut().filter_map(|pool| match &pool.waits_for {
-        Some(Gate::Rate { id }) if ScopeKind::of(id) == Some(ScopeKind::QuotaRate) => {
+        Some(Gate::Rate { id }) if ids::prefix(id) == Some(ids::QUOTA_RATE) => {
             Some((id, &mut pool.window))
         }
         _ => None,
@@ -87,15 +87,15 @@ async fn use_blocking_windows(client: &Client, pools: &mut [Pool]) -> Result<(),
 
 /// A name without the prefix of an id is a quota or capacity key, or else an event.
 async fn find(client: &Client, name: &str) -> Result<Pool, ClientError> {
-    if ScopeKind::of(name).is_some() {
+    if ids::prefix(name).is_some() {
         return client.get_pool(name).await;
     }
-    match client.get_pool(&ScopeKind::Capacity.id(name)).await {
+    match client.get_pool(&ids::join(ids::CAPACITY, name)).await {
         Err(error) if error.is_refused() => {
             if client.get_event(name).await.is_err() {
                 return Err(error);
             }
-            client.get_pool(&ScopeKind::Event.id(name)).await
+            client.get_pool(&ids::join(ids::EVENT, name)).await
         }
         response => response,
     }
@@ -114,7 +114,7 @@ pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<
         let page = unless_refused(client.tenants_by_backlog(id, &query).await)?;
         tenants.extend(page.into_iter().flat_map(|page| page.items));
     }
-    if is_text && ScopeKind::of(id) == Some(ScopeKind::Capacity) {
+    if is_text && ids::prefix(id) == Some(ids::CAPACITY) {
         impact = unless_refused(client.impact(id).await)?;
     }
     printer.show(&pool, |printer| {
@@ -203,7 +203,7 @@ fn window_row(window: &Window) -> [Cell; 9] {
     let Window { count, max, .. } = window;
     [
         cell(&window.id),
-        flow::status(window.status),
+        flow::status(window.condition.as_ref(), window.status),
         cell(format!("{count}/{max} {}", counted(window))),
         cell(length(window.window_s, window.period)),
         cell(json_name(&window.style)),
@@ -219,7 +219,7 @@ fn row(pool: &Pool) -> [Cell; 12] {
     let [arrivals, starts, drain] = flow::columns(pool.flow, after_s(0));
     [
         cell(&pool.id),
-        flow::status(pool.status),
+        flow::status(pool.condition.as_ref(), pool.status),
         of(pool.running, amount),
         of(pool.waiting, queue),
         cell(pool.delayed),
@@ -247,7 +247,7 @@ fn failures(pool: &Pool) -> Option<Cell> {
     let jobs = count(pool.recent_failures, "job");
     let id = quoted(&pool.id);
     let text = format!("{jobs}; see `fermata job list --failed --not-retried --pool {id}`");
-    (pool.recent_failures > 0).then(|| Cell::new(Tone::Bad, text))
+    (pool.recent_failures > 0).then(|| cell(text))
 }
 
 fn tenants(pool: &Pool) -> Option<Cell> {
@@ -282,50 +282,47 @@ fn details(pool: &Pool, impact: Option<&ImpactView>, printer: Printer) -> String
     let window = pool.window.as_ref();
     let set = pool.r#override.as_ref();
     let [arrivals, starts, drain] = flow::lines(pool.flow, after_s(0));
-    let status = flow::status_with_detail(pool.status, pool.status_detail.as_deref());
+    let mut lines = vec![("pool", Some(cell(&pool.id)))];
+    lines.extend(flow::status_lines(pool.condition.as_ref(), pool.status));
     // The window's own time is for a cost of 1, whatever the head waits for.
     let next_at = match (&pool.head, pool.status) {
         (Some(_), Some(_)) => pool.next_start_at,
         _ => window.and_then(|window| window.next_at),
     };
-    fields(
-        printer,
-        [
-            ("pool", Some(cell(&pool.id))),
-            ("status", status),
-            ("quota", pool.quota.as_ref().map(cell)),
-            ("events", events(pool, impact)),
-            ("running", Some(of(pool.running, amount))),
-            ("waiting", Some(of(pool.waiting, queue))),
-            ("delayed", Some(cell(pool.delayed))),
-            ("failed", failures(pool)),
-            ("tenants", tenants(pool)),
-            arrivals,
-            starts,
-            drain,
-            ("rate", rate.map(|rate| cell(rate_in_force(&rate, pool)))),
-            ("head", pool.head.as_ref().map(cell)),
-            (
-                "waits for",
-                gate(pool.waits_for.as_ref(), pool.waits_for_tenant_slot),
-            ),
-            ("override", set.map(cell)),
-            ("backoff until", pool.backoff_until.map(cell)),
-            (
-                if pool.quota.is_some() {
-                    "count"
-                } else {
-                    "starts"
-                },
-                window.map(window_count),
-            ),
-            (
-                "expires at",
-                window.and_then(|window| window.expires_at).map(cell),
-            ),
-            ("next at", next_at.map(cell)),
-        ],
-    )
+    lines.extend([
+        ("quota", pool.quota.as_ref().map(cell)),
+        ("events", events(pool, impact)),
+        ("running", Some(of(pool.running, amount))),
+        ("waiting", Some(of(pool.waiting, queue))),
+        ("delayed", Some(cell(pool.delayed))),
+        ("failed", failures(pool)),
+        ("tenants", tenants(pool)),
+        arrivals,
+        starts,
+        drain,
+        ("rate", rate.map(|rate| cell(rate_in_force(&rate, pool)))),
+        ("head", pool.head.as_ref().map(cell)),
+        (
+            "waits for",
+            gate(pool.waits_for.as_ref(), pool.waits_for_tenant_slot),
+        ),
+        ("override", set.map(cell)),
+        ("backoff until", pool.backoff_until.map(cell)),
+        (
+            if pool.quota.is_some() {
+                "count"
+            } else {
+                "starts"
+            },
+            window.map(window_count),
+        ),
+        (
+            "expires at",
+            window.and_then(|window| window.expires_at).map(cell),
+        ),
+        ("next at", next_at.map(cell)),
+    ]);
+    fields(printer, lines)
 }
 
 fn rate_in_force(rate: &RateInForce, pool: &Pool) -> String {

@@ -89,7 +89,10 @@ fn details(window: &Window, waiting: Option<Cell>, printer: Printer) -> String {
     let count = format!("{}/{} {}", window.count, window.max, counted(window));
     let lines = [
         ("rate", Some(cell(&window.id))),
-        ("status", flow::status_with_detail(window.status, None)),
+        (
+            "status",
+            Some(flow::status(window.condition.as_ref(), window.status)),
+        ),
         ("quota", window.quota.as_ref().map(cell)),
         ("tenant", window.tenant.as_ref().map(cell)),
         ("count", Some(cell(count))),

@@ -3,6 +3,7 @@
 pub(super) mod assign;
 mod changes;
 mod credit;
+mod limits;
 pub(super) mod overrides;
 pub(super) mod reset;
 mod set;

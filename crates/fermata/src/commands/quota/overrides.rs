@@ -7,10 +7,10 @@ use fermata_api::pools::OverrideView;
 use fermata_api::query::PageQuery;
 use fermata_api::quota_controls::LimitOverride;
 use fermata_client::{Client, ClientError};
+use fermata_ids as ids;
 
 use crate::commands::impact::unless_refused;
 use crate::config::quota_rate::format_rate_name;
-use crate::config::scope::ScopeKind;
 use crate::text::printable;
 
 /// The overrides of pools and quota windows, by the name of the quota that they would affect.
@@ -96,13 +96,11 @@ pub(crate) fn describe(limit: &LimitOverride) -> String {
 
 /// The name in a pool or window id (S78).
 pub(crate) fn quota_name(id: &str) -> Option<String> {
-    let (encoded, _) = match ScopeKind::split(id)? {
-        (ScopeKind::Capacity, name) => return Some(name.to_owned()),
-        (ScopeKind::QuotaRate, path) => path.split_once('/')?,
-        _ => return None,
-    };
-    let name = percent_encoding::percent_decode_str(encoded).decode_utf8_lossy();
-    Some(name.into_owned())
+    match ids::split(id)? {
+        (ids::CAPACITY, name) => Some(name.to_owned()),
+        (ids::QUOTA_RATE, rest) => Some(ids::split_quota_rate(rest)?.0.into_owned()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -12,14 +12,15 @@ use fermata_client::Client;
 use serde::Serialize;
 
 use super::changes::options;
+use super::limits::limit_table;
 use super::overrides::Overrides;
 use crate::commands::pagination::{ListArgs, show_next_cursor, show_page};
-use crate::config::quota_rate::{format_rate, format_rate_name};
+use crate::config::quota_rate::format_rate;
 use crate::config::time::after_s;
 use crate::error::CommandError;
 use crate::output::flow;
 use crate::output::printer::{Format, Printer};
-use crate::output::table::{Cell, cell, fields, maybe, of, table};
+use crate::output::table::{Cell, Line, cell, fields, maybe, of, table};
 
 #[derive(Serialize)]
 struct Shown {
@@ -41,11 +42,7 @@ pub(super) async fn list(
     let mut rows = Vec::new();
     for quota in page.items.iter().filter(|_| printer.format == Format::Text) {
         let name = quota.name.as_deref().unwrap_or_default();
-        rows.push(row(
-            quota,
-            overrides.of(name),
-            overrides.describe(client, name).await?,
-        ));
+        rows.push(row(quota, overrides.describe(client, name).await?));
     }
     show_page(printer, &page, |printer| {
         let heading = [
@@ -110,14 +107,14 @@ async fn tenants(
     })
 }
 
-fn row(quota: &Quota, overrides: &[OverrideView], described: Vec<String>) -> [Cell; 8] {
+fn row(quota: &Quota, described: Vec<String>) -> [Cell; 8] {
     let each = quota.per_tenant.clone().unwrap_or_default();
     let usage = quota.usage.clone().unwrap_or_default();
     let [_, _, drain] = flow::columns(usage.flow, after_s(0));
     [
         maybe(quota.name.as_ref()),
-        flow::status(usage.status),
-        of(usage.running, max_in_effect(quota, overrides)),
+        flow::status(usage.condition.as_ref(), usage.status),
+        of(usage.running, max_in_effect(quota, &usage)),
         of(usage.queued, Some(quota.queue)),
         drain,
         rates_in_use(&quota.rates, &usage.rates),
@@ -126,10 +123,13 @@ fn row(quota: &Quota, overrides: &[OverrideView], described: Vec<String>) -> [Ce
     ]
 }
 
-/// Only the pool's override can have an amount.
-fn max_in_effect(quota: &Quota, overrides: &[OverrideView]) -> Option<u64> {
-    let amount = overrides.iter().find_map(|it| it.r#override.amount);
-    amount.or(quota.max)
+fn max_in_effect(quota: &Quota, usage: &QuotaUsage) -> Option<u64> {
+    let mut own = usage
+        .limits
+        .iter()
+        .filter(|it| Some(&it.quota) == quota.name.as_ref());
+    own.find(|it| it.kind == "max")
+        .map_or(quota.max, |max| Some(max.usage.limit))
 }
 
 fn joined(parts: impl Iterator<Item = String>) -> Cell {
@@ -154,22 +154,15 @@ fn rates_in_use(rates: &[QuotaRate], usage: &[RateUsage]) -> Cell {
 }
 
 fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
-    let Shown {
-        quota,
-        tenants,
-        overrides,
-    } = shown;
-    let max = max_in_effect(quota, overrides);
+    let Shown { quota, tenants, .. } = shown;
     let usage = quota.usage.clone().unwrap_or_default();
+    let max = max_in_effect(quota, &usage);
     let each = quota.per_tenant.clone().unwrap_or_default();
     let reserve = (quota.reserve_percent > 0).then(|| cell(format!("{}%", quota.reserve_percent)));
     let [arrivals, starts, drain] = flow::lines(usage.flow, after_s(0));
+    let mut lines = vec![("quota", quota.name.as_ref().map(cell))];
+    lines.extend(flow::status_lines(usage.condition.as_ref(), usage.status));
     let one = [
-        ("quota", quota.name.as_ref().map(cell)),
-        (
-            "status",
-            flow::status_with_detail(usage.status, usage.status_detail.as_deref()),
-        ),
         ("revision", quota.revision.map(cell)),
         ("running", Some(of(usage.running, max))),
         (
@@ -180,10 +173,6 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
         arrivals,
         starts,
         drain,
-        (
-            "recent denials",
-            (usage.recent_denials > 0).then(|| cell(usage.recent_denials)),
-        ),
         (
             "billing day",
             usage
@@ -205,24 +194,21 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
     let of_tenants = each.rates.iter();
     let of_tenants = of_tenants.map(|rate| ("tenant rate", Some(cell(format_rate(rate)))));
     let overrides = described.iter().map(|line| ("override", Some(cell(line))));
-    let lines = one
-        .into_iter()
-        .chain(of_tenants)
-        .chain(further_lines(quota, &usage))
-        .chain(overrides);
+    lines.extend(one.into_iter().chain(of_tenants));
+    lines.extend(further_lines(quota, &usage).chain(overrides));
+    // Nodes before 0.5.0 list no limits.
+    lines.push((
+        "rates",
+        usage
+            .limits
+            .is_empty()
+            .then(|| rates_in_use(&quota.rates, &usage.rates)),
+    ));
     let mut parts = vec![fields(printer, lines)];
-    if !quota.rates.is_empty() {
-        let rows: Vec<_> = quota.rates.iter().zip(&usage.rates).map(rate_row).collect();
-        let heading = [
-            "RATE",
-            "USED",
-            "LEFT",
-            "RESETS AT",
-            "RUNS OUT AT",
-            "BACKOFF UNTIL",
-        ];
-        parts.push(table(printer, heading, &rows));
-    }
+    let limits = usage.limits.iter();
+    // The quota's own `max` and `queue` are among the lines above.
+    let limits = limits.filter(|it| it.rate.is_some() || Some(&it.quota) != quota.name.as_ref());
+    parts.extend(limit_table(limits, printer));
     if !tenants.items.is_empty() {
         let rows = Vec::from_iter(
             tenants
@@ -244,22 +230,12 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
     parts.join("\n")
 }
 
-fn further_lines(
-    quota: &Quota,
-    usage: &QuotaUsage,
-) -> impl Iterator<Item = (&'static str, Option<Cell>)> {
+fn further_lines(quota: &Quota, usage: &QuotaUsage) -> impl Iterator<Item = Line> {
     let mut lines = options(quota);
     lines.extend(units(quota, usage).map(|text| ("unit", text)));
-    lines.extend(quota.rates.iter().zip(&usage.rates).filter_map(credit));
+
     lines.extend(usage.children.iter().map(|name| ("child", name.clone())));
     lines.extend(usage.oversized_job.clone().map(|id| ("oversized job", id)));
-    if usage.rates.is_empty() {
-        lines.extend(
-            usage
-                .backoff_until
-                .map(|until| ("backoff until", until.to_string())),
-        );
-    }
     if let count @ 1.. = usage.unsettled_usage {
         lines.push((
             "unread results",
@@ -273,27 +249,6 @@ fn further_lines(
                 .map(|until| ("vendor", format!("starts are spaced out until {until}"))),
         );
     }
-    lines.extend(
-        quota
-            .rates
-            .iter()
-            .zip(&usage.rates)
-            .filter_map(|(rate, usage)| {
-                let vendor = usage.vendor.as_ref()?;
-                let says = vendor.limit.map_or("refuses calls".to_owned(), |limit| {
-                    format!("allows {limit}")
-                });
-                Some((
-                    "vendor",
-                    format!(
-                        "{says}; you set {}; paced at {} until {}",
-                        format_rate(rate),
-                        vendor.count,
-                        vendor.until
-                    ),
-                ))
-            }),
-    );
     lines
         .into_iter()
         .map(|(label, text)| (label, Some(cell(text))))
@@ -317,25 +272,6 @@ fn units<'a>(quota: &'a Quota, usage: &'a QuotaUsage) -> impl Iterator<Item = St
             format!("{unit} (recorded, not limited by this quota)")
         }
     })
-}
-
-fn credit((rate, usage): (&QuotaRate, &RateUsage)) -> Option<(&'static str, String)> {
-    (usage.credit > 0).then(|| {
-        let mut text = format!("{}: +{}", format_rate_name(rate), usage.credit);
-        text.extend(usage.resets_at.map(|end| format!(" until {end}")));
-        ("credit", text)
-    })
-}
-
-fn rate_row((rate, usage): (&QuotaRate, &RateUsage)) -> [Cell; 6] {
-    [
-        cell(format_rate(rate)),
-        of(usage.used, Some(usage.limit)).with_suffix(&usage.unit),
-        cell(usage.remaining),
-        maybe(usage.resets_at),
-        maybe(usage.runs_out_at),
-        maybe(usage.backoff_until),
-    ]
 }
 
 fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 7] {

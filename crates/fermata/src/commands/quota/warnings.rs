@@ -6,12 +6,12 @@ use fermata_api::named_quotas::{Period, Quota};
 use fermata_api::query::PageQuery;
 use fermata_api::why::{GateDetail, GateStatus};
 use fermata_client::{Client, ClientError};
+use fermata_ids as ids;
 
 use super::changes::find;
 use super::overrides::Overrides;
 use crate::commands::impact::unless_refused;
 use crate::config::quota_rate::format_rate;
-use crate::config::scope::ScopeKind;
 use crate::output::logging::warn;
 use crate::output::printer::Format;
 
@@ -86,7 +86,7 @@ async fn check(
     if quota.usage.as_ref().is_some_and(|usage| usage.queued == 0) {
         return Ok(());
     }
-    let mut jobs = heads(client, &ScopeKind::Capacity.id(name)).await?;
+    let mut jobs = heads(client, &ids::join(ids::CAPACITY, name)).await?;
     // A job that others pass is not a head.
     jobs.extend(
         quota

@@ -10,10 +10,10 @@ use fermata_api::usage::{
     Month, USAGE_TENANTS_MAX, UsageGroup, UsageHistory, UsageQuery, UsageStep,
 };
 use fermata_client::{Client, ClientError};
+use fermata_ids as ids;
 
 use super::impact::unless_refused;
 use crate::config::remote::RemoteArgs;
-use crate::config::scope::ScopeKind;
 use crate::config::time::{Past, now_us};
 use crate::error::CommandError;
 use crate::output::logging::warn;
@@ -80,7 +80,7 @@ fn month(text: &str) -> Result<Month, &'static str> {
 pub(crate) fn run(args: &UsageArgs, printer: Printer) -> Result<(), CommandError> {
     let client = args.remote.client()?;
     block_on(async {
-        let quota = match ScopeKind::of(&args.name) {
+        let quota = match ids::prefix(&args.name) {
             None => unless_refused(client.get_quota(&args.name).await)?,
             Some(_) => None,
         };
@@ -167,16 +167,16 @@ async fn fetch<T>(
     name: &str,
     read: impl AsyncFn(&str) -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
-    if ScopeKind::of(name).is_some() {
+    if ids::prefix(name).is_some() {
         return read(name).await;
     }
-    match read(&ScopeKind::Capacity.id(name)).await {
+    match read(&ids::join(ids::CAPACITY, name)).await {
         Err(error) if error.code() == Some(ErrorCode::UnknownPool) => {
             if client.get_event(name).await.is_err() {
                 // This error has no ID in it, and suggests a similar name.
                 return Err(client.get_quota(name).await.err().unwrap_or(error));
             }
-            read(&ScopeKind::Event.id(name)).await
+            read(&ids::join(ids::EVENT, name)).await
         }
         response => response,
     }

@@ -103,6 +103,16 @@ impl JobWindow {
 }
 
 impl Applicant {
+    /// The ID and settings of each rate that is not its quota's. `pool` is the ID of its pool.
+    pub(crate) fn inline_rates<'a>(
+        &'a self,
+        pool: &'a str,
+    ) -> impl Iterator<Item = (&'a str, Rate)> {
+        let own = self.interned.pool_rate.filter(|_| self.quota.is_none());
+        let own = own.map(|rate| (pool, rate));
+        own.into_iter().chain(self.interned.buckets())
+    }
+
     /// What the job needs from its tenant's rates, without looking up their windows.
     pub(crate) fn tenant_costs(&self) -> impl Iterator<Item = Need<'_>> {
         self.levels().flat_map(|level| self.tenant_costs_in(level))
@@ -274,12 +284,7 @@ impl<'a> Gates<'a> {
             reserve: need.reserve(self.override_of(&need)),
             name: need.window().into_owned(),
         });
-        let own = job.interned.pool_rate.filter(|_| job.quota.is_none());
-        let declared = own
-            .map(|rate| (pool, rate))
-            .into_iter()
-            .chain(job.interned.buckets());
-        let declared = declared.map(|(name, rate)| JobWindow {
+        let declared = job.inline_rates(pool).map(|(name, rate)| JobWindow {
             name: name.into(),
             rate,
             cost: job.cost_of(name),

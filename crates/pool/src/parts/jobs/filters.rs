@@ -22,6 +22,7 @@ struct Listed {
     summary: Summary,
     /// Set for an open failure, with its pool if that is shared.
     open_failure: Option<Option<Box<str>>>,
+    is_for_worker: bool,
 }
 
 /// The time by which a job is filtered: its end, or its launch while it is unfinished.
@@ -39,6 +40,10 @@ impl Jobs {
 
     pub(crate) fn open_failures(&self) -> &OpenFailures {
         &self.open_failures
+    }
+
+    pub(crate) fn worker_failures(&self) -> &OpenFailures {
+        &self.worker_failures
     }
 
     /// Whether a job has failed, and was neither rerun nor dismissed.
@@ -91,6 +96,7 @@ impl Jobs {
                 bits: labels.bits(end),
             },
             open_failure: is_open.then(|| pool.map(Box::from)),
+            is_for_worker: interned.spec.executor == Executor::Server,
         })
     }
 
@@ -104,6 +110,10 @@ impl Jobs {
         if let Some(pool) = listed.open_failure {
             self.open_failures
                 .insert(pool.as_deref(), listed.summary.latest, number);
+            if listed.is_for_worker {
+                self.worker_failures
+                    .insert(pool.as_deref(), listed.summary.latest, number);
+            }
         }
     }
 
@@ -116,6 +126,10 @@ impl Jobs {
         if let Some(pool) = listed.open_failure {
             self.open_failures
                 .remove(pool.as_deref(), listed.summary.latest, number);
+            if listed.is_for_worker {
+                self.worker_failures
+                    .remove(pool.as_deref(), listed.summary.latest, number);
+            }
         }
     }
 

@@ -76,6 +76,8 @@ pub(crate) struct Jobs {
     finished_groups: FinishedGroups,
     listing: Listing,
     open_failures: OpenFailures,
+    /// Those of them that were for workers.
+    worker_failures: OpenFailures,
     /// Waiting jobs by the hash of their owner, event and `dedup_key`.
     dedup_keys: SortedSet<(u64, JobNumber)>,
     sizes: Sizes,

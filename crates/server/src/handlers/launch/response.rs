@@ -16,7 +16,7 @@ use serde::{Serialize, Serializer};
 
 use super::in_batch;
 use crate::convert::visibility::Visibility;
-use crate::convert::{names, rates, summary, to_api};
+use crate::convert::{names, rates, reasons, summary, to_api};
 use crate::handlers::full_queue::{self, Cause};
 use crate::handlers::rate_headers::{self, Rate};
 use crate::protocol::response::{self, json, large_json};
@@ -235,17 +235,14 @@ impl AppState {
         self.replica.read(|pool| {
             let (view, at) = (pool.job(job)?, pool.stamp().at);
             let (rates, name) = (pool.job_rates(&view, at), pool.pool_name(&view));
-            rate_headers::blocking(
-                pool,
-                rates,
-                (
-                    name.as_deref(),
-                    pool.launch_options(view.number).tenant.as_deref(),
-                ),
-                visibility,
+            let tenant = pool.launch_options(view.number).tenant.as_deref();
+            let denial = pool.denial(
+                &rates,
+                (&name.unwrap_or_default(), tenant),
                 at,
                 &self.calendar(),
-            )
+            )?;
+            Some(reasons::denial(pool, &denial, visibility))
         })
     }
 
@@ -258,15 +255,9 @@ impl AppState {
                     |pool: &Pool| full_queue::cause(pool, name, job.tenant.as_deref(), visibility);
                 return Some(self.replica.read(cause));
             }
-            AbortReason::ConcurrencyLimited => self.blocking_tenant_max(job).unwrap_or_else(|| {
-                self.replica.read(|pool| {
-                    let has_parents = pool
-                        .quota_of_pool(name)
-                        .is_some_and(|quota| !quota.options.parents.is_empty());
-                    let parents = if has_parents { " or a parent" } else { "" };
-                    format!("{}{parents} has no free slot", names::owner(pool, name))
-                })
-            }),
+            AbortReason::ConcurrencyLimited => self
+                .replica
+                .read(|pool| full_queue::no_slot(pool, name, job.tenant.as_deref())),
             AbortReason::NoServer => self.replica.read(|pool| {
                 let targets = pool.job(&job.id)?.terms.targets.join(", ");
                 let of = match targets.is_empty() {
@@ -283,15 +274,6 @@ impl AppState {
             detail,
             field: None,
         })
-    }
-
-    /// Describes the tenant's own `max`, if the tenant has reached it (S84).
-    fn blocking_tenant_max(&self, job: &Job) -> Option<String> {
-        let (quota, tenant) = (job.quota.as_deref()?, job.tenant.as_deref()?);
-        let slots = |pool: &Pool| pool.tenant_slots(job.pool.as_deref()?, tenant);
-        let (running, max) = self.replica.read(slots)?;
-        (running >= max)
-            .then(|| format!("tenant \"{tenant}\" is at per_tenant.max {max} of quota \"{quota}\""))
     }
 
     /// Describes the pool's override, if any, since an operator may have blocked the pool.

@@ -1,0 +1,196 @@
+//! Collects the reasons for the condition of a pool, bucket, quota or tenant (S163).
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use super::limits::{LimitView, Measure, Owner};
+use super::outlook::Stall;
+use super::reason::{Cause, Reason};
+use crate::engine::Pool;
+use crate::model::id::QuotaWindow;
+use crate::model::named_quota::{Quota, pool_of};
+use crate::model::series::{Counts, Step};
+use crate::model::time::{Instant, SECOND_US};
+
+/// From this use on, a budget is running out whatever its pace.
+const RUNNING_OUT_PERCENT: u64 = 90;
+/// Permits are failing once this many of the last ten minutes have, and at least one start in as many.
+const FAILED_PERMITS_MIN: u64 = 5;
+
+fn last_minutes(minutes: i64, at: Instant) -> Range<Instant> {
+    at.plus_us(-minutes * 60 * SECOND_US)..at.plus_us(1)
+}
+
+impl Pool {
+    /// What holds up or endangers the work of a pool or bucket, or of one tenant of a quota's pool. What the
+    /// next job waits for comes first.
+    #[must_use]
+    pub fn reasons(&self, id: &str, tenant: Option<&str>, at: Instant) -> Vec<Reason> {
+        let at = at.max(self.now());
+        let mut reasons = Vec::from_iter(match tenant {
+            Some(tenant) => self.tenant_stall(id, tenant, at),
+            None => self.first_stall(id, at),
+        });
+        if let Some(quota) = self.definitions.quota_of_pool(id) {
+            self.add_quota_reasons(id, (quota, tenant), at, &mut reasons);
+            return reasons;
+        }
+        if let Some(window) = QuotaWindow::parse(id)
+            && let Some(quota) = self.quota(&window.quota)
+        {
+            let mut limits = self.rate_limits((quota.definition, window.tenant), at);
+            let limit = limits.find(|limit| limit.usage.window == id);
+            reasons.extend(limit.and_then(|limit| self.shortage(limit, &reasons, false, at)));
+        } else if reasons.is_empty()
+            && self
+                .window_usage(id, at)
+                .is_some_and(|it| it.remaining == 0)
+        {
+            reasons.push(Cause::UsedUp.of(id, None));
+        }
+        reasons.extend(self.failures(id, at));
+        reasons
+    }
+
+    fn add_quota_reasons(
+        &self,
+        id: &str,
+        (quota, tenant): Owner<'_>,
+        at: Instant,
+        reasons: &mut Vec<Reason>,
+    ) {
+        if reasons.is_empty() && tenant.is_none() {
+            let mut further = quota.rates.iter().skip(1);
+            reasons.extend(
+                further.find_map(|rate| self.first_stall(&quota.window_id(rate, None), at)),
+            );
+        }
+        let mut denials = self.recent_denials(&quota.name, at);
+        // A tenant at its own limit uses up none of the shared ones, so nothing else would name it.
+        let denied = (denials > 0)
+            .then(|| self.most_denied(id, tenant, at))
+            .flatten();
+        let shown = tenant.or(denied.as_ref().map(|(_, name)| &**name));
+        for owner @ (quota, tenant) in self.owners(&quota.name, shown) {
+            let whole = tenant.map(|tenant| QuotaWindow::whole_tenant(&quota.name, tenant));
+            self.add_suspension(&whole.unwrap_or_else(|| pool_of(&quota.name)), at, reasons);
+            for limit in self.rate_limits(owner, at) {
+                self.add_suspension(&limit.usage.window, at, reasons);
+                reasons.extend(self.shortage(
+                    limit,
+                    reasons,
+                    tenant.is_some() && denied.is_some(),
+                    at,
+                ));
+            }
+        }
+        match tenant {
+            Some(_) => denials = denials.min(denied.map_or(0, |(count, _)| count)),
+            None => reasons.extend(self.failures(id, at)),
+        }
+        reasons.extend((denials > 0).then(|| Cause::Denials(denials).of(id, None)));
+        reasons.extend(self.memory_shortage(quota).map(|cause| cause.of(id, None)));
+    }
+
+    fn add_suspension(&self, id: &str, at: Instant, reasons: &mut Vec<Reason>) {
+        let reason = self
+            .windows
+            .number(id)
+            .and_then(|scope| self.suspension(scope, at));
+        reasons.extend(reason.filter(|reason| !reasons.contains(reason)));
+    }
+
+    fn shortage(
+        &self,
+        limit: LimitView<'_>,
+        known: &[Reason],
+        is_denied: bool,
+        at: Instant,
+    ) -> Option<Reason> {
+        let (Measure::Rate(rate), usage) = (limit.measure, limit.usage) else {
+            return None;
+        };
+        let percent = usage.used.saturating_mul(100).checked_div(usage.limit)?;
+        let (id, resets_at) = (usage.window.clone(), usage.resets_at);
+        // Costs rarely fit exactly, so a remainder that is too small for the work counts as nothing.
+        let needed = match known.first().map(|reason| &reason.cause) {
+            Some(Cause::Stalled(_)) if rate.period().is_none() => return None,
+            Some(Cause::Stalled(Stall::Rate { window, cost, .. }))
+                if *window == id && percent >= RUNNING_OUT_PERCENT =>
+            {
+                *cost
+            }
+            _ if percent >= 99 || (is_denied && percent >= 50) => {
+                let day = self.recent_counts(
+                    &pool_of(&limit.quota.name),
+                    Step::Hour,
+                    last_minutes(24 * 60, at),
+                );
+                day.units_of(&rate.unit) / day.starts.max(1)
+            }
+            _ => 1,
+        };
+        let is_used_up = usage.remaining < needed.max(1);
+        if rate.period().is_none() {
+            return is_used_up.then(|| Cause::UsedUp.of(&id, resets_at));
+        }
+        // Running work may still return what it has reserved.
+        if is_used_up && !self.may_open_on_settlement(&id, needed.max(1), at) {
+            return Some(Cause::Spent(usage).of(&id, resets_at));
+        }
+        let runs_out_at = self
+            .runs_out_at(&limit.quota.name, &usage, at)
+            .filter(|time| *time > at);
+        (runs_out_at.is_some() || percent >= RUNNING_OUT_PERCENT)
+            .then(|| Cause::RunningOut(usage).of(&id, runs_out_at))
+    }
+
+    fn failures(&self, id: &str, at: Instant) -> Option<Reason> {
+        let open = Some(self.recent_failures_under(id, at)).filter(|open| *open > 0)?;
+        let recent = self.recent_counts(id, Step::Minute, last_minutes(10, at));
+        let are_many =
+            recent.failures.min(open) >= FAILED_PERMITS_MIN.max(recent.starts / FAILED_PERMITS_MIN);
+        // A permit's caller sees its error, but a worker's job waits for somebody to rerun it.
+        let cause = if are_many || self.has_failed_worker_jobs(id, at) {
+            Cause::Failing(open)
+        } else {
+            Cause::FailedPermits(open)
+        };
+        Some(cause.of(id, None))
+    }
+
+    fn memory_shortage(&self, quota: &Quota) -> Option<Cause> {
+        quota.tenant_rates().next()?;
+        let memory = self.tenant_memory(&quota.name)?;
+        if memory.is_full() {
+            return Some(Cause::TenantMemory(100));
+        }
+        let percent = memory.used_bytes * 100 / memory.limit_bytes;
+        memory
+            .is_nearly_full()
+            .then_some(Cause::TenantMemory(percent))
+    }
+
+    /// The most recent denials that the history has for one tenant, or those of `only`.
+    fn most_denied(&self, id: &str, only: Option<&str>, at: Instant) -> Option<(u64, Arc<str>)> {
+        let only = only.map(Arc::from);
+        let tenants = self
+            .usage
+            .reader(id, Step::Minute)?
+            .tenants(&last_minutes(1, at), only.as_ref());
+        let denials = tenants
+            .into_iter()
+            .map(|(name, counts)| (counts.unpacked().denials, Arc::clone(name)));
+        denials.max().filter(|(count, _)| *count > 0)
+    }
+
+    fn recent_counts(&self, id: &str, step: Step, range: Range<Instant>) -> Counts {
+        let mut sum = Counts::default();
+        if let Some(reader) = self.usage.reader(id, step) {
+            let points = reader.periods(range).filter_map(|at| reader.point(at));
+            points.for_each(|point| sum.merge(&point.counts));
+        }
+        sum
+    }
+}

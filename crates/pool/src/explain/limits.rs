@@ -1,0 +1,140 @@
+//! Each limit in effect for a quota and an optional tenant (S163).
+
+use alloc::vec::Vec;
+
+use crate::engine::Pool;
+use crate::model::named_quota::{QUEUE_DEFAULT, Quota, QuotaRate, pool_of};
+use crate::model::time::Instant;
+use crate::query::RateUsage;
+
+/// What a limit counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Measure<'a> {
+    /// Running jobs.
+    Max,
+    /// Waiting jobs and takes.
+    Queue,
+    /// The units of a rate.
+    Rate(&'a QuotaRate),
+}
+
+/// One limit in effect.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LimitView<'a> {
+    /// What it counts.
+    pub measure: Measure<'a>,
+    /// The quota that defines it.
+    pub quota: &'a Quota,
+    /// Set for a per-tenant limit.
+    pub tenant: Option<&'a str>,
+    /// Its use. Unless it is a rate, the window is the quota's pool.
+    pub usage: RateUsage,
+}
+
+/// A quota's shared limits, or those of one of its tenants.
+pub(super) type Owner<'a> = (&'a Quota, Option<&'a str>);
+
+impl Pool {
+    /// The limits of a quota and then of each ancestor, a tenant's before the shared ones. Last come the
+    /// tenant's limits in descendants, which may be the ones that refuse it.
+    #[must_use]
+    pub fn limits<'a>(
+        &'a self,
+        quota: &str,
+        tenant: Option<&'a str>,
+        at: Instant,
+    ) -> Vec<LimitView<'a>> {
+        let mut limits = Vec::new();
+        for owner in self.owners(quota, tenant) {
+            limits.extend(self.rate_limits(owner, at));
+            limits.extend(self.job_limits(owner, quota, at).into_iter().flatten());
+        }
+        limits
+    }
+
+    pub(super) fn owners<'a>(&'a self, quota: &str, tenant: Option<&'a str>) -> Vec<Owner<'a>> {
+        let mut owners = Vec::new();
+        for quota in self.quota_lineage(quota) {
+            owners.extend(tenant.map(|_| (quota, tenant)));
+            owners.push((quota, None));
+        }
+        let pools = tenant
+            .and(self.definitions.pool_of_quota(quota))
+            .into_iter();
+        for pool in pools.flat_map(|pool| self.definitions.subtree(pool).skip(1)) {
+            owners.extend(
+                self.definitions
+                    .quota_at(pool)
+                    .map(|it| (&it.quota, tenant)),
+            );
+        }
+        owners
+    }
+
+    pub(super) fn rate_limits<'a>(
+        &'a self,
+        (quota, tenant): Owner<'a>,
+        at: Instant,
+    ) -> impl Iterator<Item = LimitView<'a>> {
+        let pool = self
+            .definitions
+            .pool_of_quota(&quota.name)
+            .unwrap_or_default();
+        let rates = self.definitions.rates_of(quota, tenant).iter();
+        rates.map(move |rate| LimitView {
+            measure: Measure::Rate(rate),
+            quota,
+            tenant,
+            usage: self.rate_usage(
+                pool,
+                rate,
+                quota.window_id(rate, tenant),
+                at.max(self.now()),
+            ),
+        })
+    }
+
+    fn job_limits<'a>(
+        &self,
+        (quota, tenant): Owner<'a>,
+        viewed: &str,
+        at: Instant,
+    ) -> [Option<LimitView<'a>>; 2] {
+        let (max, queue) = if let Some(tenant) = tenant {
+            let limits = self.tenant_limits(quota, tenant);
+            (limits.max, limits.queue)
+        } else {
+            let r#override = self.override_of_max(&pool_of(&quota.name));
+            let max = r#override.and_then(|it| it.amount).map(u64::from);
+            // An ancestor's queue covers its descendants only if somebody has set its length.
+            let is_set =
+                self.features().limits_queues_of_descendants() && quota.queue != QUEUE_DEFAULT;
+            (
+                max.or(quota.max),
+                (is_set || *quota.name == *viewed).then_some(quota.queue),
+            )
+        };
+        [(Measure::Max, max), (Measure::Queue, queue)].map(|(measure, limit)| {
+            let (limit, jobs) = (limit?, self.quota_usage(&quota.name, tenant, at)?);
+            let used = match measure {
+                Measure::Max => jobs.running,
+                _ => jobs.queued,
+            };
+            let usage = RateUsage {
+                window: pool_of(&quota.name),
+                used,
+                limit,
+                remaining: limit.saturating_sub(used),
+                ..RateUsage::default()
+            };
+            Some(LimitView {
+                measure,
+                quota,
+                tenant,
+                usage,
+            })
+        })
+    }
+}

@@ -1,0 +1,58 @@
+//! Why work waits or is refused, as data (S163).
+
+use alloc::string::String;
+use alloc::sync::Arc;
+
+use super::outlook::Stall;
+use crate::model::time::Instant;
+use crate::query::{JobRate, RateUsage};
+
+/// One fact about a pool, quota, tenant or request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reason {
+    /// What is the case.
+    pub cause: Cause,
+    /// The ID of the pool, window or whole tenant that it concerns.
+    pub scope: String,
+    /// When it ends, or when a budget runs out.
+    pub at: Option<Instant>,
+}
+
+/// The kinds of [`Reason`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Cause {
+    /// The next job waits, or any job would.
+    Stalled(Stall),
+    /// A budget has too little left for ordinary work.
+    Spent(RateUsage),
+    /// A budget is nearly spent, or will be before it resets.
+    RunningOut(RateUsage),
+    /// A rate without a calendar period is used up.
+    UsedUp,
+    /// This many recent failures are open, and somebody should look at them.
+    Failing(u64),
+    /// This many permits have failed, which their callers know.
+    FailedPermits(u64),
+    /// This many requests were denied in the last minute.
+    Denials(u64),
+    /// The quota's tenants use this percentage of their memory.
+    TenantMemory(u64),
+    /// A rate has too little left for a request.
+    Short(JobRate),
+    /// This earlier job has first claim on the rate.
+    Reserved(Arc<str>),
+    /// The rate spreads its starts: at this count for its vendor, or else for competing tenants.
+    Paced(Option<u64>),
+}
+
+impl Cause {
+    pub(super) fn of(self, scope: &str, at: Option<Instant>) -> Reason {
+        Reason {
+            cause: self,
+            scope: scope.into(),
+            at,
+        }
+    }
+}

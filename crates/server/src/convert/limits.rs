@@ -1,0 +1,63 @@
+//! Converts the limits in effect for a quota and an optional tenant (S163).
+
+use fermata_api::condition::LimitUsage;
+use fermata_api::named_quotas::RateUsage;
+use fermata_api::vendor::VendorLimit;
+use fermata_pool::Pool;
+use fermata_pool::condition::{LimitView, Measure};
+use fermata_pool::time::Instant;
+
+use super::named_quotas::{rate, rate_usage};
+use super::quota_controls::{max_override, rate_override};
+use super::to_api::time;
+use super::visibility::Visibility;
+
+pub(crate) fn limits(
+    pool: &Pool,
+    (quota, tenant): (&str, Option<&str>),
+    visibility: &Visibility,
+    at: Instant,
+) -> Vec<LimitUsage> {
+    let mut limits = pool.limits(quota, tenant, at);
+    limits.retain(|limit| visibility.sees_quota(pool, &limit.quota.name));
+    let mut shown = Vec::from_iter(limits.iter().map(|view| limit(pool, view, at)));
+    for r#override in shown.iter_mut().flat_map(|limit| &mut limit.r#override) {
+        r#override.author.take_if(|_| !visibility.is_all());
+    }
+    shown
+}
+
+/// The shared rates of one quota among some limits, as the released `rates` field has them.
+pub(crate) fn own_rates(limits: &[LimitUsage], quota: &str) -> Vec<RateUsage> {
+    let own = limits
+        .iter()
+        .filter(|it| it.quota == quota && it.rate.is_some());
+    own.map(|limit| limit.usage.clone()).collect()
+}
+
+fn limit(pool: &Pool, view: &LimitView<'_>, at: Instant) -> LimitUsage {
+    let (quota, id) = (&*view.quota.name, &view.usage.window);
+    let mut shown = LimitUsage::default();
+    (shown.quota, shown.tenant) = (quota.to_owned(), view.tenant.map(str::to_owned));
+    shown.plan = view
+        .tenant
+        .and_then(|it| Some(pool.tenant_plan(quota, it)?.to_owned()));
+    let Measure::Rate(defined) = view.measure else {
+        let is_max = view.measure == Measure::Max;
+        let kind = if is_max { "max" } else { "queue" };
+        (shown.kind, shown.name) = (kind.to_owned(), kind.to_owned());
+        shown.r#override = max_override(pool, id).filter(|_| is_max && view.tenant.is_none());
+        shown.usage = rate_usage(("jobs", view.usage.clone()));
+        return shown;
+    };
+    (shown.kind, shown.name) = ("rate".to_owned(), defined.name());
+    (shown.rate, shown.r#override) = (rate(defined), rate_override(pool, id));
+    shown.usage = rate_usage((&defined.unit, view.usage.clone()));
+    shown.usage.runs_out_at = pool.runs_out_at(quota, &view.usage, at).map(time);
+    shown.usage.vendor = pool.vendor_limit(id, at).map(|vendor| {
+        let mut pace = VendorLimit::default();
+        (pace.limit, pace.count, pace.until) = (vendor.limit, vendor.count, time(vendor.until));
+        pace
+    });
+    shown
+}

@@ -1,0 +1,210 @@
+//! Grades and words the pool's reasons, after hiding what the reader may not see (S113, S163).
+
+use fermata_api::amount::{number, part, with_unit};
+use fermata_api::condition::{self, ConditionState as State, Severity};
+use fermata_api::flow::PoolStatus;
+use fermata_pool::Pool;
+use fermata_pool::condition::{Cause, Reason};
+use fermata_pool::limits::Style;
+use fermata_pool::named_quota::QuotaRate;
+use fermata_pool::outlook::Stall;
+use fermata_pool::query::JobRate;
+
+use super::named_quotas::WindowLabel;
+use super::names;
+use super::to_api::time;
+use super::visibility::Visibility;
+
+/// The reason's code, state, severity and released status.
+fn grade(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity, PoolStatus) {
+    use PoolStatus::{
+        AtLimit, BackingOff, Blocked, Failing, NoServer, Paused, Saturated, Throttled,
+    };
+    use Severity::{Critical, Info, Warning};
+    match &reason.cause {
+        Cause::Stalled(stall) => match stall {
+            // Without an end, nothing starts until somebody clears the override.
+            Stall::Paused { .. } if reason.at.is_none() => {
+                ("override", State::Paused, Critical, Paused)
+            }
+            Stall::Paused { .. } => ("override", State::Paused, Warning, Paused),
+            Stall::BackingOff { .. } => ("backoff", State::Paused, Warning, BackingOff),
+            Stall::Rate { cost, capacity, .. } if cost > capacity => {
+                ("oversized", State::Blocked, Critical, Blocked)
+            }
+            Stall::TooHeavy { .. } => ("oversized", State::Blocked, Critical, Blocked),
+            Stall::NoServer => ("no_server", State::Blocked, Critical, NoServer),
+            Stall::Rate { .. } if is_budget => ("rate", State::Waiting, Warning, Throttled),
+            Stall::Rate { .. } => ("rate", State::Waiting, Info, Throttled),
+            Stall::Slowed { .. } => ("slowed", State::Waiting, Info, Throttled),
+            Stall::BusyServers => ("servers", State::Waiting, Info, Saturated),
+            _ => ("slots", State::Waiting, Info, Saturated),
+        },
+        Cause::Spent(_) => ("spent", State::Spent, Critical, AtLimit),
+        Cause::RunningOut(usage) if usage.remaining == 0 => {
+            ("running_out", State::RunningOut, Warning, AtLimit)
+        }
+        Cause::RunningOut(_) => ("running_out", State::RunningOut, Warning, PoolStatus::Ok),
+        Cause::UsedUp => ("used_up", State::AtLimit, Info, AtLimit),
+        Cause::Failing(_) => ("failures", State::Failing, Critical, Failing),
+        Cause::FailedPermits(_) => ("failures", State::Ok, Severity::Ok, Failing),
+        Cause::Denials(_) => ("denials", State::AtLimit, Info, AtLimit),
+        Cause::TenantMemory(100) => ("tenant_memory", State::AtLimit, Critical, AtLimit),
+        Cause::TenantMemory(_) => ("tenant_memory", State::RunningOut, Warning, AtLimit),
+        Cause::Reserved(_) => ("reserved", State::Waiting, Info, Throttled),
+        _ => ("rate", State::Waiting, Info, Throttled),
+    }
+}
+
+/// A reason with the released status that it stands for.
+pub(crate) fn convert(
+    pool: &Pool,
+    reason: &Reason,
+    visibility: &Visibility,
+) -> (PoolStatus, condition::Reason) {
+    let (label, rate) = (
+        WindowLabel::of(pool, &reason.scope),
+        pool.quota_rate_of(&reason.scope),
+    );
+    let (code, state, severity, status) = grade(reason, label.period.is_some());
+    let mut shown = condition::Reason::default();
+    (shown.code, shown.state, shown.severity) = (code.to_owned(), state, severity);
+    if let Cause::Failing(count) | Cause::FailedPermits(count) | Cause::Denials(count) =
+        reason.cause
+    {
+        shown.count = Some(count);
+    }
+    if !visibility.sees_scope(pool, &reason.scope) {
+        "the next job waits for a limit of another owner".clone_into(&mut shown.message);
+        return (status, shown);
+    }
+    shown.limit = match (&reason.cause, code) {
+        (_, "slots") => Some("max".to_owned()),
+        (Cause::Stalled(Stall::Rate { .. }), _)
+        | (_, "rate" | "spent" | "running_out" | "used_up" | "reserved") => {
+            rate.map(QuotaRate::name)
+        }
+        _ => None,
+    };
+    (shown.quota, shown.tenant, shown.at) = (label.quota, label.tenant, reason.at.map(time));
+    shown.message = message(pool, reason);
+    (status, shown)
+}
+
+/// Why the sender's own request was denied.
+pub(crate) fn denial(pool: &Pool, reason: &Reason, visibility: &Visibility) -> String {
+    let id = &reason.scope;
+    match (&reason.cause, reason.at) {
+        (Cause::Stalled(Stall::BackingOff { .. }), Some(until)) => format!(
+            "{} is backing off until {}",
+            names::owner(pool, id),
+            time(until)
+        ),
+        (Cause::Reserved(job), _) if visibility.sees_job_id(pool, job) => {
+            format!("{} is reserved for job \"{job}\"", names::limit(pool, id))
+        }
+        _ => message(pool, reason),
+    }
+}
+
+pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
+    let id = &reason.scope;
+    let (owner, limit) = (|| names::owner(pool, id), || names::limit(pool, id));
+    let rate = pool.quota_rate_of(id);
+    let unit = rate.map_or("units", |rate| &rate.unit);
+    match &reason.cause {
+        Cause::Stalled(stall) => match *stall {
+            Stall::Paused { .. } => format!("an override of {} allows no starts", owner()),
+            Stall::BackingOff { .. } => format!("{} is in a backoff", owner()),
+            Stall::Rate {
+                cost,
+                left,
+                capacity,
+                ..
+            } => {
+                let needs = format!(
+                    "the next job needs {} of {}",
+                    with_unit(unit, cost),
+                    limit()
+                );
+                if cost > capacity {
+                    format!(
+                        "{needs}, which never has more than {}",
+                        number(unit, capacity)
+                    )
+                } else if cost > 1 && left < cost {
+                    format!("{needs}, which has {} left", number(unit, left))
+                } else {
+                    format!(
+                        "jobs wait for {}{}",
+                        rate.map_or("the rate limit of ", |_| ""),
+                        limit()
+                    )
+                }
+            }
+            Stall::Slowed { .. } => {
+                owner() + " spaces out its starts to stay within its vendor's limit"
+            }
+            Stall::TooHeavy { weight } => {
+                format!("the next job's weight of {weight} exceeds the capacity of every server")
+            }
+            Stall::NoServer => "no server that could run the next job is available".to_owned(),
+            Stall::BusyServers => "the servers are full".to_owned(),
+            _ if owner() == *id => "all slots are taken".to_owned(),
+            _ => format!("all slots of {} are taken", owner()),
+        },
+        Cause::Spent(it) => format!("{} is spent: {}", limit(), part(unit, it.used, it.limit)),
+        Cause::RunningOut(it) => format!("{} is at {}", limit(), part(unit, it.used, it.limit)),
+        Cause::UsedUp if rate.is_none() => "the rate is used up".to_owned(),
+        Cause::UsedUp => limit() + " is used up",
+        Cause::Failing(1) | Cause::FailedPermits(1) => {
+            "1 job failed in the last 24 hours".to_owned()
+        }
+        Cause::Failing(jobs) | Cause::FailedPermits(jobs) => {
+            format!("{jobs} jobs failed in the last 24 hours")
+        }
+        Cause::Denials(1) => "1 request was denied in the last minute".to_owned(),
+        Cause::Denials(count) => format!("{count} requests were denied in the last minute"),
+        Cause::TenantMemory(100) => {
+            "tenants have filled their memory, so some are rejected; raise the memory budget"
+                .to_owned()
+        }
+        Cause::TenantMemory(percent) => {
+            format!("tenants use {percent}% of their memory; raise the memory budget")
+        }
+        Cause::Short(short) => shortfall(pool, short, rate),
+        Cause::Reserved(_) => limit() + " is reserved for another job",
+        Cause::Paced(Some(count)) => {
+            format!("{} follows its vendor, and spreads {count} evenly", limit())
+        }
+        _ => limit() + " spreads its starts evenly while tenants compete for it",
+    }
+}
+
+fn shortfall(pool: &Pool, short: &JobRate, defined: Option<&QuotaRate>) -> String {
+    let (name, rate, unit) = (
+        names::owner(pool, &short.window),
+        short.rate,
+        short.unit.as_deref(),
+    );
+    let per = match (defined.and_then(QuotaRate::period), rate.style) {
+        (Some((_, period)), _) => format!("per {}", period.word()),
+        (None, Style::Fixed | Style::Sliding) => format!("per {} s", rate.window_s),
+        (None, Style::TokenBucket) => format!("per {} s, burst {}", rate.window_s, rate.burst),
+    };
+    if (short.cost, short.remaining) == (1, 0) {
+        let all = with_unit(unit.unwrap_or("starts"), rate.count);
+        return format!("{name} has used all {all} {per}");
+    }
+    let all = unit.map_or_else(
+        || rate.count.to_string(),
+        |unit| with_unit(unit, rate.count),
+    );
+    let [cost, left, reserve] = [short.cost, short.remaining, short.reserve]
+        .map(|count| number(unit.unwrap_or_default(), count));
+    let text = format!("the cost is {cost}, but {name} has {left} left of {all} {per}");
+    match short.reserve {
+        0 => text,
+        _ => format!("{text}, and a negative priority must leave {reserve}"),
+    }
+}
