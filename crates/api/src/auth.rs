@@ -10,6 +10,7 @@ use crate::bounds::{self, JOBS_KEPT_MAX, LONG_BACKOFF_S_MAX, TARGETS_MAX};
 use crate::integer;
 use crate::jobs::Priority;
 use crate::time::Timestamp;
+use crate::warnings::EditWarning;
 
 /// Maximum number of events, of capacity keys, of groups and of tenants that an API key lists.
 pub const BINDINGS_MAX: usize = 64;
@@ -31,6 +32,8 @@ pub enum Role {
     Worker,
     /// Has no restrictions.
     Admin,
+    /// Assigns plans and grants credits in the quotas of `capacity_keys`, and reads only those. Needs format 5.
+    Billing,
 }
 
 impl Role {
@@ -42,6 +45,7 @@ impl Role {
             Self::Submitter => "submitter",
             Self::Worker => "worker",
             Self::Admin => "admin",
+            Self::Billing => "billing",
         }
     }
 }
@@ -127,7 +131,7 @@ pub struct KeyRequest {
     /// Binds a submitter to these events.
     #[serde(default, deserialize_with = "bounds::list::<_, _, BINDINGS_MAX>")]
     pub events: Vec<String>,
-    /// Binds a submitter to these capacity and rate keys.
+    /// Binds a submitter to these quotas, capacity and rate keys, or a billing key to these quotas.
     #[serde(default, deserialize_with = "bounds::list::<_, _, BINDINGS_MAX>")]
     pub capacity_keys: Vec<String>,
     /// Binds a worker to this server.
@@ -330,13 +334,20 @@ pub struct CreatedKey {
     pub key: KeyView,
     /// Its secret.
     pub secret: Secret,
+    /// What would make the key useless or unsafe.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<EditWarning>,
 }
 
 impl CreatedKey {
     /// Pairs a key with its secret.
     #[must_use]
     pub fn new(key: KeyView, secret: Secret) -> Self {
-        Self { key, secret }
+        Self {
+            key,
+            secret,
+            warnings: Vec::new(),
+        }
     }
 }
 

@@ -101,7 +101,7 @@ pub enum TenantSort {
 }
 
 macro_rules! sorted_query {
-    ($(#[$doc:meta])* $name:ident, $sort:ident) => {
+    ($(#[$doc:meta])* $name:ident, $sort:ident $(, #[$extra_doc:meta] $extra:ident)?) => {
         $(#[$doc])*
         #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
         #[serde(deny_unknown_fields)]
@@ -126,6 +126,11 @@ macro_rules! sorted_query {
             /// Makes a follower redirect to the leader with 307 instead of forwarding.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub redirect: Option<bool>,
+            $(
+                #[$extra_doc]
+                #[serde(default, skip_serializing_if = "Option::is_none")]
+                pub $extra: Option<String>,
+            )?
         }
 
         impl $name {
@@ -138,6 +143,7 @@ macro_rules! sorted_query {
                     after: page.after,
                     consistency: page.consistency,
                     redirect: page.redirect,
+                    $($extra: None,)?
                 }
             }
 
@@ -164,7 +170,9 @@ sorted_query!(
 sorted_query!(
     /// The query of `GET /v1/pools/{id}/tenants` and `GET /v1/quotas/{id}/tenants`.
     TenantsQuery,
-    TenantSort
+    TenantSort,
+    /// Only for a quota, by name: the tenants whose names contain this text, in any case.
+    search
 );
 
 fn page_size<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {

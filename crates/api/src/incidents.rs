@@ -75,6 +75,9 @@ pub struct ImpactView {
     /// Why the id looks wrong, or the override in the query cannot help, for humans.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The rate of that quota which an override's `count` replaces, such as `tokens/1m`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate: Option<String>,
 }
 
 /// One step of a bulk cancellation. It needs `pool`, `event` or `tenant`. A job must match all filters.

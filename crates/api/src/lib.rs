@@ -72,5 +72,6 @@ pub mod time;
 pub mod trace;
 pub mod usage;
 pub mod vendor;
+pub mod warnings;
 pub mod watches;
 pub mod why;

@@ -7,6 +7,7 @@ use crate::bounds::{self, AMOUNT_MAX, COUNT_MAX, QUOTA_RATES_MAX, WINDOW_S_MAX};
 use crate::integer;
 use crate::named_quotas::{Period, QuotaRate, unit_default};
 use crate::time::Timestamp;
+use crate::warnings::EditWarning;
 
 /// Identifies a rate of a quota.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -136,6 +137,9 @@ pub struct QuotaBackoffRequest {
 pub struct QuotaOverrides {
     /// One for each overridden limit.
     pub items: Vec<LimitOverride>,
+    /// After a change: its likely mistakes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<EditWarning>,
 }
 
 /// The override of one limit.

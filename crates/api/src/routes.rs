@@ -76,7 +76,11 @@ pub const QUOTA: &str = "/v1/quotas/{id}";
 pub const QUOTAS: &str = "/v1/quotas";
 /// `GET`: the usage of each active tenant of a quota.
 pub const QUOTA_TENANTS: &str = "/v1/quotas/{id}/tenants";
-/// `PUT`, `DELETE`: the plan of a tenant.
+/// `GET`: what each quota under this one has spent.
+pub const QUOTA_SPENDING: &str = "/v1/quotas/{id}/spending";
+/// `POST`: validates a definition, and returns its warnings.
+pub const QUOTA_CHECK: &str = "/v1/quotas/{id}/check";
+/// `GET`: the limits and spending of a tenant. `PUT`, `DELETE`: its plan.
 pub const QUOTA_TENANT: &str = "/v1/quotas/{id}/tenants/{tenant}";
 /// `POST`: takes units from all rates of a quota, optionally as a long poll.
 pub const QUOTA_TAKE: &str = "/v1/quotas/{id}/take";

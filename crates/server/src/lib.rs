@@ -38,6 +38,7 @@ mod stream;
 mod telemetry;
 mod tls;
 mod waiting;
+mod warnings;
 mod write_timeout;
 
 use std::future::Future;

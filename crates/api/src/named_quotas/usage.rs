@@ -8,7 +8,9 @@ use crate::flow::{Flow, PoolStatus};
 use crate::integer;
 use crate::quota_controls::LimitOverride;
 use crate::time::Timestamp;
+use crate::usage::Spending;
 use crate::vendor::VendorLimit;
+use crate::warnings::EditWarning;
 
 /// The current usage of a quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -68,6 +70,9 @@ pub struct QuotaUsage {
     /// Its shared limits, and then those of each ancestor.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<LimitUsage>,
+    /// In the response to a `PUT`: its likely mistakes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<EditWarning>,
 }
 
 /// The days and months of the budget that governs a quota, which may be an ancestor's (S153).
@@ -124,7 +129,7 @@ pub struct RateUsage {
     pub vendor: Option<VendorLimit>,
 }
 
-/// A tenant with unfinished work or an open window: an item of `GET /v1/quotas/{id}/tenants`.
+/// One tenant of a quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct TenantUsage {
@@ -148,4 +153,22 @@ pub struct TenantUsage {
     /// In the response to an assignment: the overrides that apply instead of its plan's counts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overrides: Vec<LimitOverride>,
+    /// In the response to an assignment: why it may not have the expected effect.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<EditWarning>,
+    /// The quota. This and the following fields are set only in the response for one tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
+    /// The quota that has its `plan`, which in that response may be an ancestor.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan_quota: Option<String>,
+    /// What holds up its work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Condition>,
+    /// Its own and the shared limits in the quota and each ancestor, and then its own in descendants.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<LimitUsage>,
+    /// Its current billing month, with its denials. Absent before format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spending: Option<Spending>,
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{UsageCounts, UsageGap, UsageHistory, UsagePoint};
+use super::{Spending, UsageCounts, UsageGap, UsageHistory, UsagePoint};
 
 const MONTHS: [&str; 12] = [
     "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
@@ -20,17 +20,13 @@ impl UsageHistory {
         let counts = counts.chain([&self.total.counts]);
         let units = BTreeSet::from_iter(counts.flat_map(|it| it.units.keys()));
         let earlier = self.before_points().filter(|_| self.tenants.is_none());
-        let mut rows = match &self.tenants {
+        let rows = match &self.tenants {
             Some(_) => self.tenant_rows(&units),
             None => self.point_rows(&units, earlier.as_ref()),
         };
         let gaps = self.incomplete.iter().copied();
         let gaps = BTreeSet::from_iter(gaps.chain(earlier.map(|_| UsageGap::Expired)));
-        let gaps = Vec::from_iter(gaps.iter().map(|gap| gap.as_str())).join(" ");
-        for (position, row) in rows.iter_mut().enumerate() {
-            row.push(if position == 0 { "incomplete" } else { &gaps }.to_owned());
-        }
-        rows.iter().map(|row| row.join(",") + "\r\n").collect()
+        finish(rows, gaps)
     }
 
     /// One point for the part of the total whose own points are no longer kept.
@@ -110,6 +106,35 @@ impl UsageHistory {
             .map(|it| row(String::new(), "other", it, None));
         [header].into_iter().chain(tenants).chain(other).collect()
     }
+}
+
+impl Spending {
+    /// One row per quota, with the columns of a report by tenant.
+    #[must_use]
+    pub fn to_csv(&self) -> String {
+        let units = Units::from_iter(self.total.units.keys());
+        let mut rows = vec![header(&units, &["quota"])];
+        rows[0].extend(["denials", "since", "until"].map(String::from));
+        for part in &self.quotas {
+            let mut cells = row(&units, [text(&part.quota)], &part.counts);
+            cells.extend([
+                part.counts.denials.to_string(),
+                self.since.to_string(),
+                self.until.to_string(),
+            ]);
+            rows.push(cells);
+        }
+        finish(rows, self.incomplete.iter().copied())
+    }
+}
+
+/// Adds the column `incomplete`, and joins the cells.
+fn finish(mut rows: Vec<Vec<String>>, gaps: impl IntoIterator<Item = UsageGap>) -> String {
+    let gaps = Vec::from_iter(gaps.into_iter().map(UsageGap::as_str)).join(" ");
+    for (position, row) in rows.iter_mut().enumerate() {
+        row.push(if position == 0 { "incomplete" } else { &gaps }.to_owned());
+    }
+    rows.iter().map(|row| row.join(",") + "\r\n").collect()
 }
 
 fn header(units: &Units<'_>, first: &[&str]) -> Vec<String> {

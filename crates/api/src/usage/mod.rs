@@ -2,6 +2,7 @@
 
 mod csv;
 mod month;
+mod spending;
 
 use std::collections::BTreeMap;
 
@@ -13,6 +14,7 @@ use crate::query::Consistency;
 use crate::time::Timestamp;
 
 pub use month::Month;
+pub use spending::{QuotaSpending, Spending, SpendingQuery};
 
 /// The largest `limit` of a history.
 pub const USAGE_TENANTS_MAX: u64 = 20_000;

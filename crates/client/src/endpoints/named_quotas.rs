@@ -4,8 +4,10 @@ use fermata_api::flow::{TenantSort, TenantsQuery};
 use fermata_api::named_quotas::{Quota, TenantUsage};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
+use fermata_api::warnings::{EditWarning, QuotaCheck, QuotaCheckResult};
 use http::{HeaderValue, Method};
 
+use super::quota_controls::tenant_path;
 use crate::error::ClientError;
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
@@ -100,5 +102,27 @@ impl Client {
         let route = routes::path(routes::QUOTA_TENANTS, name);
         let response = self.page(&route, query).await;
         self.explain_old_nodes(FORMAT, response).await
+    }
+
+    /// Returns a tenant's plan, limits, condition and spending. It charges nothing, and needs nodes of 0.5.0.
+    ///
+    /// # Errors
+    /// Codes include `unknown_pool`.
+    pub async fn quota_tenant(&self, name: &str, tenant: &str) -> Result<TenantUsage, ClientError> {
+        self.get(tenant_path(name, tenant)).await
+    }
+
+    /// Returns the warnings of [`Client::put_quota`] without storing anything. It needs nodes of 0.5.0.
+    ///
+    /// # Errors
+    /// Those of the `PUT`.
+    pub async fn check_quota(
+        &self,
+        name: &str,
+        check: &QuotaCheck,
+    ) -> Result<Vec<EditWarning>, ClientError> {
+        let call = ApiRequest::new(Method::POST, routes::path(routes::QUOTA_CHECK, name));
+        let response = self.send(&call.json(check)?.read_only()).await?;
+        Ok(response.value::<QuotaCheckResult>()?.warnings)
     }
 }

@@ -170,6 +170,6 @@ impl Client {
     }
 }
 
-fn tenant_path(quota: &str, tenant: &str) -> String {
+pub(super) fn tenant_path(quota: &str, tenant: &str) -> String {
     routes::path(routes::QUOTA_TENANT, quota).replace("{tenant}", &routes::encode(tenant))
 }

@@ -1,7 +1,7 @@
 //! The usage history of pools, buckets and quotas (S102).
 
 use fermata_api::routes;
-use fermata_api::usage::{UsageFormat, UsageHistory, UsageQuery};
+use fermata_api::usage::{Spending, SpendingQuery, UsageFormat, UsageHistory, UsageQuery};
 use http::Method;
 
 use super::named_quotas::FORMAT;
@@ -13,6 +13,24 @@ use crate::transport::request::ApiRequest;
 const BILLING_MONTHS_FORMAT: u32 = 5;
 
 impl Client {
+    /// Returns what each quota under this one has spent. The query's `format` is ignored; use [`Spending::to_csv`].
+    ///
+    /// # Errors
+    /// Codes include `unknown_pool`, and `membership_conflict` below format 5.
+    pub async fn quota_spending(
+        &self,
+        name: &str,
+        query: &SpendingQuery,
+    ) -> Result<Spending, ClientError> {
+        let mut query = query.clone();
+        query.format = None;
+        let response = self
+            .get(routes::path(routes::QUOTA_SPENDING, name) + &query_string(&query)?)
+            .await;
+        self.explain_old_nodes(BILLING_MONTHS_FORMAT, response)
+            .await
+    }
+
     /// Returns the history of `cap:KEY`, `event:ID` or `rate:KEY`. That of a quota is `cap:NAME`.
     /// The query's `format` is ignored; use [`Client::usage_csv`] or [`UsageHistory::to_csv`].
     ///

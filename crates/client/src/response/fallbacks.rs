@@ -67,7 +67,7 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
         }
         "QuotaUsage" => object.optional::<PoolStatus>("status")?,
         // Omitting the reason would make the report look exact. This one doubts even the total.
-        "UsageHistory" => object.replace_in_set("incomplete", UsageGap::Expired)?,
+        "UsageHistory" | "Spending" => object.replace_in_set("incomplete", UsageGap::Expired)?,
         "Flow" => object.optional::<Drain>("drain")?,
         "PoolView" => {
             object.optional::<PoolStatus>("status")?;

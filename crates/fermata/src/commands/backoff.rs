@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 use fermata_api::bounds::LONG_BACKOFF_S_MAX;
+use fermata_api::condition::{ConditionState, Reason};
 use fermata_api::quotas::BackoffView;
 use fermata_client::Client;
 use fermata_ids as ids;
@@ -14,9 +15,11 @@ use crate::config::arguments::{is_quota, key, name_or_id};
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
+use crate::output::flow;
 use crate::output::printer::Printer;
 use crate::output::table::{Cell, cell, maybe, table};
 use crate::process::runtime::block_on;
+use crate::text::printable;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -93,14 +96,41 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
                             .map_err(|error| CommandError::for_item("backoff", id, error))?;
                         warn_if_unused(&client, id, printer).await;
                     }
-                    let response = serde_json::json!({ "cleared": id });
-                    printer.show_next(&response, |_| format!("{} cleared\n", name(id, tenant)))
+                    let holds = still_holds(&client, id, tenant).await.unwrap_or_default();
+                    let mut response = serde_json::json!({ "cleared": id });
+                    if !holds.is_empty() {
+                        response["still_holds"] = serde_json::json!(holds);
+                    }
+                    printer.show_next(&response, |_| {
+                        let lines = holds
+                            .iter()
+                            .map(|it| format!("  still held: {}\n", printable(&flow::reason(it))));
+                        format!("{} cleared\n{}", name(id, tenant), String::from_iter(lines))
+                    })
                 })
                 .await
             }
             BackoffAction::List(list) => show_list(&client, list, printer).await,
         }
     })
+}
+
+/// What else stops the work. The change has succeeded, so a failed lookup is ignored.
+async fn still_holds(client: &Client, id: &str, tenant: Option<&str>) -> Option<Vec<Reason>> {
+    let condition = match (ids::prefix(id), tenant) {
+        (_, Some(tenant)) => client.quota_tenant(id, tenant).await.ok()?.condition,
+        (None, _) => client.get_quota(id).await.ok()?.usage?.condition,
+        (Some(ids::RATE | ids::QUOTA_RATE), _) => client.get_window(id).await.ok()?.condition,
+        _ => client.get_pool(id).await.ok()?.condition,
+    };
+    let mut reasons = condition?.reasons;
+    reasons.retain(|it| {
+        matches!(
+            it.state,
+            ConditionState::Paused | ConditionState::Spent | ConditionState::Blocked
+        )
+    });
+    Some(reasons)
 }
 
 fn name(given: &str, tenant: Option<&str>) -> String {

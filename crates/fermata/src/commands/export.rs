@@ -32,11 +32,14 @@ save jobs, usage, credits, overrides and keys too.
 
 Examples:
   fermata export > cluster.json
-  fermata export --format yaml > cluster.yaml")]
+  fermata export --no-assignments --format yaml > cluster.yaml")]
 pub(crate) struct ExportArgs {
     /// File format
     #[arg(long, value_enum, value_name = "FORMAT", default_value = "json")]
     format: Syntax,
+    /// Leave out the tenants' plans and billing days, so that applying the file later undoes no upgrade
+    #[arg(long)]
+    no_assignments: bool,
     #[command(flatten)]
     remote: RemoteArgs,
 }
@@ -77,7 +80,7 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
         };
         for_each_quota(&client, |quota| export.quotas.push(quota.normalized())).await?;
         let has_billing_days = has_billing_days(&client).await?;
-        let quotas = export.quotas.iter();
+        let quotas = export.quotas.iter().filter(|_| !args.no_assignments);
         let assignable = quotas.filter(|it| !it.plans.is_empty() || has_billing_days);
         for name in assignable.filter_map(|quota| quota.name.clone()) {
             let assignments = assignments_of(&client, &name).await?;

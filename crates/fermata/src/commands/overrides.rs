@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::{ArgGroup, Subcommand};
+use fermata_api::amount::with_unit;
 use fermata_api::named_quotas::QuotaRate;
 use fermata_api::pools::{Override, OverrideView};
 use fermata_api::quota_controls::{ClearLimitsRequest, LimitOverride, QuotaOverrideRequest};
@@ -13,6 +14,7 @@ use super::batch::for_each;
 use super::impact::{Impact, unless_refused};
 use super::pagination::{ListArgs, show_page};
 use super::quota::overrides::{describe, quota_name, subject};
+use super::quota::warnings;
 use crate::config::arguments::{is_quota, key, name_or_id};
 use crate::config::duration::seconds;
 use crate::config::quota_rate::{is_same_rate, overriding_rate, rate_name};
@@ -196,6 +198,15 @@ async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), Co
         let new = result.view.r#override.to_string();
         let affected = result.impact.affected();
         let mut text = format!("{id} {done}: {}{affected}\n", printable(&new));
+        if let (Some(view), Some(count)) = (&result.impact.view, body.count)
+            && let (Some(quota), Some(rate), Some(unit)) = (&view.quota, &view.rate, &view.unit)
+        {
+            text += &format!(
+                "{rate} of {} now allows {}\n",
+                subject(quota, None),
+                with_unit(unit, count)
+            );
+        }
         if let Some(old) = &result.replaced {
             text += &format!("replaced: {}\n", printable(&old.to_string()));
         }
@@ -220,6 +231,7 @@ async fn set_quota(client: &Client, args: &SetArgs, printer: Printer) -> Result<
     request.expires_at = args.expiry.timestamp()?;
     request.note.clone_from(&args.note);
     let view = client.override_quota(&args.id, &request).await?;
+    warnings::print(&view.warnings, printer.format);
     printer.show(&view, |printer| {
         let done = printer.paint(Tone::Good, "overridden");
         format!(

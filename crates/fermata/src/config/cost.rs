@@ -1,7 +1,9 @@
 //! Parses `--cost`.
 
+use fermata_api::amount::MONEY;
+
 use super::arguments::{pool, unit};
-use super::count::count;
+use super::count::{count, money};
 
 /// Parses `UNIT=N` or `[WINDOW=]N`. Only the cost of a unit may be 0.
 pub(super) fn launch_cost(text: &str) -> Result<(Option<String>, u64), String> {
@@ -16,6 +18,9 @@ pub(crate) fn actual_cost(text: &str) -> Result<(String, u64), String> {
 }
 
 fn cost(text: &str, window_least: u64) -> Result<(Option<String>, u64), String> {
+    if let Some(amount) = money(text, 0).filter(|_| !text.contains(':')) {
+        return Ok((Some(MONEY.to_owned()), amount?));
+    }
     // A key may contain `=`.
     let (name, amount, least) = match text.rsplit_once('=') {
         Some((window, amount)) if window.contains(':') => {
@@ -40,6 +45,7 @@ mod tests {
         let named = |name: &str, amount| Ok((Some(name.to_owned()), amount));
         assert_eq!(launch_cost("input_tokens=0"), named("input_tokens", 0));
         assert_eq!(launch_cost("rate:a=b=5"), named("rate:a=b", 5));
+        assert_eq!(launch_cost("0.25usd"), named("microusd", 250_000));
         assert_eq!(launch_cost("5"), Ok((None, 5)));
         assert_eq!(launch_cost("tokens=1.5k"), named("tokens", 1_500));
         let long = format!("{}=1", "a".repeat(33));

@@ -1,37 +1,54 @@
-//! Parses the count of a rate as people write it: `90000`, `90,000`, `90k` or `1.5M`.
+//! Parses the count of a rate as people write it: `90000`, `90,000`, `90k` or `1.5M`, and money as `0.50usd`.
 
+use fermata_api::amount::{MONEY, number};
 use fermata_api::bounds::COUNT_MAX;
 
 pub(super) fn count(text: &str, least: u64) -> Result<u64, String> {
     if text
         .strip_suffix('m')
-        .is_some_and(|number| parse(&format!("{number}M")).is_some())
+        .is_some_and(|number| parse(&format!("{number}M"), 0).is_some())
     {
         return Err("m is ambiguous, since it also means minutes; write M for millions".to_owned());
     }
-    let count = parse(text).filter(|count| (least..=COUNT_MAX).contains(count));
+    let count = parse(text, 0).filter(|count| (least..=COUNT_MAX).contains(count));
     count.ok_or_else(|| {
         format!("expected an integer from {least} to {COUNT_MAX}, such as 500, 90,000, 90k or 1.5M")
     })
 }
 
-fn parse(text: &str) -> Option<u64> {
+/// Parses `AMOUNTusd` as millionths of a dollar. `None` if the text is not meant as money.
+pub(super) fn money(text: &str, least: u64) -> Option<Result<u64, String>> {
+    let amount = text
+        .strip_suffix("usd")
+        .or_else(|| text.strip_suffix("USD"));
+    let amount = amount.or(text.contains('$').then_some(text))?;
+    let count = parse(amount.trim_end(), 6).filter(|count| (least..=COUNT_MAX).contains(count));
+    let most = number(MONEY, COUNT_MAX);
+    Some(count.ok_or_else(|| format!("expected money such as 500usd or 0.50usd, without a unit or $, with at most 6 decimals and up to {most}")))
+}
+
+/// The syntax that [`money`] parses.
+pub(super) fn format_money(count: u64) -> String {
+    let (whole, digits) = (count / 1_000_000, format!("{:06}", count % 1_000_000));
+    match digits.trim_end_matches('0') {
+        "" => format!("{whole}usd"),
+        fraction => format!("{whole}.{fraction:0<2}usd"),
+    }
+}
+
+/// The number times ten to the power of `decimals`, if that is an integer.
+fn parse(text: &str, decimals: usize) -> Option<u64> {
     let text = text.strip_prefix('+').unwrap_or(text);
-    let suffixes = [('k', 3), ('K', 3), ('M', 6), ('B', 9), ('G', 9)].into_iter();
-    let mut scaled =
-        suffixes.filter_map(|(suffix, zeros)| Some((text.strip_suffix(suffix)?, zeros)));
-    let digits = match scaled.next() {
-        Some((number, zeros)) => {
-            let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
-            let is_whole = !whole.is_empty() && (1..=zeros).contains(&fraction.len());
-            is_whole.then(|| format!("{whole}{fraction:0<zeros$}"))?
-        }
-        None => ungrouped(text)?,
-    };
-    digits
-        .bytes()
-        .all(|byte| byte.is_ascii_digit())
-        .then(|| digits.parse().ok())?
+    let mut suffixes = [('k', 3), ('K', 3), ('M', 6), ('B', 9), ('G', 9)].into_iter();
+    let scaled =
+        suffixes.find_map(|(suffix, zeros)| Some((text.strip_suffix(suffix)?, zeros + decimals)));
+    let (number, zeros) = scaled.unwrap_or((text, decimals));
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    // The comma of `1,500k` may be a decimal one.
+    let whole = scaled.map_or_else(|| ungrouped(whole), |_| Some(whole.to_owned()))?;
+    let digits = format!("{whole}{fraction:0<zeros$}");
+    let is_valid = !whole.is_empty() && !number.ends_with('.') && fraction.len() <= zeros;
+    (is_valid && digits.bytes().all(|byte| byte.is_ascii_digit())).then(|| digits.parse().ok())?
 }
 
 /// Accepts only groups of three, because the comma of `1,5` or `0,500` is a decimal one.

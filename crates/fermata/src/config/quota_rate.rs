@@ -1,12 +1,13 @@
 //! Parses and prints the rates of a quota: `[UNIT=]COUNT/LENGTH[,OPTION=VALUE]...`.
 
 use clap::ValueEnum as _;
+use fermata_api::amount::MONEY;
 use fermata_api::bounds::WINDOW_S_MAX;
 use fermata_api::limits::Style;
 use fermata_api::named_quotas::{Period, QuotaRate, TIME_ZONE_DEFAULT, UNIT_DEFAULT};
 
 use super::arguments::unit;
-use super::count::count;
+use super::count::{count, format_money, money};
 use super::rate::{StyleArg, split_rate, window_s};
 use crate::text::json_name;
 
@@ -46,9 +47,12 @@ pub(crate) fn credited_rate(text: &str) -> Result<QuotaRate, String> {
 
 fn split_options(text: &str, least: u64) -> Result<(QuotaRate, Vec<&str>), String> {
     let (size, mut rest) = split_rate(text)
-        .ok_or("expected [UNIT=]COUNT/LENGTH, such as 500/1m or tokens=50M/month")?;
-    let (unit, size) = split_unit(size)?;
-    let count = count(size, least).map_err(|allowed| format!("count: {allowed}"))?;
+        .ok_or("expected [UNIT=]COUNT/LENGTH, such as 500/1m, tokens=50M/month or 500usd/month")?;
+    let (unit, count) = match money(size, least) {
+        Some(count) => (MONEY.to_owned(), count),
+        None => split_unit(size).map(|(unit, size)| (unit, count(size, least)))?,
+    };
+    let count = count.map_err(|allowed| format!("count: {allowed}"))?;
     let mut options = Vec::new();
     for (comma, _) in rest.rmatch_indices(',') {
         // A comma before a digit separates thousands.
@@ -63,6 +67,12 @@ fn split_options(text: &str, least: u64) -> Result<(QuotaRate, Vec<&str>), Strin
 /// Parses `[UNIT/]LENGTH` or `UNIT=LENGTH`, which identifies a rate within its list. The count means
 /// nothing.
 pub(crate) fn rate_name(text: &str) -> Result<QuotaRate, String> {
+    // People who type `500usd/month` need not know the name of its unit.
+    if let Ok(rate) = quota_rate(text)
+        && rate.unit == MONEY
+    {
+        return Ok(rate);
+    }
     let text = text.replacen('/', "=", 1);
     let (unit, length) = split_unit(&text)?;
     Ok(with_length(1, length)?.with_unit(unit))
@@ -80,9 +90,13 @@ pub(crate) fn format_rate(rate: &QuotaRate) -> String {
         .time_zone
         .as_ref()
         .filter(|it| *it != TIME_ZONE_DEFAULT);
-    let size = format!("{}{}/{}", unit_prefix(rate), rate.count, length(rate));
+    let size = match rate.unit.as_str() {
+        MONEY => format_money(rate.count),
+        UNIT_DEFAULT => rate.count.to_string(),
+        unit => format!("{unit}={}", rate.count),
+    };
     let parts = [
-        Some(size),
+        Some(format!("{size}/{}", length(rate))),
         style.map(|style| format!("style={}", json_name(&style))),
         rate.burst.map(|burst| format!("burst={burst}")),
         zone.map(|zone| format!("time_zone={zone}")),
@@ -124,7 +138,10 @@ fn set_option(rate: &mut QuotaRate, option: &str) -> Result<(), String> {
             rate.style.replace(style.into()).is_some()
         }
         ("burst", None) => {
-            let burst = count(value, 1).map_err(|it| format!("burst: {it}"))?;
+            let burst = money(value, 1).filter(|_| rate.unit == MONEY);
+            let burst = burst
+                .unwrap_or_else(|| count(value, 1))
+                .map_err(|it| format!("burst: {it}"))?;
             rate.burst.replace(burst).is_some()
         }
         ("starts_on", Some(Period::Month)) => {
@@ -150,13 +167,6 @@ fn set_option(rate: &mut QuotaRate, option: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn unit_prefix(rate: &QuotaRate) -> String {
-    match rate.unit.as_str() {
-        UNIT_DEFAULT => String::new(),
-        unit => format!("{unit}="),
-    }
-}
-
 fn length(rate: &QuotaRate) -> String {
     let Some(seconds) = rate.per_seconds else {
         return rate.period.map_or("?", Period::as_str).to_owned();
@@ -178,6 +188,11 @@ mod tests {
             ("requests=5/1m30s", "5/90s"),
             ("5/24h,style=fixed", "5/1d,style=fixed"),
             ("5/day", "5/day"),
+            ("microusd=500M/month", "500usd/month"),
+            ("0.5usd/day", "0.50usd/day"),
+            ("5,000.000001 USD per week", "5000.000001usd/week"),
+            ("1.5kusd/month", "1500usd/month"),
+            ("usd=500/month", "usd=500/month"),
             ("gb=9/s,burst=2", "gb=9/1s,style=token_bucket,burst=2"),
             ("5/week,time_zone=Etc/GMT+1", "5/week,time_zone=Etc/GMT+1"),
         ] {
@@ -186,6 +201,27 @@ mod tests {
             assert_eq!(quota_rate(printed).as_ref(), Ok(&rate));
             let name = rate_name(&format_rate_name(&rate)).expect(text);
             assert!(is_same_rate(&name, &rate), "{text}");
+        }
+    }
+
+    #[test]
+    fn ambiguous_money_is_rejected() {
+        for size in [
+            "$500",
+            "500$",
+            "usd",
+            "0usd",
+            ".5usd",
+            "5.usd",
+            "0,50usd",
+            "-5usd",
+            "0.0000001usd",
+            "tokens=5usd",
+            "1000001usd",
+            "5musd",
+        ] {
+            let error = quota_rate(&format!("{size}/day")).expect_err(size);
+            assert!(error.contains("such as 500usd"), "{size}: {error}");
         }
     }
 }

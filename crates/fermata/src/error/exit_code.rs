@@ -14,7 +14,7 @@ use super::CommandError;
 pub(crate) const EXIT_CODES: &str = "\
 Exit codes:
   0  success
-  1  failure of the awaited job, this node or a local operation
+  1  failure of the awaited job, this node or a local operation; drift in `apply --check`
   2  usage error: invalid argument, setting, file, port or data directory
   3  job, event, quota, server, pool, override, key or node not found
   4  rejected by the cluster because of a limit, a conflict, a rule or the API key

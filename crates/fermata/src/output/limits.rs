@@ -1,5 +1,6 @@
 //! Formats limits as text (S2–S5, S49, S50).
 
+use fermata_api::amount::{MONEY, part};
 use fermata_api::limits::{JobLimit, Limit, RateLimit, Style};
 use fermata_api::named_quotas::Period;
 use fermata_api::pools::Window;
@@ -33,13 +34,15 @@ pub(crate) fn limits<'a>(limits: impl IntoIterator<Item = &'a Limit>) -> String 
     limits.into_iter().map(limit).collect::<Vec<_>>().join("; ")
 }
 
-/// What a window's `count` counts. A token bucket counts what is left.
-pub(crate) fn counted(window: &Window) -> String {
-    match (&window.unit, window.style) {
-        (Some(unit), Style::TokenBucket) => format!("{unit} left"),
-        (Some(unit), Style::Fixed | Style::Sliding) => unit.clone(),
-        (None, Style::TokenBucket) => "tokens".to_owned(),
-        (None, Style::Fixed | Style::Sliding) => "starts".to_owned(),
+/// A window's count and capacity, with what they count. A token bucket counts what is left.
+pub(crate) fn counted(window: &Window, separator: &str, default_unit: &str) -> String {
+    let (Window { count, max, .. }, is_bucket) = (window, window.style == Style::TokenBucket);
+    let left = if is_bucket { " left" } else { "" };
+    match window.unit.as_deref() {
+        Some(MONEY) => part(MONEY, *count, *max) + left,
+        Some(unit) => format!("{count}{separator}{max} {unit}{left}"),
+        None if is_bucket => format!("{count}{separator}{max} tokens"),
+        None => format!("{count}{separator}{max} {default_unit}"),
     }
 }
 

@@ -1,10 +1,9 @@
 //! Formats aligned tables that also work with `awk`.
-//!
-//! Widths are counted in characters, so wide or zero-width characters shift later columns.
 
 use std::fmt::Write as _;
 
 use fermata_api::amount::{MONEY, part};
+use unicode_width::UnicodeWidthStr;
 
 use super::printer::{Printer, Tone};
 use crate::text::{printable, printable_lines};
@@ -88,7 +87,7 @@ pub(crate) fn table_of(
     let mut widths = vec![0; heading.len()];
     for row in rows() {
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(render(cell).chars().count());
+            *width = (*width).max(render(cell).width());
         }
     }
     let mut text = String::new();
@@ -97,7 +96,7 @@ pub(crate) fn table_of(
             let cell_text = render(cell);
             text.push_str(&printer.paint(cell.tone, cell_text));
             if column + 1 < widths.len() {
-                let gap = widths[column] - cell_text.chars().count() + 2;
+                let gap = widths[column] - cell_text.width() + 2;
                 text.extend(std::iter::repeat_n(' ', gap));
             }
         }
@@ -115,11 +114,11 @@ pub(crate) fn fields<'a>(
         .into_iter()
         .filter_map(|(name, cell)| Some((name, cell?)))
         .collect();
-    let width = fields.iter().map(|(name, _)| name.chars().count()).max();
+    let width = fields.iter().map(|(name, _)| name.width()).max();
     let width = width.unwrap_or_default();
     let mut text = String::new();
     for (name, cell) in fields {
-        let gap = width - name.chars().count() + 2;
+        let gap = width - name.width() + 2;
         let name = printer.paint(Tone::Strong, &printable(name));
         let value = printer.paint(cell.tone, render(&cell));
         // Writing to a string cannot fail.

@@ -8,6 +8,7 @@ mod audit_log;
 mod backlogs;
 mod billing_days;
 mod billing_months;
+mod budgets;
 mod certificate_expiry;
 mod certificates;
 mod compatibility;

@@ -66,8 +66,9 @@ impl Pool {
         let starts_per_s = started.map(|it| it.min(allowed.unwrap_or(it)));
         let is_paused = self.paused_pools(head).next().is_some();
         let gate = self.gate_of_head(head);
+        let has_relatives = self.relatives_have_waiters(head.pool);
         let needs_pace = work.loads.is_empty()
-            || self.relatives_have_waiters(head.pool)
+            || has_relatives
             || self.is_paced(head, at)
             || (!is_paused
                 && matches!(
@@ -79,9 +80,23 @@ impl Pool {
                         | Gate::Server
                 ));
         let is_outrun = |pace: f64| work.inflow_per_s >= pace * BUSY_MAX;
+        // The budget opens when running work has settled, and not only at the end of its period.
+        let awaits_settlement = work.loads.iter().any(|load| {
+            let window = &load.window;
+            window.is_budget
+                && self.blocks(head, load)
+                && self.may_open_on_settlement(&window.name, window.cost + window.reserve, at)
+        });
         let drain = match (by_rates, pace) {
-            _ if work.limits_differ => Drain::Unknown,
+            _ if work.limits_differ || awaits_settlement => Drain::Unknown,
             (None, _) => Drain::Never,
+            // No start has shown this quota's share yet, so it is done when its relatives are.
+            (Some(_), None) if has_relatives && matches!(gate, Gate::Rate(_)) => {
+                let all = self.with_relatives(head, work.clone());
+                let (time, _) = self.estimate_by_rates(head, &all, (at, from), calendar);
+                time.filter(|time| *time > at)
+                    .map_or(Drain::Unknown, Drain::At)
+            }
             (Some(_), None) if needs_pace => Drain::Unknown,
             (Some(_), Some(pace)) if needs_pace && is_outrun(pace) => Drain::Never,
             (Some(time), Some(pace)) if needs_pace => {

@@ -5,6 +5,7 @@ pub mod batch_dry_run;
 mod condition;
 mod contention;
 mod dry_run;
+mod edits;
 mod estimate;
 mod forecast;
 mod gate_views;

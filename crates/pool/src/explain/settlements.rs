@@ -4,7 +4,6 @@ use alloc::sync::Arc;
 
 use crate::engine::Pool;
 use crate::model::id::QuotaWindow;
-use crate::model::job::ScopeNumber;
 use crate::model::named_quota::QuotaRate;
 use crate::model::time::{Instant, SECOND_US};
 use crate::parts::gates::RateOwner;
@@ -34,12 +33,6 @@ impl Pool {
         names
             .map(|name| self.ledger.unsettled_usage(name) as u64)
             .sum()
-    }
-
-    fn quota_names_under(&self, pool: ScopeNumber) -> impl Iterator<Item = &str> {
-        self.definitions
-            .subtree(pool)
-            .filter_map(|pool| Some(&*self.definitions.quota_at(pool)?.quota.name))
     }
 
     /// `None` if no settlement can help.

@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 pub(super) const POOLS_MAX: usize = 16;
 
 /// The jobs that must start, and those that keep coming.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Workload {
     /// The jobs of the pool.
     pub(super) jobs: f64,
@@ -31,7 +31,7 @@ pub(super) struct Workload {
 }
 
 /// What a workload takes from one rate.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Load {
     pub(super) window: JobWindow,
     /// Whether only the subject's tenant pays it (S84).
@@ -224,6 +224,30 @@ impl Pool {
             let share = ((number(until) - number(last_read)) / length).clamp(0.0, 1.0);
             load.units += cost * unread as f64 * share;
         }
+    }
+
+    /// Adds the backlogs of the other quotas that share a rate with the job's, as if they all went first.
+    pub(super) fn with_relatives(&self, job: &Applicant, mut work: Workload) -> Workload {
+        let others = self
+            .definitions
+            .family(job.pool)
+            .into_iter()
+            .filter(|pool| *pool != job.pool);
+        for head in others
+            .filter_map(|pool| self.head_at_rate(pool))
+            .take(POOLS_MAX)
+        {
+            let jobs = self.waiters.waiting_in(head.pool) as f64;
+            for load in &mut work.loads {
+                if head
+                    .quota_needs()
+                    .any(|need| need.window() == load.window.name)
+                {
+                    load.units += jobs * self.mean_cost(&head.queue, &load.window);
+                }
+            }
+        }
+        work
     }
 
     /// The first head of a pool, unless it waits for a slot or server and so uses little of a rate.

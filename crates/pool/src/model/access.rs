@@ -52,7 +52,7 @@ pub struct ApiKey {
     pub role: Role,
     /// Keys with the same owner share their jobs and servers.
     pub owner: Arc<str>,
-    /// Whether a submitter may set limits on a launch.
+    /// Whether a submitter may set limits on a launch. It makes a viewer a [billing key](ApiKey::is_billing).
     pub limits: bool,
     /// The events that a submitter is bound to.
     pub events: Vec<Box<str>>,
@@ -92,7 +92,14 @@ impl ApiKey {
     /// Whether the key may set limits on a launch.
     #[must_use]
     pub fn may_set_limits(&self) -> bool {
-        self.limits || self.role == Role::Admin
+        (self.limits && !self.is_billing()) || self.role == Role::Admin
+    }
+
+    /// Whether the key assigns plans and grants credits in the quotas that it lists (S165). Released programs
+    /// match on every [`Role`], so this is stored as a combination that earlier formats reject.
+    #[must_use]
+    pub fn is_billing(&self) -> bool {
+        self.role == Role::Viewer && self.limits && !self.capacity_keys.is_empty()
     }
 
     /// Validates the key.
@@ -124,16 +131,23 @@ impl ApiKey {
         let submitter = (self.role == Role::Submitter, "submitter");
         let worker = (self.role == Role::Worker, "worker");
         let executor = (submitter.0 || worker.0, "submitter or worker");
-        let reader = (self.role != Role::Admin, "viewer, submitter or worker");
+        let reader = (
+            self.role != Role::Admin && !self.is_billing(),
+            "viewer, submitter or worker",
+        );
         let bound = (
             submitter.0 || restrictions.reads_own,
             "submitter, or `read` is `own`",
         );
         for (field, is_set, (applies, role)) in [
             ("read", restrictions.reads_own, reader),
-            ("limits", self.limits, submitter),
+            ("limits", self.limits && !self.is_billing(), submitter),
             ("events", !self.events.is_empty(), bound),
-            ("capacity_keys", !self.capacity_keys.is_empty(), bound),
+            (
+                "capacity_keys",
+                !self.capacity_keys.is_empty() && !self.is_billing(),
+                bound,
+            ),
             ("server", self.server.is_some(), worker),
             ("targets", restrictions.targets.is_some(), submitter),
             ("groups", restrictions.groups.is_some(), worker),

@@ -276,6 +276,12 @@ impl Pool {
         pools.filter_map(|pool| Some(&self.definitions.quota_at(pool)?.quota))
     }
 
+    pub(crate) fn quota_names_under(&self, pool: ScopeNumber) -> impl Iterator<Item = &str> {
+        self.definitions
+            .subtree(pool)
+            .filter_map(|pool| Some(&*self.definitions.quota_at(pool)?.quota.name))
+    }
+
     /// The quotas that name this one as a parent.
     pub fn quota_children<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let pools = self

@@ -170,7 +170,7 @@ impl Pool {
         Some(scan)
     }
 
-    fn readers(&self, quota: &str) -> Vec<BookReader<'_>> {
+    pub(super) fn readers(&self, quota: &str) -> Vec<BookReader<'_>> {
         let books = self.ledger.members(quota);
         books
             .filter_map(|book| self.ledger.reader(quota, book))
@@ -242,7 +242,7 @@ impl Pool {
         edges.into()
     }
 
-    fn began_after(&self, scope: &str, at: Instant) -> bool {
+    pub(super) fn began_after(&self, scope: &str, at: Instant) -> bool {
         let series = self.usage.series_named(scope);
         series.is_some_and(|(_, series)| series.created_at > at)
     }

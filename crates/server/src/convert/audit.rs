@@ -184,6 +184,7 @@ fn summary(action: Action, values: &AuditValues, number: Number) -> Option<Strin
         (Action::SetTime, Some((Value::Instant(old), Value::Instant(new)))) => {
             format!("cluster time from {old} to {new}")
         }
+        (Action::CreateKey, Some((_, Value::Text(role)))) => format!("key created: {role}"),
         (Action::DeleteQuota, _) => "quota deleted".to_owned(),
         (Action::RevokeKey, _) => "key revoked".to_owned(),
         (Action::ClearBackoff, Some((Value::Instant(until), _))) => {

@@ -5,6 +5,7 @@ use fermata_api::jobs::Priority;
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, KeyHash, Restrictions, Role, StoredKey};
+use fermata_pool::limits::InvalidField;
 use fermata_pool::time::Instant;
 
 use super::from_api::invalid;
@@ -36,6 +37,22 @@ pub(crate) fn from_request(
     body: KeyRequest,
     hash: KeyHash,
 ) -> Result<(ApiKey, Restrictions), ProblemDetails> {
+    let is_billing = body.role == auth::Role::Billing;
+    if is_billing && body.capacity_keys.is_empty() {
+        return Err(invalid(InvalidField::new(
+            "capacity_keys",
+            "no quota",
+            "at least one quota for the role billing",
+        )));
+    }
+    // A stored viewer with this right is a billing key.
+    if body.limits && body.role != auth::Role::Submitter {
+        return Err(invalid(InvalidField::new(
+            "limits",
+            "a value",
+            "none unless the role is submitter",
+        )));
+    }
     let mut restrictions = Restrictions::default();
     restrictions.reads_own = body.read != ReadScope::All;
     restrictions.targets = body.targets.map(stored);
@@ -54,7 +71,7 @@ pub(crate) fn from_request(
             auth::Role::Submitter => Role::Submitter,
             _ => Role::Viewer,
         },
-        limits: body.limits,
+        limits: body.limits || is_billing,
         events: stored(body.events),
         capacity_keys: stored(body.capacity_keys),
         server: body.server.map(Box::from),
@@ -70,7 +87,7 @@ fn stored<T: From<String>>(names: Vec<String>) -> Vec<T> {
 
 pub(crate) fn view(pool: &Pool, stored: &StoredKey, now: Instant) -> KeyView {
     let key = &stored.key;
-    let mut view = KeyView::new(&key.id, role(key.role), time(stored.created_at));
+    let mut view = KeyView::new(&key.id, role_of(key), time(stored.created_at));
     view.owner = key.owner.to_string();
     view.limits = key.may_set_limits();
     view.events = names(&key.events);
@@ -82,6 +99,14 @@ pub(crate) fn view(pool: &Pool, stored: &StoredKey, now: Instant) -> KeyView {
         show_restrictions!(view, restrictions);
     }
     view
+}
+
+pub(crate) fn role_of(key: &ApiKey) -> auth::Role {
+    if key.is_billing() {
+        auth::Role::Billing
+    } else {
+        role(key.role)
+    }
 }
 
 pub(crate) fn role(role: Role) -> auth::Role {

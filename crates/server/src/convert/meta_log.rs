@@ -57,14 +57,16 @@ fn note(pool: &Pool, note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
         Note::Ended => "ended".to_owned(),
         Note::LinesLeftOut => "lines omitted".to_owned(),
         Note::Failed(failure) => failed(failure),
-        Note::Settled(it) => format!(
-            "settled {}: charged {}, used {}",
-            names::quota_rate(pool, &it.window)
-                .as_deref()
-                .unwrap_or(&it.window),
-            it.charged,
-            it.actual
-        ),
+        Note::Settled(it) => {
+            let unit = pool.quota_rate_of(&it.window).map_or("", |rate| &rate.unit);
+            let [charged, used] =
+                [it.charged, it.actual].map(|count| fermata_api::amount::number(unit, count));
+            let name = names::quota_rate(pool, &it.window);
+            format!(
+                "settled {}: charged {charged}, used {used}",
+                name.as_deref().unwrap_or(&it.window)
+            )
+        }
         Note::UnknownWindow(window) => {
             format!("warning: the completion names {window}, which this job does not use")
         }

@@ -203,7 +203,10 @@ fn shortfall(pool: &Pool, short: &JobRate, defined: Option<&QuotaRate>) -> Strin
     let [cost, left, reserve] = [short.cost, short.remaining, short.reserve]
         .map(|count| number(unit.unwrap_or_default(), count));
     let text = format!("the cost is {cost}, but {name} has {left} left of {all} {per}");
+    let may_settle = defined.and_then(QuotaRate::period).is_some()
+        && pool.may_open_on_settlement(&short.window, short.cost, pool.stamp().at);
     match short.reserve {
+        0 if may_settle => text + "; running work may return enough",
         0 => text,
         _ => format!("{text}, and a negative priority must leave {reserve}"),
     }

@@ -1,11 +1,13 @@
 //! Converts the usage history (S102–S104).
 
+use std::cmp::Reverse;
 use std::ops::Range;
 
+use fermata_api::amount::MONEY;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::usage::{
-    RatePeak, TenantCounts, UsageCounts, UsageFigures, UsageGap, UsageHistory, UsagePoint,
-    UsageQuery, UsageStep,
+    QuotaSpending, RatePeak, Spending, TenantCounts, UsageCounts, UsageFigures, UsageGap,
+    UsageHistory, UsagePoint, UsageQuery, UsageStep,
 };
 use fermata_pool::ledger::Gap;
 use fermata_pool::limits::InvalidField;
@@ -144,4 +146,29 @@ fn peak(sample: &RateSample) -> Option<RatePeak> {
     shown.unit = sample.unit.to_string();
     (shown.used, shown.limit) = (sample.used, sample.limit);
     Some(shown)
+}
+
+/// The sums and range of a report by quota.
+pub(crate) fn spending(found: &query::Spending) -> Spending {
+    let mut shown = Spending::default();
+    (shown.since, shown.until) = (time(found.range.start), time(found.range.end));
+    shown.total = counts(&found.total);
+    shown.incomplete = found.incomplete.iter().copied().map(gap).collect();
+    for (name, sums) in &found.quotas {
+        let mut part = QuotaSpending::default();
+        (part.quota, part.counts) = (name.to_string(), counts(sums));
+        shown.quotas.push(part);
+    }
+    let unit = shown
+        .total
+        .units
+        .iter()
+        .max_by_key(|(unit, sum)| (*unit == MONEY, **sum));
+    let unit = unit.map(|(unit, _)| unit.clone());
+    shown.quotas.sort_by_key(|part| {
+        let amount = unit.as_ref().and_then(|unit| part.counts.units.get(unit));
+        Reverse((amount.copied(), part.counts.starts))
+    });
+    shown.ranked_by = unit;
+    shown
 }

@@ -51,13 +51,7 @@ pub(crate) async fn extend_quota(
     let id = scope_of(&name, body.tenant.as_deref())?;
     authorize(&principal, &id)?;
     app.confirm(deadline).await?;
-    let visibility = principal.visibility();
-    if !app
-        .replica
-        .read(|pool| pool.quota(&name).is_some() && visibility.sees_quota(pool, &name))
-    {
-        return Err(app.unknown_quota(&name, &visibility).into());
-    }
+    app.require_visible(&name, None, &principal.visibility())?;
     back_off(&app, (&principal, actor), deadline, id, body.for_s).await
 }
 

@@ -2,13 +2,14 @@
 
 use std::collections::HashSet;
 
-use fermata_api::problem::ProblemDetails;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::Pool;
 use fermata_pool::command::Launch;
 use fermata_pool::outcome::Refusal;
 
 use crate::convert::submission::NewJob;
 use crate::convert::visibility::Visibility;
+use crate::state::AppState;
 
 /// The launches that name an invisible event or workflow job, by position.
 pub(super) fn hidden_items(
@@ -54,4 +55,28 @@ pub(super) fn hidden(
     Some(Refusal::EventMissing {
         event: event.into(),
     })
+}
+
+impl AppState {
+    /// Checks that a quota exists, and that the sender sees it and the tenant.
+    pub(super) fn require_visible(
+        &self,
+        quota: &str,
+        tenant: Option<&str>,
+        visibility: &Visibility,
+    ) -> Result<(), ProblemDetails> {
+        if !self
+            .replica
+            .read(|pool| pool.quota(quota).is_some() && visibility.sees_quota(pool, quota))
+        {
+            return Err(self.unknown_quota(quota, visibility));
+        }
+        match tenant.filter(|tenant| !visibility.sees_tenant(tenant)) {
+            Some(tenant) => Err(ProblemDetails::new(
+                ErrorCode::UnknownPool,
+                format!("tenant {tenant:?} is not one of the key's tenants"),
+            )),
+            None => Ok(()),
+        }
+    }
 }

@@ -6,19 +6,19 @@ use axum::response::Response;
 use fermata_api::incidents::{ImpactQuery, ImpactView};
 use fermata_pool::Pool;
 use fermata_pool::id::{ScopeId, is_bucket_name};
-use fermata_pool::named_quota::pool_of;
+use fermata_pool::named_quota::{QuotaRate, pool_of};
 use fermata_pool::query::PoolView;
 use fermata_pool::time::Instant;
 use fermata_replica::Replica;
 use http::StatusCode;
 use tokio::task::yield_now;
 
-use super::override_warnings::warnings;
 use crate::convert::named_quotas::WindowLabel;
 use crate::convert::rates;
 use crate::protocol::extract::{Query, Scope};
 use crate::protocol::response::json;
 use crate::state::AppState;
+use crate::warnings::overrides::warnings;
 
 const NAMES_PER_STEP: usize = 200;
 const GROUPS_PER_STEP: usize = 1_000;
@@ -86,6 +86,7 @@ fn add_quota(pool: &Pool, id: &str, at: Instant, impact: &mut ImpactView) {
     };
     let (quota, tenant) = (quota.definition, tenant.as_deref());
     (impact.quota, impact.unit) = (Some(quota.name.to_string()), unit);
+    impact.rate = pool.quota_rate_of(id).map(QuotaRate::name);
     let Some(usage) = pool.quota_usage(&quota.name, tenant, at) else {
         return;
     };

@@ -25,6 +25,7 @@ use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Id, Json, Query};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
+use crate::warnings;
 
 pub(crate) async fn create(
     State(app): State<AppState>,
@@ -68,10 +69,11 @@ pub(crate) async fn create(
         .replica
         .read(|pool| Some(keys::view(pool, pool.key(&key.id)?, now)));
     let view = view.ok_or_else(|| unknown(&key.id))?;
-    Ok(no_store(json(
-        StatusCode::CREATED,
-        &CreatedKey::new(view, secret),
-    )))
+    let mut created = CreatedKey::new(view, secret);
+    created.warnings = app
+        .replica
+        .read(|pool| warnings::keys::warnings(pool, &key));
+    Ok(no_store(json(StatusCode::CREATED, &created)))
 }
 
 pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQuery>) -> Response {

@@ -3,30 +3,35 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::flow::{TenantSort, TenantsQuery};
-use fermata_api::named_quotas::{Quota, TenantUsage};
+use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ErrorCode;
-use fermata_api::query::{CallQuery, PageQuery};
+use fermata_api::query::{CallQuery, Page, PageQuery};
+use fermata_api::warnings::{QuotaCheck, QuotaCheckResult};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::{NAMED_QUOTAS, QUOTA_CONTROLS};
-use fermata_pool::named_quota::{self, pool_of};
+use fermata_pool::named_quota;
 use http::{HeaderMap, StatusCode};
+use tokio::task::yield_now;
 
 use super::definitions::with_etag;
 use super::request_checks::Resource;
 use crate::convert::from_api::invalid;
 use crate::convert::named_quotas;
+use crate::convert::rejections::refusal;
 use crate::convert::visibility::{Visibility, select};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, Query};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
+use crate::warnings::quotas::warnings;
 
 /// Most events that an error names. More would not fit its `detail`.
 const EVENTS_NAMED_MAX: usize = 10;
+/// How many quotas of a list are read before entries may be applied again.
+const QUOTAS_PER_STEP: usize = 50;
 
 pub(crate) async fn put(
     State(app): State<AppState>,
@@ -41,9 +46,43 @@ pub(crate) async fn put(
     let quota = named_quotas::stored(body, &name)?;
     let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
     let starts = Vec::from_iter(period_starts(&app, &quota));
+    let at = app.replica.now();
+    let warnings = app
+        .replica
+        .read(|pool| warnings(pool, &quota, std::slice::from_ref(&quota), at));
     let command = Command::put_quota(quota, expected.revision, calendars, starts);
     app.edit(actor, deadline, expected, command).await?;
-    quota_response(&app, &Visibility::ALL, &name)
+    let mut quota = read(&app, &Visibility::ALL, &name)?;
+    quota.usage.get_or_insert_default().warnings = warnings;
+    Ok(with_etag(&quota, quota.revision))
+}
+
+pub(crate) async fn check(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    Key(name): Key,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(body): Json<QuotaCheck>,
+) -> Result<Response, ApiError> {
+    let quota = named_quotas::stored(body.quota, &name)?;
+    let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
+    let mut edits = vec![quota.clone()];
+    for ancestor in body.ancestors {
+        let name = ancestor.name.clone().unwrap_or_default();
+        edits.push(named_quotas::stored(ancestor, &name)?);
+    }
+    app.require_format(Command::put_quota(quota.clone(), None, calendars, Vec::new()).format())
+        .await?;
+    // Nothing is committed, so nothing else would prove that this state is current.
+    app.confirm(deadline).await?;
+    if edits.len() == 1 {
+        app.replica
+            .read(|pool| pool.check_quota(&quota))
+            .map_err(refusal)?;
+    }
+    let (mut result, at) = (QuotaCheckResult::default(), app.replica.now());
+    result.warnings = app.replica.read(|pool| warnings(pool, &quota, &edits, at));
+    Ok(json(StatusCode::OK, &result))
 }
 
 /// Tells `apply` when each current period began, which only format 4 needs (S129). The format may rise
@@ -67,7 +106,8 @@ pub(crate) async fn get(
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     app.require_format(NAMED_QUOTAS).await?;
-    quota_response(&app, &visibility, &name)
+    let quota = read(&app, &visibility, &name)?;
+    Ok(with_etag(&quota, quota.revision))
 }
 
 pub(crate) async fn delete(
@@ -104,54 +144,35 @@ pub(crate) async fn list(
 ) -> Result<Response, ApiError> {
     app.require_format(NAMED_QUOTAS).await?;
     let at = app.replica.now();
-    let quotas = |pool: &Pool, after: &str, most| {
-        let (names, all) = (visibility.quotas(pool), pool.quotas(after));
-        let quotas = select(names, after, all, |name| pool.quota(name)).take(most);
+    let names = |pool: &Pool, after: &str, most| {
+        let quotas = select(visibility.quotas(pool), after, pool.quotas(after), |name| {
+            pool.quota(name)
+        });
         quotas
-            .map(|stored| named_quotas::view(pool, &stored, &visibility, (at, &app.calendar())))
+            .take(most)
+            .map(|it| it.definition.name.to_string())
             .collect()
     };
-    let page = app.page(&query, quotas, |it: &Quota| {
-        it.name.clone().unwrap_or_default()
-    });
-    Ok(json(StatusCode::OK, &page))
+    let (
+        Page {
+            items: names,
+            after,
+        },
+        mut items,
+    ) = (app.page(&query, names, String::clone), Vec::new());
+    for step in names.chunks(QUOTAS_PER_STEP) {
+        app.replica.read(|pool| {
+            let quotas = step.iter().filter_map(|name| pool.quota(name));
+            items.extend(quotas.map(|stored| {
+                named_quotas::view(pool, &stored, &visibility, (at, &app.calendar()))
+            }));
+        });
+        yield_now().await;
+    }
+    Ok(json(StatusCode::OK, &Page { items, after }))
 }
 
-pub(crate) async fn list_tenants(
-    State(app): State<AppState>,
-    visibility: Visibility,
-    Key(name): Key,
-    Query(query): Query<TenantsQuery>,
-) -> Result<Response, ApiError> {
-    app.require_format(NAMED_QUOTAS).await?;
-    let is_known = |pool: &Pool| pool.quota(&name).is_some() && visibility.sees_quota(pool, &name);
-    if !app.replica.read(is_known) {
-        return Err(app.unknown_quota(&name, &visibility).into());
-    }
-    let at = app.replica.now();
-    let (sort, query) = query.into_parts();
-    if sort == TenantSort::Backlog {
-        let page = app.page_by_backlog(&query, (&pool_of(&name), &visibility), |pool, view| {
-            named_quotas::tenant(pool, &name, view.tenant, at)
-        })?;
-        return Ok(json(StatusCode::OK, &page));
-    }
-    let tenants = |pool: &Pool, after: &str, most| {
-        let all = pool.quota_tenants(&name, after);
-        let tenants = select(visibility.tenants(), after, all, |it| Some(it.into())).take(most);
-        tenants
-            .filter_map(|it| named_quotas::tenant(pool, &name, &it, at))
-            .collect()
-    };
-    let page = app.page(&query, tenants, |it: &TenantUsage| it.tenant.clone());
-    Ok(json(StatusCode::OK, &page))
-}
-
-fn quota_response(
-    app: &AppState,
-    visibility: &Visibility,
-    name: &str,
-) -> Result<Response, ApiError> {
+fn read(app: &AppState, visibility: &Visibility, name: &str) -> Result<Quota, ApiError> {
     let at = app.replica.now();
     let quota = app.replica.read(|pool| {
         let stored = pool
@@ -164,8 +185,7 @@ fn quota_response(
             (at, &app.calendar()),
         ))
     });
-    let quota = quota.ok_or_else(|| app.unknown_quota(name, visibility))?;
-    Ok(with_etag(&quota, quota.revision))
+    Ok(quota.ok_or_else(|| app.unknown_quota(name, visibility))?)
 }
 
 /// Returns `None` if the users have gone since the deletion was refused.

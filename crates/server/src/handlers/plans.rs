@@ -21,6 +21,7 @@ use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, Query, Tenant};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
+use crate::warnings::limits::{of_budgets, overridden};
 
 pub(crate) async fn assign(
     State(app): State<AppState>,
@@ -43,6 +44,13 @@ pub(crate) async fn assign(
         let limits = limits(pool, (&name, Some(&tenant)), &Visibility::ALL, at).into_iter();
         let own = limits.filter(|limit| limit.quota == *name && limit.tenant.is_some());
         usage.overrides = own.filter_map(|limit| limit.r#override).collect();
+        usage.warnings = of_budgets(pool, &name, Some(&tenant), at);
+        usage.warnings.extend(
+            usage
+                .rates
+                .iter()
+                .flat_map(|rate| overridden(pool, &rate.window)),
+        );
         Some(usage)
     });
     Ok(json(

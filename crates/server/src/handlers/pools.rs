@@ -80,6 +80,9 @@ pub(crate) async fn list_tenants(
     if !app.replica.read(is_known) {
         return Err(unknown_pool(&app, &visibility, &id).into());
     }
+    if query.search.is_some() {
+        return Err(super::tenants::unsupported_search().into());
+    }
     let (sort, query) = query.into_parts();
     if sort == TenantSort::Backlog {
         let page = app.page_by_backlog(&query, (&id, &visibility), |pool, view| {

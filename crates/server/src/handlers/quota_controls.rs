@@ -23,6 +23,7 @@ use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, OptionalJson, Query};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
+use crate::warnings::limits::of_budgets;
 
 pub(crate) async fn list_overrides(
     State(app): State<AppState>,
@@ -74,6 +75,10 @@ async fn change_overrides(
     app.propose_by(actor, deadline, command).await?;
     let mut view = overrides(app, name)?;
     view.items.retain(|item| item.tenant == tenant);
+    let at = app.replica.now();
+    view.warnings = app
+        .replica
+        .read(|pool| of_budgets(pool, name, tenant.as_deref(), at));
     Ok(json(StatusCode::OK, &view))
 }
 

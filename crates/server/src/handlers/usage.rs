@@ -30,7 +30,7 @@ use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 
 /// The lock on the state is not fair, so a mere yield could keep it from the thread that applies entries.
-const STEP_PAUSE: Duration = Duration::from_millis(1);
+pub(super) const STEP_PAUSE: Duration = Duration::from_millis(1);
 
 pub(crate) async fn get(
     State(app): State<AppState>,
@@ -92,13 +92,17 @@ pub(crate) async fn get(
     shown.time_zone = months.and_then(|it| it.time_zone).map(String::from);
     (shown.quota, shown.rates) = (quota, rates.unwrap_or_default());
     if query.format == Some(UsageFormat::Csv) {
-        let headers = [
-            (CONTENT_TYPE, "text/csv; charset=utf-8"),
-            (CONTENT_DISPOSITION, "attachment; filename=\"usage.csv\""),
-        ];
-        return Ok((headers, shown.to_csv()).into_response());
+        return Ok(csv(shown.to_csv()));
     }
     Ok(json(StatusCode::OK, &shown))
+}
+
+pub(super) fn csv(text: String) -> Response {
+    let headers = [
+        (CONTENT_TYPE, "text/csv; charset=utf-8"),
+        (CONTENT_DISPOSITION, "attachment; filename=\"usage.csv\""),
+    ];
+    (headers, text).into_response()
 }
 
 fn options(

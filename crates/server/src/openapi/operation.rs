@@ -153,7 +153,12 @@ impl Operation {
         } = self.rule;
         let mut operation = self.fixed;
         operation["x-role"] = json!(access.name());
-        operation["description"] = json!(format!("Role: {}.", access.name()));
+        let billing = if self.rule.admits_billing {
+            ", or billing"
+        } else {
+            ""
+        };
+        operation["description"] = json!(format!("Role: {}{billing}.", access.name()));
         operation["security"] = match access {
             Access::Asset | Access::Public => json!([]),
             Access::Identified => json!([{"apiKey": []}, {}]),

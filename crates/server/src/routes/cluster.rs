@@ -14,12 +14,14 @@ use crate::openapi::schemas::{inline, of, page};
 pub(super) fn routes() -> Vec<Route> {
     vec![
         get(routes::CLUSTER, Viewer, cluster::get)
+            .for_billing()
             .unfiltered()
             .local()
             .describe("get_cluster", "Get the cluster status", |it| {
                 it.ok(&[of::<ClusterStatus>])
             }),
         get(routes::LEADER, Viewer, leader::get)
+            .for_billing()
             .unfiltered()
             .local()
             .background()
@@ -51,6 +53,7 @@ pub(super) fn routes() -> Vec<Route> {
             },
         ),
         get(routes::FORMAT, Viewer, upgrade::format)
+            .for_billing()
             .unfiltered()
             .local()
             .describe("get_format", "Get the state format", |it| {

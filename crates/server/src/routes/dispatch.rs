@@ -38,7 +38,7 @@ impl Endpoint {
                 Err(error) => error.into_response(),
             }
         };
-        let guarded = |request| guard(app, self.rule.access, request, admitted);
+        let guarded = |request| guard(app, &self.rule, request, admitted);
         observe(app, Some(&self.rule), request, guarded).await
     }
 

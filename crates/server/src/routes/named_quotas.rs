@@ -12,10 +12,14 @@ use fermata_api::quota_controls::{
 };
 use fermata_api::quotas::BackoffView;
 use fermata_api::routes;
+use fermata_api::usage::{Spending, SpendingQuery};
+use fermata_api::warnings::{QuotaCheck, QuotaCheckResult};
 use fermata_pool::format::{LEDGER, LIMIT_OVERRIDES, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTA_OPTIONS};
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::{backoffs, credits, named_quotas, plans, quota_controls, quota_use};
+use crate::handlers::{
+    backoffs, credits, named_quotas, plans, quota_controls, quota_use, spending, tenants,
+};
 use crate::middleware::auth::policy::Access::{Admin, Submitter, Viewer};
 use crate::openapi::Operation;
 use crate::openapi::schemas::{inline, of, page};
@@ -26,6 +30,8 @@ const QUOTA: &str = r#"{"max": 20, "rates": [
 const COST: &str = r#"{"cost": {"tokens": 1200}, "tenant": "acme"}"#;
 const OVERRIDE: &str =
     r#"{"max": 5, "rates": [{"count": 250, "per_seconds": 60}], "note": "incident 7"}"#;
+const CHECK: &str =
+    r#"{"quota": {"rates": [{"unit": "microusd", "count": 800, "period": "month"}]}}"#;
 const CLEAR: &str = r#"{"max": true, "rates": [{"unit": "tokens", "period": "month"}]}"#;
 const CREDIT: &str =
     r#"{"rates": [{"unit": "tokens", "period": "month", "count": 5000000}], "note": "ticket 7"}"#;
@@ -64,6 +70,7 @@ pub(super) fn routes() -> Vec<Route> {
                     .with_revision()
             }),
         get(routes::QUOTA, Viewer, named_quotas::get)
+            .for_billing()
             .filtered()
             .needs_format(NAMED_QUOTAS)
             .describe("get_quota", "Get a quota and its usage", |it| {
@@ -75,7 +82,8 @@ pub(super) fn routes() -> Vec<Route> {
             .describe("delete_quota", "Delete a quota", |it| {
                 named(it).no_content().with_revision()
             }),
-        get(routes::QUOTA_TENANTS, Viewer, named_quotas::list_tenants)
+        get(routes::QUOTA_TENANTS, Viewer, tenants::list)
+            .for_billing()
             .filtered()
             .needs_format(NAMED_QUOTAS)
             .describe(
@@ -88,10 +96,42 @@ pub(super) fn routes() -> Vec<Route> {
                 },
             ),
     ];
+    routes.extend(views());
     routes.extend(controls());
     routes.extend(assignments());
     routes.extend(credits());
     routes
+}
+
+fn views() -> [Route; 3] {
+    [
+        get(routes::QUOTA_TENANT, Viewer, tenants::get)
+            .for_billing()
+            .filtered()
+            .needs_format(NAMED_QUOTAS)
+            .describe(
+                "get_quota_tenant",
+                "Get a tenant's limits and spending",
+                |it| named(it).ok(&[of::<TenantUsage>]),
+            ),
+        get(routes::QUOTA_SPENDING, Viewer, spending::get)
+            .for_billing()
+            .filtered()
+            .needs_format(LEDGER)
+            .describe("get_quota_spending", "Get spending by quota", |it| {
+                named(it)
+                    .query(inline::<SpendingQuery>)
+                    .ok_as("text/csv")
+                    .ok(&[of::<Spending>])
+            }),
+        post(routes::QUOTA_CHECK, Viewer, named_quotas::check)
+            .needs_format(NAMED_QUOTAS)
+            .describe("check_quota", "Check a quota without storing it", |it| {
+                named(it)
+                    .body(&[of::<QuotaCheck>], CHECK)
+                    .ok(&[of::<QuotaCheckResult>])
+            }),
+    ]
 }
 
 fn controls() -> Vec<Route> {
@@ -169,6 +209,7 @@ fn controls() -> Vec<Route> {
 fn assignments() -> [Route; 2] {
     [
         put(routes::QUOTA_TENANT, Admin, plans::assign)
+            .for_billing()
             .needs_format(QUOTA_OPTIONS)
             .describe("assign_plan", "Give a tenant a plan or billing day", |it| {
                 named(it)
@@ -176,6 +217,7 @@ fn assignments() -> [Route; 2] {
                     .ok(&[of::<TenantUsage>])
             }),
         delete(routes::QUOTA_TENANT, Admin, plans::unassign)
+            .for_billing()
             .needs_format(QUOTA_OPTIONS)
             .describe("unassign_plan", "End a tenant's assignment", |it| {
                 named(it).no_content()
@@ -186,6 +228,7 @@ fn assignments() -> [Route; 2] {
 fn credits() -> [Route; 2] {
     [
         post(routes::QUOTA_CREDITS, Admin, credits::grant)
+            .for_billing()
             .needs_format(LEDGER)
             .describe("credit_quota", "Add to budgets for this period", |it| {
                 named(it)
@@ -194,6 +237,7 @@ fn credits() -> [Route; 2] {
                     .headers(&["Idempotency-Key"], &[])
             }),
         post(routes::QUOTA_CREDITS_CLEAR, Admin, credits::clear)
+            .for_billing()
             .needs_format(LEDGER)
             .describe(
                 "clear_quota_credits",

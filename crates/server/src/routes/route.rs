@@ -115,6 +115,12 @@ impl Endpoint {
         self.filtered()
     }
 
+    /// Admits billing keys that list the quota in the path, if it has one.
+    pub(super) fn for_billing(mut self) -> Self {
+        self.rule.admits_billing = true;
+        self
+    }
+
     /// Rejects requests while a node does not support `format`.
     pub(super) fn needs_format(mut self, format: u32) -> Self {
         self.format = Some(FormatNeeded::Fixed(format));

@@ -48,7 +48,7 @@ pub(super) struct Row {
     #[serde(skip_serializing_if = "Option::is_none")]
     tenants: Option<NonZeroU64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    quota: Option<String>,
+    pub(super) quota: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     unit: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,8 +56,11 @@ pub(super) struct Row {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     waits_for_tenant_slot: bool,
     mismatches: Vec<String>,
-    /// Assumes that servers have room, and that queued jobs cost 1 and have the limits of the head.
+    /// Assumes that servers have room, and that queued jobs are like the head. Outside quotas, each costs 1.
     pub(super) starts_after_reset: u64,
+    /// What it adds to the starts after a reset of all windows. A quota counts for its descendants.
+    #[serde(skip)]
+    pub(super) starts_after_reset_all: u64,
     /// The starts allowed by a new window of the rate that blocks the head.
     #[serde(skip)]
     pub(super) allowance_after_reset: u64,
@@ -137,8 +140,18 @@ impl Row {
         });
         row.mismatches = mismatches;
         // A reset wakes only the heads that wait for that window (S32), and ends no backoff (S66).
-        if row.waits_for == Some(Gate::Window) {
+        if row.quota.is_some() {
+            let starts = |resets_all| state.starts_after_reset(name, resets_all, at).unwrap_or(0);
+            row.starts_after_reset = starts(false);
+            if state
+                .quota_of_pool(name)
+                .is_some_and(|it| it.options.parents.is_empty())
+            {
+                row.starts_after_reset_all = starts(true);
+            }
+        } else if row.waits_for == Some(Gate::Window) {
             row.starts_after_reset = row.startable(row.allowance_after_reset);
+            row.starts_after_reset_all = row.starts_after_reset;
         }
         Some(row)
     }
@@ -172,6 +185,7 @@ impl Row {
             waits_for_tenant_slot: pool.waits_for_tenant_slot,
             mismatches: Vec::new(),
             starts_after_reset: 0,
+            starts_after_reset_all: 0,
             allowance_after_reset: state.allowance_after_reset(&pool.id).unwrap_or(0),
             id: pool.id,
         }

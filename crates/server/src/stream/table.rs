@@ -195,7 +195,7 @@ impl Table {
     fn sum_blocked_queues(&mut self) {
         let mut buckets: HashMap<usize, Blocked> = HashMap::new();
         for row in &self.rows {
-            self.starts_after_reset += row.starts_after_reset;
+            self.starts_after_reset += row.starts_after_reset_all;
             if let Some(bucket) = row.blocking_bucket().and_then(|id| self.position(id)) {
                 let startable = |own: Option<u64>| row.startable(own.unwrap_or(u64::MAX));
                 let blocked = buckets.entry(bucket).or_default();
@@ -208,7 +208,7 @@ impl Table {
         for (bucket, blocked) in buckets {
             let row = &mut self.rows[bucket];
             row.queued = blocked.queued;
-            if row.backoff_until.is_some() {
+            if row.backoff_until.is_some() || row.quota.is_some() {
                 continue;
             }
             row.starts_after_reset = blocked.startable.min(blocked.allowance);

@@ -48,6 +48,7 @@ const CRATES: &[Crate] = &[
         layers: &[
             "config",
             "convert",
+            "warnings",
             "compat",
             "idempotency",
             "protocol",

@@ -6,10 +6,12 @@ mod plan;
 mod stored;
 mod write;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use diffy::DiffOptions;
 use fermata_api::events::StartAction;
+use fermata_client::Client;
 use serde::Serialize;
 
 use self::plan::Change;
@@ -18,9 +20,12 @@ pub(super) use self::plan::{Outcome, found};
 pub(super) use self::stored::warn_about;
 pub(super) use self::write::{WRITES_MAX, progress};
 use super::export::REDACTED;
+use super::impact::count;
+use super::quota::warnings;
 use crate::config::definitions::{self, Definition, Name, Syntax};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
+use crate::output::logging::warn;
 use crate::output::printer::Printer;
 use crate::process::runtime::block_on;
 use crate::text::{json_name, printable_lines};
@@ -29,7 +34,8 @@ use crate::text::{json_name, printable_lines};
 #[command(after_help = "\
 A file has one event, a list of events, or any of the sections `quotas`, `assignments`, `events`,
 `categories`, `settings`, `memory` and `retention`, as `fermata export` writes them. An assignment is
-a plan's name, or an object with `plan`, `starts_on` or both.
+a plan's name, or an object with `plan`, `starts_on` or both. A rate may be written as for
+`fermata quota set`, such as tokens=90k/1m or 500usd/month.
 
 Everything but time zones and the nodes' --start-action-hosts is checked before the first change.
 Each definition replaces the stored one, so omitted fields get their defaults. Other definitions
@@ -37,6 +43,7 @@ are kept.
 
 Examples:
   fermata apply -f cluster.yaml --dry-run
+  fermata apply -f cluster.yaml --check
   fermata apply -f definitions/")]
 pub(crate) struct ApplyArgs {
     /// JSON, TOML or YAML file, a directory of them, or `-` for stdin; may be repeated
@@ -45,6 +52,9 @@ pub(crate) struct ApplyArgs {
     /// Print the differences and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Like --dry-run, and exit with 1 if the cluster differs from the files
+    #[arg(long)]
+    check: bool,
     #[command(flatten)]
     remote: RemoteArgs,
 }
@@ -91,14 +101,23 @@ pub(crate) fn run(args: &ApplyArgs, printer: Printer) -> Result<(), CommandError
     let client = args.remote.client()?;
     block_on(async {
         let changes = plan::plan(&client, entries, printer.format).await?;
-        if args.dry_run {
-            return changes.into_iter().try_for_each(|change| {
-                let mut report = Report::new(&change, true);
-                if change.outcome != Outcome::Unchanged {
-                    report.diff = Some(diff(change)?);
-                }
-                report.print(printer)
-            });
+        warn_about_reassignments(&changes, printer);
+        if args.dry_run || args.check {
+            let differing = changes
+                .iter()
+                .filter(|it| it.outcome != Outcome::Unchanged)
+                .count();
+            check_quotas(&client, &changes, printer).await?;
+            let printed = print_differences(changes, printer);
+            // A closed stdout must not hide the drift.
+            if args.check && differing > 0 {
+                let message = format!(
+                    "the cluster differs from the files in {}",
+                    count(differing as u64, "definition")
+                );
+                return Err(CommandError::Failed(message.into()));
+            }
+            return printed;
         }
         // A closed stdout must not leave the files half applied.
         let mut printed = Ok(());
@@ -109,6 +128,58 @@ pub(crate) fn run(args: &ApplyArgs, printer: Printer) -> Result<(), CommandError
         })
         .await?;
         printed
+    })
+}
+
+/// Billing code changes assignments, so a file that differs is often just old.
+fn warn_about_reassignments(changes: &[Change], printer: Printer) {
+    let is_reassignment = |change: &&Change| {
+        change.outcome == Outcome::Updated && matches!(change.new, Definition::Assignment(_))
+    };
+    if let tenants @ 1.. = changes.iter().filter(is_reassignment).count() {
+        let message = format!(
+            "the files replace the plan or billing day of {}; if they are an old export, use \
+             `fermata export --no-assignments`",
+            count(tenants as u64, "tenant")
+        );
+        warn(printer.format, &message);
+    }
+}
+
+/// Prints the warnings that storing the quotas would give. Parents precede their children.
+async fn check_quotas(
+    client: &Client,
+    changes: &[Change],
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let mut earlier = BTreeMap::new();
+    for change in changes.iter().filter(|it| it.outcome != Outcome::Unchanged) {
+        let Definition::Quota(quota) = &change.new else {
+            continue;
+        };
+        let name = quota.name.as_deref().unwrap_or_default();
+        let ancestors = change
+            .ancestors
+            .iter()
+            .filter_map(|name| earlier.get(name.as_str()));
+        let found =
+            warnings::predict(client, (**quota).clone(), ancestors.cloned().collect()).await;
+        warnings::print(
+            &found.map_err(|error| CommandError::for_item("quota", name, error))?,
+            printer.format,
+        );
+        earlier.insert(name, (**quota).clone());
+    }
+    Ok(())
+}
+
+fn print_differences(changes: Vec<Change>, printer: Printer) -> Result<(), CommandError> {
+    changes.into_iter().try_for_each(|change| {
+        let mut report = Report::new(&change, true);
+        if change.outcome != Outcome::Unchanged {
+            report.diff = Some(diff(change)?);
+        }
+        report.print(printer)
     })
 }
 

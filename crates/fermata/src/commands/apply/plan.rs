@@ -31,6 +31,8 @@ pub(super) struct Change {
     pub(super) outcome: Outcome,
     /// The fields that an update changes.
     pub(super) fields: Vec<String>,
+    /// The ancestors that a quota will have.
+    pub(super) ancestors: Vec<String>,
 }
 
 /// Returns the changes in the order in which they can be written.
@@ -90,6 +92,15 @@ pub(super) async fn plan(
             }
             _ => Ok(change),
         });
+        let change = change.map(|change| Change {
+            ancestors: stored
+                .parents
+                .ancestors(&change.new)
+                .into_iter()
+                .cloned()
+                .collect(),
+            ..change
+        });
         change.map_err(|problem| origin.rejected(problem))
     });
     all_valid(changes, format)
@@ -144,6 +155,7 @@ fn compare(mut old: Option<Definition>, mut new: Definition) -> Result<Change, P
         if_revision: expected.map(|_| stored),
         outcome,
         fields,
+        ancestors: Vec::new(),
     })
 }
 

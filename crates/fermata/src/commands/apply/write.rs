@@ -8,7 +8,7 @@ use fermata_client::{Client, ClientError};
 use futures_util::{StreamExt, stream};
 
 use super::plan::{Change, Outcome};
-use crate::commands::quota::assign;
+use crate::commands::quota::{assign, warnings};
 use crate::config::definitions::{Definition, ERRORS_MAX, Kind};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
@@ -52,7 +52,7 @@ pub(super) async fn write_all(
         let mut writes = stream::iter(group)
             .take_while(|_| ready(!has_failed.get()))
             .map(|change| async move {
-                let written = write(client, change).await;
+                let written = write(client, change, printer).await;
                 (change, written.inspect_err(|_| has_failed.set(true)))
             })
             .buffered(WRITES_MAX);
@@ -79,7 +79,7 @@ pub(super) async fn write_all(
     last.map_or(Ok(()), Err)
 }
 
-async fn write(client: &Client, change: &Change) -> Result<(), ClientError> {
+async fn write(client: &Client, change: &Change, printer: Printer) -> Result<(), ClientError> {
     if change.outcome == Outcome::Unchanged {
         return Ok(());
     }
@@ -93,11 +93,14 @@ async fn write(client: &Client, change: &Change) -> Result<(), ClientError> {
             .await
             .map(drop),
         Definition::Retention(retention) => client.put_retention(retention).await.map(drop),
-        Definition::Quota(quota) => client.put_quota(&id, quota).await.map(drop),
+        Definition::Quota(quota) => {
+            let stored = client.put_quota(&id, quota).await;
+            stored.map(|it| warnings::print(&it.usage.unwrap_or_default().warnings, printer.format))
+        }
         Definition::Assignment(assignment) => {
             assign::replace(client, &id, &assignment.tenant, &assignment.assigned())
                 .await
-                .map(drop)
+                .map(|usage| warnings::print(&usage.warnings, printer.format))
         }
         Definition::Category(category) => client.put_category(&id, category).await.map(drop),
         Definition::Event(event) => client.save_event(&id, event).await.map(drop),

@@ -17,7 +17,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::{AMOUNT, DemoError, JOBS, POOL, RATE, STEP_S_MAX, WINDOW_S, until};
+use super::{AMOUNT, DemoError, JOBS, KEY, RATE, STEP_S_MAX, WINDOW_S, until};
 use crate::config::time::now_us;
 
 /// Both events share one pool.
@@ -81,7 +81,7 @@ impl Load {
         let request = self.jobs[number].clone();
         let mut launch = fermata_audit::Launch {
             job: request.id.clone().unwrap_or_default(),
-            pool: POOL.to_owned(),
+            pool: fermata_ids::join(fermata_ids::CAPACITY, KEY),
             priority: request.priority.unwrap_or_default().get(),
             sent_us: now_us(),
             answered_us: None,
@@ -196,7 +196,7 @@ fn ended(job: &Job) -> Ended {
 /// The limits that the audit checks.
 fn expectation() -> Expectation {
     Expectation {
-        pool: POOL.to_owned(),
+        pool: fermata_ids::join(fermata_ids::CAPACITY, KEY),
         amount: Some(AMOUNT),
         rate: Some(Rate {
             count: RATE,
@@ -210,7 +210,7 @@ fn event(id: &str) -> EventDefinition {
         align: Some(Align::Utc),
         ..JobLimit::new(AMOUNT)
             .with_rate(RATE, WINDOW_S.into())
-            .with_cap_key("salesforce")
+            .with_cap_key(KEY)
     };
     let mut event = EventDefinition::new(id);
     event.limits = vec![job.into(), QueueLimit::new(QUEUE).into()];

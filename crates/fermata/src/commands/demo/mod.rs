@@ -35,7 +35,7 @@ use journal::Journals;
 use load::Load;
 use progress::{Progress, Update, WindowStats};
 
-const POOL: &str = "cap:salesforce";
+const KEY: &str = "salesforce";
 /// Concurrency limit.
 const AMOUNT: u64 = 5;
 /// Starts per window.

@@ -1,5 +1,6 @@
 //! Formats a job as a status line, a table row or a detailed view.
 
+use fermata_api::amount::with_unit;
 use fermata_api::jobs::{Job, JobState};
 
 use crate::output::limits::limit;
@@ -122,9 +123,11 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("inherit_rates", job.inherit_rates.map(enabled)),
     ];
     let costs = job.cost.iter().map(|(name, amount)| {
-        // Only a window id has a prefix.
-        let link = if name.contains(':') { " in" } else { "" };
-        ("cost", Some(cell(format!("{amount}{link} {name}"))))
+        let text = match fermata_ids::prefix(name) {
+            Some(_) => format!("{amount} in {name}"),
+            None => with_unit(name, *amount),
+        };
+        ("cost", Some(cell(text)))
     });
     let limits = job.limits.iter().map(|sourced| {
         let text = format!("{} ({})", limit(&sourced.limit), json_name(&sourced.source));

@@ -1,7 +1,7 @@
 //! Formats `job why` and dry runs: the job's status, its gates and its earliest start.
 
+use fermata_api::amount::{number, part};
 use fermata_api::jobs::{AbortReason, JobState};
-use fermata_api::limits::Style;
 use fermata_api::pools::{Override, Window};
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom};
 
@@ -172,7 +172,7 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
                 Some(window) => counted(window, gate),
                 // Only a backoff gives a rate gate to a job without a rate.
                 None if *max == 0 && r#override.is_none() => "no rate limit".to_owned(),
-                None => format!("0 of {max} {} used", unit(gate)),
+                None => format!("{} used", part(unit(gate), 0, *max)),
             };
             details.push_str(&quota(gate));
             if let Some(mode) = mode.filter(|_| !gate.open) {
@@ -208,7 +208,8 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
 /// The cost, backoff and reservation of a rate gate.
 fn quota(gate: &GateStatus) -> String {
     let parts = [
-        gate.cost.map(|cost| format!("; needs {cost}")),
+        gate.cost
+            .map(|cost| format!("; needs {}", number(unit(gate), cost))),
         Some(reserve(gate)),
         gate.oversized
             .then(|| "; the cost exceeds the capacity".to_owned()),
@@ -226,6 +227,7 @@ fn quota(gate: &GateStatus) -> String {
 
 fn reserve(gate: &GateStatus) -> String {
     gate.reserve.map_or_else(String::new, |reserve| {
+        let reserve = number(unit(gate), reserve);
         format!("; must leave {reserve} for priority 0 and above")
     })
 }
@@ -266,16 +268,7 @@ fn list_ids(ids: &[String], all: u64) -> String {
 }
 
 fn counted(window: &Window, gate: &GateStatus) -> String {
-    let Window {
-        count,
-        max,
-        window_s,
-        ..
-    } = window;
-    let what = match window.style {
-        Style::TokenBucket => limits::counted(window),
-        Style::Fixed | Style::Sliding => unit(gate).to_owned(),
-    };
+    let (count, window_s) = (limits::counted(window, " of ", unit(gate)), window.window_s);
     let expires = match window.expires_at {
         Some(at) => format!(", until {at}"),
         None => String::new(),
@@ -291,7 +284,7 @@ fn counted(window: &Window, gate: &GateStatus) -> String {
         Some(period) => format!("this {}", period.as_str()),
         None => format!("{window_s} s ({style})"),
     };
-    format!("{count} of {max} {what} in {length}{expires}{overridden}")
+    format!("{count} in {length}{expires}{overridden}")
 }
 
 fn room(server: &ServerRoom) -> String {

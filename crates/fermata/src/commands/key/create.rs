@@ -3,10 +3,9 @@
 use fermata_api::auth::{KeyRequest, ReadScope, Role};
 use fermata_api::bounds::{JOBS_KEPT_MAX, LONG_BACKOFF_S_MAX};
 use fermata_api::jobs::Priority;
-use fermata_api::named_quotas::{Quota, QuotaRate};
-use fermata_api::problem::ErrorCode;
 use fermata_client::Client;
 
+use crate::commands::quota::warnings;
 use crate::config::arguments;
 use crate::config::duration::seconds;
 use crate::config::time::ExpiryArgs;
@@ -26,6 +25,7 @@ Roles:
   viewer     reads everything except keys, backups and the audit log
   submitter  also submits jobs, and cancels or executes its own
   worker     also registers servers and executes their jobs
+  billing    only assigns plans, grants credits and reads tenants, in each --quota
   admin      has no restrictions
 
 --isolated sets these, unless an option says otherwise. OWNER is --owner, or the key's id:
@@ -38,13 +38,14 @@ Examples:
   fermata key create team-a --quota openai --isolated > team-a.key
   fermata key create app --role submitter --event sync --for 90d > app.key
   fermata key create cron --role submitter --limits --capacity-key crm   # for fermata exec
+  fermata key create shop --role billing --quota org > shop.key
   fermata key create w1 --role worker --server w1
   fermata key create w1-next --role worker --server w1 --owner w1        # replaces the key w1")]
 pub(super) struct CreateArgs {
     /// The key's name in lists and in the audit log
     #[arg(value_parser = arguments::id)]
     id: String,
-    /// One of viewer, submitter, worker and admin [default with --isolated: submitter]
+    /// One of viewer, submitter, worker, billing and admin [default with --isolated: submitter]
     #[arg(long, value_parser = role, required_unless_present = "isolated")]
     role: Option<Role>,
     /// Set safe restrictions for a cluster that several teams share
@@ -62,7 +63,7 @@ pub(super) struct CreateArgs {
     /// Restrict a submitter to this capacity or rate key; may be repeated
     #[arg(long = "capacity-key", value_name = "KEY", value_parser = arguments::key)]
     capacity_keys: Vec<String>,
-    /// Restrict a submitter to this quota; may be repeated
+    /// Restrict a submitter or billing key to this quota; may be repeated
     #[arg(long = "quota", value_name = "NAME", value_parser = arguments::key)]
     quotas: Vec<String>,
     /// Restrict a worker to this server
@@ -113,7 +114,8 @@ fn read_scope(text: &str) -> Result<ReadScope, &'static str> {
 }
 
 fn role(text: &str) -> Result<Role, &'static str> {
-    serde_json::from_value(text.into()).map_err(|_| "expected viewer, submitter, worker or admin")
+    serde_json::from_value(text.into())
+        .map_err(|_| "expected viewer, submitter, worker, billing or admin")
 }
 
 pub(super) async fn create(
@@ -140,65 +142,8 @@ pub(super) async fn create(
     if let Some(restrictions) = super::restrictions(&created.key) {
         printer.aside(&format!("Restrictions: {restrictions}\n"));
     }
-    if args.isolated {
-        for warning in warnings(client, args, created.key.targets.as_deref()).await {
-            printer.aside(&format!("warning: {warning}\n"));
-        }
-    }
+    warnings::print(&created.warnings, printer.format);
     printer.show(&created, |_| format!("{}\n", created.secret.expose()))
-}
-
-/// Says what would make the key useless or unsafe. Other errors are ignored, because the key exists by now.
-async fn warnings(client: &Client, args: &CreateArgs, targets: Option<&[String]>) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for quota in &args.quotas {
-        match client.get_quota(quota).await {
-            Err(error) if error.code() == Some(ErrorCode::UnknownPool) => {
-                warnings.push(format!(
-                    "quota {quota:?} not found; see `fermata quota list`"
-                ));
-            }
-            Ok(found) if args.role != Some(Role::Viewer) => {
-                warnings.extend(unprotected_budget(&found).map(|unit| {
-                    format!(
-                        "this key can use up the {unit} of quota {quota:?} for all teams; limit each \
-                         team with `fermata quota set --tenant-rate`"
-                    )
-                }));
-            }
-            _ => {}
-        }
-    }
-    for id in &args.events {
-        match (client.get_event(id).await, targets) {
-            (Err(error), _) if error.code() == Some(ErrorCode::EventMissing) => {
-                warnings.push(format!("event {id:?} not found; see `fermata event list`"));
-            }
-            (Ok(event), Some(targets))
-                if !event.targets.is_empty()
-                    && !event.targets.iter().any(|it| targets.contains(it)) =>
-            {
-                warnings.push(format!(
-                    "event {id:?} has the targets {:?} and the key has {targets:?}, so its launches \
-                     for workers fail; change the event, or create a key with --target",
-                    event.targets
-                ));
-            }
-            _ => {}
-        }
-    }
-    warnings
-}
-
-/// The unit of a rate of a day or more for which tenants have no rate of their own.
-fn unprotected_budget(quota: &Quota) -> Option<&str> {
-    let of_tenants = quota
-        .per_tenant
-        .as_ref()
-        .map_or(&[][..], |limits| &limits.rates);
-    let is_budget = |rate: &&QuotaRate| rate.per_seconds.is_none_or(|seconds| seconds >= 86_400);
-    let mut units = quota.rates.iter().filter(is_budget).map(|rate| &*rate.unit);
-    units.find(|unit| of_tenants.iter().all(|rate| rate.unit != *unit))
 }
 
 /// A team's tenant and its group of workers are both named after its owner.

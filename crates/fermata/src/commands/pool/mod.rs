@@ -4,6 +4,7 @@ mod view;
 mod window;
 
 use clap::{ArgGroup, Subcommand, ValueEnum};
+use fermata_api::amount::with_unit;
 use fermata_client::Client;
 use fermata_ids as ids;
 
@@ -145,7 +146,7 @@ async fn reset(client: &Client, id: &str, printer: Printer) -> Result<(), Comman
     let effect = impact.view.as_ref().map_or_else(String::new, |view| {
         let discarded = match (&quota, view.used, &view.unit) {
             (Some(quota), ..) => quota_reset::all_usage(quota),
-            (_, Some(used), Some(unit)) => format!("{used} {unit}"),
+            (_, Some(used), Some(unit)) => with_unit(unit, used),
             (_, Some(used), None) => count(used, "start"),
             (_, None, _) => return ": it had no open window, so nothing changed".to_owned(),
         };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use fermata_api::amount::with_unit;
 use fermata_api::flow::PoolStatus;
 use fermata_api::incidents::ImpactView;
 use fermata_api::pools::{Gate, LimitsInForce, Pool, RateInForce, Window};
@@ -200,11 +201,10 @@ pub(super) fn next_at(window: &Window) -> Option<Timestamp> {
 }
 
 fn window_row(window: &Window) -> [Cell; 9] {
-    let Window { count, max, .. } = window;
     [
         cell(&window.id),
         flow::status(window.condition.as_ref(), window.status),
-        cell(format!("{count}/{max} {}", counted(window))),
+        cell(counted(window, "/", "starts")),
         cell(length(window.window_s, window.period)),
         cell(json_name(&window.style)),
         maybe(window.expires_at),
@@ -255,10 +255,9 @@ fn tenants(pool: &Pool) -> Option<Cell> {
 }
 
 fn window_count(window: &Window) -> Cell {
-    let count = of(window.count, Some(window.max));
     match window.unit {
-        Some(_) => count.with_suffix(&counted(window)),
-        None => count,
+        Some(_) => cell(counted(window, "/", "starts")),
+        None => of(window.count, Some(window.max)),
     }
 }
 
@@ -329,19 +328,19 @@ fn rate_in_force(rate: &RateInForce, pool: &Pool) -> String {
     let RateInForce {
         count, window_s, ..
     } = rate;
-    let unit = pool
+    let count = pool
         .unit
         .as_ref()
-        .map_or_else(String::new, |unit| format!(" {unit}"));
+        .map_or_else(|| count.to_string(), |unit| with_unit(unit, *count));
     if let Some(period) = pool.period {
-        return format!("{count}{unit} per {}", period.as_str());
+        return format!("{count} per {}", period.as_str());
     }
     let align = rate
         .align
         .as_ref()
         .map_or_else(String::new, |align| format!(", {}", json_name(align)));
     format!(
-        "{count}{unit} per {window_s} s ({}{align})",
+        "{count} per {window_s} s ({}{align})",
         json_name(&rate.style)
     )
 }

@@ -86,7 +86,7 @@ async fn waiting_pools(client: &Client, id: &str) -> Result<Option<Cell>, Client
 }
 
 fn details(window: &Window, waiting: Option<Cell>, printer: Printer) -> String {
-    let count = format!("{}/{} {}", window.count, window.max, counted(window));
+    let count = counted(window, "/", "starts");
     let lines = [
         ("rate", Some(cell(&window.id))),
         (

@@ -6,15 +6,13 @@ use fermata_api::quota_controls::LimitOverride;
 use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
-use super::overrides::{describe, subject};
+use super::overrides::subject;
+use super::warnings;
 use crate::commands::batch::for_each;
 use crate::commands::export::has_billing_days;
-use crate::commands::pagination::quoted;
 use crate::config::arguments::{id, key, number};
 use crate::config::definitions::Assigned;
-use crate::config::quota_rate::format_rate_name;
 use crate::error::CommandError;
-use crate::output::logging::warn;
 use crate::output::printer::Printer;
 
 #[derive(Debug, clap::Args)]
@@ -81,9 +79,7 @@ pub(super) async fn run(
             client.assign_tenant(quota, tenant, &request(&wanted)).await
         };
         let usage = assigned.map_err(|error| CommandError::for_item("tenant", tenant, error))?;
-        for limit in &usage.overrides {
-            warn(printer.format, &masking(quota, tenant, limit));
-        }
+        warnings::print(&usage.warnings, printer.format);
         let report = Report {
             quota,
             tenant,
@@ -129,16 +125,4 @@ fn summary(report: &Report) -> String {
     };
     let subject = subject(report.quota, Some(report.tenant));
     format!("{subject} has {assigned}\n")
-}
-
-fn masking(quota: &str, tenant: &str, limit: &LimitOverride) -> String {
-    let (quota, tenant) = (quoted(quota), quoted(tenant));
-    let rate = limit.rate.as_ref().map(format_rate_name);
-    let rate = rate.map(|name| format!(" --rate {name}"));
-    format!(
-        "an override takes precedence over the plan: {}; clear it with `fermata override clear \
-         {quota} --tenant {tenant}{}`",
-        describe(limit),
-        rate.unwrap_or_default()
-    )
 }

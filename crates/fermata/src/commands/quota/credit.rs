@@ -1,5 +1,6 @@
 //! `fermata quota credit`: adds to budgets for their current period, or withdraws that (S151).
 
+use fermata_api::amount::number;
 use fermata_api::credits::{ClearCreditsRequest, CreditView};
 use fermata_api::named_quotas::QuotaRate;
 use fermata_client::{Client, ClientError};
@@ -20,13 +21,13 @@ Unlike an override, a credit stays on top of the count when the quota or the ten
 
 Examples:
   fermata quota credit org --rate tokens=10M/month
-  fermata quota credit org --tenant acme --rate microusd=5M/month --id order-1041 --note 'top-up'
+  fermata quota credit org --tenant acme --rate 5usd/month --id order-1041 --note 'top-up'
   fermata quota credit org --tenant acme --rate microusd/month --clear")]
 pub(super) struct CreditArgs {
     /// Quota name
     #[arg(value_parser = key)]
     name: String,
-    /// A budget with the count to add, such as microusd=5M/month; may be repeated
+    /// A budget with the count to add, such as 5usd/month; may be repeated
     #[arg(long, required = true, value_name = "RATE")]
     rate: Vec<String>,
     /// Credit this tenant's budgets instead of the shared ones
@@ -94,10 +95,12 @@ pub(super) async fn run(
     printer.show(&view, |_| {
         let mut text = format!("{} {result}\n", subject(&args.name, args.tenant.as_deref()));
         for (rate, usage) in budgets.iter().zip(&view.rates) {
-            let (name, left, limit) = (format_rate_name(rate), usage.remaining, usage.limit);
+            let name = format_rate_name(rate);
+            let [left, limit, credit] =
+                [usage.remaining, usage.limit, usage.credit].map(|it| number(&usage.unit, it));
             text += &format!("  {name}: {left} of {limit} left");
             if usage.credit > 0 {
-                text += &format!(", including a credit of {}", usage.credit);
+                text += &format!(", including a credit of {credit}");
                 text.extend(usage.resets_at.map(|end| format!(" until {end}")));
             }
             text.push('\n');
@@ -145,7 +148,7 @@ async fn clear(
     request.tenant.clone_from(&args.tenant);
     request.rates = budgets.iter().cloned().map(Into::into).collect();
     let view = client.clear_quota_credits(&args.name, &request).await?;
-    for given in args.rate.iter().filter(|text| rate_name(text).is_err()) {
+    for given in args.rate.iter().filter(|text| credited_rate(text).is_ok()) {
         let message =
             format!("--clear ignores the count in {given}, and withdraws the whole credit");
         warn(format, &message);

@@ -8,8 +8,9 @@ pub(super) mod overrides;
 pub(super) mod reset;
 mod set;
 mod take;
+mod tenant;
 mod view;
-mod warnings;
+pub(super) mod warnings;
 
 use clap::Subcommand;
 
@@ -49,6 +50,9 @@ enum QuotaAction {
         /// Quota name
         #[arg(value_parser = key)]
         name: String,
+        /// Show this tenant's plan, limits, spending and denials instead; this charges nothing
+        #[arg(long, value_name = "NAME", value_parser = key, conflicts_with_all = ["limit", "after"])]
+        tenant: Option<String>,
         #[command(flatten)]
         tenants: ListArgs,
     },
@@ -76,7 +80,12 @@ pub(crate) fn run(args: &QuotaArgs, printer: Printer) -> Result<(), CommandError
         match &args.action {
             QuotaAction::Set(args) => set::run(&client, args, printer).await,
             QuotaAction::List(list) => view::list(&client, list, printer).await,
-            QuotaAction::Show { name, tenants } => {
+            QuotaAction::Show {
+                name,
+                tenant: Some(tenant),
+                ..
+            } => tenant::show(&client, name, tenant, printer).await,
+            QuotaAction::Show { name, tenants, .. } => {
                 view::show(&client, name, tenants, printer).await
             }
             QuotaAction::Delete { name } => {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fermata_api::amount::number;
 use fermata_api::bounds::PAGE_ITEMS_MAX;
 use fermata_api::pools::OverrideView;
 use fermata_api::query::PageQuery;
@@ -71,9 +72,10 @@ pub(crate) fn subject(quota: &str, tenant: Option<&str>) -> String {
 
 /// The limit, its defined value, the value in effect, and the override's end, author and note.
 pub(crate) fn describe(limit: &LimitOverride) -> String {
+    let unit = limit.rate.as_ref().map_or("", |rate| &rate.unit);
     let defined = limit
         .defined
-        .map_or("none".to_owned(), |value| value.to_string());
+        .map_or("none".to_owned(), |value| number(unit, value));
     let end = limit
         .expires_at
         .map_or("it is cleared".to_owned(), |at| at.to_string());
@@ -85,7 +87,7 @@ pub(crate) fn describe(limit: &LimitOverride) -> String {
                 .map_or("max".to_owned(), format_rate_name),
         ),
         limit.tenant.as_ref().map(|tenant| format!(" of {tenant}")),
-        Some(format!(": {defined} -> {}", limit.value)),
+        Some(format!(": {defined} -> {}", number(unit, limit.value))),
         limit.window_s.map(|seconds| format!(" per {seconds} s")),
         Some(format!(" until {end}")),
         limit.author.as_ref().map(|author| format!(", by {author}")),

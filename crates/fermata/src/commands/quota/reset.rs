@@ -1,5 +1,6 @@
 //! `fermata quota reset`: discards what some rates of a quota have counted (S126).
 
+use fermata_api::amount::number;
 use fermata_api::named_quotas::{Quota, QuotaRate};
 use fermata_api::quota_controls::{QuotaResetRequest, QuotaResetView, RateReset};
 use fermata_client::Client;
@@ -110,6 +111,6 @@ fn amount(rate: &QuotaRate, used: Option<u64>) -> String {
     let name = format_rate_name(rate);
     used.map_or_else(
         || format!("every tenant's {name}"),
-        |used| format!("{used} of {name}"),
+        |used| format!("{} of {name}", number(&rate.unit, used)),
     )
 }

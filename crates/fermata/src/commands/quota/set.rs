@@ -4,6 +4,7 @@ use fermata_api::bounds::{AMOUNT_MAX, RESERVE_PERCENT_MAX};
 use fermata_api::limits::Style;
 use fermata_api::named_quotas::{PLAN_WEIGHT_MAX, Quota, QuotaRate};
 use fermata_api::problem::ErrorCode;
+use fermata_api::warnings::EditWarning;
 use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
@@ -28,6 +29,7 @@ RATE is [UNIT=]COUNT/LENGTH[,OPTION=VALUE]... The unit is `requests` by default.
   a duration such as 1m   options: style=sliding (default), fixed or token_bucket; burst=N
   day, week or month      options: time_zone=NAME (default: UTC); starts_on=DAY for a month
 A count may be written as 90000, 90,000, 90k or 1.5M, and a rate as '100 per minute'.
+Money is written as 500usd/month or 0.50usd/day, and stored in the unit microusd.
 
 An existing quota keeps whatever the flags do not mention. A rate updates the one with the same unit
 and length, or else is added. Changes also apply to queued jobs, and keep what was used.
@@ -42,6 +44,7 @@ Examples:
   fermata quota set openai-big --parent openai --rate tokens=90k/1m --follow-vendor
   fermata quota set openai --plan gold --tenant-max 10 --tenant-rate 600/1m --weight 3
   fermata quota set openai --unit images
+  fermata quota set org --rate 500usd/month --dry-run
   fermata quota set openai --max none --remove-rate tokens/month")]
 pub(super) struct SetArgs {
     /// Quota name
@@ -101,6 +104,9 @@ pub(super) struct SetArgs {
     /// Reset whatever the flags do not mention to its default
     #[arg(long, conflicts_with_all = ["remove_rate", "remove_tenant_rate", "remove_unit"])]
     replace: bool,
+    /// Show the changes and warnings, and change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 /// A limit, or none.
@@ -122,6 +128,8 @@ struct Report {
     quota: Quota,
     result: Outcome,
     changes: Vec<String>,
+    warnings: Vec<EditWarning>,
+    dry_run: bool,
 }
 
 pub(super) async fn run(
@@ -139,7 +147,7 @@ pub(super) async fn run(
         });
     }
     let mut attempt = 1;
-    let (old, quota) = loop {
+    let (old, quota, warnings) = loop {
         match write(client, args).await {
             Err(error)
                 if error.code() == Some(ErrorCode::RevisionConflict) && attempt < ATTEMPTS_MAX =>
@@ -169,24 +177,23 @@ pub(super) async fn run(
         let message = format!("quota {name} has no declared unit {unit} to remove");
         warn(printer.format, &message);
     }
-    for plan in quota.plans.keys() {
-        if args.plan.as_ref() == Some(plan) || before.per_tenant != quota.per_tenant {
-            warnings::about_plan(&quota, plan, printer.format);
-        }
-    }
-    warnings::about_calendars(&quota, printer.format);
-    warnings::after_edit(client, name, &quota, printer.format).await;
+    warnings::print(&warnings, printer.format);
     let report = Report {
         result: match &old {
             None => Outcome::Created,
-            Some(old) if old.revision == quota.revision => Outcome::Unchanged,
+            Some(old) if old.clone().normalized() == quota.clone().normalized() => {
+                Outcome::Unchanged
+            }
             Some(_) => Outcome::Updated,
         },
         changes: changes(old.as_ref(), &quota),
         quota,
+        warnings,
+        dry_run: args.dry_run,
     };
     printer.show(&report, |_| {
-        let heading = format!("quota {name} {}\n", json_name(&report.result));
+        let would = if args.dry_run { "would be " } else { "" };
+        let heading = format!("quota {name} {would}{}\n", json_name(&report.result));
         let lines = report.changes.iter();
         lines.fold(heading, |text, line| text + "  " + line + "\n")
     })
@@ -210,18 +217,22 @@ fn reject_duplicates(
 }
 
 /// Returns the quota before and after. The revision protects a concurrent edit.
-async fn write(client: &Client, args: &SetArgs) -> Result<(Option<Quota>, Quota), ClientError> {
+async fn write(
+    client: &Client,
+    args: &SetArgs,
+) -> Result<(Option<Quota>, Quota, Vec<EditWarning>), ClientError> {
     let old = found(client.get_quota(&args.name).await)?;
     let kept = old.clone().filter(|_| !args.replace);
     let mut new = merge(kept.unwrap_or_else(|| Quota::new(&args.name)), args);
-    let stored = match &old {
-        Some(old) if old.clone().normalized() == new => old.clone(),
-        _ => {
-            new.revision = Some(old.as_ref().and_then(|old| old.revision).unwrap_or(0));
-            client.put_quota(&args.name, &new).await?
-        }
-    };
-    Ok((old, stored))
+    let same = old.clone().filter(|old| old.clone().normalized() == new);
+    if args.dry_run || same.is_some() {
+        let warnings = warnings::predict(client, new.clone(), Vec::new()).await?;
+        return Ok((old, same.unwrap_or(new), warnings));
+    }
+    new.revision = Some(old.as_ref().and_then(|old| old.revision).unwrap_or(0));
+    let stored = client.put_quota(&args.name, &new).await?;
+    let warnings = stored.usage.as_ref().map(|usage| usage.warnings.clone());
+    Ok((old, stored, warnings.unwrap_or_default()))
 }
 
 fn merge(mut quota: Quota, args: &SetArgs) -> Quota {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use fermata_api::amount::part;
 use fermata_api::bounds::WAIT_S_MAX;
 use fermata_api::jobs::Priority;
 use fermata_api::named_quotas::QuotaReceipt;
@@ -20,7 +21,7 @@ pub(super) struct UsageArgs {
     /// Quota name
     #[arg(value_parser = key)]
     name: String,
-    /// Cost in one unit, such as tokens=1200; may be repeated [default: 1 of each unit]
+    /// Cost in one unit, such as tokens=1200 or 0.25usd; may be repeated [default: 1 of each unit]
     #[arg(long, value_name = "UNIT=N", value_parser = actual_cost)]
     cost: Vec<(String, u64)>,
     /// Tenant whose rates are charged too
@@ -124,7 +125,7 @@ pub(super) async fn charge(
 fn show(verb: &str, receipt: &QuotaReceipt, printer: Printer) -> Result<(), CommandError> {
     printer.show(receipt, |_| {
         let rates = receipt.usage.rates.iter();
-        let left = rates.map(|it| format!("; {} of {} {} left", it.remaining, it.limit, it.unit));
+        let left = rates.map(|it| format!("; {} left", part(&it.unit, it.remaining, it.limit)));
         format!("{verb} {}{}\n", receipt.quota, left.collect::<String>())
     })
 }

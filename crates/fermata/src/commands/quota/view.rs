@@ -1,8 +1,10 @@
 //! `fermata quota list` and `show`: quotas with their usage by rate and tenant.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 
+use fermata_api::amount::number;
 use fermata_api::named_quotas::{
     Quota, QuotaRate, QuotaUsage, RateUsage, TenantLimits, TenantUsage, UNIT_DEFAULT,
 };
@@ -40,9 +42,12 @@ pub(super) async fn list(
         .await?;
     let overrides = Overrides::read(client).await?;
     let mut rows = Vec::new();
-    for quota in page.items.iter().filter(|_| printer.format == Format::Text) {
+    for (depth, quota) in as_tree(&page.items)
+        .into_iter()
+        .filter(|_| printer.format == Format::Text)
+    {
         let name = quota.name.as_deref().unwrap_or_default();
-        rows.push(row(quota, overrides.describe(client, name).await?));
+        rows.push(row((depth, quota), overrides.describe(client, name).await?));
     }
     show_page(printer, &page, |printer| {
         let heading = [
@@ -107,12 +112,33 @@ async fn tenants(
     })
 }
 
-fn row(quota: &Quota, described: Vec<String>) -> [Cell; 8] {
+/// Puts each quota under its first parent among these, and returns its depth there.
+fn as_tree(quotas: &[Quota]) -> Vec<(usize, &Quota)> {
+    let by_name = BTreeMap::from_iter(quotas.iter().filter_map(|it| Some((it.name.as_ref()?, it))));
+    let mut paths = Vec::from_iter(quotas.iter().map(|quota| {
+        let above = successors(Some(quota), |it| {
+            it.parents
+                .iter()
+                .find_map(|name| by_name.get(name).copied())
+        });
+        // Pages are read at different times, so they could show a cycle.
+        let mut path = Vec::from_iter(above.take(quotas.len()).map(|it| &it.name));
+        path.reverse();
+        (path, quota)
+    }));
+    paths.sort_by(|one, other| one.0.cmp(&other.0));
+    paths
+        .into_iter()
+        .map(|(path, quota)| (path.len() - 1, quota))
+        .collect()
+}
+
+fn row((depth, quota): (usize, &Quota), described: Vec<String>) -> [Cell; 8] {
     let each = quota.per_tenant.clone().unwrap_or_default();
     let usage = quota.usage.clone().unwrap_or_default();
     let [_, _, drain] = flow::columns(usage.flow, after_s(0));
     [
-        maybe(quota.name.as_ref()),
+        cell("  ".repeat(depth) + quota.name.as_deref().unwrap_or_default()),
         flow::status(usage.condition.as_ref(), usage.status),
         of(usage.running, max_in_effect(quota, &usage)),
         of(usage.queued, Some(quota.queue)),
@@ -139,13 +165,14 @@ fn joined(parts: impl Iterator<Item = String>) -> Cell {
 fn rates_in_use(rates: &[QuotaRate], usage: &[RateUsage]) -> Cell {
     let rates = rates.iter().zip(usage);
     let rates = rates.map(|(rate, usage)| {
+        let amount = |count| number(&usage.unit, count);
         let is_overridden = usage.limit != rate.burst.unwrap_or(rate.count);
-        let limit = is_overridden.then(|| format!(" of {}", usage.limit));
-        let credit = (usage.credit > 0).then(|| format!(", credit {}", usage.credit));
+        let limit = is_overridden.then(|| format!(" of {}", amount(usage.limit)));
+        let credit = (usage.credit > 0).then(|| format!(", credit {}", amount(usage.credit)));
         format!(
             "{} ({}{} used{})",
             format_rate(rate),
-            usage.used,
+            amount(usage.used),
             limit.unwrap_or_default(),
             credit.unwrap_or_default()
         )

@@ -2,6 +2,15 @@
 
 use fermata_api::usage::{USAGE_TENANTS_MAX, UsageGap};
 
+use crate::output::printer::Tone;
+use crate::output::table::{Cell, Line};
+
+pub(super) fn lines(gaps: &[UsageGap]) -> Vec<Line> {
+    gaps.iter()
+        .map(|gap| ("incomplete", Some(Cell::new(Tone::Bad, explain(*gap)))))
+        .collect()
+}
+
 /// The reason in words, to follow "incomplete".
 pub(super) fn explain(gap: UsageGap) -> String {
     match gap {

@@ -1,18 +1,20 @@
 //! `fermata usage`: the history of a quota, pool or rate bucket.
 
 mod gaps;
+pub(super) mod spending;
 mod view;
 
 use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ErrorCode;
 use fermata_api::time::Timestamp;
 use fermata_api::usage::{
-    Month, USAGE_TENANTS_MAX, UsageGroup, UsageHistory, UsageQuery, UsageStep,
+    Month, SpendingQuery, USAGE_TENANTS_MAX, UsageGroup, UsageHistory, UsageQuery, UsageStep,
 };
 use fermata_client::{Client, ClientError};
 use fermata_ids as ids;
 
 use super::impact::unless_refused;
+use crate::config::arguments::key;
 use crate::config::remote::RemoteArgs;
 use crate::config::time::{Past, now_us};
 use crate::error::CommandError;
@@ -34,6 +36,7 @@ Examples:
   fermata usage openai
   fermata usage openai --since yesterday --until today --by tenant
   fermata usage openai --month 2026-11 --by tenant --csv
+  fermata usage org --by quota --tenant acme
   fermata usage event:sync --since 30d --step day --csv")]
 pub(crate) struct UsageArgs {
     #[command(flatten)]
@@ -53,9 +56,13 @@ pub(crate) struct UsageArgs {
     /// The length of a row [default: by the range]
     #[arg(long, value_enum)]
     step: Option<Step>,
-    /// Show the totals of each tenant instead of each period
+    /// Show the totals of each tenant, or of each quota under this one, instead of each period. By
+    /// quota, the range is whole days, and the current billing month by default
     #[arg(long, value_enum)]
     by: Option<Group>,
+    /// Count only this tenant; implies --by quota
+    #[arg(long, value_name = "NAME", value_parser = key)]
+    tenant: Option<String>,
     /// Print the rows as CSV, whatever the output format is; with --by tenant, list every tenant
     #[arg(long)]
     csv: bool,
@@ -68,9 +75,10 @@ enum Step {
     Day,
 }
 
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]
 enum Group {
     Tenant,
+    Quota,
 }
 
 fn month(text: &str) -> Result<Month, &'static str> {
@@ -85,6 +93,9 @@ pub(crate) fn run(args: &UsageArgs, printer: Printer) -> Result<(), CommandError
             Some(_) => None,
         };
         let query = query(args, quota, printer);
+        if args.by == Some(Group::Quota) || args.tenant.is_some() {
+            return by_quota(&client, args, query, printer).await;
+        }
         if args.csv
             && args.by.is_some()
             && let Some((csv, reasons)) = all_tenants(&client, &args.name, query).await?
@@ -98,6 +109,27 @@ pub(crate) fn run(args: &UsageArgs, printer: Printer) -> Result<(), CommandError
         }
         printer.show(&history, |printer| view::details(&history, printer))
     })
+}
+
+async fn by_quota(
+    client: &Client,
+    args: &UsageArgs,
+    range: UsageQuery,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    if args.step.is_some() || args.by == Some(Group::Tenant) {
+        let message = "--tenant and --by quota show totals by quota, so they take neither --step nor --by tenant";
+        return Err(CommandError::Usage(message.to_owned()));
+    }
+    let mut query = SpendingQuery::default();
+    (query.since, query.until, query.month) = (range.since, range.until, range.month);
+    query.tenant.clone_from(&args.tenant);
+    let found = client.quota_spending(&args.name, &query).await?;
+    if args.csv {
+        let reasons = found.incomplete.iter().copied().map(gaps::explain);
+        return print_csv(&found.to_csv(), reasons.collect(), printer.format);
+    }
+    printer.show(&found, |printer| spending::details(&found, printer))
 }
 
 async fn history(
@@ -151,7 +183,7 @@ fn query(args: &UsageArgs, quota: Option<Quota>, printer: Printer) -> UsageQuery
     query.month = args.month;
     query.local_days = local_days;
     query.limit = args.by.map(|_| USAGE_TENANTS_MAX);
-    query.by = args.by.map(|Group::Tenant| UsageGroup::Tenant);
+    query.by = args.by.map(|_| UsageGroup::Tenant);
     query.step = match args.step {
         Some(Step::Minute) => Some(UsageStep::Minute),
         Some(Step::Hour) => Some(UsageStep::Hour),

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use fermata_api::amount::{MONEY, number};
 use fermata_api::named_quotas::RateUsage;
 use fermata_api::time::Timestamp;
 use fermata_api::usage::{RatePeak, UsageCounts, UsageFigures, UsageHistory, UsageStep};
 
-use super::gaps::explain;
+use super::gaps;
 use crate::output::printer::{Printer, Tone};
-use crate::output::table::{Cell, cell, fields, maybe, of, table, table_of};
+use crate::output::table::{Cell, amount_of, cell, fields, maybe, of, table, table_of};
 
 const PEAKS_NOTE: &str = "Peaks include estimates that were later settled lower; totals do not.";
 const ROWS_NOTE: &str = "The total includes periods whose rows are no longer kept.";
@@ -20,8 +21,7 @@ pub(super) fn details(history: &UsageHistory, printer: Printer) -> String {
         Some(quota) => ("quota", Some(cell(quota))),
         None => ("pool", Some(cell(&history.pool))),
     };
-    let gaps = history.incomplete.iter();
-    let gaps = gaps.map(|gap| ("incomplete", Some(Cell::new(Tone::Bad, explain(*gap)))));
+    let gaps = gaps::lines(&history.incomplete);
     let has_points = !history.points.is_empty();
     if !has_points && all_counts(history).all(|it| *it == UsageCounts::default()) {
         let recorded = match history.recorded_since {
@@ -37,7 +37,7 @@ pub(super) fn details(history: &UsageHistory, printer: Printer) -> String {
         ("from", Some(cell(history.since))),
         ("to", Some(cell(history.until))),
     ];
-    let columns = Columns::of(history);
+    let columns = Columns::new(all_counts(history));
     let (labels, sums) = (columns.labels(), columns.cells(&total.counts));
     let labels = labels.iter().map(String::as_str);
     // Peaks are kept only with the points.
@@ -45,7 +45,7 @@ pub(super) fn details(history: &UsageHistory, printer: Printer) -> String {
         ("peak running", has_points.then(|| cell(total.peak_running))),
         ("peak waiting", has_points.then(|| cell(total.peak_queued))),
     ];
-    let lines = [pool].into_iter().chain(range).chain(gaps);
+    let lines = [vec![pool], range.into(), gaps].concat().into_iter();
     let lines = lines
         .chain(labels.zip(sums.into_iter().map(Some)))
         .chain(levels);
@@ -68,46 +68,56 @@ pub(super) fn details(history: &UsageHistory, printer: Printer) -> String {
 }
 
 /// A tenant's own month may have usage that the total lacks.
-fn all_counts(history: &UsageHistory) -> impl Iterator<Item = &UsageCounts> {
+fn all_counts(history: &UsageHistory) -> impl Iterator<Item = &UsageCounts> + Clone {
     let tenants = history.tenants.iter().flatten().map(|it| &it.counts);
     tenants.chain([&history.total.counts])
 }
 
 /// The sums that the total and each row show.
-struct Columns<'a> {
+pub(super) struct Columns<'a> {
     units: BTreeSet<&'a String>,
     /// Older nodes and pools without a quota count none, so a 0 would mislead.
     has_denials: bool,
 }
 
 impl<'a> Columns<'a> {
-    fn of(history: &'a UsageHistory) -> Self {
+    pub(super) fn new(mut all: impl Iterator<Item = &'a UsageCounts> + Clone) -> Self {
         Self {
-            units: all_counts(history).flat_map(|it| it.units.keys()).collect(),
-            has_denials: all_counts(history).any(|it| it.denials > 0),
+            units: all.clone().flat_map(|it| it.units.keys()).collect(),
+            has_denials: all.any(|it| it.denials > 0),
         }
     }
 
     fn labels(&self) -> Vec<String> {
-        let units = self.units.iter().map(|unit| unit.as_str());
+        let units = self.units.iter().map(|unit| {
+            if *unit == MONEY {
+                "spent"
+            } else {
+                unit.as_str()
+            }
+        });
         let rest = ["failures", "throttles", "backoffs", "mean wait", "max wait"];
         let labels = ["starts"].into_iter().chain(units).chain(rest);
         let denials = self.has_denials.then_some("denials");
         labels.chain(denials).map(String::from).collect()
     }
 
-    fn cells(&self, counts: &UsageCounts) -> Vec<Cell> {
+    pub(super) fn cells(&self, counts: &UsageCounts) -> Vec<Cell> {
         let units = self.units.iter();
-        let units = units.map(|unit| counts.units.get(*unit).copied().unwrap_or(0));
+        let units =
+            units.map(|unit| cell(number(unit, counts.units.get(*unit).copied().unwrap_or(0))));
         let rest = [counts.failures, counts.throttles, counts.backoffs];
-        let numbers = [counts.starts].into_iter().chain(units).chain(rest);
+        let numbers = [cell(counts.starts)]
+            .into_iter()
+            .chain(units)
+            .chain(rest.map(cell));
         let waits = [counts.wait_mean_ms, counts.wait_max_ms];
         let waits = waits.map(|ms| cell(format!("{:.1}s", ms as f64 / 1e3)));
         let denials = self.has_denials.then(|| cell(counts.denials));
-        numbers.map(cell).chain(waits).chain(denials).collect()
+        numbers.chain(waits).chain(denials).collect()
     }
 
-    fn heading(&self, first: &str) -> Vec<String> {
+    pub(super) fn heading(&self, first: &str) -> Vec<String> {
         let labels = self.labels().into_iter().map(|it| it.to_uppercase());
         [first.to_owned()].into_iter().chain(labels).collect()
     }
@@ -123,7 +133,11 @@ fn peak_row(history: &UsageHistory, peak: &RatePeak) -> [Cell; 4] {
     let first = points.find(|point| point.figures.peaks.contains(peak));
     [
         cell(&peak.rate),
-        of(peak.used, Some(peak.limit)),
+        if peak.unit == MONEY {
+            amount_of(MONEY, peak.used, peak.limit)
+        } else {
+            of(peak.used, Some(peak.limit))
+        },
         percent(peak),
         maybe(first.filter(|_| peak.used > 0).map(|point| point.at)),
     ]
@@ -132,8 +146,8 @@ fn peak_row(history: &UsageHistory, peak: &RatePeak) -> [Cell; 4] {
 fn budget_row(rate: &RateUsage) -> Option<[Cell; 4]> {
     Some([
         cell(&rate.unit),
-        of(rate.used, Some(rate.limit)).with_suffix(&rate.unit),
-        Cell::new(Tone::Bad, rate.runs_out_at?.to_string()),
+        amount_of(&rate.unit, rate.used, rate.limit),
+        Cell::new(Tone::Busy, rate.runs_out_at?.to_string()),
         maybe(rate.resets_at),
     ])
 }
@@ -143,7 +157,9 @@ fn tenants(history: &UsageHistory, columns: &Columns, printer: Printer) -> Strin
     let has_own_months = named().any(|it| it.since.is_some());
     let row = |name: String, counts: &UsageCounts, own_month: [Option<Timestamp>; 2]| {
         // The total covers another range than a tenant's own month.
-        let share = own_month[0].is_none().then(|| share(counts, history));
+        let share = own_month[0]
+            .is_none()
+            .then(|| share(counts, &history.total.counts, history.ranked_by.as_ref()));
         let mut row = vec![cell(name), share.unwrap_or_default()];
         row.extend(columns.cells(counts));
         if has_own_months {
@@ -172,14 +188,13 @@ fn tenants(history: &UsageHistory, columns: &Columns, printer: Printer) -> Strin
     format!("{}{OWN_MONTH_NOTE}\n", table_of(printer, &heading, &rows))
 }
 
-/// The share of the unit by which tenants are sorted. Older nodes name none.
-fn share(counts: &UsageCounts, history: &UsageHistory) -> Cell {
-    let amount = |counts: &UsageCounts| match &history.ranked_by {
+/// The share of the unit by which rows are sorted. Older nodes name none.
+pub(super) fn share(counts: &UsageCounts, total: &UsageCounts, unit: Option<&String>) -> Cell {
+    let amount = |counts: &UsageCounts| match unit {
         Some(unit) => counts.units.get(unit).copied().unwrap_or(0),
         None => counts.starts,
     };
-    let percent =
-        (u128::from(amount(counts)) * 100).checked_div(amount(&history.total.counts).into());
+    let percent = (u128::from(amount(counts)) * 100).checked_div(amount(total).into());
     maybe(percent.map(|percent| format!("{percent}%")))
 }
 

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::tree::{Content, PARAMS, PARAMS_JSON, Tree, canonical};
-use super::{Assignment, lint, without_line};
+use super::{Assignment, lint, shorthand, without_line};
 use crate::config::arguments;
 use crate::text::json_name;
 
@@ -75,7 +75,10 @@ impl Definition {
             Kind::Memory => return decode_tree(tree).map(Self::Memory),
             Kind::Retention => return decode_tree(tree).map(Self::Retention),
             Kind::Assignment => return decode_tree(tree).map(Self::Assignment),
-            Kind::Quota => Self::Quota(decode_tree(tree)?),
+            Kind::Quota => {
+                shorthand::expand(tree, "")?;
+                Self::Quota(decode_tree(tree)?)
+            }
             Kind::Category => Self::Category(decode_tree(tree)?),
             Kind::Event => Self::Event(decode_tree(tree)?),
         };

@@ -9,6 +9,7 @@ mod files;
 mod keys;
 mod lint;
 mod render;
+mod shorthand;
 mod size;
 mod syntax;
 mod tree;

@@ -235,7 +235,14 @@ fn api_key((key, restrictions): KeyVersion<'_>) -> Fields {
         .as_ref()
         .map(|all| all.iter().map(|it| (**it).into()).collect());
     vec![
-        (Field::Role, Value::Role(key.role)),
+        (
+            Field::Role,
+            if key.is_billing() {
+                text("billing")
+            } else {
+                Value::Role(key.role)
+            },
+        ),
         (Field::Owner, text(&key.owner)),
         (Field::Limits, Value::Bool(key.may_set_limits())),
         (Field::Server, optional(key.server.as_deref(), text)),

@@ -153,7 +153,11 @@ impl Pool {
         }
     }
 
-    fn check_edit(&self, old: Option<&StoredQuota>, quota: &Quota) -> Result<(), Refusal> {
+    pub(crate) fn check_edit(
+        &self,
+        old: Option<&StoredQuota>,
+        quota: &Quota,
+    ) -> Result<(), Refusal> {
         if let Some(old) = &old {
             self.check_overrides_stay(&old.quota, quota)?;
         }

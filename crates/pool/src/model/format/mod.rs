@@ -124,6 +124,9 @@ pub const LEDGER: u32 = 5;
 /// From this format on, there are slowdowns, maximum costs and usage IDs (S157–S162).
 pub(crate) const VENDOR_CALLS: u32 = 5;
 
+/// From this format on, there are billing keys (S165).
+const BILLING_KEYS: u32 = 5;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -151,6 +154,7 @@ impl Command {
             {
                 QUOTA_OPTIONS
             }
+            Command::CreateKey(key) if key.is_billing() => BILLING_KEYS,
             _ if self.has_named_quota_values() => NAMED_QUOTAS,
             _ if self.large_count().is_some() => QUOTAS,
             Command::PutEvent { event, .. } => match &event.on_start {

@@ -19,6 +19,10 @@ pub(crate) struct BookReader<'a> {
 }
 
 impl<'a> BookReader<'a> {
+    pub(crate) fn quota(&self) -> &'a Arc<str> {
+        &self.book.quota
+    }
+
     pub(crate) fn total(&self, holder: Holder, range: &Range<Instant>) -> Option<Counts> {
         let key = AccountKey::of(self.number, holder);
         self.sum(self.ledger.tables.accounts.get(&key)?, range)

@@ -4,6 +4,7 @@
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
+use fermata_pool::condition::Cause;
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::{Quota, QuotaUse, VendorReading};
 use fermata_pool::outcome::{JobStatus, Outcome, Reason};
@@ -261,4 +262,43 @@ fn default_queue_of_a_parent_does_not_shorten_a_childs() {
             .collect(),
     );
     assert_eq!(cluster.pool.standing("10099"), Some(JobStatus::Queued));
+}
+
+#[test]
+fn every_denied_take_has_a_reason_and_the_limits_agree_with_it() {
+    let mut denials = 0;
+    for seed in 0..SEEDS {
+        let (mut cluster, mut random) = (Cluster::new(LATEST), Random(seed));
+        let layout = family(random_limits("q", &mut random), &[]);
+        cluster.apply_all(layout.quotas.iter().map(put).collect());
+        cluster.apply(assign("q", "gold", Some("gold")));
+        for step in 0..200 {
+            cluster.now = cluster.now.plus_us(random.below(3) as i64 * 20_000);
+            let tenant = TENANTS[random.below(4) as usize];
+            let (quota, pool) = (by_tenant(tenant), &cluster.pool);
+            let limits = pool.limits(quota, Some(tenant), cluster.now).into_iter();
+            let empty = Vec::from_iter(
+                limits
+                    .filter(|it| it.usage.remaining == 0)
+                    .map(|it| it.usage.window),
+            );
+            let reasons = pool
+                .reasons(&format!("cap:{quota}"), Some(tenant), cluster.now)
+                .into_iter();
+            let named = Vec::from_iter(
+                reasons
+                    .filter(|it| it.cause == Cause::UsedUp)
+                    .map(|it| it.scope),
+            );
+            let outcome = cluster.apply(take(&format!("t{step}"), (quota, tenant), 1, 0));
+            let is_denied = matches!(outcome, Outcome::Refused(_));
+            assert_eq!(
+                (is_denied, &named),
+                (!empty.is_empty(), &empty),
+                "seed {seed}, step {step}"
+            );
+            denials += u64::from(is_denied);
+        }
+    }
+    assert!(denials > SEEDS, "only {denials} takes were denied");
 }

@@ -17,17 +17,18 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use fermata_api::auth::{AuthStatus, Denial};
 use fermata_api::excerpt::excerpt;
+use fermata_pool::access::ApiKey;
 use http::header::ORIGIN;
 use http::request::Parts;
 use http::{HeaderMap, Method};
 
-use self::policy::Access;
+use self::policy::{Access, Rule};
 use crate::config::PublicUrl;
 use crate::convert::keys;
 use crate::middleware::Continuation;
 use crate::middleware::load_shedding::drain_later;
 use crate::protocol::deferred::Deferred;
-use crate::protocol::extract::header_text;
+use crate::protocol::extract::{decode_id, header_text};
 use crate::protocol::principal::Principal;
 use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::ApiError;
@@ -38,11 +39,11 @@ pub(crate) use sync::maintain;
 /// Attaches the [`Principal`] to a request, or rejects it.
 pub(crate) async fn guard(
     app: &AppState,
-    access: Access,
+    rule: &Rule,
     mut request: BoxedRequest<Body>,
     next: impl Continuation<Body>,
 ) -> Response {
-    let principal = match authorize(app, access, &request.parts).await {
+    let principal = match authorize(app, rule, &request.parts).await {
         Ok(principal) => principal,
         Err(error) => return reject(app, request, error),
     };
@@ -100,9 +101,10 @@ fn rejection(app: &AppState, error: ApiError) -> Response {
 
 async fn authorize(
     app: &AppState,
-    access: Access,
+    rule: &Rule,
     parts: &Parts,
 ) -> Result<Option<Principal>, ApiError> {
+    let access = rule.access;
     if access != Access::Asset {
         check_origin(app, &parts.headers)?;
     }
@@ -116,7 +118,10 @@ async fn authorize(
         return Ok(principal);
     }
     let principal = principal.ok_or_else(ApiError::missing_key)?;
-    check_role(access, &principal)?;
+    match &principal.key {
+        Some(key) if key.is_billing() => check_billing(key, rule, parts.uri.path())?,
+        _ => check_role(access, &principal)?,
+    }
     match &principal.key {
         None if access == Access::AdminKey && app.auth_status() == AuthStatus::Off => {
             let detail = "authentication is off; start the nodes with --bootstrap-key-file";
@@ -130,6 +135,22 @@ async fn authorize(
         }
         _ => Ok(Some(principal)),
     }
+}
+
+fn check_billing(key: &ApiKey, rule: &Rule, path: &str) -> Result<(), ApiError> {
+    let quota = rule
+        .id_range(path)
+        .map(|range| decode_id(&path[range]))
+        .transpose()?;
+    let is_listed = quota.is_none_or(|name| key.capacity_keys.iter().any(|it| **it == *name));
+    if rule.admits_billing && is_listed {
+        return Ok(());
+    }
+    let detail = format!(
+        "API key \"{}\" has the role billing, so it may only assign plans, grant credits and read tenants in {:?}",
+        key.id, key.capacity_keys
+    );
+    Err(ApiError::denied(Denial::Forbidden, detail))
 }
 
 /// Rejects a key whose role does not have this access.

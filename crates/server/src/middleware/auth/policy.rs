@@ -63,6 +63,8 @@ pub(crate) struct Rule {
     pub(crate) access: Access,
     /// Whether clients repeat the request even when idle.
     pub(crate) is_background: bool,
+    /// Whether a billing key may use it, whatever `access` is (S165).
+    pub(crate) admits_billing: bool,
     around_id: Option<(&'static str, &'static str)>,
     has_tenant: bool,
 }
@@ -74,6 +76,7 @@ impl Rule {
             path,
             access,
             is_background: false,
+            admits_billing: false,
             around_id: path.trim_end_matches("/{tenant}").split_once("{id}"),
             has_tenant: path.ends_with("/{tenant}"),
         }

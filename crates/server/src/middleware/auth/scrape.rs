@@ -36,5 +36,8 @@ fn has_own_readers(pool: &Pool) -> bool {
 
 async fn reads_all(app: &AppState, parts: &Parts) -> bool {
     let sender = timeout(AUTHENTICATION_TIMEOUT, authenticate(app, parts)).await;
-    matches!(sender, Ok(Ok(Some(sender))) if sender.own_reader().is_none())
+    let Ok(Ok(Some(sender))) = sender else {
+        return false;
+    };
+    sender.own_reader().is_none() && sender.key.is_none_or(|key| !key.is_billing())
 }

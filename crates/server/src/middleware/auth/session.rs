@@ -64,7 +64,7 @@ pub(crate) async fn login(
     let mut principal =
         credentials::by_secret(&app, &parts.headers, login.key.expose().trim()).await?;
     let key = principal.key.clone().ok_or_else(ApiError::missing_key)?;
-    let duration_s = duration_s(login.duration_s, key.role)?;
+    let duration_s = duration_s(login.duration_s, keys::role_of(&key))?;
     let now = app.replica.now();
     // The end identifies the session, and the clock can stand still.
     let jitter_us = i64::from(rand::random::<u16>());
@@ -78,9 +78,9 @@ pub(crate) async fn login(
     Ok(with_cookie(&app, &parts, &token, age_s, response))
 }
 
-fn duration_s(given: Option<u64>, role: Role) -> Result<u64, ProblemDetails> {
+fn duration_s(given: Option<u64>, role: fermata_api::auth::Role) -> Result<u64, ProblemDetails> {
     let most = match role {
-        Role::Viewer => VIEWER_SESSION_S_MAX,
+        fermata_api::auth::Role::Viewer => VIEWER_SESSION_S_MAX,
         _ => SESSION_S,
     };
     let duration_s = given.unwrap_or(SESSION_S);
@@ -145,6 +145,7 @@ fn respond(app: &AppState, principal: Option<&Principal>) -> Response {
             .is_none_or(|key| key.may_set_limits());
         view.expires_at = principal.expires_at().map(to_api::time);
         if let Some(key) = &principal.key {
+            view.role = Some(keys::role_of(key));
             view.key = Some(key.id.to_string());
             view.events = keys::names(&key.events);
             view.capacity_keys = keys::names(&key.capacity_keys);

@@ -128,3 +128,88 @@ async fn only_admins_read_start_action_headers() {
         .await;
     node.expect(400, ROOT, "PUT /v1/events/e", redacted).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn billing_key_reaches_only_plans_credits_and_tenants_of_its_quotas() {
+    let nodes = pair(required(), required()).await;
+    for body in [
+        json!({"id": "k", "role": "billing"}),
+        json!({"id": "k", "role": "billing", "capacity_keys": ["x"], "read": "own"}),
+        json!({"id": "k", "role": "viewer", "capacity_keys": ["x"], "limits": true}),
+    ] {
+        nodes[0].expect(400, ROOT, "POST /v1/keys", body).await;
+    }
+    let key = nodes[0]
+        .create_key("shop", json!({"role": "billing", "capacity_keys": ["x"]}))
+        .await;
+    let mut allowed = Vec::new();
+    for (request, _) in requests().iter().filter(|(_, needed)| *needed != "anyone") {
+        let route = request
+            .split('?')
+            .next()
+            .expect("a route")
+            .replace("HEAD", "GET");
+        if nodes[1].send_as(&key, request, json!({})).await.status != 403 {
+            allowed.push(route);
+        }
+        if request.contains("/x") {
+            assert_eq!(
+                nodes[1]
+                    .send_as(&key, &request.replace("/x", "/y"), json!({}))
+                    .await
+                    .status,
+                403,
+                "{request}"
+            );
+        }
+    }
+    allowed.sort();
+    allowed.dedup();
+    assert_eq!(
+        allowed,
+        [
+            "DELETE /v1/quotas/x/tenants/{tenant}",
+            "GET /v1/cluster",
+            "GET /v1/cluster/format",
+            "GET /v1/cluster/leader",
+            "GET /v1/quotas/x",
+            "GET /v1/quotas/x/spending",
+            "GET /v1/quotas/x/tenants",
+            "GET /v1/quotas/x/tenants/{tenant}",
+            "POST /v1/quotas/x/credits",
+            "POST /v1/quotas/x/credits/clear",
+            "PUT /v1/quotas/x/tenants/{tenant}"
+        ]
+    );
+
+    let rates = json!([{"count": 5, "period": "month"}]);
+    nodes[0]
+        .expect(
+            200,
+            ROOT,
+            "PUT /v1/quotas/x",
+            json!({"plans": {"gold": {"rates": rates}}}),
+        )
+        .await;
+    nodes[1]
+        .expect(
+            200,
+            &key,
+            "PUT /v1/quotas/x/tenants/a",
+            json!({"plan": "gold"}),
+        )
+        .await;
+    let credit = json!({"tenant": "a", "rates": rates});
+    let credited = nodes[1]
+        .expect(200, &key, "POST /v1/quotas/x/credits", credit)
+        .await;
+    assert_eq!(credited["rates"][0]["limit"], 10);
+    let keys = nodes[0].expect(200, ROOT, "GET /v1/keys", json!({})).await;
+    assert_eq!(keys["items"][0]["role"], "billing");
+    assert_eq!(keys["items"][0]["limits"], false);
+    let audit = nodes[0].expect(200, ROOT, "GET /v1/audit", json!({})).await;
+    assert!(
+        audit.to_string().contains("key created: billing"),
+        "{audit}"
+    );
+}

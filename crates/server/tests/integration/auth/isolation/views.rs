@@ -281,3 +281,60 @@ async fn pool_metrics_need_a_key_once_a_team_is_isolated() {
         assert_eq!(shows_pools(key).await, expected, "{key}");
     }
 }
+
+#[tokio::test]
+async fn conditions_and_warnings_keep_teams_apart_under_a_parent() {
+    let node = secured().await;
+    let put = async |name, body| {
+        node.expect(200, ROOT, &format!("PUT /v1/quotas/{name}"), body)
+            .await
+    };
+    let mut org = json!({"rates": [{"count": 100, "period": "month"}]});
+    put("org", org.clone()).await;
+    for name in ["mine", B] {
+        put(name, json!({"parents": ["org"], "per_tenant": {"max": 9}})).await;
+    }
+    let key = json!({"id": "a", "role": "submitter", "read": "own", "capacity_keys": ["mine"], "tenants": ["a"]});
+    let created = node.expect(201, ROOT, "POST /v1/keys", key).await;
+    assert_eq!(created["warnings"][0]["code"], "unprotected_budget");
+    let unprotected = org.clone();
+    org["per_tenant"] = json!({"rates": [{"count": 1, "period": "month"}]});
+    assert_eq!(put("org", org).await["usage"]["warnings"], Value::Null);
+
+    for status in [200, 429] {
+        node.expect(
+            status,
+            ROOT,
+            "POST /v1/quotas/mine/take",
+            json!({"tenant": B}),
+        )
+        .await;
+    }
+    until("the denied tenant in the condition", || async {
+        let quota = read(&node, ROOT, "quotas/mine").await;
+        (quota["usage"]["condition"]["reasons"][0]["tenant"] == B).then_some(())
+    })
+    .await;
+    let job = json!({"quota": "mine", "tenant": B, "executor": "caller", "lease_s": 600});
+    node.expect(201, ROOT, "POST /v1/jobs", job).await;
+    let secret = created["secret"].as_str().expect("a secret");
+    for path in [
+        "quotas",
+        "pools",
+        "windows",
+        "quotas/org/tenants/a",
+        "quotas/org/spending",
+        "quotas/org/tenants?search=a",
+    ] {
+        let body = read(&node, secret, path).await;
+        assert!(!body.to_string().contains(B), "{path}: {body}");
+    }
+    assert_eq!(
+        read(&node, secret, "quotas/mine").await["usage"]["condition"]["state"],
+        "waiting"
+    );
+    assert_eq!(
+        put("org", unprotected).await["usage"]["warnings"][0]["code"],
+        "unprotected_budget"
+    );
+}

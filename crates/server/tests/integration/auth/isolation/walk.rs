@@ -30,7 +30,8 @@ const WITHOUT_NAMES: [&str; 16] = [
     "/v1/quotas/{id}/overrides",
 ];
 /// The routes that a viewer may read, but not with `read: "own"`.
-const DENIED: [&str; 3] = [
+const DENIED: [&str; 4] = [
+    "/v1/quotas/{id}/check",
     "/v1/quotas/{id}/overrides",
     "/v1/stats",
     "/v1/pools/{id}/impact",
@@ -146,7 +147,8 @@ impl<'a> Operation<'a> {
         } else if query.iter().any(|it| it.starts_with("wait=")) {
             query.push("timeout_s=0");
         }
-        let (path, query) = (self.path.replace("{id}", id), query.join("&"));
+        let path = self.path.replace("{tenant}", "alpha-tenant");
+        let (path, query) = (path.replace("{id}", id), query.join("&"));
         let request = format!("{} {path}?{query}", self.method);
         (request.trim_end_matches('?').to_owned(), body)
     }
@@ -316,6 +318,11 @@ async fn check_nested_fields(submitter: &Sender, worker: &Sender) {
         check_item(submitter, &path, body.clone()).await;
         check_item(worker, &path, body).await;
     }
+    let call = (
+        format!("GET /v1/quotas/shared/tenants/{B}-tenant"),
+        Value::Null,
+    );
+    assert_eq!(check(submitter, &call).await, 404);
     for resource in ["pools", "usage"] {
         let call = (format!("GET /v1/{resource}/event:{B}-event"), Value::Null);
         assert_eq!(check(submitter, &call).await, 404);

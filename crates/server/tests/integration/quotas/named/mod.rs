@@ -1,6 +1,7 @@
 //! Named quotas (S78-S88).
 
 mod budgets;
+mod conditions;
 mod counted_takes;
 mod definitions;
 mod denials;
@@ -12,6 +13,7 @@ mod take_leases;
 mod takes;
 mod usage;
 mod views;
+mod warnings;
 
 use http::Method;
 

@@ -1,16 +1,16 @@
-//! Why an override, reset or backoff will not do what the operator wants. The CLI and the dashboard
-//! both show these sentences.
+//! Why an override, reset or backoff will not do what the operator wants.
 
 use fermata_api::incidents::{ImpactQuery, ImpactView};
 use fermata_pool::Pool;
 use fermata_pool::condition::Cause;
 use fermata_pool::id::is_bucket_name;
+use fermata_pool::named_quota::QuotaRate;
 use fermata_pool::outlook::Stall;
 use fermata_pool::time::Instant;
 
 use crate::convert::reasons::message;
 
-pub(super) fn warnings(
+pub(crate) fn warnings(
     pool: &Pool,
     id: &str,
     impact: &ImpactView,
@@ -24,8 +24,24 @@ pub(super) fn warnings(
     let ineffective = lacks_rate.or_else(|| cannot_help(pool, id, sizes, at));
     wrong_id(id, impact)
         .into_iter()
+        .chain(first_rate_only(pool, id).filter(|_| sets_rate))
         .chain(ineffective)
         .collect()
+}
+
+fn first_rate_only(pool: &Pool, id: &str) -> Option<String> {
+    let quota = pool.quota_of_pool(id)?;
+    let [first, others @ ..] = &quota.rates[..] else {
+        return None;
+    };
+    let others = Vec::from_iter(others.iter().map(QuotaRate::name)).join(" or ");
+    (!others.is_empty()).then(|| {
+        format!(
+            "this changes {}, not {others}; to choose the rate, override quota \"{}\" by its name",
+            first.name(),
+            quota.name
+        )
+    })
 }
 
 fn wrong_id(id: &str, impact: &ImpactView) -> Option<String> {

@@ -1,0 +1,54 @@
+//! Why an edit may not do what its author expects.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::bounds;
+use crate::named_quotas::Quota;
+
+/// A likely mistake in an edit that is valid.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct EditWarning {
+    /// `below_usage`, `tiny_amount`, `similar_unit`, `plan_drops_limit`, `unprotected_budget`, `overridden`,
+    /// `oversized_job`, `calendar`, `targets` or `unknown_name`. More may follow.
+    pub code: String,
+    /// For humans. The wording may change.
+    pub message: String,
+}
+
+impl EditWarning {
+    /// Creates a warning.
+    #[must_use]
+    pub fn new(code: &str, message: String) -> Self {
+        Self {
+            code: code.to_owned(),
+            message,
+        }
+    }
+}
+
+/// The body of `POST /v1/quotas/{id}/check`, which stores nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+#[serde(deny_unknown_fields, expecting = "an object with `quota`")]
+pub struct QuotaCheck {
+    /// The body of a `PUT`. Its revision is ignored.
+    pub quota: Quota,
+    /// Up to 4 ancestors that will be stored first. With any, conflicts with the cluster's state are not checked.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, 4>"
+    )]
+    pub ancestors: Vec<Quota>,
+}
+
+/// The response for a valid definition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct QuotaCheckResult {
+    /// Those that the `PUT` would return.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<EditWarning>,
+}

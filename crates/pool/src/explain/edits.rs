@@ -1,0 +1,168 @@
+//! Predicts what an edit or a reset of a quota would do.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use super::backlog::SCANNED_MAX;
+use super::limits::Measure;
+use super::workload::POOLS_MAX;
+use crate::engine::Pool;
+use crate::model::calendar::{Period, split_calendar_name};
+use crate::model::id::QuotaWindow;
+use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::outcome::Refusal;
+use crate::model::queue::queues_of;
+use crate::model::queue_order::job_of;
+use crate::model::scope::Gate;
+use crate::model::time::Instant;
+use crate::parts::ledger::Budget;
+
+impl Pool {
+    /// Checks a definition against the quota's parents, assignments and overrides.
+    ///
+    /// # Errors
+    /// The refusal that storing it would get.
+    pub fn check_quota(&self, quota: &Quota) -> Result<(), Refusal> {
+        let old = self.definitions.quota_named(&quota.name).ok();
+        self.check_edit(old.map(|(_, stored)| &**stored), quota)?;
+        self.definitions
+            .check_parents(quota)
+            .map_err(Refusal::Invalid)?;
+        Ok(())
+    }
+
+    /// What a shared budget would have counted and been credited by now, even if the quota lacks it yet.
+    #[must_use]
+    pub fn budget_use(&self, quota: &str, rate: &QuotaRate, at: Instant) -> Option<(u64, u64)> {
+        let old = self.rate_limits((self.quota(quota)?.definition, None), at).find(|limit| {
+            matches!(limit.measure, Measure::Rate(old) if (&old.unit, &old.length) == (&rate.unit, &rate.length))
+        });
+        let period = match (rate.period()?, old) {
+            (_, Some(old)) => return Some((old.usage.used, old.usage.credit)),
+            ((name, Period::Month), _) => self.definitions.month_at(split_calendar_name(name), at),
+            // The cluster may not know this zone's weeks yet, and today is part of the current one.
+            ((zone, _), _) => self.definitions.day_at(zone, at),
+        };
+        let budget = Budget::new((quota, None), rate, period.start)?;
+        Some((self.ledger.count(budget), self.ledger.credit(budget)))
+    }
+
+    /// The jobs at the front of the largest queues that a rate of this definition could never admit, each with
+    /// that rate and its cost.
+    #[must_use]
+    pub fn oversized_under<'a>(&'a self, quota: &'a Quota) -> Vec<(&'a str, &'a QuotaRate, u64)> {
+        let pools = self.definitions.pool_of_quota(&quota.name).into_iter();
+        let queues = pools
+            .flat_map(|pool| self.definitions.subtree(pool))
+            .flat_map(|pool| {
+                let tenants = self.waiters.largest_backlogs(pool, None).take(SCANNED_MAX);
+                let tenants = [None]
+                    .into_iter()
+                    .chain(tenants.map(|(tenant, _)| Some(tenant)));
+                tenants.flat_map(move |tenant| queues_of(pool, tenant))
+            });
+        let firsts = queues.filter_map(|queue| self.waiters.jobs_in(&queue)?.first());
+        let oversized = firsts.take(POOLS_MAX * SCANNED_MAX).filter_map(|order| {
+            let job = self.gates().applicant(job_of(order))?;
+            let owners = [None]
+                .into_iter()
+                .chain(job.queue.tenant.as_deref().map(Some));
+            let mut rates = owners.flat_map(|tenant| {
+                self.definitions
+                    .rates_of(quota, tenant)
+                    .iter()
+                    .map(move |rate| (rate, tenant))
+            });
+            rates.find_map(|(rate, tenant)| {
+                let id = quota.window_id(rate, tenant);
+                let (cost, capacity) = (
+                    job.charge_to(&id, rate),
+                    self.rate_under_override(&id, rate.settings()).capacity(),
+                );
+                let reserve = tenant.map_or(quota.reserve(capacity, job.priority()), |_| 0);
+                (capacity > 0 && cost + reserve > capacity).then_some((
+                    &*self.jobs.get(job.number())?.id,
+                    rate,
+                    cost,
+                ))
+            })
+        });
+        oversized.collect()
+    }
+
+    /// How many waiting jobs of a quota and its descendants would start if its pool or window `id` were reset,
+    /// or with `resets_all` every quota. It assumes that each pool's jobs are like its first.
+    #[must_use]
+    pub fn starts_after_reset(&self, id: &str, resets_all: bool, at: Instant) -> Option<u64> {
+        let (owner, _) = self.gates().quota_of_window(self.windows.number(id)?)?;
+        let whole = self
+            .definitions
+            .quota_of_pool(id)
+            .map(|quota| QuotaWindow::prefix(&quota.name));
+        let is_reset = |window: &str| {
+            resets_all
+                || window == id
+                || whole
+                    .as_ref()
+                    .is_some_and(|prefix| window.starts_with(prefix))
+        };
+        let heads = self
+            .definitions
+            .subtree(owner)
+            .filter_map(|pool| self.waiters_view().first_head(pool));
+        let (mut taken, mut total) = (BTreeMap::new(), 0);
+        for (head, _) in heads
+            .filter(|(_, gate)| matches!(gate, Gate::Rate(_)))
+            .take(POOLS_MAX)
+        {
+            let head = self.gates().applicant(head)?;
+            // A reset ends no backoff.
+            if head.pools().any(|pool| self.suspension(pool, at).is_some())
+                || self.gates().tenant_backoff(&head, at).is_some()
+            {
+                continue;
+            }
+            // For each limit: its key, the units that it has left, and the cost of a start.
+            let mut supplies = Vec::new();
+            let tenants = self.waiters.tenants_in(head.pool).max(1);
+            let of_tenant = head.tenant_costs().count();
+            for (position, rate) in self
+                .rates_of(&head, self.scope_name(head.pool)?, at)
+                .into_iter()
+                .enumerate()
+            {
+                let is_full =
+                    rate.unit.is_some() && rate.backoff_until.is_none() && is_reset(&rate.window);
+                let mut left = if is_full {
+                    rate.capacity
+                } else {
+                    rate.available()
+                };
+                if position < of_tenant {
+                    left = (left - left % rate.cost.max(1)).saturating_mul(tenants);
+                }
+                supplies.push((
+                    (rate.window, false),
+                    left.saturating_sub(rate.reserve),
+                    rate.cost,
+                ));
+            }
+            let limits = self
+                .limits(&head.quota.as_ref()?.quota.name, None, at)
+                .into_iter();
+            let slots =
+                limits.filter(|limit| limit.measure == Measure::Max && !head.interned.is_take);
+            supplies.extend(slots.map(|max| ((max.usage.window, true), max.usage.remaining, 1)));
+            let allowed = supplies.iter().filter_map(|(key, left, cost)| {
+                left.saturating_sub(*taken.get(key).unwrap_or(&0))
+                    .checked_div(*cost)
+            });
+            let starts = allowed.fold(self.waiters.waiting_in(head.pool) as u64, u64::min);
+            for (key, _, cost) in supplies {
+                *taken.entry(key).or_default() += starts * cost;
+            }
+            total += starts;
+        }
+        Some(total)
+    }
+}

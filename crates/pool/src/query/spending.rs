@@ -1,0 +1,105 @@
+//! What each quota under a parent has spent, from the ledger (S164).
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use crate::engine::Pool;
+use crate::model::ledger::{DAYS_KEPT_US, Gap, Holder, MONTHS_KEPT_US};
+use crate::model::named_quota::pool_of;
+use crate::model::series::Counts;
+use crate::model::time::Instant;
+
+/// The spending of a quota or of one of its tenants.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Spending {
+    /// The time that it covers.
+    pub range: Range<Instant>,
+    /// The sum of `quotas`.
+    pub total: Counts,
+    /// The work that named each quota: this one, its descendants, and former ones that spent something.
+    pub quotas: BTreeMap<Arc<str>, Counts>,
+    /// Why it is too low.
+    pub incomplete: BTreeSet<Gap>,
+}
+
+impl Pool {
+    /// The range is widened to whole days, or to `month_starts` where days are no longer kept.
+    #[must_use]
+    pub fn spending(
+        &self,
+        (quota, tenant): (&str, Option<&Arc<str>>),
+        range: &Range<Instant>,
+        month_starts: &[Instant],
+        now: Instant,
+    ) -> Spending {
+        let (zone, _) = self.definitions.report_calendar(quota);
+        let period_at = |at: Instant| {
+            if at >= now.plus_us(-DAYS_KEPT_US) {
+                return self.definitions.day_at(zone, at);
+            }
+            let starts = || month_starts.iter().copied();
+            starts().filter(|it| *it <= at).max().unwrap_or(at)
+                ..starts().filter(|it| *it > at).min().unwrap_or(at)
+        };
+        let widen = |at, wider| {
+            if month_starts.contains(&at) {
+                at
+            } else {
+                wider
+            }
+        };
+        let range = widen(range.start, period_at(range.start).start)
+            ..widen(range.end, period_at(range.end.plus_us(-1)).end);
+        let mut spending = Spending::default();
+        let pools = self.definitions.pool_of_quota(quota).into_iter();
+        let names = pools.flat_map(|pool| self.quota_names_under(pool));
+        spending
+            .quotas
+            .extend(names.map(|name| (name.into(), Counts::default())));
+        for reader in self.readers(quota) {
+            let parts = match tenant {
+                Some(tenant) => [reader.tenant(tenant, &range), None],
+                None => {
+                    [Holder::Other, Holder::AllTenants].map(|holder| reader.total(holder, &range))
+                }
+            };
+            for counts in parts.iter().flatten() {
+                spending.total.merge(counts);
+                spending
+                    .quotas
+                    .entry(Arc::clone(reader.quota()))
+                    .or_default()
+                    .merge(counts);
+            }
+        }
+        // A full ledger loses only the names of tenants.
+        let gaps = self.ledger.gaps(quota, &range).map(|(gap, _)| *gap);
+        spending
+            .incomplete
+            .extend(gaps.filter(|gap| tenant.is_some() || *gap == Gap::Expired));
+        let oldest = now.plus_us(-MONTHS_KEPT_US);
+        let is_too_old = range.start < oldest && !self.began_after(&pool_of(quota), oldest);
+        if is_too_old || self.ledger.migration().is_some() {
+            spending.incomplete.insert(Gap::Expired);
+        }
+        Spending { range, ..spending }
+    }
+
+    /// Up to `most` of [`Pool::quota_tenants`] and of the tenants that have only spending, in name order.
+    #[must_use]
+    pub fn known_tenants(&self, quota: &str, after: &Arc<str>, most: usize) -> Vec<Arc<str>> {
+        let mut names = BTreeSet::from_iter(self.quota_tenants(quota, after).take(most));
+        for book in self.ledger.members(quota) {
+            for (name, _) in self.ledger.tenants_after(book, after) {
+                names.insert(Arc::clone(name));
+                if names.len() > most && names.pop_last().as_ref() == Some(name) {
+                    break;
+                }
+            }
+        }
+        Vec::from_iter(names)
+    }
+}

@@ -1,0 +1,110 @@
+//! What would make an isolated or billing key useless or unsafe.
+
+use fermata_api::warnings::EditWarning;
+use fermata_pool::Pool;
+use fermata_pool::access::{ApiKey, Role};
+use fermata_pool::named_quota::{Quota, QuotaRate};
+
+use crate::convert::names;
+
+const DAY_S: u32 = 86_400;
+
+pub(crate) fn warnings(pool: &Pool, key: &ApiKey) -> Vec<EditWarning> {
+    let (mut warnings, restrictions) = (Vec::new(), pool.restrictions(key));
+    if !key.is_billing() && restrictions.is_none_or(|it| !it.reads_own) {
+        return warnings;
+    }
+    let unknown = |kind, name| {
+        EditWarning::new(
+            "unknown_name",
+            format!("{kind} {name:?} not found; see `fermata {kind} list`"),
+        )
+    };
+    // A key that may set limits can also list keys of inline limits.
+    let missing = key
+        .capacity_keys
+        .iter()
+        .filter(|name| !key.may_set_limits() && pool.quota(name).is_none());
+    warnings.extend(missing.map(|name| unknown("quota", name)));
+    for (quota, tenant) in isolated_uses(pool, key) {
+        for warning in unprotected_budgets(
+            pool,
+            &Vec::from_iter(pool.quota_lineage(quota)),
+            tenant,
+            "this key",
+        ) {
+            warnings.extend((!warnings.contains(&warning)).then_some(warning));
+        }
+    }
+    let allowed = restrictions.and_then(|it| it.targets.as_ref());
+    for id in &key.events {
+        match (pool.event(id).map(|it| &it.definition.targets), allowed) {
+            (None, _) => warnings.push(unknown("event", id)),
+            (Some(targets), Some(allowed))
+                if !targets.is_empty() && !targets.iter().any(|it| allowed.contains(it)) =>
+            {
+                let message = format!(
+                    "event {id:?} has the targets {targets:?} and the key has {allowed:?}, so its launches \
+                     for workers fail; change the event, or create a key with --target"
+                );
+                warnings.push(EditWarning::new("targets", message));
+            }
+            _ => {}
+        }
+    }
+    warnings
+}
+
+/// Each quota that an isolated submitter lists, with its default tenant.
+pub(super) fn isolated_uses<'a>(
+    pool: &'a Pool,
+    key: &'a ApiKey,
+) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
+    let isolated = pool
+        .restrictions(key)
+        .filter(|it| it.reads_own && key.role == Role::Submitter);
+    isolated.into_iter().flat_map(|restrictions| {
+        let tenant = restrictions
+            .tenants
+            .iter()
+            .flatten()
+            .next()
+            .map(|name| &**name);
+        key.capacity_keys
+            .iter()
+            .map(move |quota| (&**quota, tenant))
+    })
+}
+
+/// The shared rates of a day or more from which neither a tenant's rate nor a smaller one keeps a key.
+pub(super) fn unprotected_budgets(
+    pool: &Pool,
+    lineage: &[&Quota],
+    tenant: Option<&str>,
+    subject: &str,
+) -> Vec<EditWarning> {
+    let is_long = |rate: &&QuotaRate| rate.settings().window_s >= DAY_S;
+    let of_tenant = lineage
+        .iter()
+        .filter_map(|quota| Some(&pool.tenant_limits(quota, tenant?).rates));
+    let (of_tenant, mut warnings) = (Vec::from_iter(of_tenant.flatten()), Vec::new());
+    for (depth, quota) in lineage.iter().enumerate() {
+        for rate in quota.rates.iter().filter(is_long) {
+            let nearer = lineage[..depth]
+                .iter()
+                .flat_map(|it| &it.rates)
+                .filter(is_long);
+            let mut bounds = nearer.chain(of_tenant.iter().copied());
+            if !bounds.any(|bound| bound.unit == rate.unit && bound.count < rate.count) {
+                let message = format!(
+                    "{subject} can use up {} of quota \"{}\" for all teams; limit each team with \
+                     `fermata quota set --tenant-rate`",
+                    names::rate(rate),
+                    quota.name
+                );
+                warnings.push(EditWarning::new("unprotected_budget", message));
+            }
+        }
+    }
+    warnings
+}

@@ -1,0 +1,92 @@
+//! Warnings about single limits, which edits, assignments and overrides share.
+
+use fermata_api::amount::{MONEY, number, with_unit};
+use fermata_api::warnings::EditWarning;
+use fermata_pool::Pool;
+use fermata_pool::condition::Measure;
+use fermata_pool::named_quota::QuotaRate;
+use fermata_pool::time::Instant;
+
+use crate::convert::names;
+use crate::convert::to_api::time;
+
+/// Ten cents. A smaller budget was probably meant in dollars.
+const BUDGET_MICROUSD_MIN: u64 = 100_000;
+
+pub(super) fn tiny_amount(limit: &str, rate: &QuotaRate, count: u64) -> Option<EditWarning> {
+    let (_, period) = rate
+        .period()
+        .filter(|_| *rate.unit == *MONEY && (1..BUDGET_MICROUSD_MIN).contains(&count))?;
+    let message = format!(
+        "{limit} is only {}, because {MONEY} counts millionths; for dollars, write {count}usd/{}",
+        number(MONEY, count),
+        period.word()
+    );
+    Some(EditWarning::new("tiny_amount", message))
+}
+
+/// A limit of 0 is a deliberate pause.
+pub(super) fn below_usage(
+    limit: &str,
+    rate: &QuotaRate,
+    used: u64,
+    count: u64,
+) -> Option<EditWarning> {
+    rate.period().filter(|_| (1..=used).contains(&count))?;
+    let [used, count] = [used, count].map(|amount| with_unit(&rate.unit, amount));
+    let message = format!(
+        "{limit} allows {count}, but has already used {used}, so work that needs it stops until it resets"
+    );
+    Some(EditWarning::new("below_usage", message))
+}
+
+/// One warning for each limit that an override of this pool or window replaces.
+pub(crate) fn overridden(pool: &Pool, id: &str) -> impl Iterator<Item = EditWarning> {
+    let max = pool.override_of_max(id).and_then(|it| {
+        Some((
+            it,
+            format!("the max of {} is {}", names::owner(pool, id), it.amount?),
+        ))
+    });
+    let rate = pool
+        .override_of_rate(id)
+        .zip(pool.quota_rate_of(id))
+        .map(|(it, rate)| {
+            let count = number(&rate.unit, pool.override_count(id).unwrap_or(rate.count));
+            (it, format!("{} is {count}", names::limit(pool, id)))
+        });
+    max.into_iter().chain(rate).map(|(it, limit)| {
+        let end = it
+            .expires_at
+            .map_or("the override is cleared".to_owned(), |at| {
+                time(at).to_string()
+            });
+        EditWarning::new(
+            "overridden",
+            format!("an override takes precedence: {limit} until {end}"),
+        )
+    })
+}
+
+/// Checks the budgets that a quota or tenant has after an assignment or override.
+pub(crate) fn of_budgets(
+    pool: &Pool,
+    quota: &str,
+    tenant: Option<&str>,
+    at: Instant,
+) -> Vec<EditWarning> {
+    let mut warnings = Vec::new();
+    for limit in pool.limits(quota, tenant, at) {
+        if let Measure::Rate(rate) = limit.measure
+            && (&*limit.quota.name, limit.tenant) == (quota, tenant)
+        {
+            let (name, usage) = (names::limit(pool, &limit.usage.window), limit.usage);
+            warnings.extend(
+                pool.override_count(&usage.window)
+                    .and_then(|count| tiny_amount(&name, rate, count)),
+            );
+            warnings.extend(below_usage(&name, rate, usage.used, usage.limit));
+        }
+    }
+    warnings
+}

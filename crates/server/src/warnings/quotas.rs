@@ -1,0 +1,187 @@
+//! Warnings about the definition of a quota, before it is stored.
+
+use std::collections::BTreeSet;
+
+use fermata_api::amount::{MONEY, with_unit};
+use fermata_api::warnings::EditWarning;
+use fermata_pool::Pool;
+use fermata_pool::named_quota::{Period, Quota, QuotaRate, split_calendar_name};
+use fermata_pool::time::Instant;
+
+use super::keys::{isolated_uses, unprotected_budgets};
+use super::limits::{below_usage, overridden, tiny_amount};
+use crate::convert::names;
+
+/// How many overrides, and how many queued jobs, are named.
+const NAMED_MAX: usize = 10;
+
+/// The stored quotas, with some of them replaced.
+#[derive(Clone, Copy)]
+struct Draft<'a> {
+    pool: &'a Pool,
+    edits: &'a [Quota],
+}
+
+/// The mistakes that storing `edits` would add to one of them, and what overrides or exceeds its limits.
+pub(crate) fn warnings(
+    pool: &Pool,
+    quota: &Quota,
+    edits: &[Quota],
+    at: Instant,
+) -> Vec<EditWarning> {
+    // A deliberate choice is not questioned again at every later edit.
+    let known = Draft { pool, edits: &[] }.mistakes(&quota.name, at);
+    let mut warnings = Vec::new();
+    for warning in (Draft { pool, edits }).mistakes(&quota.name, at) {
+        if !known.contains(&warning) && !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
+    }
+    let overrides = pool.quota_overrides(&quota.name).take(NAMED_MAX);
+    warnings.extend(overrides.flat_map(|(id, _)| overridden(pool, id)));
+    for (job, rate, cost) in pool.oversized_under(quota).into_iter().take(NAMED_MAX) {
+        let cost = with_unit(&rate.unit, cost);
+        let message = format!(
+            "job {job} needs {cost}, more than its rate allows; raise the rate or cancel the job"
+        );
+        warnings.push(EditWarning::new("oversized_job", message));
+    }
+    warnings
+}
+
+impl<'a> Draft<'a> {
+    fn quota(self, name: &str) -> Option<&'a Quota> {
+        let edited = self.edits.iter().find(|quota| *quota.name == *name);
+        edited.or_else(|| Some(self.pool.quota(name)?.definition))
+    }
+
+    /// A quota and its ancestors, nearest first. The edits may still have a cycle.
+    fn lineage(self, name: &str) -> Vec<&'a Quota> {
+        let (mut found, mut next) = (Vec::from_iter(self.quota(name)), 0);
+        while let Some(&quota) = found.get(next) {
+            for parent in &quota.options.parents {
+                if found.iter().all(|known| known.name != *parent) {
+                    found.extend(self.quota(parent));
+                }
+            }
+            next += 1;
+        }
+        found
+    }
+
+    fn mistakes(self, name: &str, at: Instant) -> Vec<EditWarning> {
+        let (lineage, mut warnings) = (self.lineage(name), Vec::new());
+        let Some(quota) = lineage.first() else {
+            return warnings;
+        };
+        for rate in &quota.rates {
+            let limit = format!("{} of quota \"{name}\"", names::rate(rate));
+            warnings.extend(tiny_amount(&limit, rate, rate.count));
+            let (used, credit) = self.pool.budget_use(name, rate, at).unwrap_or_default();
+            warnings.extend(below_usage(
+                &limit,
+                rate,
+                used,
+                rate.count.saturating_add(credit),
+            ));
+        }
+        for rate in quota.tenant_rates() {
+            let limit = format!("{} of a tenant of quota \"{name}\"", names::rate(rate));
+            warnings.extend(tiny_amount(&limit, rate, rate.count));
+        }
+        let children = self
+            .pool
+            .quota_children(name)
+            .filter_map(|child| self.quota(child));
+        for relative in lineage.iter().copied().chain(children) {
+            warnings.extend(similar_units(quota, relative));
+        }
+        warnings.extend(dropped_limits(quota));
+        warnings.extend(other_months(quota));
+        let uses = self
+            .pool
+            .keys("")
+            .flat_map(|it| isolated_uses(self.pool, &it.key));
+        for (used, tenant) in uses {
+            if used == name || self.pool.quota_lineage(used).any(|it| *it.name == *name) {
+                warnings.extend(unprotected_budgets(
+                    self.pool,
+                    &self.lineage(used),
+                    tenant,
+                    "an isolated key",
+                ));
+            }
+        }
+        warnings
+    }
+}
+
+fn units(quota: &Quota) -> BTreeSet<&str> {
+    let limited = quota.all_rates().map(|rate| &rate.unit);
+    limited.chain(&quota.units).map(|unit| &**unit).collect()
+}
+
+/// Callers send one of two such units, and the rate of the other then counts 1 for each call.
+fn similar_units(quota: &Quota, relative: &Quota) -> Vec<EditWarning> {
+    // Short names, and names that differ in a number, are usually meant to differ.
+    let letters = |unit: &str| unit.replace(|c: char| c.is_ascii_digit(), "");
+    let is_similar = |one: &str, other: &str| {
+        let is_typo = one.len().min(other.len()) > 3
+            && strsim::osa_distance(&letters(one), &letters(other)) == 1;
+        is_typo || matches!((one, other), ("usd", MONEY) | (MONEY, "usd"))
+    };
+    let mut warnings = Vec::new();
+    for own in units(quota) {
+        let others = units(relative).into_iter();
+        for other in others
+            .filter(|other| is_similar(own, other) && (quota.name != relative.name || own < *other))
+        {
+            let message = format!(
+                "quota \"{}\" counts {own}, but quota \"{}\" counts {other}; a cost in one does not count in the other",
+                quota.name, relative.name
+            );
+            warnings.push(EditWarning::new("similar_unit", message));
+        }
+    }
+    warnings
+}
+
+/// A plan replaces all per-tenant limits, so one that it omits is lifted, even a monthly budget.
+fn dropped_limits(quota: &Quota) -> impl Iterator<Item = EditWarning> {
+    let usual = &quota.per_tenant;
+    quota.options.plans.iter().flat_map(move |plan| {
+        let own = &plan.limits;
+        let bounds = [("max", usual.max, own.max), ("queue", usual.queue, own.queue)].into_iter();
+        let bounds = bounds.filter(|(_, usual, own)| usual.is_some() && own.is_none());
+        let rates = usual.rates.iter().map(QuotaRate::name);
+        let rates = rates.filter(|name| own.rates.iter().all(|rate| rate.name() != *name));
+        bounds.map(|(name, ..)| name.to_owned()).chain(rates).map(|limit| {
+            let message = format!("plan \"{}\" of quota \"{}\" has no limit in place of the per-tenant {limit}, so its tenants are exempt", plan.name, quota.name);
+            EditWarning::new("plan_drops_limit", message)
+        })
+    })
+}
+
+fn monthly_calendar(rate: &QuotaRate) -> Option<&str> {
+    Some(
+        rate.period()
+            .filter(|(_, period)| *period == Period::Month)?
+            .0,
+    )
+}
+
+/// Reports follow one calendar, so a tenant's budget with another ends inside the month of its invoice.
+fn other_months(quota: &Quota) -> Vec<EditWarning> {
+    let shared = quota.rates.iter().filter_map(monthly_calendar).min();
+    let governing = shared.or_else(|| quota.tenant_rates().filter_map(monthly_calendar).min());
+    let warning = |rate: &QuotaRate| {
+        monthly_calendar(rate).filter(|own| Some(*own) != governing)?;
+        let (zone, day) = split_calendar_name(governing?);
+        let message = format!(
+            "the tenant rate {} has other months than the quota's reports; to align them, give it time_zone={zone},starts_on={day}",
+            rate.name()
+        );
+        Some(EditWarning::new("calendar", message))
+    };
+    quota.tenant_rates().filter_map(warning).collect()
+}
