@@ -51,7 +51,7 @@ def test_calls_with_a_maximum_never_overspend(each: Each, biller):
         driver.call("spawn", calls=[budget.ask(16_000, prompt(100, output=15_000))] * 30)
         refused = [reply for reply in driver.join() if reply["status"] == 429]
         assert len(refused) == 24
-        assert all("worst case" in reply["text"] for reply in refused), refused
+        assert all("worst case of $0.16" in reply["text"] for reply in refused), refused
         assert 0.9 * DOLLAR < budget.account.bill()["microusd"] <= DOLLAR
         budget.assert_billed()
 
@@ -71,6 +71,7 @@ def test_cached_calls_wait_for_settlement(each: Each, biller):
             impatient = driver.call(**call, timeout_s=timeout_s)
             assert impatient["status"] == 429
             assert int(impatient["retry_after"] or 0) <= 2, (timeout_s, impatient)
+        assert "reserved the rest of" in impatient["text"] and "quota:" not in impatient["text"]
         budget.account.may_respond.set()
         assert [reply["status"] for reply in driver.join() + other.join()] == [200] * 13
         budget.assert_billed()
@@ -82,6 +83,7 @@ def test_worst_case_above_a_whole_budget(each: Each, biller):
         money, driver = Budget(case, biller, microusd=DOLLAR), case.driver()
         refused = driver.call(**money.ask(128_000))
         assert refused["status"] == 429 and "fermata_over_budget" in refused["text"]
+        assert "worst case of $1.28 exceeds" in refused["text"]
         assert driver.call(**money.ask(128_000, reserve_max=False))["status"] == 200
         # Without a maximum, the worst case is only a guess.
         assert driver.call(**Budget(case, biller, microusd=5000).ask(None))["status"] == 200

@@ -5,7 +5,7 @@ from fermata_client import Fermata
 PRICES = {"gpt-4o": {"input": 2.5, "output": 10}}  # dollars per million tokens
 
 fermata = Fermata()
-llm = fermata.quota("llm", max=20, rate=["tokens=90k/1m", "microusd=500M/month"])
+llm = fermata.quota("llm", max=20, rate=["tokens=90k/1m", "500usd/month"])
 
 
 def openai_client(transport=None):  # tests pass a fake transport

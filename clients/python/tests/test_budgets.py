@@ -3,7 +3,7 @@
 import httpx2
 import pytest
 
-from fermata_client import Fermata, _costs, _declared
+from fermata_client import ApiError, Fermata, _costs, _declared
 
 PRICES = {"*": {"input": 2}}
 
@@ -31,6 +31,7 @@ def send(quota, **options):
         ("^plan: ", lambda quota: quota.assign("acme", plan="", starts_on=1)),
         ("^starts_on: .*1 to 31", lambda quota: quota.assign("acme", starts_on=32)),
         ("^starts_on: ", lambda quota: quota.assign("acme", starts_on="17")),
+        ("expected a name", lambda quota: quota.tenant("")),
         ("^month: ", lambda quota: quota.usage(month="2026-13")),
         ("^by: ", lambda quota: quota.usage(month="2026-11", by="plan")),
         ("^units: ", lambda _: Fermata().quota("q", units=[1])),
@@ -71,3 +72,18 @@ def test_refund_fits_one_cost():
     cost = _costs.refunded(_costs.PresetCost({"requests": 1}), definition)
     assert len(cost) == _costs.COST_NAMES_MAX
     assert cost.keys() >= {"requests", "z", "u0"}
+
+
+def test_tenant_on_an_old_node_asks_for_an_upgrade(node, quota):
+    node.intercept = lambda *_: httpx2.Response(405, json={"code": "invalid_request"})
+    with pytest.raises(ApiError, match=r"upgrade the cluster \(405"):
+        quota.tenant("acme")
+
+
+def test_tenant_without_limits_or_spending(node, quota):
+    body = {"quota": "q", "tenant": "acme", "running": 0, "queued": 0}
+    node.intercept = lambda *_: httpx2.Response(
+        200, json=body | {"condition": {"state": "ok", "severity": "ok"}}
+    )
+    acme = quota.tenant("acme")
+    assert (acme.reasons, acme.limits, acme.denials, acme.spending) == ((), (), None, None)

@@ -80,8 +80,10 @@ def test_invalid_price_names_its_model(fermata, price):
 
 
 def test_wait_that_outlasts_the_timeout_fails_early(node, fermata):
-    gate = {"id": "quota:q/tokens/month", "open": False, "opens_at": "2027-01-01T00:00:00.000Z"}
-    why = httpx2.Response(200, json={"gates": [gate], "times_out_at": "2026-12-31T00:00:00.000Z"})
+    gate = {"gate": "rate", "name": "tokens/month", "open": False, "opens_at": "2027-01-01T00:00:00.000Z"}
+    sooner = gate | {"name": "tokens/1m", "opens_at": "2026-12-30T00:00:00.000Z"}
+    body = {"gates": [sooner, gate], "cause": {"message": "tokens/1m is used up"}}
+    why = httpx2.Response(200, json=body | {"times_out_at": "2026-12-31T00:00:00.000Z"})
     node.is_full, node.intercept = True, lambda request, _: request.url.path.endswith("why") and why
     response = client_of(fermata, quota="q").post(URL, json={})
     assert response.status_code == 429 and "tokens/month" in response.text

@@ -64,6 +64,11 @@ const operations = {
     const { startsOn, ...rest } = await quota.assign(tenant, options);
     return { ...rest, starts_on: startsOn };
   },
+  async tenant({ quota, tenant }) {
+    const { planQuota, limits, ...rest } = await fermata.quota(quota).tenant(tenant);
+    const renamed = limits.map((limit) => ({ ...limit, resets_at: limit.resetsAt }));
+    return { ...rest, plan_quota: planQuota, limits: renamed };
+  },
   credit: ({ quota, rate, tenant, note, idempotency_key }) =>
     fermata.quota(quota).credit(rate, { tenant, note, idempotencyKey: idempotency_key }),
   clear_credits: ({ quota, rate, tenant }) => fermata.quota(quota).clearCredits(rate, { tenant }),

@@ -171,6 +171,10 @@ class Driver:
         quota = self.fermata.quota(quota)
         return await result(quota.assign(tenant, **options) if options else quota.unassign(tenant))
 
+    async def tenant(self, quota, tenant):
+        status = dataclasses.asdict(await result(self.fermata.quota(quota).tenant(tenant)))
+        return json.loads(json.dumps(status, default=lambda moment: moment.isoformat()))
+
     async def credit(self, quota, rate, **options):
         return await result(self.fermata.quota(quota).credit(rate, **options))
 

@@ -6,7 +6,7 @@ const prices = { "gpt-4o": { input: 2.5, output: 10 } }; // dollars per million 
 const fermata = new Fermata();
 export const llm = fermata.quota("llm", {
   max: 20,
-  rate: ["tokens=90k/1m", "microusd=500M/month"],
+  rate: ["tokens=90k/1m", "500usd/month"],
 });
 
 // Tests pass a fake fetch.

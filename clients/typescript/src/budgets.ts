@@ -47,7 +47,7 @@ function parseCredit(text: unknown) {
   if (period && Object.values(others).every((value) => value === undefined)) {
     return { unit, count, period };
   }
-  const expected = "[UNIT=]COUNT/day|week|month without options, such as microusd=5M/month";
+  const expected = "[UNIT=]COUNT/day|week|month without options, such as 5usd/month";
   throw new RangeError(invalid("rate", text, expected));
 }
 

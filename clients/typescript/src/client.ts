@@ -7,7 +7,7 @@ import { checkSubmitOptions, encodeLaunch, Job, type SubmitOptions } from "./job
 import type { QuotaChoice } from "./limiter";
 import { checkNames, checkNoOptions, checkOptions, isLiteral } from "./options";
 import type { PresetChoice } from "./presets";
-import { decodeError, jobPath, type JobView, quotaPath } from "./protocol";
+import { decodeError, jobPath, type JobView } from "./protocol";
 import { FETCH_OPTIONS, Quota } from "./quota";
 import { Session } from "./session";
 
@@ -55,7 +55,7 @@ export class Fermata {
     const quota = this.quota(name);
     const body = JSON.stringify(encodeDefinition(definition));
     this.#session.warnOfTypes({ definition, perTenant: definition.perTenant });
-    await this.#session.request({ method: "PUT", path: quotaPath(name), body });
+    await this.#session.declared.store(name, body);
     this.#session.remember(name, definition);
     return quota;
   }

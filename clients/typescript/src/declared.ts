@@ -2,6 +2,7 @@
 import { encodeDefinition, type QuotaDefinition } from "./definition";
 import { ApiError } from "./errors";
 import { type ApiRequest, quotaPath } from "./protocol";
+import type { Warning } from "./views";
 
 interface Limits {
   max?: number | null;
@@ -48,6 +49,13 @@ export class Declared {
     });
   }
 
+  /** Stores a definition, and logs the cluster's warnings about it. */
+  async store(quota: string, body: string): Promise<void> {
+    const stored = await this.request({ method: "PUT", path: quotaPath(quota), body });
+    const { usage } = stored as { usage?: { warnings?: Warning[] } };
+    for (const { message } of usage?.warnings ?? []) this.warn(`quota "${quota}": ${message}`);
+  }
+
   async #create(quota: string, limits: Limits, visited = new Set<string>()): Promise<void> {
     visited.add(quota);
     // A declared parent may never be used directly.
@@ -57,7 +65,7 @@ export class Declared {
     }
     // Revision 0 only matches a quota that does not exist.
     const body = JSON.stringify({ ...limits, revision: 0 });
-    await this.request({ method: "PUT", path: quotaPath(quota), body }).catch((error) => {
+    await this.store(quota, body).catch((error) => {
       if (!(error instanceof ApiError)) throw error;
       if (error.status === 412) return;
       const detail = `quota "${quota}" does not exist, and cannot be created: ${error.detail}`;

@@ -1,6 +1,7 @@
 // Converts a quota's definition to the HTTP API's form. The cluster validates the numbers.
 import { shown } from "./errors";
 import { checkBoolean, checkNames } from "./options";
+import { MONEY } from "./protocol";
 import { parseSeconds } from "./time";
 
 export interface QuotaLimits {
@@ -8,7 +9,7 @@ export interface QuotaLimits {
   max?: number;
   /** Requests that may wait. */
   queue?: number;
-  /** Rates as in the CLI: `"500/1m"`, `"tokens=90k/1m,burst=20k"`, `"tokens=50M/month"`. */
+  /** Rates as in the CLI: `"500/1m"`, `"tokens=90k/1m,burst=20k"`, `"500usd/month"`. */
   rate?: string | readonly string[];
 }
 
@@ -45,7 +46,11 @@ const API_FIELDS = [
   "usage",
 ];
 
-const COUNT = /[1-9]\d{0,2}(?:[,_]\d{3})+|\d+(?:(?:\.\d+)?[kKmMBG])?/.source;
+const GROUPED = /[1-9]\d{0,2}(?:[,_]\d{3})+/.source;
+const DECIMALS = /(?:\.\d+)?/.source;
+const DOLLARS = `(?:${GROUPED}${DECIMALS}|\\d+${DECIMALS}[kKmMBG]?)(?:usd|USD)`;
+const COUNT = `${DOLLARS}|${GROUPED}|\\d+(?:${DECIMALS}[kKmMBG])?`;
+const USD = /usd$/i;
 const OPTION = `style=[\\w-]+|burst=(?:${COUNT})|time_zone=[^,]+|starts_on=\\d+`;
 const RATE = new RegExp(`^(?:(\\w+)=)?(${COUNT})(?:/| per )(\\w+)((?:,(?:${OPTION}))*)$`);
 const ZEROS: Record<string, number> = { k: 3, K: 3, M: 6, B: 9, G: 9 };
@@ -120,16 +125,28 @@ function encodeLimits({ rate = [], ...rest }: QuotaLimits, prefix = "") {
 export function parseRate(text: string) {
   const invalid = () =>
     new RangeError(
-      `invalid rate ${JSON.stringify(text)}: expected [UNIT=]COUNT/LENGTH, such as 500/1m or ` +
-        "tokens=50M/month, and optionally ,style= ,burst= ,time_zone= or ,starts_on=",
+      `invalid rate ${JSON.stringify(text)}: expected [UNIT=]COUNT/LENGTH, such as 500/1m, ` +
+        "tokens=90k/1m or 500usd/month, and optionally ,style= ,burst= ,time_zone= or ,starts_on=",
     );
-  const [, unit, count, length, rest = ""] = RATE.exec(text) ?? [];
+  if (String(text).includes("$")) {
+    throw new RangeError(`invalid rate "${text}": write dollars without $, such as 500usd/month`);
+  }
+  const [, namedUnit, count = "", length, rest = ""] = RATE.exec(text) ?? [];
   if (!length) throw invalid();
   const period = /^(day|week|month)$/.test(length) ? length : undefined;
   const seconds = parseSeconds(length.replace(/^([smhd])(ec|econd|in|inute|our)?$/, "1$1"));
   if (!period && !seconds) throw invalid();
   const option = (name: string) => new RegExp(`,${name}=((?:[^,]|,[0-9])+)`).exec(rest)?.[1];
   const burst = option("burst");
+  const unit = namedUnit ?? (USD.test(count) ? MONEY : undefined);
+  if (namedUnit && USD.test(count)) {
+    throw new RangeError(
+      `invalid rate "${text}": write dollars without a unit, such as 500usd/month`,
+    );
+  }
+  if (unit !== MONEY && USD.test(burst ?? "")) {
+    throw new RangeError(`invalid rate "${text}": a burst in dollars requires a rate in dollars`);
+  }
   const startsOn = option("starts_on");
   if (startsOn && (period !== "month" || Number(startsOn) < 1 || Number(startsOn) > 31)) {
     throw new RangeError(
@@ -138,7 +155,7 @@ export function parseRate(text: string) {
   }
   return {
     unit,
-    count: parseCount(count!),
+    count: parseCount(count),
     period,
     per_seconds: period ? undefined : seconds,
     style: option("style")?.replace("-", "_") ?? (burst && "token_bucket"),
@@ -150,11 +167,15 @@ export function parseRate(text: string) {
 
 function parseCount(text: string): number {
   const invalid = (problem: string) => new RangeError(`invalid rate: "${text}" ${problem}`);
-  if (text.endsWith("m")) {
+  const isDollars = USD.test(text);
+  const number = text.replace(USD, "");
+  if (number.endsWith("m")) {
     throw invalid("is ambiguous, since m also means minutes; write M for millions");
   }
-  const zeros = ZEROS[text.slice(-1)] ?? 0;
+  const zeros = (ZEROS[number.slice(-1)] ?? 0) + (isDollars ? 6 : 0);
   const [whole, fraction = ""] = text.replace(/[^\d.]/g, "").split(".");
-  if (fraction.length > zeros) throw invalid("is not a whole number");
+  if (fraction.length > zeros) {
+    throw invalid(isDollars ? "has more than 6 decimals" : "is not a whole number");
+  }
   return Number(whole + fraction.padEnd(zeros, "0"));
 }

@@ -15,6 +15,7 @@ export type { Preset, PresetChoice, PresetName } from "./presets";
 export type { Price, PriceFunction, Prices } from "./prices";
 export type { Cost, FencingToken, JobResult, JobState } from "./protocol";
 export type { ModelUsage } from "./tally";
+export type { Limit, QuotaCounts, Reason, Spending, TenantStatus } from "./tenants";
 export type {
   Assignment,
   Credits,
@@ -23,5 +24,6 @@ export type {
   TenantCounts,
   UsageCounts,
   UsageReport,
+  Warning,
 } from "./views";
 export type { ChargeOptions, PermitOptions, Quota, TakeOptions, TakeResult } from "./quota";

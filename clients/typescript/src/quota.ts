@@ -24,6 +24,7 @@ import {
   quotaPath,
 } from "./protocol";
 import type { Session } from "./session";
+import { readTenant, type TenantStatus } from "./tenants";
 import { checkMs, now } from "./time";
 import { type Assignment, type Credits, toView, type UsageReport } from "./views";
 
@@ -81,8 +82,11 @@ export interface TakeResult {
 }
 
 function tenantPath(tenant: string): string {
-  if (typeof tenant === "string" && tenant) return `/tenants/${encodeURIComponent(tenant)}`;
-  throw new TypeError("invalid tenant: expected a string that is not empty");
+  if (typeof tenant !== "string" || !tenant) {
+    throw new TypeError("invalid tenant: expected a string that is not empty");
+  }
+  // A proxy may resolve an unescaped "..", which would address the quota itself.
+  return `/tenants/${encodeURIComponent(tenant).replaceAll(".", "%2E")}`;
 }
 
 /** A named quota of the cluster. */
@@ -162,12 +166,19 @@ export class Quota {
     await this.#send("POST", "/backoff", { for_s: seconds, tenant: options.tenant });
   }
 
-  /** Adds to a budget for this period only, such as `"microusd=5M/month"`. Needs an admin key. */
+  /** Reads a tenant's plan, limits, what is left of them, and spending. It charges nothing. */
+  tenant(tenant: string): Promise<TenantStatus>;
+  async tenant(tenant: string, options?: unknown): Promise<TenantStatus> {
+    checkNoOptions(options);
+    return readTenant(this.#send("GET", tenantPath(tenant)));
+  }
+
+  /** Adds to a budget for this period, such as `"5usd/month"`. Needs a billing or admin key. */
   async credit(rate: string | readonly string[], options: CreditOptions = {}): Promise<Credits> {
     return toView(await this.#request(creditRequest(this.name, rate, options)));
   }
 
-  /** Withdraws this period's credits of a budget, such as `"microusd/month"`. Needs an admin key. */
+  /** Withdraws this period's credits of a budget, such as `"microusd/month"`. */
   async clearCredits(
     rate: string | readonly string[],
     options: { tenant?: string } = {},
@@ -180,24 +191,23 @@ export class Quota {
     return toView(await this.#request({ method: "GET", path: usagePath(this.name, options) }));
   }
 
-  /** Sets a tenant's plan, its billing day or both, and keeps the other. Needs an admin key. */
+  /** Sets a tenant's plan or billing day, and keeps the other. Needs a billing or admin key. */
   async assign(tenant: string, options: AssignOptions): Promise<Assignment> {
-    const body = await this.#send("PUT", tenantPath(tenant), assignBody(options));
-    return toView({ overrides: [], ...body });
+    return this.#assign(tenant, assignBody(options));
   }
 
-  /** Removes a tenant's plan and billing day. Needs an admin key. */
+  /** Removes a tenant's plan and billing day. Needs a billing or admin key. */
   unassign(tenant: string): Promise<void>;
   async unassign(tenant: string, options?: unknown): Promise<void> {
     checkNoOptions(options);
     await this.#send("DELETE", tenantPath(tenant));
   }
 
-  /** Gives a tenant one of the quota's plans. Needs an admin key. */
+  /** Gives a tenant one of the quota's plans. Needs a billing or admin key. */
   assignPlan(tenant: string, plan: string): Promise<void>;
   async assignPlan(tenant: string, plan: string, options?: unknown): Promise<void> {
     checkNoOptions(options);
-    await this.#send("PUT", tenantPath(tenant), { plan });
+    await this.#assign(tenant, { plan });
   }
 
   /** The same as `unassign`. */
@@ -229,6 +239,15 @@ export class Quota {
         estimate,
       ),
     );
+  }
+
+  async #assign(tenant: string, body: object): Promise<Assignment> {
+    const stored = await this.#send("PUT", tenantPath(tenant), body);
+    const assignment = toView<Assignment>({ overrides: [], warnings: [], ...stored });
+    for (const { message } of assignment.warnings) {
+      this.#session.warn(`quota "${this.name}", tenant "${tenant}": ${message}`);
+    }
+    return assignment;
   }
 
   #send(method: ApiRequest["method"], suffix: string, body?: object) {

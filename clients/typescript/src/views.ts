@@ -29,6 +29,12 @@ export interface LimitOverride {
   author?: string;
 }
 
+/** A likely mistake in an edit that took effect. Match on `code`; `message` is for people. */
+export interface Warning {
+  code: string;
+  message: string;
+}
+
 export interface Assignment {
   tenant: string;
   plan?: string;
@@ -36,6 +42,8 @@ export interface Assignment {
   rates: RateUsage[];
   /** The tenant's overrides that apply instead of the plan's counts. */
   overrides: LimitOverride[];
+  /** These are also logged. */
+  warnings: Warning[];
 }
 
 export interface UsageCounts {

@@ -13,10 +13,13 @@ test("counts are read as by the CLI and the Python client", async (t) => {
   const cases = JSON.parse(readFileSync(new URL("../../tests/rates.json", import.meta.url)));
   const cluster = await node(t);
   const fermata = new Fermata(cluster.url);
-  for (const [rate, fields] of Object.entries(cases.valid)) {
+  for (const [rate, fields] of Object.entries({ ...cases.valid, ...cases.valid_money })) {
     await fermata.defineQuota("q", { rate });
     const [sent] = cluster.bodies("/v1/quotas/q").at(-1).rates;
     assert.deepEqual(sent, { ...sent, ...fields });
+  }
+  for (const [rate, advice] of Object.entries(cases.invalid_money)) {
+    await assert.rejects(fermata.defineQuota("q", { rate }), new RegExp(advice));
   }
   for (const rate of cases.invalid) {
     await assert.rejects(fermata.defineQuota("q", { rate }), /invalid rate/);

@@ -54,7 +54,7 @@ test("long waits log the cluster's explanation, rarely for each quota", async (t
   await Promise.all(calls);
   const cause =
     "no slot is free (1 of 1 in use, held by holder); " +
-    "rate cap:q (5 requests) has no room until 2027; jobs ahead of it: 2";
+    "the requests rate of the quota (5 requests) has no room until 2027; jobs ahead of it: 2";
   const [{ id }] = cluster.bodies("/v1/jobs");
   const counts = "waiting calls: 300, in the cluster's queue: 257";
   assert.match(about("q")[0].message, /^fermata: still waiting for quota "q" after \d+ s \(/);
@@ -105,3 +105,14 @@ for (const gate of gates.slice(0, 2)) {
     assert.match(explained().message, / for tenant "acme"/);
   });
 }
+
+test("money is shown as dollars", async (t) => {
+  const { dollars } = JSON.parse(readFileSync(new URL("../../tests/rates.json", import.meta.url)));
+  const gates = Object.values(dollars).map((max) => ({ gate: "rate", unit: "microusd", max }));
+  const { warnings, wait, controller } = await setUp(t, [200, { gates }]);
+  const call = wait("q", "acquire");
+  await eventually(() => warnings.length);
+  controller.abort();
+  await call;
+  assert.deepEqual(warnings[0].message.match(/\$[\d,.]+/g), Object.keys(dollars));
+});

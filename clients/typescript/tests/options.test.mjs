@@ -25,7 +25,9 @@ const methodsOf = (object) =>
 
 test("every constructor and method rejects an unknown option, unless it is undefined", async (t) => {
   const ended = [200, { id: "j", state: "complete", ended_at: "2027" }];
-  const cluster = await node(t, ({ path }) => path.startsWith("/v1/jobs/j") && ended);
+  const cluster = await node(t, ({ path }) =>
+    path.includes("/tenants/") ? [200, { condition: {} }] : path.startsWith("/v1/jobs/j") && ended,
+  );
   cluster.report(ended[1]);
   const { url } = cluster;
   const fermata = new Fermata(url);
@@ -48,6 +50,7 @@ test("every constructor and method rejects an unknown option, unless it is undef
     "Quota.tryTake": [(it) => quota.tryTake(it), "signal"],
     "Quota.charge": [(it) => quota.charge(it), "cost"],
     "Quota.backoff": [(it) => quota.backoff(1, it), "tenant"],
+    "Quota.tenant": [(it) => quota.tenant("acme", it), "none"],
     "Quota.credit": [(it) => quota.credit("5/month", it), "idempotencyKey"],
     "Quota.clearCredits": [(it) => quota.clearCredits("month", it), "tenant"],
     "Quota.usage": [(it) => quota.usage({ month: "2026-11", ...it }), "by"],

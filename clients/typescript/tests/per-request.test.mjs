@@ -104,8 +104,17 @@ test("unread response is released when it ends, or else when it is dropped", asy
 });
 
 test("wait that outlasts the timeout fails early", async (t) => {
-  const gate = { id: "quota:q/tokens/month", open: false, opens_at: "2027-01-01T00:00:00.000Z" };
-  const why = { gates: [gate], times_out_at: "2026-12-31T00:00:00.000Z" };
+  const gate = {
+    gate: "rate",
+    name: "tokens/month",
+    open: false,
+    opens_at: "2027-01-01T00:00:00.000Z",
+  };
+  const why = {
+    gates: [{ ...gate, name: "tokens/1m", opens_at: "2026-12-30T00:00:00.000Z" }, gate],
+    cause: { message: "tokens/1m is used up" },
+    times_out_at: "2026-12-31T00:00:00.000Z",
+  };
   const { cluster, client } = await setUp(t, ({ path }) =>
     path === "/v1/jobs" ? QUEUED : path.endsWith("/why") && [200, why],
   );

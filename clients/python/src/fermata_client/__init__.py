@@ -9,6 +9,7 @@ from ._permit import AsyncPermit, Permit
 from ._quota import AsyncQuota, Quota
 from ._takes import TakeResult
 from ._tally import ModelUsage
+from ._tenants import Limit, QuotaCounts, Reason, Spending, TenantStatus, UsageCounts
 from .presets import Preset
 
 __all__ = [
@@ -22,13 +23,19 @@ __all__ = [
     "FermataError",
     "Job",
     "LeaseLost",
+    "Limit",
     "ModelUsage",
     "Permit",
     "Preset",
     "QueueFull",
     "Quota",
+    "QuotaCounts",
     "QuotaTimeout",
+    "Reason",
+    "Spending",
     "TakeResult",
+    "TenantStatus",
     "Unavailable",
+    "UsageCounts",
     "presets",
 ]

@@ -15,13 +15,16 @@ TENANTS_MAX = 20_000
 _BUDGET = re.compile(r"(?:([a-z][a-z0-9_]*)/)?(day|week|month)")
 
 
+def tenant_path(quota: str, tenant: str) -> str:
+    return path("quotas", quota, f"tenants/{segment(tenant)}")
+
+
 def credit(quota: str, rate: Rates, tenant: str | None, note: str | None, key: str | None) -> Call:
     rates = parse_rates(rate)
     is_budget = (each.get("period") and each.keys() <= {"unit", "count", "period"} for each in rates)
     if not (rates and all(is_budget)):
         raise ValueError(
-            "rate: expected [UNIT=]COUNT/day|week|month without options, "
-            f"such as microusd=5M/month, got {rate!r}"
+            f"rate: expected [UNIT=]COUNT/day|week|month without options, such as 5usd/month, got {rate!r}"
         )
     if _text("idempotency_key", key) is not None and not re.fullmatch(r"[!-~]+", key or ""):
         raise ValueError(f"idempotency_key: expected visible ASCII characters without spaces, got {key!r}")
@@ -48,7 +51,7 @@ def assign(quota: str, tenant: str, plan: str | None, starts_on: int | None, rep
         raise TypeError("assign: expected plan, starts_on or both")
     if boolean("replace", replace):
         body["replace"] = True
-    return Call("PUT", path("quotas", quota, f"tenants/{segment(tenant)}"), body)
+    return Call("PUT", tenant_path(quota, tenant), body)
 
 
 def usage(quota: str, month: str, by: str | None) -> Call:

@@ -107,9 +107,13 @@ def retry_after(body: Json) -> float | None:
     return delay_ms / 1000 if delay_ms else None
 
 
-def unix_time(timestamp: str) -> float:
+def parse_time(timestamp: str) -> datetime:
     """Parses an RFC 3339 time. Python 3.10 does not accept the Z."""
-    return datetime.fromisoformat(timestamp.replace("Z", "+00:00")).timestamp()
+    return datetime.fromisoformat(timestamp.replace("Z", "+00:00"))
+
+
+def unix_time(timestamp: str) -> float:
+    return parse_time(timestamp).timestamp()
 
 
 def error_of(status: int, problem: Json) -> FermataError:

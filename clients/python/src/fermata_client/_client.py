@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypedDict
 
 import httpx2
 
-from . import _job, _options, _sdk_clients, _testing
+from . import _declared, _job, _options, _sdk_clients, _testing
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._config import Config, FilePath
@@ -32,7 +32,7 @@ class Definition(TypedDict, total=False):
     """Permits and jobs that may run at once."""
     queue: int | None
     rate: Rates | None
-    """One rate or a list, such as `"100/1m"` or `"tokens=90000/1m,burst=20000"`."""
+    """One rate or a list, such as `"100/1m"`, `"500usd/month"` or `"tokens=90000/1m,burst=20000"`."""
     per_tenant: Mapping[str, Any] | None
     """`max`, `queue` and `rate` for each tenant."""
     reserve_percent: int | None
@@ -135,7 +135,8 @@ class _Client:
 
     async def _define(self, name: str, definition: StoredDefinition) -> None:
         body = _limits(definition)
-        await self._cluster.send(Call("PUT", path("quotas", name), body))
+        stored = await self._cluster.send(Call("PUT", path("quotas", name), body))
+        _declared.log_warnings(self._cluster, name, stored)
         if self._cluster.test_node and (router := _testing.router()):
             router.remember(name, body)
 

@@ -42,6 +42,12 @@ async def _create(cluster: Cluster, quota: str, visited: set[str]) -> None:
     if status >= 300 and status != 412:
         body["detail"] = f"quota {quota!r} does not exist, and cannot be created: {body.get('detail')}"
         raise error_of(status, body)
+    log_warnings(cluster, quota, body)
+
+
+def log_warnings(cluster: Cluster, quota: str, stored: Json) -> None:
+    for warning in (stored.get("usage") or {}).get("warnings", []):
+        cluster.warn_once(f"quota {quota!r}: {warning['message']}")
 
 
 async def _compare(cluster: Cluster, quota: str) -> None:

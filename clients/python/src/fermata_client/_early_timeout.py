@@ -10,6 +10,7 @@ from ._errors import FermataError, QuotaTimeout
 from ._reservation import ADVICE
 from ._runtime import now
 from ._watch import Report
+from ._wording import format_amount, rate_name
 
 # Most waits end before the first check, and thus need no request.
 FIRST_CHECK_S = 0.25
@@ -46,7 +47,7 @@ class EarlyTimeout:
         if not why.get("times_out_at"):
             return None
         closed = [gate for gate in why.get("gates", []) if not gate["open"]]
-        self._awaited_gate = next((gate.get("id") for gate in closed if gate.get("awaits_settlement")), None)
+        self._awaited_gate = next((rate_name(gate) for gate in closed if gate.get("awaits_settlement")), None)
         if not (
             gates := [gate for gate in closed if gate.get("opens_at") and not gate.get("awaits_settlement")]
         ):
@@ -56,9 +57,18 @@ class EarlyTimeout:
         if (late := unix_time(gate["opens_at"]) - unix_time(why["times_out_at"])) <= 0:
             return None
         self._awaited_gate = None
-        cause = "is paused" if gate.get("backoff_until") == gate["opens_at"] else "has no room"
-        message = f"{gate.get('id')} {cause} until {gate['opens_at']}, which is after the timeout"
+        message = f"{_obstacle(why, gate)} until {gate['opens_at']}, which is after the timeout"
         has_rest = gate.get("period") and gate.get("window", {}).get("count", 0) < gate.get("max", 0)
         if has_rest and not gate.get("backoff_until") and (worst := cost_max.get(gate.get("unit"))):
-            message += f"; the call's worst case of {worst} {gate['unit']} exceeds what is left; {ADVICE}"
+            amount = format_amount(worst, gate["unit"])
+            message += f"; the call's worst case of {amount} exceeds what is left; {ADVICE}"
         return QuotaTimeout(message, max(0, self._deadline - now()) + late)
+
+
+def _obstacle(why: Json, gate: Json) -> str:
+    # With several closed rates, the cause may be about one that opens in time.
+    closed_rates = [each for each in why["gates"] if each.get("gate") == "rate" and not each["open"]]
+    if (cause := why.get("cause")) and len(closed_rates) == 1:
+        return f"{cause['message']}; the call cannot start"
+    is_paused = gate.get("backoff_until") == gate["opens_at"]
+    return f"{rate_name(gate)} {'is paused' if is_paused else 'has no room'}"

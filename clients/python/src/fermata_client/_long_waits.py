@@ -11,6 +11,7 @@ from ._config import Config, QuotaKey
 from ._errors import FermataError
 from ._retries import FAILOVER_S
 from ._runtime import log, loop, now, spawn
+from ._wording import format_amount, rate_name
 
 WARN_AFTER_S = 30
 WARN_INTERVAL_S = 60
@@ -119,7 +120,5 @@ def _closed_gate(gate: Json) -> str:
     if gate.get("backoff_until"):
         return f"the quota backs off{tenant} until {gate['backoff_until']}"
     until = f" until {gate['opens_at']}" if gate.get("opens_at") else ""
-    limit = f"{gate.get('max')} {gate.get('unit', 'requests')}"
-    if name:
-        return f"{name} ({limit}) has no room{until}"
-    return f"rate {gate.get('id')} ({limit}) has no room{tenant}{until}"
+    limit = format_amount(gate.get("max", 0), gate.get("unit", "requests"))
+    return f"{rate_name(gate)} ({limit}) has no room{until}"

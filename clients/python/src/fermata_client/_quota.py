@@ -8,15 +8,17 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 import httpx2
 
-from . import _budgets, _declared, _options, _sdk_clients, _takes
-from ._call import Call, Json, path, present, segment
+from . import _budgets, _declared, _options, _sdk_clients, _takes, _tenants
+from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._limiter import Limiter
 from ._options import HttpOptions, Options, PermitOptions, TakeOptions, TryTakeOptions
 from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
 from ._rates import Rates
+from ._runtime import log
 from ._strict import strict, tolerates
 from ._takes import TakeResult
+from ._tenants import TenantStatus
 from ._transport import AsyncTransport, Transport
 from .presets import Preset
 
@@ -54,6 +56,17 @@ class _Quota:
     def _request(self, call: Call) -> Coroutine[Any, Any, Json]:
         # A call records its attempts, so the repeat after creating the quota gets a fresh copy.
         return _declared.with_quota(self._cluster, self.name, lambda: self._cluster.send(copy.copy(call)))
+
+    def _tenant(self, tenant: str) -> Coroutine[Any, Any, TenantStatus]:
+        call = Call("GET", _budgets.tenant_path(self.name, tenant))
+        return _tenants.read(lambda: self._request(call))
+
+    async def _assign(self, call: Call) -> Json:
+        assignment: Json = {"overrides": [], "warnings": []} | await self._request(call)
+        # Not `warn_once`, whose memory the tenants of one billing run could fill.
+        for warning in assignment["warnings"]:
+            log.warning("quota %r, tenant %r: %s", self.name, assignment["tenant"], warning["message"])
+        return assignment
 
     def _backoff(self, seconds: float, tenant: str | None) -> Coroutine[Any, Any, Json]:
         if not 0 < _options.seconds("backoff", seconds) < math.inf:
@@ -95,6 +108,10 @@ class Quota(_Quota):
         """Pauses the quota, or only one tenant. A backoff that ends later stays in effect."""
         self._cluster.run(self._backoff(seconds, tenant))
 
+    def tenant(self, tenant: str) -> TenantStatus:
+        """Reads a tenant's plan, limits, what is left of them, and spending. It charges nothing."""
+        return self._cluster.run(self._tenant(tenant))
+
     def credit(
         self,
         rate: Rates,
@@ -103,7 +120,7 @@ class Quota(_Quota):
         note: str | None = None,
         idempotency_key: str | None = None,
     ) -> dict[str, Any]:
-        """Adds to a budget for this period only, such as `"microusd=5M/month"`. This needs an admin key.
+        """Adds to a budget for this period only, such as `"5usd/month"`. Needs a billing or admin key.
 
         A repeat with the same `idempotency_key` adds nothing. The result has the budgets in `rates`.
         """
@@ -112,7 +129,7 @@ class Quota(_Quota):
         )
 
     def clear_credits(self, rate: str | Sequence[str], *, tenant: str | None = None) -> dict[str, Any]:
-        """Withdraws this period's credits of a budget, such as `"microusd/month"`. Needs an admin key."""
+        """Withdraws this period's credits of a budget, such as `"microusd/month"`."""
         return self._cluster.run(self._request(_budgets.clear_credits(self.name, rate, tenant)))
 
     def usage(self, *, month: str, by: Literal["tenant"] | None = None) -> dict[str, Any]:
@@ -125,25 +142,26 @@ class Quota(_Quota):
     def assign(
         self, tenant: str, plan: str | None = None, *, starts_on: int | None = None, replace: bool = False
     ) -> dict[str, Any]:
-        """Sets a tenant's plan, its billing day or both. This needs an admin key.
+        """Sets a tenant's plan, its billing day or both. Needs a billing or admin key.
 
         The other keeps its value, unless `replace` removes it.
         The result's `overrides` are those that apply instead of the plan's counts.
+        Its `warnings` are also logged.
         """
         call = _budgets.assign(self.name, tenant, plan, starts_on, replace)
-        return {"overrides": []} | self._cluster.run(self._request(call))
+        return self._cluster.run(self._assign(call))
 
     def unassign(self, tenant: str) -> None:
-        """Removes a tenant's plan and billing day. This needs an admin key."""
-        self._cluster.run(self._send("DELETE", f"/tenants/{segment(tenant)}"))
+        """Removes a tenant's plan and billing day. Needs a billing or admin key."""
+        self._cluster.run(self._request(Call("DELETE", _budgets.tenant_path(self.name, tenant))))
 
     def assign_plan(self, tenant: str, plan: str) -> None:
-        """Gives a tenant one of the quota's plans. This needs an admin key."""
-        self._cluster.run(self._send("PUT", f"/tenants/{segment(tenant)}", {"plan": plan}))
+        """Gives a tenant one of the quota's plans. Needs a billing or admin key."""
+        self._cluster.run(self._assign(Call("PUT", _budgets.tenant_path(self.name, tenant), {"plan": plan})))
 
     def unassign_plan(self, tenant: str) -> None:
         """The same as `unassign`."""
-        self._cluster.run(self._send("DELETE", f"/tenants/{segment(tenant)}"))
+        self._cluster.run(self._request(Call("DELETE", _budgets.tenant_path(self.name, tenant))))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
@@ -201,6 +219,10 @@ class AsyncQuota(_Quota):
         """Pauses the quota, or only one tenant. A backoff that ends later stays in effect."""
         await self._cluster.arun(self._backoff(seconds, tenant))
 
+    async def tenant(self, tenant: str) -> TenantStatus:
+        """Reads a tenant's plan, limits, what is left of them, and spending. It charges nothing."""
+        return await self._cluster.arun(self._tenant(tenant))
+
     async def credit(
         self,
         rate: Rates,
@@ -209,7 +231,7 @@ class AsyncQuota(_Quota):
         note: str | None = None,
         idempotency_key: str | None = None,
     ) -> dict[str, Any]:
-        """Adds to a budget for this period only, such as `"microusd=5M/month"`. This needs an admin key.
+        """Adds to a budget for this period only, such as `"5usd/month"`. Needs a billing or admin key.
 
         A repeat with the same `idempotency_key` adds nothing. The result has the budgets in `rates`.
         """
@@ -218,7 +240,7 @@ class AsyncQuota(_Quota):
         )
 
     async def clear_credits(self, rate: str | Sequence[str], *, tenant: str | None = None) -> dict[str, Any]:
-        """Withdraws this period's credits of a budget, such as `"microusd/month"`. Needs an admin key."""
+        """Withdraws this period's credits of a budget, such as `"microusd/month"`."""
         return await self._cluster.arun(self._request(_budgets.clear_credits(self.name, rate, tenant)))
 
     async def usage(self, *, month: str, by: Literal["tenant"] | None = None) -> dict[str, Any]:
@@ -231,25 +253,28 @@ class AsyncQuota(_Quota):
     async def assign(
         self, tenant: str, plan: str | None = None, *, starts_on: int | None = None, replace: bool = False
     ) -> dict[str, Any]:
-        """Sets a tenant's plan, its billing day or both. This needs an admin key.
+        """Sets a tenant's plan, its billing day or both. Needs a billing or admin key.
 
         The other keeps its value, unless `replace` removes it.
         The result's `overrides` are those that apply instead of the plan's counts.
+        Its `warnings` are also logged.
         """
         call = _budgets.assign(self.name, tenant, plan, starts_on, replace)
-        return {"overrides": []} | await self._cluster.arun(self._request(call))
+        return await self._cluster.arun(self._assign(call))
 
     async def unassign(self, tenant: str) -> None:
-        """Removes a tenant's plan and billing day. This needs an admin key."""
-        await self._cluster.arun(self._send("DELETE", f"/tenants/{segment(tenant)}"))
+        """Removes a tenant's plan and billing day. Needs a billing or admin key."""
+        await self._cluster.arun(self._request(Call("DELETE", _budgets.tenant_path(self.name, tenant))))
 
     async def assign_plan(self, tenant: str, plan: str) -> None:
-        """Gives a tenant one of the quota's plans. This needs an admin key."""
-        await self._cluster.arun(self._send("PUT", f"/tenants/{segment(tenant)}", {"plan": plan}))
+        """Gives a tenant one of the quota's plans. Needs a billing or admin key."""
+        await self._cluster.arun(
+            self._assign(Call("PUT", _budgets.tenant_path(self.name, tenant), {"plan": plan}))
+        )
 
     async def unassign_plan(self, tenant: str) -> None:
         """The same as `unassign`."""
-        await self._cluster.arun(self._send("DELETE", f"/tenants/{segment(tenant)}"))
+        await self._cluster.arun(self._request(Call("DELETE", _budgets.tenant_path(self.name, tenant))))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]

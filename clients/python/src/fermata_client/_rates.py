@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from ._costs import MONEY
 from ._strict import check_names
 
 Rate = str | Mapping[str, Any]
@@ -11,7 +12,11 @@ Rates = Rate | Sequence[Rate]
 
 _FIELDS = ("unit", "count", "per_seconds", "style", "burst", "period", "time_zone", "starts_on")
 _NUMBER = r"\+?[0-9]+"
-_COUNT = r"\+?(?:[1-9][0-9]{0,2}(?:[,_][0-9]{3})+|[0-9]+(?:(?:\.[0-9]+)?[kKmMBG])?)"
+_GROUPED = r"[1-9][0-9]{0,2}(?:[,_][0-9]{3})+"
+_DECIMALS = r"(?:\.[0-9]+)?"
+_DOLLARS = rf"(?:{_GROUPED}{_DECIMALS}|[0-9]+{_DECIMALS}[kKmMBG]?)(?:usd|USD)"
+_COUNT = rf"\+?(?:{_DOLLARS}|{_GROUPED}|[0-9]+(?:{_DECIMALS}[kKmMBG])?)"
+_USD = ("usd", "USD")
 _ZEROS = {"k": 3, "K": 3, "M": 6, "B": 9, "G": 9}
 _UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
 _DURATION = re.compile("".join(f"(?:({_NUMBER}){unit})?" for unit in _UNITS_MS))
@@ -55,14 +60,21 @@ def _checked_rate(rate: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _parse_rate(text: str) -> dict[str, Any]:
+    if "$" in str(text):
+        raise ValueError(f"rate: write dollars without $, such as 500usd/month, got {text!r}")
     match = _RATE.fullmatch(str(text))
     if not match or any(text.count(f",{option}=") > 1 for option in _FIELDS):
         raise ValueError(
             "rate: expected [UNIT=]COUNT/DURATION[,style=…][,burst=…] or "
             "[UNIT=]COUNT/day|week|month[,time_zone=…][,starts_on=…], "
-            f"such as tokens=90k/1m, got {text!r}"
+            f"such as tokens=90k/1m or 500usd/month, got {text!r}"
         )
-    rate: dict[str, Any] = {"unit": "requests"} | {k: v for k, v in match.groupdict().items() if v}
+    unit = MONEY if match["count"].endswith(_USD) else "requests"
+    rate: dict[str, Any] = {"unit": unit} | {k: v for k, v in match.groupdict().items() if v}
+    if unit == MONEY and match["unit"]:
+        raise ValueError(f"rate: write dollars without a unit, such as 500usd/month, got {text!r}")
+    if rate["unit"] != MONEY and rate.get("burst", "").endswith(_USD):
+        raise ValueError(f"rate: a burst in dollars requires a rate in dollars, got {text!r}")
     rate["count"] = _parse_count(rate["count"])
     if length := rate.pop("length", None):
         rate["per_seconds"] = _LENGTHS.get(length) or parse_duration(length, "rate")
@@ -80,10 +92,13 @@ def _parse_rate(text: str) -> dict[str, Any]:
 
 
 def _parse_count(text: str) -> int:
-    if text.endswith("m"):
+    is_dollars = text.endswith(_USD)
+    number = text[:-3] if is_dollars else text
+    if number.endswith("m"):
         raise ValueError(f"rate: {text!r} is ambiguous, since m also means minutes; write M for millions")
-    zeros = _ZEROS.get(text[-1], 0)
+    zeros = _ZEROS.get(number[-1], 0) + (6 if is_dollars else 0)
     whole, _, fraction = re.sub(r"[^0-9.]", "", text).partition(".")
     if len(fraction) > zeros:
-        raise ValueError(f"rate: expected a whole number, got {text!r}")
+        expected = "dollars with at most 6 decimals" if is_dollars else "a whole number"
+        raise ValueError(f"rate: expected {expected}, got {text!r}")
     return int(whole + fraction.ljust(zeros, "0"))

@@ -4,6 +4,7 @@ from . import _costs
 from ._cluster import Cluster
 from ._costs import Amounts, PresetCost
 from ._errors import ApiError
+from ._wording import format_amount
 
 ADVICE = "lower the request's maximum output, or pass reserve_max=False"
 
@@ -37,9 +38,8 @@ class Reservation:
         if stated < rejected:
             self._worst[unit] = stated
         elif unit == _costs.MONEY:
-            detail = (
-                f"the call's worst case of {stated} {unit} exceeds a whole budget of quota {self._quota!r}"
-            )
+            worst = format_amount(stated, unit)
+            detail = f"the call's worst case of {worst} exceeds a whole budget of quota {self._quota!r}"
             raise ApiError(429, {"code": "over_budget", "detail": f"{detail}; {ADVICE}"})
         else:
             self._cluster.warn_once(

@@ -5,7 +5,8 @@ import { now } from "../time";
 import type { Cluster } from "./cluster";
 import { ADVICE } from "./reservation";
 import { ABORTED, Signal } from "./signal";
-import { readWhy, type Why } from "./why";
+import { type Gate, readWhy, type Why } from "./why";
+import { formatAmount, rateName } from "./wording";
 
 /** Most waits end before the first check, and thus need no request. */
 const FIRST_CHECK_MS = 250;
@@ -58,7 +59,8 @@ export class TimeoutChecks {
     return new QuotaTimeout(message, SETTLEMENT_PAUSE_MS);
   }
 
-  #check({ gates = [], times_out_at }: Why): EarlyTimeout | undefined {
+  #check(why: Why): EarlyTimeout | undefined {
+    const { gates = [], times_out_at } = why;
     if (!times_out_at) return undefined;
     const closed = gates.filter(({ open }) => !open);
     // Both times are the cluster's, so this machine's clock does not matter.
@@ -66,15 +68,23 @@ export class TimeoutChecks {
       .map((it) => ({ ...it, lateMs: Date.parse(it.opens_at ?? "") - Date.parse(times_out_at) }))
       .filter(({ awaits_settlement, lateMs }) => !awaits_settlement && lateMs > 0)
       .sort((a, b) => b.lateMs - a.lateMs);
-    this.#awaitedGate = last ? undefined : closed.find((gate) => gate.awaits_settlement)?.id;
+    const awaited = last ? undefined : closed.find((gate) => gate.awaits_settlement);
+    this.#awaitedGate = awaited && rateName(awaited);
     if (!last) return undefined;
-    const cause = last.backoff_until === last.opens_at ? "is paused" : "has no room";
-    let message = `${last.id} ${cause} until ${last.opens_at}, which is after the timeout`;
+    let message = `${obstacle(why, last)} until ${last.opens_at}, which is after the timeout`;
     const hasRest = last.period && (last.window?.count ?? 0) < (last.max ?? 0);
     const worst = this.costMax[last.unit ?? ""];
     if (hasRest && !last.backoff_until && worst) {
-      message += `; the call's worst case of ${worst} ${last.unit} exceeds what is left; ${ADVICE}`;
+      const amount = formatAmount(worst, last.unit);
+      message += `; the call's worst case of ${amount} exceeds what is left; ${ADVICE}`;
     }
     return new EarlyTimeout(message, Math.ceil(Math.max(0, this.deadline - now()) + last.lateMs));
   }
+}
+
+function obstacle({ cause, gates = [] }: Why, gate: Gate): string {
+  // With several closed rates, the cause may be about one that opens in time.
+  const closedRates = gates.filter((each) => each.gate === "rate" && !each.open);
+  if (cause && closedRates.length === 1) return `${cause.message}; the call cannot start`;
+  return `${rateName(gate)} ${gate.backoff_until === gate.opens_at ? "is paused" : "has no room"}`;
 }

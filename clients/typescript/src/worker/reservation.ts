@@ -2,6 +2,7 @@
 import { ApiError } from "../errors";
 import { type Cost, MONEY, type PresetCost } from "../protocol";
 import { budgetUnits, type Definition, limitedUnits } from "./units";
+import { formatAmount } from "./wording";
 
 export const ADVICE = "lower the request's maximum output, or pass reserveMax: false";
 
@@ -42,7 +43,7 @@ export class Reservation {
     if (stated < rejected) {
       this.#worst.set(unit, stated);
     } else if (unit === MONEY) {
-      const detail = `the call's worst case of ${stated} ${unit} exceeds a whole budget`;
+      const detail = `the call's worst case of ${formatAmount(stated, unit)} exceeds a whole budget`;
       throw new ApiError(429, "over_budget", `${detail} of quota "${this.quota}"; ${ADVICE}`);
     } else {
       this.warnings.push(

@@ -3,11 +3,11 @@ import { jobPath } from "../protocol";
 import { bodyOf } from "./answer";
 import type { Cluster } from "./cluster";
 import type { Signal } from "./signal";
+import { formatAmount, rateName } from "./wording";
 
-interface Gate {
+export interface Gate {
   gate: string;
   open: boolean;
-  id?: string;
   name?: string;
   opens_at?: string;
   backoff_until?: string;
@@ -27,6 +27,7 @@ export interface Why {
   times_out_at?: string;
   position?: number;
   gates?: Gate[];
+  cause?: { message: string };
 }
 
 const HOLDERS_MAX = 3;
@@ -54,7 +55,5 @@ function describeGate(gate: Gate): string {
   }
   if (gate.backoff_until) return `the quota backs off${tenant} until ${gate.backoff_until}`;
   const until = gate.opens_at ? ` until ${gate.opens_at}` : "";
-  const limit = `${gate.max} ${gate.unit ?? "requests"}`;
-  if (gate.name) return `${gate.name} (${limit}) has no room${until}`;
-  return `rate ${gate.id} (${limit}) has no room${tenant}${until}`;
+  return `${rateName(gate)} (${formatAmount(gate.max ?? 0, gate.unit)}) has no room${until}`;
 }

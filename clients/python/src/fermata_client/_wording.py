@@ -1,0 +1,19 @@
+"""Amounts and limits in words, for errors and warnings."""
+
+from ._call import Json
+from ._costs import MONEY
+
+
+def format_amount(count: int, unit: str) -> str:
+    """Money is truncated to cents from $1, as in the cluster's messages."""
+    if unit != MONEY:
+        return f"{count} {unit}"
+    dollars, micros = divmod(count, 10**6)
+    decimals = f"{micros:06}"[: 2 if dollars else 6].rstrip("0")
+    return f"${dollars:,}.{decimals:0<2}" if decimals else f"${dollars:,}"
+
+
+def rate_name(gate: Json) -> str:
+    """Older nodes give a gate no name."""
+    owner = f'for tenant "{gate["tenant"]}"' if gate.get("tenant") else "of the quota"
+    return gate.get("name") or f"the {gate.get('unit', 'requests')} rate {owner}"
