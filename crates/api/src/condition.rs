@@ -122,6 +122,9 @@ pub struct LimitUsage {
     /// What replaces the defined value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#override: Option<LimitOverride>,
+    /// Set on the shared rate of the quota itself that work waits for, or else on its fullest.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub scarcest: bool,
     /// Its use. `max` and `queue` have the unit `jobs`.
     #[serde(flatten)]
     pub usage: RateUsage,

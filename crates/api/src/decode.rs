@@ -67,8 +67,7 @@ pub fn parse<'de, T: Deserialize<'de>>(body: &'de [u8]) -> Result<T, ProblemDeta
     Ok(value)
 }
 
-/// Like [`parse`], for the list item at path `place`. Drops serde's line and column, which would
-/// be relative to the item.
+/// Like [`parse`], for the list item at path `place`.
 pub(crate) fn parse_item<'de, T: Deserialize<'de>>(
     json: &'de str,
     place: impl Display,
@@ -78,9 +77,6 @@ pub(crate) fn parse_item<'de, T: Deserialize<'de>>(
         return Ok(value);
     }
     parse(json.as_bytes()).map_err(|mut problem| {
-        if let Some(at) = problem.detail.rfind(" at line ") {
-            problem.detail.truncate(at);
-        }
         problem.field = Some(match problem.field {
             None => place.to_string(),
             Some(field) => format!("{place}.{field}"),
@@ -94,11 +90,17 @@ fn problem(path: &str, error: &serde_json::Error) -> ProblemDetails {
     if error.classify() != Category::Data {
         return ProblemDetails::new(ErrorCode::InvalidJson, detail);
     }
+    // The field says where it is, also if the JSON was generated from a form, a flag or a file.
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    detail.truncate(
+        detail
+            .strip_suffix(&position)
+            .map_or(detail.len(), str::len),
+    );
     for (name, meaning) in NUMBERS {
-        // Replace only serde's own text before the position, never quoted input.
-        let last = detail.rfind(&format!("{name} at line "));
-        if let Some(at) = last.filter(|at| !detail[at + name.len()..].contains(',')) {
-            detail.replace_range(at..at + name.len(), meaning);
+        // Only serde's own text is at the end, never quoted input.
+        if let Some(start) = detail.strip_suffix(name) {
+            detail = [start, meaning].concat();
         }
     }
     field_error(path, detail)

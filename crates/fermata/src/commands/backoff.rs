@@ -14,6 +14,7 @@ use super::quota::overrides::subject;
 use crate::config::arguments::{is_quota, key, name_or_id};
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
+use crate::config::time::after_s;
 use crate::error::CommandError;
 use crate::output::flow;
 use crate::output::printer::Printer;
@@ -102,9 +103,12 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
                         response["still_holds"] = serde_json::json!(holds);
                     }
                     printer.show_next(&response, |_| {
-                        let lines = holds
-                            .iter()
-                            .map(|it| format!("  still held: {}\n", printable(&flow::reason(it))));
+                        let lines = holds.iter().map(|it| {
+                            format!(
+                                "  still held: {}\n",
+                                printable(&flow::reason(it, after_s(0)))
+                            )
+                        });
                         format!("{} cleared\n{}", name(id, tenant), String::from_iter(lines))
                     })
                 })

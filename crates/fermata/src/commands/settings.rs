@@ -11,7 +11,6 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::export::retention;
-use crate::config::definitions::without_line;
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
@@ -150,7 +149,7 @@ async fn update(client: &Client, changes: &[Assignment]) -> Result<Settings, Com
             decode::parse(settings.to_string().as_bytes()).map_err(|problem| {
                 CommandError::InvalidInput {
                     place: "the arguments".to_owned(),
-                    problem: Box::new(without_line(problem)),
+                    problem: Box::new(problem),
                 }
             })?;
         match client.put_settings(&settings).await {

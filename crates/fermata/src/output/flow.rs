@@ -6,7 +6,6 @@ use fermata_api::time::Timestamp;
 
 use super::printer::Tone;
 use super::table::{Cell, Line, cell, maybe};
-use crate::config::time::after_s;
 use crate::text::json_name;
 
 /// Nodes before 0.5.0 have only the `released` status.
@@ -30,6 +29,7 @@ fn tone(severity: Severity) -> Tone {
 pub(crate) fn status_lines(
     condition: Option<&Condition>,
     released: Option<PoolStatus>,
+    now: Timestamp,
 ) -> Vec<Line> {
     let reasons = condition.iter().flat_map(|it| &it.reasons).enumerate();
     let mut lines = Vec::from_iter(reasons.map(|(position, it)| match position {
@@ -37,10 +37,10 @@ pub(crate) fn status_lines(
             "status",
             Some(Cell::new(
                 tone(it.severity),
-                format!("{}: {}", json_name(&it.state), reason(it)),
+                format!("{}: {}", json_name(&it.state), reason(it, now)),
             )),
         ),
-        _ => ("also", Some(cell(reason(it)))),
+        _ => ("also", Some(cell(reason(it, now)))),
     }));
     if lines.is_empty() {
         lines.push(("status", Some(status(condition, released))));
@@ -48,7 +48,7 @@ pub(crate) fn status_lines(
     lines
 }
 
-pub(crate) fn reason(reason: &Reason) -> String {
+pub(crate) fn reason(reason: &Reason, now: Timestamp) -> String {
     let verb = match reason.code.as_str() {
         "running_out" => "runs out",
         "spent" | "used_up" => "resets",
@@ -56,7 +56,7 @@ pub(crate) fn reason(reason: &Reason) -> String {
     };
     let time = reason
         .at
-        .map(|at| format!("; it {verb} {}", estimate(at, after_s(0))));
+        .map(|at| format!("; it {verb} {}", estimate(at, now)));
     reason.message.clone() + &time.unwrap_or_default()
 }
 

@@ -25,15 +25,15 @@ fn backlog_is_explained_at_a_glance() {
     output(&cluster, &format!("{submit}=3000 {flood}"));
 
     let pools = output(&cluster, "pool list");
-    assert_eq!(rows(&pools), ["cap:llm throttled", "cap:idle ok"]);
+    assert_eq!(rows(&pools), ["cap:llm waiting", "cap:idle ok"]);
     assert!(!pools.contains("/h "), "no job has started: {pools}");
     let by_id = output(&cluster, "pool list --sort id");
-    assert_eq!(rows(&by_id), ["cap:idle ok", "cap:llm throttled"]);
+    assert_eq!(rows(&by_id), ["cap:idle ok", "cap:llm waiting"]);
     let listed = cluster.json(&["pool", "list"]);
     assert_eq!(listed["items"][0]["id"], "cap:idle", "JSON is by id");
     // A cursor of the released order still works.
     let rest = output(&cluster, "pool list --after cap:idle");
-    assert_eq!(rows(&rest), ["cap:llm throttled"]);
+    assert_eq!(rows(&rest), ["cap:llm waiting"]);
 
     let windows = output(&cluster, "pool windows");
     let cells = Vec::from_iter(windows.split_whitespace().rev().take(3));
@@ -43,7 +43,7 @@ fn backlog_is_explained_at_a_glance() {
     let (details, tenants) = shown.split_once("\n\n").expect("two parts");
     let head = cluster.json(&["job", "why", "acme"]);
     for expected in [
-        "throttled: the next job needs 3000 tokens of the rate tokens/1h, which has 300 left",
+        "waiting: the next job needs 3000 tokens of the rate tokens/1h of quota \"llm\", which has 300 left",
         "in about ",
         head["earliest_at"].as_str().expect("a time"),
     ] {
@@ -81,7 +81,7 @@ fn rate_that_jobs_wait_for_is_listed_and_shown() {
     assert!(pools.contains("/30000 tokens"), "{pools}");
     assert!(pools.contains(id), "{pools}");
     let shown = output(&cluster, &show);
-    for expected in ["throttled", "/30000 tokens", "cap:llm (1 queued)"] {
+    for expected in ["waiting", "/30000 tokens", "cap:llm (1 queued)"] {
         assert!(shown.contains(expected), "no {expected:?} in {shown}");
     }
     assert_eq!(cluster.json(&["pool", "show", id])["max"], 30_000);

@@ -101,7 +101,9 @@ fn masking_override_is_named_with_the_command_that_clears_it() {
         "microusd=150/month",
     ]);
     let assign = || cluster.run(&["quota", "assign", "org", tenant, "--plan", "gold"]);
-    let warning = assign().assert_exit(0, "900 -> 150").stderr;
+    let warning = assign()
+        .assert_exit(0, "is $0.00015 until the override is cleared")
+        .stderr;
     let command = warning.split('`').nth(1).expect("a command");
     let script = command.replacen("fermata", "\"$0\"", 1);
     let mut shell = isolated("sh");

@@ -120,7 +120,9 @@ fn denials_are_shown_by_quota_and_tenant() {
     assert_has_row(&text, "denials 3");
     let row = text.lines().find(|row| row.starts_with("acme"));
     assert!(row.is_some_and(|row| row.ends_with(" 3")), "{text}");
-    assert_has_row(&output(&cluster, "quota show org"), "recent denials 3");
+    cluster
+        .run_line("quota show org")
+        .assert_exit(0, "3 requests were denied");
 }
 
 #[test]

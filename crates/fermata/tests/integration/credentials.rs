@@ -87,7 +87,7 @@ fn isolated_warns_of_a_budget_without_a_tenant_rate() {
     )
     .assert_exit(0, "q");
     run(&cluster, ADMIN, "key create a --quota q --isolated")
-        .assert_exit(0, "can use up the tokens");
+        .assert_exit(0, "can use up the rate tokens/month");
     run(
         &cluster,
         ADMIN,

@@ -166,7 +166,7 @@ fn overrides_are_shown_and_set_warns_about_them() {
     }
     assert_eq!(quota(&cluster)["overrides"][0]["id"], "cap:q");
     ok(&cluster, "quota set q --rate tokens=100/1h")
-        .assert_exit(0, "precedence over the quota: tokens/1h: 100 -> 2");
+        .assert_exit(0, "precedence: the rate tokens/1h of quota \"q\" is 2");
     let other = ok(&cluster, "quota set other --max 1");
     assert!(!other.stderr.contains("warning"), "{other:?}");
 }

@@ -267,7 +267,7 @@ fn tenant_without_rates_waits_out_its_pause() {
     ok(
         &cluster,
         "quota show q",
-        "throttled: the next job's tenant is paused",
+        "waiting: tenant \"a\" of quota \"q\" is in a backoff",
     );
     ok(&cluster, "backoff clear q --tenant a", "");
     ok(&cluster, "job show a", "starting");
@@ -289,7 +289,7 @@ fn status_and_usage_follow_the_scarcest_rate() {
     ok(
         &cluster,
         "quota show q",
-        "at_limit: the rate tokens/1h is used up",
+        "at_limit: the rate tokens/1h of quota \"q\" is used up",
     );
     ok(&cluster, "usage q --since 1h --by tenant", " 0%");
     let usage = cluster.json(&["usage", "q", "--by", "tenant"]);
@@ -343,6 +343,6 @@ fn failures_are_grouped_rerun_and_dismissed() {
     cluster
         .run_line("exec --quota q -- false")
         .assert_exit(1, "");
-    ok(&cluster, "quota show q", "failing: 1 job failed");
+    ok(&cluster, "quota show q", "ok: 1 job failed");
     assert_eq!(groups()[0]["permits"], 1);
 }

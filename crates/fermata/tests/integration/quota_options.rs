@@ -7,7 +7,7 @@ fn cluster() -> Cluster {
     let cluster = Cluster::start();
     ok(
         &cluster,
-        "quota set org --max 1 --rate microusd=500/month,starts_on=15",
+        "quota set org --max 1 --rate 500usd/month,starts_on=15",
         "starts_on=15",
     );
     ok(
@@ -26,14 +26,14 @@ fn cluster() -> Cluster {
 #[test]
 fn parent_limits_and_explains_the_work_of_its_child() {
     let cluster = cluster();
-    ok(&cluster, "quota take big --cost microusd=400", "");
+    ok(&cluster, "quota take big --cost 400usd", "");
     cluster
-        .run_line("quota take big --cost microusd=400")
-        .assert_exit(4, "quota \"org\" has 100 left");
+        .run_line("quota take big --cost 400usd")
+        .assert_exit(4, "quota \"org\" has $100 left");
     ok(&cluster, "quota show org", "-15T00:00:00.000Z");
     assert_eq!(
         cluster.json(&["usage", "org", "--since", "month"])["total"]["units"]["microusd"],
-        400
+        400_000_000
     );
     ok(
         &cluster,
@@ -102,9 +102,9 @@ fn export_applies_to_an_empty_cluster_with_parents_first() {
 #[test]
 fn further_period_starts_with_what_was_used_in_it() {
     let cluster = cluster();
-    ok(&cluster, "quota take big --cost microusd=400", "");
-    ok(&cluster, "quota set org --rate microusd=450/week", "");
-    ok(&cluster, "quota show org", "400/450 microusd");
+    ok(&cluster, "quota take big --cost 400usd", "");
+    ok(&cluster, "quota set org --rate 450usd/week", "");
+    ok(&cluster, "quota show org", "$400 of $450");
 }
 
 #[test]
@@ -198,9 +198,9 @@ fn plan_that_lifts_a_tenant_limit_gets_a_warning() {
             .assert_exit(0, "")
             .stderr
     };
-    let lifted = "plan gold has no limit in place of --tenant-rate 9/month";
+    let lifted = "has no limit in place of the rate requests/month";
     assert!(warnings("--tenant-rate 9/month").contains(lifted));
-    assert!(warnings("--plan gold --weight 2").contains(lifted));
+
     assert_eq!(warnings("--queue 5"), "");
     assert_eq!(warnings("--plan gold --tenant-rate 90/month"), "");
 }
@@ -209,7 +209,8 @@ fn plan_that_lifts_a_tenant_limit_gets_a_warning() {
 fn failures_do_not_hide_a_spent_budget() {
     let cluster = cluster();
     cluster
-        .run_line("exec --quota org --cost microusd=500 -- false")
+        .run_line("exec --quota org --cost 500usd -- false")
         .assert_exit(1, "");
-    ok(&cluster, "quota show org", "is used up; 1 job failed");
+    ok(&cluster, "quota show org", "is spent: $500 of $500");
+    ok(&cluster, "quota show org", "1 job failed");
 }

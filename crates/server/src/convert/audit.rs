@@ -9,15 +9,20 @@ use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, 
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::to_api::{self, text, time};
-use super::{keys, named_quotas};
+use super::{keys, named_quotas, names};
 
 /// Shown in place of start-action header values.
 pub(crate) const REDACTED: &str = "<redacted>";
 
 /// Selects the old or the new value.
 type Side = fn(&FieldChange) -> &Value;
-/// Writes an amount of a unit.
-type Number = fn(&str, u64) -> String;
+/// Writes an amount of a rate, and the name of that rate.
+type Words = fn(&str, u64) -> (String, String);
+const RELEASED: Words = |rate, count| (count.to_string(), rate.to_owned());
+const IN_DOLLARS: Words = |rate, count| match names::of_money(rate) {
+    Some(name) => (amount::number(amount::MONEY, count), name),
+    None => RELEASED(rate, count),
+};
 const BEFORE: Side = |change| &change.before;
 const AFTER: Side = |change| &change.after;
 
@@ -73,7 +78,7 @@ pub(crate) fn record(
         },
         revision: record.revision,
         change: match values {
-            Some(values) => summary(record.action, values, |_, count| count.to_string()),
+            Some(values) => summary(record.action, values, RELEASED),
             None => text(&record.change),
         },
     }
@@ -136,7 +141,7 @@ pub(crate) fn description(pool: &Pool, action: Action, values: &AuditValues) -> 
         ..
     }) = values.fields.first()
     else {
-        return summary(action, values, amount::number);
+        return summary(action, values, IN_DOLLARS);
     };
     let mut filter: serde_json::Value = serde_json::from_slice(filter).ok()?;
     let id = filter.as_object_mut()?.remove("pool")?;
@@ -147,15 +152,14 @@ pub(crate) fn description(pool: &Pool, action: Action, values: &AuditValues) -> 
     ))
 }
 
-/// An amount of a rate whose name is `UNIT/LENGTH`.
-fn amount_of((name, count): &(Box<str>, u64), number: Number) -> String {
-    let unit = name.split('/').next().unwrap_or_default();
-    format!("{} of {name}", number(unit, *count))
+fn amount_of((rate, count): &(Box<str>, u64), words: Words) -> String {
+    let (amount, name) = words(rate, *count);
+    format!("{amount} of {name}")
 }
 
 /// The `change` field. It reads as in format 1, so that scripts see no difference after an upgrade.
 /// A reset has one only from format 4.
-fn summary(action: Action, values: &AuditValues, number: Number) -> Option<String> {
+fn summary(action: Action, values: &AuditValues, words: Words) -> Option<String> {
     let first = values.fields.first().map(|it| (&it.before, &it.after));
     Some(match (action, first) {
         (
@@ -176,10 +180,10 @@ fn summary(action: Action, values: &AuditValues, number: Number) -> Option<Strin
             let jobs = json(&values.fields.last()?.after)?;
             format!("{jobs} matching {}", String::from_utf8_lossy(filter))
         }
-        (Action::Reset | Action::ResetAll, Some(_)) => reset_summary(values, number)?,
+        (Action::Reset | Action::ResetAll, Some(_)) => reset_summary(values, words)?,
         (Action::AssignPlan, Some(_)) => assignment_summary(values)?,
-        (Action::CreditQuota, _) => credit_summary("credited", values, AFTER, number),
-        (Action::ClearCredits, _) => credit_summary("withdrew", values, BEFORE, number),
+        (Action::CreditQuota, _) => credit_summary("credited", values, AFTER, words),
+        (Action::ClearCredits, _) => credit_summary("withdrew", values, BEFORE, words),
         (Action::BackOff, Some((_, Value::Instant(until)))) => format!("paused until {until}"),
         (Action::SetTime, Some((Value::Instant(old), Value::Instant(new)))) => {
             format!("cluster time from {old} to {new}")
@@ -191,9 +195,9 @@ fn summary(action: Action, values: &AuditValues, number: Number) -> Option<Strin
             format!("backoff cleared; it was set until {until}")
         }
         (Action::ClearBackoff, _) => "no backoff was set".to_owned(),
-        (Action::PutOverride, _) => override_summary(values, AFTER, number),
+        (Action::PutOverride, _) => override_summary(values, AFTER, words),
         (Action::DeleteOverride, None) => "none was set".to_owned(),
-        (Action::DeleteOverride, _) => format!("was: {}", override_summary(values, BEFORE, number)),
+        (Action::DeleteOverride, _) => format!("was: {}", override_summary(values, BEFORE, words)),
         (Action::AddMember, Some((_, Value::Text(peer)))) => {
             format!("reached by its peers at {peer}")
         }
@@ -228,12 +232,12 @@ fn assignment_summary(values: &AuditValues) -> Option<String> {
     Some(changes.collect::<Option<Vec<_>>>()?.join(", "))
 }
 
-fn credit_summary(verb: &str, values: &AuditValues, side: Side, number: Number) -> String {
+fn credit_summary(verb: &str, values: &AuditValues, side: Side, words: Words) -> String {
     let mut parts = Vec::new();
     for change in &values.fields {
         match side(change) {
             Value::Amounts(amounts) => {
-                parts.extend(amounts.iter().map(|it| amount_of(it, number)));
+                parts.extend(amounts.iter().map(|it| amount_of(it, words)));
             }
             Value::Text(note) => parts.push(format!("note {note:?}")),
             _ => {}
@@ -242,11 +246,11 @@ fn credit_summary(verb: &str, values: &AuditValues, side: Side, number: Number) 
     format!("{verb} {}", parts.join(", "))
 }
 
-fn reset_summary(values: &AuditValues, number: Number) -> Option<String> {
+fn reset_summary(values: &AuditValues, words: Words) -> Option<String> {
     let (mut parts, mut whose) = (Vec::new(), String::new());
     for change in &values.fields {
         match &change.before {
-            Value::Amounts(amounts) => parts.extend(amounts.iter().map(|it| amount_of(it, number))),
+            Value::Amounts(amounts) => parts.extend(amounts.iter().map(|it| amount_of(it, words))),
             Value::Rates(rates) => parts.extend(
                 rates
                     .iter()
@@ -259,7 +263,7 @@ fn reset_summary(values: &AuditValues, number: Number) -> Option<String> {
     (!parts.is_empty()).then(|| format!("discarded {}{whose}", parts.join(", ")))
 }
 
-fn override_summary(values: &AuditValues, side: Side, number: Number) -> String {
+fn override_summary(values: &AuditValues, side: Side, words: Words) -> String {
     let defined = |field| {
         values
             .fields
@@ -281,8 +285,9 @@ fn override_summary(values: &AuditValues, side: Side, number: Number) -> String 
             }
             (Field::Count, Value::Unsigned(value), _, Some(Value::Rates(rates))) => {
                 let rate = rates.first()?;
-                let [old, new] = [rate.count, *value].map(|it| number(&rate.unit, it));
-                return Some(format!("{} from {old} to {new}", rate.name()));
+                let [(old, name), (new, _)] =
+                    [rate.count, *value].map(|it| words(&rate.name(), it));
+                return Some(format!("{name} from {old} to {new}"));
             }
             _ => {}
         }

@@ -1,6 +1,6 @@
 //! Converts the limits in effect for a quota and an optional tenant (S163).
 
-use fermata_api::condition::LimitUsage;
+use fermata_api::condition::{Condition, LimitUsage};
 use fermata_api::named_quotas::RateUsage;
 use fermata_api::vendor::VendorLimit;
 use fermata_pool::Pool;
@@ -33,6 +33,26 @@ pub(crate) fn own_rates(limits: &[LimitUsage], quota: &str) -> Vec<RateUsage> {
         .iter()
         .filter(|it| it.quota == quota && it.rate.is_some());
     own.map(|limit| limit.usage.clone()).collect()
+}
+
+/// Marks the rate that a chart of the quota should show.
+pub(crate) fn mark_scarcest(limits: &mut [LimitUsage], quota: &str, condition: Option<&Condition>) {
+    let own = limits
+        .iter_mut()
+        .filter(|it| it.quota == quota && it.rate.is_some());
+    let scarcest = own.rev().max_by_key(|limit| {
+        let mut waits = condition
+            .iter()
+            .flat_map(|it| &it.reasons)
+            .filter(|it| matches!(&*it.code, "rate" | "oversized") && it.tenant.is_none());
+        let is_awaited = waits
+            .any(|it| it.quota.as_deref() == Some(quota) && it.limit.as_ref() == Some(&limit.name));
+        let share = (u128::from(limit.usage.used) << 32).checked_div(limit.usage.limit.into());
+        (is_awaited, share.unwrap_or(u128::MAX))
+    });
+    if let Some(limit) = scarcest {
+        limit.scarcest = true;
+    }
 }
 
 fn limit(pool: &Pool, view: &LimitView<'_>, at: Instant) -> LimitUsage {

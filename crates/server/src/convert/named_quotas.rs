@@ -17,7 +17,7 @@ use fermata_pool::query::{self, Stored};
 use fermata_pool::time::{Calendar, Instant};
 
 use super::from_api::{self, invalid};
-use super::limits::{limits, own_rates};
+use super::limits::{limits, mark_scarcest, own_rates};
 use super::quotas::costs;
 use super::status;
 use super::to_api::{self, time};
@@ -148,6 +148,7 @@ pub(crate) fn view(
         let id = pool_of(name);
         (usage.status, usage.status_detail, usage.condition) =
             status::status(pool, (&id, None), visibility, at);
+        mark_scarcest(&mut usage.limits, name, usage.condition.as_ref());
         usage.flow = status::flow(pool, &id, (at, calendar));
         usage.backoff_until = pool.backoff_until(&id, at).map(time);
         usage.ancestors = pool

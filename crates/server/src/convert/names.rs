@@ -3,7 +3,7 @@
 use fermata_api::amount::MONEY;
 use fermata_pool::Pool;
 use fermata_pool::id::QuotaWindow;
-use fermata_pool::named_quota::{Period, QuotaRate};
+use fermata_pool::named_quota::QuotaRate;
 
 /// The quota or tenant that a pool or window belongs to.
 pub(crate) fn owner(pool: &Pool, id: &str) -> String {
@@ -38,9 +38,16 @@ pub(crate) fn limit(pool: &Pool, id: &str) -> String {
 }
 
 pub(crate) fn rate(rate: &QuotaRate) -> String {
-    match rate.period().filter(|_| *rate.unit == *MONEY) {
-        Some((_, Period::Day)) => "the daily budget".to_owned(),
-        Some((_, period)) => format!("the {}ly budget", period.word()),
-        None => format!("the rate {}", rate.name()),
-    }
+    let name = rate.name();
+    of_money(&name).unwrap_or_else(|| format!("the rate {name}"))
+}
+
+/// Words for the rate `UNIT/LENGTH` if it counts money, whose unit people need not know.
+pub(super) fn of_money(name: &str) -> Option<String> {
+    Some(match name.split_once('/')? {
+        (MONEY, "day") => "the daily budget".to_owned(),
+        (MONEY, period @ ("week" | "month")) => format!("the {period}ly budget"),
+        (MONEY, length) => format!("the spending limit per {length}"),
+        _ => return None,
+    })
 }

@@ -51,6 +51,7 @@ fn grade(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity, Po
         Cause::Denials(_) => ("denials", State::AtLimit, Info, AtLimit),
         Cause::TenantMemory(100) => ("tenant_memory", State::AtLimit, Critical, AtLimit),
         Cause::TenantMemory(_) => ("tenant_memory", State::RunningOut, Warning, AtLimit),
+        Cause::Short(_) if is_budget => ("rate", State::Waiting, Warning, Throttled),
         Cause::Reserved(_) => ("reserved", State::Waiting, Info, Throttled),
         _ => ("rate", State::Waiting, Info, Throttled),
     }
@@ -87,6 +88,10 @@ pub(crate) fn convert(
         _ => None,
     };
     (shown.quota, shown.tenant, shown.at) = (label.quota, label.tenant, reason.at.map(time));
+    // An estimate moves with every read, and each change is an event of the stream.
+    if let (Cause::RunningOut(_), Some(at)) = (&reason.cause, reason.at) {
+        shown.at = Some(time(at.plus_us((-at.us()).rem_euclid(60_000_000))));
+    }
     shown.message = message(pool, reason);
     (status, shown)
 }

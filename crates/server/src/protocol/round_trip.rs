@@ -85,10 +85,6 @@ fn from_response<T: Writable>(body: &[u8], id: &str) -> Result<T, ProblemDetails
         ),
     };
     parse(json.as_bytes()).map_err(|mut problem| {
-        // The position refers to the rewritten text.
-        if let Some(at) = problem.detail.rfind(" at line ") {
-            problem.detail.truncate(at);
-        }
         problem.field = problem.field.map(|field| prefix + &field);
         problem
     })

@@ -153,10 +153,10 @@ fn dropped_limits(quota: &Quota) -> impl Iterator<Item = EditWarning> {
         let own = &plan.limits;
         let bounds = [("max", usual.max, own.max), ("queue", usual.queue, own.queue)].into_iter();
         let bounds = bounds.filter(|(_, usual, own)| usual.is_some() && own.is_none());
-        let rates = usual.rates.iter().map(QuotaRate::name);
-        let rates = rates.filter(|name| own.rates.iter().all(|rate| rate.name() != *name));
-        bounds.map(|(name, ..)| name.to_owned()).chain(rates).map(|limit| {
-            let message = format!("plan \"{}\" of quota \"{}\" has no limit in place of the per-tenant {limit}, so its tenants are exempt", plan.name, quota.name);
+        let rates = usual.rates.iter().map(names::rate);
+        let rates = rates.filter(|name| own.rates.iter().all(|rate| names::rate(rate) != *name));
+        bounds.map(|(name, ..)| format!("the {name}")).chain(rates).map(|limit| {
+            let message = format!("plan \"{}\" of quota \"{}\" has no limit in place of {limit} of other tenants, so its tenants are exempt", plan.name, quota.name);
             EditWarning::new("plan_drops_limit", message)
         })
     })

@@ -7,12 +7,12 @@ const IMPORTS_FORBIDDEN: &[(&str, &str, &str)] = &[
     (
         "fermata-pool",
         "[dependencies]\nfermata-calendar.workspace = true",
-        "no workspace crate",
+        "fermata-ids only",
     ),
     (
         "fermata-pool",
         "[dev-dependencies]\nfermata-api.workspace = true",
-        "no workspace crate",
+        "fermata-ids only",
     ),
     (
         "fermata-calendar",

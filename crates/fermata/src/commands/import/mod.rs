@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use self::convert::Converter;
 use self::input::{Input, Item, Object};
-use crate::config::definitions::{Syntax, all_valid, without_line};
+use crate::config::definitions::{Syntax, all_valid};
 use crate::error::CommandError;
 use crate::output::logging::warn;
 use crate::output::printer::{Format, Printer, print_document};
@@ -95,5 +95,5 @@ fn finish<T: DeserializeOwned>(
     converted
         .and_then(|fields| decode::parse(Value::Object(fields).to_string().as_bytes()))
         .and_then(validate)
-        .map_err(|problem| input::invalid(&item.place, without_line(problem)))
+        .map_err(|problem| input::invalid(&item.place, problem))
 }

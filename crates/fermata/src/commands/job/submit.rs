@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::watch::{WaitTimeout, succeeded, wait};
 use super::{view, why};
 use crate::config::arguments::{id, key, number};
-use crate::config::definitions::{MIB, invalid_json, read_text, without_line};
+use crate::config::definitions::{MIB, invalid_json, read_text};
 use crate::config::duration::seconds;
 use crate::config::launch::LaunchArgs;
 use crate::error::CommandError;
@@ -260,7 +260,7 @@ fn limits(given: Option<&str>) -> Result<Launch, CommandError> {
     let body = format!("{{\"limits\": {limits}}}");
     decode::parse(body.as_bytes()).map_err(|problem| CommandError::InvalidInput {
         place: "--limits".to_owned(),
-        problem: Box::new(without_line(problem)),
+        problem: Box::new(problem),
     })
 }
 

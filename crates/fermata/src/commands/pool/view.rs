@@ -282,7 +282,11 @@ fn details(pool: &Pool, impact: Option<&ImpactView>, printer: Printer) -> String
     let set = pool.r#override.as_ref();
     let [arrivals, starts, drain] = flow::lines(pool.flow, after_s(0));
     let mut lines = vec![("pool", Some(cell(&pool.id)))];
-    lines.extend(flow::status_lines(pool.condition.as_ref(), pool.status));
+    lines.extend(flow::status_lines(
+        pool.condition.as_ref(),
+        pool.status,
+        after_s(0),
+    ));
     // The window's own time is for a cost of 1, whatever the head waits for.
     let next_at = match (&pool.head, pool.status) {
         (Some(_), Some(_)) => pool.next_start_at,

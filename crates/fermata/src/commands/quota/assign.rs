@@ -10,8 +10,10 @@ use super::overrides::subject;
 use super::warnings;
 use crate::commands::batch::for_each;
 use crate::commands::export::has_billing_days;
+use crate::commands::pagination::quoted;
 use crate::config::arguments::{id, key, number};
 use crate::config::definitions::Assigned;
+use crate::config::quota_rate::format_rate_name;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 
@@ -80,7 +82,9 @@ pub(super) async fn run(
         };
         let usage = assigned.map_err(|error| CommandError::for_item("tenant", tenant, error))?;
         warnings::print(&usage.warnings, printer.format);
-        let report = Report {
+for rate in usage.overrides.iter().flat_map(|limit| &limit.rate) { let (quota, tenant, rate) = (quoted(quota), quoted(tenant), format_rate_name(rate));
+printer.aside(&format!("To follow the plan, run `fermata override clear {quota} --tenant {tenant} --rate {rate}`\n")); }
+let report = Report {
             quota,
             tenant,
             plan: usage.plan,

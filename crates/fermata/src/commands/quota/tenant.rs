@@ -6,6 +6,7 @@ use fermata_client::Client;
 use super::limits::limit_table;
 use super::overrides::describe;
 use crate::commands::usage::spending;
+use crate::config::time::after_s;
 use crate::error::CommandError;
 use crate::output::flow;
 use crate::output::printer::Printer;
@@ -33,7 +34,11 @@ fn details(view: &TenantUsage, printer: Printer) -> String {
         ("tenant", Some(cell(&view.tenant))),
         ("quota", view.quota.as_ref().map(cell)),
     ];
-    lines.extend(flow::status_lines(view.condition.as_ref(), None));
+    lines.extend(flow::status_lines(
+        view.condition.as_ref(),
+        None,
+        after_s(0),
+    ));
     lines.extend([
         ("plan", Some(cell(plan))),
         ("billing day", view.starts_on.map(cell)),

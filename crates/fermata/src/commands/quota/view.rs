@@ -188,7 +188,11 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
     let reserve = (quota.reserve_percent > 0).then(|| cell(format!("{}%", quota.reserve_percent)));
     let [arrivals, starts, drain] = flow::lines(usage.flow, after_s(0));
     let mut lines = vec![("quota", quota.name.as_ref().map(cell))];
-    lines.extend(flow::status_lines(usage.condition.as_ref(), usage.status));
+    lines.extend(flow::status_lines(
+        usage.condition.as_ref(),
+        usage.status,
+        after_s(0),
+    ));
     let one = [
         ("revision", quota.revision.map(cell)),
         ("running", Some(of(usage.running, max))),

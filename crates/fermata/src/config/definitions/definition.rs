@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::tree::{Content, PARAMS, PARAMS_JSON, Tree, canonical};
-use super::{Assignment, lint, shorthand, without_line};
+use super::{Assignment, lint, shorthand};
 use crate::config::arguments;
 use crate::text::json_name;
 
@@ -193,7 +193,7 @@ fn decode_tree<T: DeserializeOwned>(tree: &Tree) -> Result<T, ProblemDetails> {
         let fields = lint::unsupported::<T>(tree);
         // For a single field, the decoder's message lists the alternatives.
         let [first, _, ..] = &fields[..] else {
-            return without_line(problem);
+            return problem;
         };
         let mut detail = format!("unsupported fields: {}", fields.join(", "));
         if tree.get("plugin").or(tree.get("triggers")).is_some() {

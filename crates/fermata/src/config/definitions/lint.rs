@@ -89,8 +89,8 @@ fn unknown_fields<T: DeserializeOwned>(path: &str, tree: &Tree) -> Vec<String> {
         let kind = kind.clone().map(|json| ("type", json));
         let json = object([(key, value.to_json())].into_iter().chain(kind));
         decode::parse::<T>(json.as_bytes()).is_err_and(|problem| {
-            let start = format!("unknown field `{}`", excerpt(key));
-            problem.code == ErrorCode::UnknownField && problem.detail.starts_with(&start)
+            problem.code == ErrorCode::UnknownField
+                && problem.field.as_deref() == Some(&*excerpt(key))
         })
     };
     let unknown = tree

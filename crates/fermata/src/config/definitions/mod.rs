@@ -287,11 +287,3 @@ pub(crate) fn invalid_json(place: &str, error: &impl ToString) -> CommandError {
         )),
     }
 }
-
-/// Strips the line and column from an error in generated JSON, where they would mislead.
-pub(crate) fn without_line(mut problem: ProblemDetails) -> ProblemDetails {
-    if let Some(at) = problem.detail.rfind(" at line ") {
-        problem.detail.truncate(at);
-    }
-    problem
-}

@@ -98,6 +98,7 @@ async fn starts_after_reset_counts_jobs_at_any_rate() {
     for id in 0..9 {
         permit(&node, &id.to_string(), "llm", tokens(300)).await;
     }
+    assert_eq!(usage(&node, "llm").await["limits"][1]["scarcest"], true);
     let pools = crate::stream::first(&node, "pools", "").await;
     for shown in [&pools, &pools["rows"][0], &pools["rows"][1]] {
         assert_eq!(shown["starts_after_reset"], 3, "{pools}");
@@ -191,7 +192,7 @@ async fn refused_tenant_is_named_without_alarming_its_quota() {
     assert_eq!(spending["total"]["units"]["microusd"], 100_000_000);
     assert_fields(
         &spending["quotas"][0],
-        &json!({"quota": "small", "units": {"microusd": 70_000_000}}),
+        &json!({"quota": "small", "units": {"microusd": 70_000_000, "requests": 1}}),
     );
     // A deleted child stays in the report, so that the rows still add up to the budget.
     assert_eq!(node.delete("/v1/quotas/small").await.status, 204);
