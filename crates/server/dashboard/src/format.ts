@@ -57,10 +57,6 @@ export const milliseconds = (ms: number) => (ms < 1000 ? `${number(ms)}ms` : dur
 export const percent = (part: number, whole: number) =>
   whole ? `${Math.floor((100 * part) / whole)}%` : "–";
 
-/** Starts a message from the server with a capital, unless its first word is an ID. */
-export const sentence = (text: string) =>
-  text.replace(/^[a-z](?=[a-z]* )/, (it) => it.toUpperCase());
-
 export const WINDOWS = new Map([
   [1, "second"],
   [60, "minute"],

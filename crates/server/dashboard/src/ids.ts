@@ -1,4 +1,4 @@
-// The IDs of pools and windows (S9, S78).
+// The IDs of pools and windows (S9, S78). No other module knows their prefixes.
 import type { QuotaRate } from "./api/types";
 
 /** What the server sends in place of a name that the key may not see. */
@@ -23,10 +23,18 @@ export const rateKey = ({ unit, per_seconds, period }: QuotaRate) =>
   `${unit}/${period ?? `${per_seconds}s`}`;
 
 export const quotaPool = (name: string) => `cap:${name}`;
+export const eventPool = (event: string) => `event:${event}`;
+export const sharedBucket = (key: string) => `rate:${key}`;
+
+/** The quota or capacity key that a pool is named after. */
+export const keyOfPool = (id?: string | null) => /^cap:(.*)/s.exec(id ?? "")?.[1];
+
+/** A cost names either a unit or a window. */
+export const isWindowId = (name: string) => name.includes(":");
 
 /** In work of `quota`, a `cap:` ID is that quota or an ancestor, and never a capacity key. */
 export const quotaOfPool = (id: string, quota?: string | null) =>
-  quota && id.startsWith("cap:") ? id.slice("cap:".length) : undefined;
+  quota ? keyOfPool(id) : undefined;
 
 /** Pages filter jobs by a quota's name, and the API by its pool. */
 export const byPool = ({ quota, ...filter }: Record<string, string | undefined>) =>

@@ -49,7 +49,7 @@ pageTest("failed jobs are found and retried once", {}, async (page, open) => {
   await see(row(page, "event:invoice"), "Failing");
   await see(page, "12 jobs failed in the last 24 hours");
   await capture(page, "1-failed-home");
-  await link(page, "12 failed jobs").click();
+  await link(page, "12 jobs failed in the last 24 hours").click();
   await hasTexts(cells(page, "State"), Array(12).fill("Failed (3)"));
   await capture(page, "1-failed-list");
   await field(page, "Tenant").fill("globex");
@@ -113,7 +113,7 @@ pageTest(
     await open("quotas");
     await link(page, "Show pools").click();
     await see(row(page, "rate:llm"), "29,700 / 30,000");
-    await see(row(page, "rate:llm"), /^Throttled$/);
+    await see(row(page, "rate:llm"), /^Waiting$/);
     const pool = row(page, "cap:vendor");
     await hasTexts(cells(pool, "Event").getByRole("link"), ["summarize", "translate"]);
     await hasTexts(cells(pool, "Usage"), ["29,700 / 30,000"]);
@@ -188,7 +188,7 @@ pageTest("a quota shows its peak, who used it, and when it runs out", {}, async 
   }
   await open("");
   await link(page, "openai").first().click();
-  await see(card(page, "Rates"), /Runs out in .* at the current pace/);
+  await see(page.locator(".quota-status"), "runs out in");
   const [peaks, tenants] = [card(page, "Peak usage"), card(page, "Usage by tenant")];
   for (const [range, step] of [
     ["1 hour", "minute"],
@@ -219,7 +219,7 @@ pageTest("a quota shows its peak, who used it, and when it runs out", {}, async 
   await visit(page, "pools/cap:openai");
   await card(page, "Usage against the limit").locator("canvas").waitFor();
   await link(page, "30 days").click();
-  await see(peaks, /Runs out in/);
+  await see(page, "runs out in");
   await capture(page, "3-usage-pool");
 });
 

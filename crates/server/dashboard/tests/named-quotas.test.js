@@ -166,7 +166,7 @@ pageTest("a job explains its tenant's slots, reserve and timeout", {}, async (pa
   const fields = { priority: -1, cost: { tokens: 30 }, queue_timeout_s: 1800 };
   await permit("crm", { id: "second", tenant: "acme", ...fields });
   await open("pools/cap:crm");
-  await see(card(page, "Backlog by tenant"), "Tenant's slots full");
+  await see(card(page, "Backlog by tenant"), "Tenant's slot");
   await link(card(page, "Queue"), "second").click();
   const why = card(page, "Why it waits");
   await see(why, "Concurrency of tenant acme: 1 running, 1 allowed");

@@ -43,7 +43,7 @@ pageTest(
     for (const [typed, problem] of [
       ["", "at least one limit"],
       ["45m", "m means minutes"],
-      ["5000B", "Invalid value"],
+      ["5000B", "invalid value"],
     ]) {
       await field(dialog, "Tokens per minute").fill(typed);
       await button(dialog, "Set override").click();
@@ -70,7 +70,7 @@ pageTest(
     await see(card(page, "Overrides"), "0 at once instead of 20");
     await see(card(page, "Overrides"), /0 at once instead of 20, set by oncall, ends in 5\dm/);
     await see(card(page, "Overrides"), halved);
-    await see(page, "Blocked");
+    await see(page, "allows no starts");
     await showsNoIds(page);
     await button(page, "Clear overrides").click();
     await confirm(page, "Clear overrides");
@@ -87,7 +87,7 @@ pageTest("pausing one tenant lets the others run", {}, async (page, open) => {
   await link(page, name).click();
   await button(row(page, tenant), "Pause").click();
   await confirm(page, "Pause");
-  await see(row(page, tenant), /Paused for 1\dm/);
+  await see(row(page, tenant), /backoff · ends in 1\dm/);
   await permit(name, { id: "held", tenant });
   await permit(name, { id: "free", tenant: "globex" });
   await hasState("free", "active");
@@ -100,7 +100,7 @@ pageTest("pausing one tenant lets the others run", {}, async (page, open) => {
   await confirm(page, "Close");
   await button(row(page, tenant), "Resume").click();
   await confirm(page, "Resume");
-  await gone(page.getByText("Paused for"));
+  await gone(page.getByText(/^Paused$/));
   await hasTexts(cells(page, "Queued"), ["0", "0"]);
 });
 
@@ -113,7 +113,7 @@ pageTest(
     await button(page, "Pause").click();
     await field(page, "Tenant").fill("<u>new</u>");
     await confirm(page, "Pause");
-    await see(row(page, "<u>new</u>"), "Paused for");
+    await see(row(page, "<u>new</u>"), /^Paused$/);
     await visit(page, "overrides");
     await button(row(page, "Tenant <u>new</u>"), "Resume").click();
     await showsNoIds(page);
@@ -127,7 +127,8 @@ pageTest("resuming a quota ends the backoffs of all its rates", {}, async (page,
   await open("quotas/mail");
   await button(page, "Pause").click();
   await confirm(page, "Pause");
-  await see(page, /Resumes in 1\dm.*paused by bootstrap/);
+  await see(page, /backoff · ends in 1\dm/);
+  await see(page, "Paused by key bootstrap");
   await cluster.api("POST", "windows/quota:mail%2Ftokens%2F60s/backoff", { for_s: 600 });
   await permit("mail", { tenant: "acme" });
   await hasTexts(row(page, "acme").getByRole("button"), ["Cancel jobs", "Pause"]);
@@ -199,7 +200,7 @@ pageTest("a tenant's override and reset change only its row", {}, async (page, o
   await button(row(page, "acme"), "Reset").click();
   await see(dialog, "Discards 900 tokens");
   await confirm(page, "Reset");
-  const meters = cells(page, "Tokens per hour").locator(".usage");
+  const meters = cells(page, "Tokens per hour").locator(".usage > .nowrap");
   await hasTexts(meters, ["0 / 100,000 tokens", "100 / 1,000 tokens"]);
   await button(row(page, "acme"), "Override").click();
   await button(dialog, "Clear overrides").click();

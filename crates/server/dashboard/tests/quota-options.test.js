@@ -95,10 +95,7 @@ pageTest("a family is linked, and explains a wait", {}, async (page, open) => {
   await define("model", { parents: [team] });
   await permit("model", { cost: { tokens: 400 } });
   await permit("model", { id: "waiter" });
-  // The parent is not on this page of the list.
-  await open("quotas?name=model");
-  await see(page, `Parent ${team}: 400 / 800 tokens per hour`);
-  await visit(page, "quotas");
+  await open("quotas");
   await see(page, `Parent of ${team}`);
   await showsNoIds(page);
   await capture(page, "options-home");
@@ -110,10 +107,12 @@ pageTest("a family is linked, and explains a wait", {}, async (page, open) => {
   await link(why, 'tokens/1h of quota "org"').click();
   await link(card(page, "Children"), team).click();
   await link(card(page, "Children"), "model").click();
-  await hasTexts(cells(card(page, "Parents"), "Scarcest rate"), [
+  for (const text of [
     "400 / 800 tokens per hour",
     "400 / 1,000 tokens per hour",
-  ]);
+    "1 / 1 jobs at once",
+  ])
+    await see(card(page, "Parents"), text);
   await showsNoIds(page);
 });
 
@@ -176,10 +175,13 @@ pageTest("a slowed rate says what the vendor reported", {}, async (page, open) =
   await define("followed", { follow_vendor: true, rates: [tokens(1200, 60)] });
   await reportVendor("followed", "halved", { limit: 600 });
   await open("quotas/followed");
-  await see(card(page, "Rates"), "The vendor allows 600; you set 1,200");
+  await see(card(page, "Rates"), "The vendor allows 600; your limit is 1,200");
   await hasTexts(page.locator(".quota-status").getByText("Override"), []);
   await reportVendor("followed", "shared", { limit: 1200, remaining: 50 });
-  await see(card(page, "Rates"), /Slowed to \d+ because the vendor has little left; you set 1,200/);
+  await see(
+    card(page, "Rates"),
+    /Slowed to \d+ because the vendor has little left; your limit is 1,200/,
+  );
 });
 
 pageTest("this month begins on the billing day", {}, async (page, open) => {

@@ -16,7 +16,7 @@ pageTest("the home page has one row per quota, with trouble first", {}, async (p
   await permit("llm", { cost: { tokens: 20_000 } });
   await hasTexts(cells(page, "Quota"), ["llm", "idle"]);
   await see(row(page, "llm"), "89,000 / 100,000 tokens per calendar month");
-  await see(row(page, "llm"), /^Waiting$/);
+  await see(row(page, "llm"), "the next job needs");
   await see(row(page, "llm"), "Drains in");
   await page.reload();
   await see(row(page, "llm"), "Up to 89,000 tokens/min");

@@ -18,17 +18,17 @@ pageTest("a backoff is set, explained and cleared", {}, async (page, open) => {
   await button(page, "Back off").click();
   await field(page, "Duration (seconds)").fill("1800");
   await confirm(page, "Set backoff");
-  await see(page, /Backoff ends in 29m/);
+  await see(page, /backoff · ends in 29m/);
   await cluster.launch("calm", 1, { id: "held" });
   await visit(page, "jobs/held");
   await see(card(page, "Why it waits"), "no limit in event:calm");
   await see(card(page, "Why it waits"), /Backoff ends in 29m/);
   await visit(page, "pools");
-  await see(row(page, "event:calm"), "Backing off");
+  await see(row(page, "event:calm"), /^Paused$/);
   await visit(page, "pools/event:calm");
   await button(page, "Clear backoff").click();
   await confirm(page, "Clear backoff");
-  await gone(page.getByText("Backing off"));
+  await gone(page.getByText(/^Paused$/));
   await visit(page, "jobs/held");
   await see(page, "Succeeded");
 });
@@ -36,7 +36,7 @@ pageTest("a backoff is set, explained and cleared", {}, async (page, open) => {
 pageTest("a bucket is listed only until its backoff ends", {}, async (page, open) => {
   await open("pools");
   await cluster.api("POST", "windows/rate:idle/backoff", { for_s: 5 });
-  await see(row(page, "rate:idle"), "Backing off");
+  await see(row(page, "rate:idle"), /^Paused$/);
   await see(row(page, "rate:idle"), "No open window");
   await gone(row(page, "rate:idle"));
 });
@@ -46,7 +46,7 @@ pageTest("a submitter backs off only its own keys, and clears none", {}, async (
   await open("pools/rate:own", { key });
   await button(page, "Back off").click();
   await confirm(page, "Set backoff");
-  await see(page, "Backing off");
+  await see(page, /^Paused$/);
   await hasTexts(page.locator("main button"), ["Back off"]);
   await visit(page, "pools/quota:own%2Ftokens%2Fmonth");
   await see(page, "This pool has no window");
@@ -75,7 +75,7 @@ pageTest(
     const tenants = card(page, "Backlog by tenant");
     await hasTexts(cells(tenants, "Tenant"), ["acme", markup]);
     await hasTexts(cells(tenants, "Queued"), ["3", "1"]);
-    await see(tenants, "Throttled");
+    await see(tenants, /^Window$/);
     await check(tenants);
     await tenants.getByRole("link", { name: "marked" }).click();
     await check(card(page, "Why it waits"));

@@ -66,9 +66,7 @@ export async function request<T>(
   const data: unknown = text && isJson ? JSON.parse(text) : undefined;
   if (!response.ok) {
     const problem = data as Partial<Problem> | undefined;
-    // A position in JSON that the user never saw is no help.
-    const detail = problem?.detail?.replace(/ at line \d+ column \d+$/, "");
-    const message = detail ?? `The request failed with HTTP ${response.status}.`;
+    const message = problem?.detail ?? `The request failed with HTTP ${response.status}.`;
     throw new ApiError(message, response.status, problem?.field, problem?.retry_with);
   }
   if (text && !isJson) throw new ApiError("The response is not JSON. Check the reverse proxy.");

@@ -281,7 +281,7 @@ export interface paths {
         };
         /**
          * Get the cluster status
-         * @description Role: viewer.
+         * @description Role: viewer, or billing.
          */
         get: operations["get_cluster"];
         put?: never;
@@ -301,7 +301,7 @@ export interface paths {
         };
         /**
          * Get the state format
-         * @description Role: viewer.
+         * @description Role: viewer, or billing.
          */
         get: operations["get_format"];
         put?: never;
@@ -321,7 +321,7 @@ export interface paths {
         };
         /**
          * Get or wait for the leader
-         * @description Role: viewer.
+         * @description Role: viewer, or billing.
          */
         get: operations["get_leader"];
         put?: never;
@@ -885,7 +885,7 @@ export interface paths {
         };
         /**
          * Get a quota and its usage
-         * @description Role: viewer.
+         * @description Role: viewer, or billing.
          */
         get: operations["get_quota"];
         /**
@@ -948,6 +948,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/quotas/{id}/check": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Check a quota without storing it
+         * @description Role: viewer.
+         */
+        post: operations["check_quota"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/quotas/{id}/credits": {
         parameters: {
             query?: never;
@@ -959,7 +979,7 @@ export interface paths {
         put?: never;
         /**
          * Add to budgets for this period
-         * @description Role: admin.
+         * @description Role: admin, or billing.
          */
         post: operations["credit_quota"];
         delete?: never;
@@ -979,7 +999,7 @@ export interface paths {
         put?: never;
         /**
          * Withdraw this period's credits
-         * @description Role: admin.
+         * @description Role: admin, or billing.
          */
         post: operations["clear_quota_credits"];
         delete?: never;
@@ -1056,6 +1076,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/quotas/{id}/spending": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get spending by quota
+         * @description Role: viewer, or billing.
+         */
+        get: operations["get_quota_spending"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/quotas/{id}/take": {
         parameters: {
             query?: never;
@@ -1085,7 +1125,7 @@ export interface paths {
         };
         /**
          * List a quota's usage by tenant
-         * @description Role: viewer.
+         * @description Role: viewer, or billing.
          */
         get: operations["list_quota_tenants"];
         put?: never;
@@ -1103,16 +1143,20 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        get?: never;
+        /**
+         * Get a tenant's limits and spending
+         * @description Role: viewer, or billing.
+         */
+        get: operations["get_quota_tenant"];
         /**
          * Give a tenant a plan or billing day
-         * @description Role: admin.
+         * @description Role: admin, or billing.
          */
         put: operations["assign_plan"];
         post?: never;
         /**
          * End a tenant's assignment
-         * @description Role: admin.
+         * @description Role: admin, or billing.
          */
         delete: operations["unassign_plan"];
         options?: never;
@@ -1625,6 +1669,8 @@ export interface components {
             after?: Record<string, never> | null;
             /** @description The old values of the changed fields. Absent if the target was created. */
             before?: Record<string, never> | null;
+            /** @description `change` with money in dollars and quotas by name, if that differs. */
+            description?: string | null;
             /** @description Changed fields whose values were too large to store. */
             omitted?: string[];
             /**
@@ -1936,6 +1982,20 @@ export interface components {
             requeue?: boolean;
             throttled?: components["schemas"]["Throttled"] | null;
         };
+        /** @description The status of a pool, bucket, quota or tenant, as the CLI and the dashboard show it. */
+        Condition: {
+            /** @description The most severe first. */
+            reasons?: components["schemas"]["Reason"][];
+            /** @description That of the first reason, or `ok`. */
+            severity: components["schemas"]["Severity"];
+            /** @description That of the first reason, or `ok`. */
+            state: components["schemas"]["ConditionState"];
+        };
+        /**
+         * @description A condition in one word.
+         * @enum {string}
+         */
+        ConditionState: "blocked" | "spent" | "failing" | "paused" | "running_out" | "waiting" | "at_limit" | "ok" | "unknown";
         /**
          * @description The read consistency.
          * @enum {string}
@@ -1945,6 +2005,8 @@ export interface components {
         CreatedKey: components["schemas"]["KeyView"] & {
             /** @description Its secret. */
             secret: components["schemas"]["Secret"];
+            /** @description What would make the key useless or unsafe. */
+            warnings?: components["schemas"]["EditWarning"][];
         };
         /** @description The body of `POST /v1/quotas/{id}/credits`. A repeat with the same `Idempotency-Key` adds nothing. */
         CreditRequest: {
@@ -2027,6 +2089,16 @@ export interface components {
              */
             status: number;
             why?: components["schemas"]["WhyView"] | null;
+        };
+        /** @description A likely mistake in an edit that is valid. */
+        EditWarning: {
+            /**
+             * @description `below_usage`, `tiny_amount`, `similar_unit`, `plan_drops_limit`, `unprotected_budget`, `overridden`,
+             *     `oversized_job`, `calendar`, `targets` or `unknown_name`. More may follow.
+             */
+            code: string;
+            /** @description For humans. The wording may change. */
+            message: string;
         };
         /**
          * @description Why a request failed.
@@ -2379,6 +2451,8 @@ export interface components {
             more_events?: boolean;
             /** @description The quota to which it belongs. Resetting a quota's pool resets all its windows (S78). */
             quota?: string | null;
+            /** @description The rate of that quota which an override's `count` replaces, such as `tokens/1m`. */
+            rate?: string | null;
             /**
              * Format: int64
              * @description How many of them are starting or active. Absent for a bucket.
@@ -2674,7 +2748,7 @@ export interface components {
              * @description The longest backoff that the key can cause, in seconds.
              */
             backoff_max_s?: number | null;
-            /** @description Binds a submitter to these capacity and rate keys. */
+            /** @description Binds a submitter to these quotas, capacity and rate keys, or a billing key to these quotas. */
             capacity_keys?: string[];
             /** @description Binds a submitter to these events. */
             events?: string[];
@@ -2709,7 +2783,7 @@ export interface components {
          * @description What an API key may do. Every role can read.
          * @enum {string}
          */
-        KeyRole: "viewer" | "submitter" | "worker" | "admin";
+        KeyRole: "viewer" | "submitter" | "worker" | "admin" | "billing";
         /** @description An API key without its secret. */
         KeyView: {
             /**
@@ -2905,6 +2979,23 @@ export interface components {
          * @enum {string}
          */
         LimitSource: "launch" | "event" | "node" | "category" | "universal";
+        /** @description One limit in effect. */
+        LimitUsage: components["schemas"]["RateUsage"] & {
+            /** @description `max`, `queue` or `rate`. */
+            kind: string;
+            /** @description The kind, or the unit and length of a rate, such as `tokens/1m`. */
+            name: string;
+            override?: components["schemas"]["LimitOverride"] | null;
+            /** @description The plan that it is part of. */
+            plan?: string | null;
+            /** @description The quota that defines it. */
+            quota: string;
+            rate?: components["schemas"]["QuotaRate"] | null;
+            /** @description Set on the shared rate of the quota itself that work waits for, or else on its fullest. */
+            scarcest?: boolean;
+            /** @description Set for a per-tenant limit. */
+            tenant?: string | null;
+        };
         /** @description A pool's effective limits, including overrides. */
         LimitsInForce: {
             /**
@@ -3337,6 +3428,7 @@ export interface components {
         /** @description A pool in a response. */
         PoolView: {
             backoff_until?: components["schemas"]["Timestamp"] | null;
+            condition?: components["schemas"]["Condition"] | null;
             /**
              * Format: int64
              * @description Its jobs in `delayed`.
@@ -3513,6 +3605,18 @@ export interface components {
              */
             usage_id?: string | null;
         };
+        /** @description The body of `POST /v1/quotas/{id}/check`, which stores nothing. */
+        QuotaCheck: {
+            /** @description Up to 4 ancestors that will be stored first. With any, conflicts with the cluster's state are not checked. */
+            ancestors?: components["schemas"]["Quota"][];
+            /** @description The body of a `PUT`. Its revision is ignored. */
+            quota: components["schemas"]["Quota"];
+        };
+        /** @description The response for a valid definition. */
+        QuotaCheckResult: {
+            /** @description Those that the `PUT` would return. */
+            warnings?: components["schemas"]["EditWarning"][];
+        };
         /** @description The body of `POST /v1/quotas/{id}/overrides`. Limits that it does not name keep their values. */
         QuotaOverrideRequest: {
             expires_at?: components["schemas"]["Timestamp"] | null;
@@ -3532,6 +3636,8 @@ export interface components {
         QuotaOverrides: {
             /** @description One for each overridden limit. */
             items: components["schemas"]["LimitOverride"][];
+            /** @description After a change: its likely mistakes. */
+            warnings?: components["schemas"]["EditWarning"][];
         };
         QuotaPage: {
             /** @description The next page's cursor, if there is one. */
@@ -3604,6 +3710,11 @@ export interface components {
             /** @description All rates of the quota or tenant, including those that are kept. */
             rates: components["schemas"]["RateReset"][];
         };
+        /** @description The work that named one quota, without that of its descendants. */
+        QuotaSpending: components["schemas"]["UsageCounts"] & {
+            /** @description The quota, which may have been deleted or moved since. */
+            quota: string;
+        };
         /** @description The body of `POST /v1/quotas/{id}/take`, which charges all rates or none (S86). */
         QuotaTake: {
             /** @description The cost by unit or window id; 1 by default (S81). */
@@ -3627,7 +3738,10 @@ export interface components {
             calendar?: components["schemas"]["BillingCalendar"] | null;
             /** @description The quotas that name it as a parent. Its usage includes theirs. */
             children?: string[];
+            condition?: components["schemas"]["Condition"] | null;
             flow?: components["schemas"]["Flow"] | null;
+            /** @description Its shared limits, and then those of each ancestor. */
+            limits?: components["schemas"]["LimitUsage"][];
             /** @description A queued job that exceeds one of the rates, and which others pass (S138). */
             oversized_job?: string | null;
             /**
@@ -3664,6 +3778,8 @@ export interface components {
              * @description Its usage IDs that no charge has settled yet. Budgets hold their maximum costs (S162).
              */
             unsettled_usage?: number;
+            /** @description In the response to a `PUT`: its likely mistakes. */
+            warnings?: components["schemas"]["EditWarning"][];
         };
         /** @description Another count for a rate of a quota. */
         RateCount: {
@@ -3827,6 +3943,32 @@ export interface components {
          * @enum {string}
          */
         ReadScope: "all" | "own";
+        /** @description One reason for a condition. */
+        Reason: {
+            at?: components["schemas"]["Timestamp"] | null;
+            /**
+             * @description `override`, `backoff`, `oversized`, `no_server`, `spent`, `running_out`, `used_up`, `rate`, `slots`,
+             *     `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory` or `mixed_limits`. More may follow.
+             */
+            code: string;
+            /**
+             * Format: int64
+             * @description The number of failures or denials.
+             */
+            count?: number | null;
+            /** @description The name of the limit. */
+            limit?: string | null;
+            /** @description For humans. The wording may change. */
+            message: string;
+            /** @description The quota that it concerns, which may be an ancestor. */
+            quota?: string | null;
+            /** @description The severity that it alone would give. */
+            severity: components["schemas"]["Severity"];
+            /** @description The state that it alone would give. */
+            state: components["schemas"]["ConditionState"];
+            /** @description The tenant, if it concerns only one. */
+            tenant?: string | null;
+        };
         /** @description The body of `POST /v1/batch`. */
         Requests: {
             /** @description 1 to 1,000 requests. */
@@ -4181,12 +4323,40 @@ export interface components {
             /** @description Fallback limits for the types that no other source sets (S7). */
             universal_limits?: components["schemas"]["UniversalLimits"];
         };
+        /**
+         * @description How urgent a condition is.
+         * @enum {string}
+         */
+        Severity: "critical" | "warning" | "info" | "ok" | "unknown";
         /** @description A limit of a job, with its source (S7). */
         SourcedLimit: {
             /** @description The limit. */
             limit: components["schemas"]["Limit"];
             /** @description Where the limit was defined. */
             source: components["schemas"]["LimitSource"];
+        };
+        /** @description What was spent under a quota. */
+        Spending: {
+            /** @description Why the sums are too low. Absent if they are exact. */
+            incomplete?: components["schemas"]["UsageGap"][];
+            /** @description The billing month, unless a range was requested. */
+            month?: string | null;
+            /** @description The quota. */
+            quota: string;
+            /** @description The quota itself and each descendant, largest first. */
+            quotas: components["schemas"]["QuotaSpending"][];
+            /** @description The unit by which they are sorted: money if any was spent, or else the largest count. */
+            ranked_by?: string | null;
+            /** @description The start of the range. */
+            since: components["schemas"]["Timestamp"];
+            /** @description The tenant, if only one counts. */
+            tenant?: string | null;
+            /** @description The zone of the budget that governs the quota. */
+            time_zone?: string | null;
+            /** @description The sum of `quotas`. */
+            total: components["schemas"]["UsageCounts"];
+            /** @description Its end, which may be in the future. */
+            until: components["schemas"]["Timestamp"];
         };
         /**
          * @description An HTTP request that the leader sends when an attempt starts. The attempt cannot be offered or
@@ -4377,18 +4547,25 @@ export interface components {
          * @enum {string}
          */
         TenantSort: "name" | "backlog";
-        /** @description A tenant with unfinished work or an open window: an item of `GET /v1/quotas/{id}/tenants`. */
+        /** @description One tenant of a quota. */
         TenantUsage: {
             backoff_until?: components["schemas"]["Timestamp"] | null;
+            condition?: components["schemas"]["Condition"] | null;
+            /** @description Its own and the shared limits in the quota and each ancestor, and then its own in descendants. */
+            limits?: components["schemas"]["LimitUsage"][];
             /** @description In the response to an assignment: the overrides that apply instead of its plan's counts. */
             overrides?: components["schemas"]["LimitOverride"][];
             /** @description Its plan. */
             plan?: string | null;
+            /** @description The quota that has its `plan`, which in that response may be an ancestor. */
+            plan_quota?: string | null;
             /**
              * Format: int64
              * @description Its waiting jobs and takes.
              */
             queued: number;
+            /** @description The quota. This and the following fields are set only in the response for one tenant. */
+            quota?: string | null;
             /** @description One entry per rate of its plan or of `per_tenant`, in the order of the definition. */
             rates: components["schemas"]["RateUsage"][];
             /**
@@ -4396,6 +4573,7 @@ export interface components {
              * @description Its jobs in `starting` and `active`.
              */
             running: number;
+            spending?: components["schemas"]["Spending"] | null;
             /**
              * Format: int32
              * @description Its own billing day.
@@ -4403,6 +4581,8 @@ export interface components {
             starts_on?: number | null;
             /** @description The tenant. */
             tenant: string;
+            /** @description In the response to an assignment: why it may not have the expected effect. */
+            warnings?: components["schemas"]["EditWarning"][];
         };
         TenantUsagePage: {
             /** @description The next page's cursor, if there is one. */
@@ -4764,6 +4944,7 @@ export interface components {
             attempt?: number | null;
             /** @description The head of the queue, if that is another job (S17, S20). */
             behind?: string | null;
+            cause?: components["schemas"]["Reason"] | null;
             /**
              * Format: int32
              * @description The exit code of a `complete` job.
@@ -4813,6 +4994,7 @@ export interface components {
         /** @description An active window or bucket (S30). */
         WindowView: {
             backoff_until?: components["schemas"]["Timestamp"] | null;
+            condition?: components["schemas"]["Condition"] | null;
             /**
              * Format: int64
              * @description Starts counted; whole tokens for a token bucket.
@@ -7144,6 +7326,8 @@ export interface operations {
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
+                /** @description Only for a quota, by name: the tenants whose names contain this text, in any case. */
+                search?: string;
                 /** @description The order. A cursor is valid only in the order that returned it. */
                 sort?: components["schemas"]["TenantSort"];
             };
@@ -7499,6 +7683,60 @@ export interface operations {
             503: components["responses"]["Status503"];
         };
     };
+    check_quota: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "quota": {
+                 *         "rates": [
+                 *           {
+                 *             "count": 800,
+                 *             "period": "month",
+                 *             "unit": "microusd"
+                 *           }
+                 *         ]
+                 *       }
+                 *     }
+                 */
+                "application/json": components["schemas"]["QuotaCheck"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["QuotaCheckResult"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
     credit_quota: {
         parameters: {
             query?: {
@@ -7838,6 +8076,55 @@ export interface operations {
             503: components["responses"]["Status503"];
         };
     };
+    get_quota_spending: {
+        parameters: {
+            query?: {
+                /** @description The read consistency. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description The form of the response; JSON by default. CSV has one row per quota. */
+                format?: components["schemas"]["UsageFormat"];
+                /** @description The billing month that begins in this month, in place of `since` and `until`. */
+                month?: string;
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+                /** @description The start of the range, which is widened to whole days; 24 hours before `until` by default. */
+                since?: components["schemas"]["Timestamp"];
+                /** @description Counts only this tenant, and follows its billing day. */
+                tenant?: string;
+                /** @description The end of the range; the present by default. */
+                until?: components["schemas"]["Timestamp"];
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Spending"];
+                    "text/csv": string;
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
     take_quota: {
         parameters: {
             query?: {
@@ -7906,6 +8193,8 @@ export interface operations {
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
+                /** @description Only for a quota, by name: the tenants whose names contain this text, in any case. */
+                search?: string;
                 /** @description The order. A cursor is valid only in the order that returned it. */
                 sort?: components["schemas"]["TenantSort"];
             };
@@ -7925,6 +8214,46 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["TenantUsagePage"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    get_quota_tenant: {
+        parameters: {
+            query?: {
+                /** @description The read consistency. Applies to reads only. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+                /** @example acme */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TenantUsage"];
                 };
             };
             307: components["responses"]["Status307"];

@@ -1,10 +1,10 @@
 // The events of `GET /v1/stream`, which OpenAPI does not describe. See `src/stream` in the server.
 import type {
+  Condition,
   Flow,
   Job,
   Override,
   Period,
-  PoolStatus,
   Schemas,
   Stats,
   TenantQueue,
@@ -16,8 +16,7 @@ export interface Pool {
   event: string | null;
   events?: string[];
   more_events?: boolean;
-  status: PoolStatus;
-  status_detail?: string;
+  condition: Condition;
   flow?: Flow;
   recent_failures?: number;
   running: number;
@@ -38,7 +37,6 @@ export interface Pool {
   quota?: string;
   unit?: string;
   period?: Period;
-  waits_for_tenant_slot?: boolean;
   override: Override | null;
   mismatches: string[];
   starts_after_reset: number;
@@ -72,7 +70,7 @@ export interface Topics {
   pools: {
     total: number;
     matched: number;
-    in_trouble: number;
+    critical: number;
     recent_failures?: number;
     truncated: boolean;
     starts_after_reset: number;

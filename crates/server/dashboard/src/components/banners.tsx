@@ -1,7 +1,7 @@
 import { useMemo } from "preact/hooks";
 import { get } from "../api/http";
 import type { Cluster } from "../api/types";
-import { duration, sentence } from "../format";
+import { duration } from "../format";
 import { useNow } from "../state/clock";
 import { usePoll } from "../state/poll";
 import { partialLogout } from "../state/session";
@@ -50,7 +50,7 @@ export function HealthBanner() {
   }
   return degraded ? (
     <p class="banner warn">
-      <b role="alert">The cluster is degraded.</b> {problems.map((it) => `${sentence(it)}. `)}
+      <b role="alert">The cluster is degraded:</b> {problems.join("; ")}.{" "}
       <a href="#/cluster">Show the nodes</a>
     </p>
   ) : null;

@@ -6,15 +6,13 @@ import { Countdown, Time } from "./values";
 
 const rates = (flow?: Flow | null) => paces(flow?.arrivals_per_s ?? 0, flow?.starts_per_s ?? 0);
 
-const NOT_DRAINING = <span class="bad toned">Not draining</span>;
-
 /** Where a backlog is heading, for a table cell. */
 export function FlowLines({ flow }: { flow?: Flow | null }) {
   if (!flow?.drain) return null;
   const [arrivals, starts] = rates(flow);
   return (
     <span class="nowrap">
-      {flow.drain === "not_draining" ? NOT_DRAINING : <Countdown at={flow.drains_at} />}
+      {flow.drain === "not_draining" ? "Not draining" : <Countdown at={flow.drains_at} />}
       <small>In {arrivals}</small>
       <small>Out {starts}</small>
     </span>
@@ -24,7 +22,7 @@ export function FlowLines({ flow }: { flow?: Flow | null }) {
 export function DrainTile({ flow }: { flow?: Flow | null }) {
   if (flow?.drain === "not_draining") {
     return (
-      <Tile label="Time to drain" value={NOT_DRAINING}>
+      <Tile label="Time to drain" value="Not draining">
         {flow.starts_per_s ? "jobs arrive at least as fast as they start" : "no jobs start"}
       </Tile>
     );

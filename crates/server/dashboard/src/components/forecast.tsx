@@ -1,12 +1,12 @@
 import type { Forecast, Gate } from "../api/types";
-import { describeOverride, number, plural, quantity, sentence, words } from "../format";
+import { describeOverride, number, plural, quantity, words } from "../format";
 import { REDACTED } from "../ids";
 import { Badge, Countdown, Link, WindowLink } from "./values";
 
 const serverName = (id: string) => (id === REDACTED ? "a hidden server" : id);
 
 function gateTitle({ name, tenant }: Gate, kind: string) {
-  if (name) return sentence(name);
+  if (name) return name;
   return tenant ? `${kind} of tenant ${tenant}` : kind;
 }
 
@@ -160,8 +160,8 @@ export function ForecastView({ forecast }: { forecast: Forecast }) {
       )}
       {forecast.gates.map((gate, index) => (
         <div class="gate" key={index}>
-          <Badge tone={gate.open ? "good" : "warn"}>{gate.open ? "Open" : "Blocked"}</Badge>
-          <div>
+          <Badge tone={gate.open ? "good" : "neutral"}>{gate.open ? "Open" : "Closed"}</Badge>
+          <div class="sentence">
             <GateUsage gate={gate} quota={forecast.quota} />
             {gate.reserve && (
               <small>

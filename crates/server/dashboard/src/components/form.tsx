@@ -113,7 +113,7 @@ export function Field(props: FieldProps) {
   const grouped =
     !options && typeof value === "number" && (isLarge(value) || /\D$/.test(shown)) && number(value);
   const help = [grouped, hint].filter(Boolean).join(" · ") || undefined;
-  const note = invalid ? error?.message.replace(`invalid ${path}:`, "Invalid value:") : help;
+  const note = invalid ? error?.message : help;
   const common = { id, name, "aria-invalid": invalid, "aria-describedby": note && `${id}-note` };
   const text = {
     ...common,

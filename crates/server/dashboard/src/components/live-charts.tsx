@@ -7,7 +7,7 @@ export function LiveCharts({ live, blocker }: { live: Topics["pool"]; blocker?: 
   const { history, row } = blocker ?? live;
   const series: Series[] = [
     { label: "Starts per second", values: history.starts, tone: "good", shape: "bars" },
-    { label: "Limit", values: history.max, tone: "bad", shape: "limit" },
+    { label: "Limit", values: history.max, tone: "neutral", shape: "limit" },
   ];
   const rate = row?.window ?? row?.limits.rate;
   const counted = row?.unit ?? (rate?.style === "token_bucket" && "tokens");

@@ -1,6 +1,6 @@
 import type { StoredQuota } from "../api/types";
 import { AssignPlanDialog } from "../dialogs/assign-plan";
-import { describePlan, sentence } from "../format";
+import { describePlan } from "../format";
 import { planNames, tenantLimits } from "../rates";
 import { useIsAdmin } from "../state/session";
 import { DialogButton } from "./dialog";
@@ -24,7 +24,7 @@ export function Plans({ quota }: { quota: StoredQuota }) {
           {
             title: "Limits of each tenant",
             kind: "wide",
-            cell: (name) => sentence(describePlan(tenantLimits(quota, name))),
+            cell: (name) => <p class="sentence">{describePlan(tenantLimits(quota, name))}</p>,
           },
         ]}
       />

@@ -1,10 +1,9 @@
 import { withQuery } from "../api/http";
-import type { LimitOverride, QuotaRate, StoredQuota } from "../api/types";
+import type { LimitOverride, StoredQuota } from "../api/types";
 import { AssignPlanDialog } from "../dialogs/assign-plan";
 import { CancelJobsDialog } from "../dialogs/bulk";
 import { nameRate, words } from "../format";
-import { rateKey } from "../ids";
-import { amountOf, planNames, tenantLimits, tenantRates } from "../rates";
+import { amountOf, isRate, limitsOf, planNames, tenantLimits } from "../rates";
 import type { RecentUsage } from "../state/quota";
 import { route, setQuery } from "../state/route";
 import { useCanBackOff, useIsAdmin } from "../state/session";
@@ -12,11 +11,11 @@ import { type TenantRow, useTenants } from "../state/tenants";
 import { DialogButton } from "./dialog";
 import { Filter } from "./filter";
 import { Card, LoadState } from "./layout";
-import { OverrideText } from "./limit-override";
+import { LimitMeter } from "./limit-meter";
 import { QuotaControls } from "./quota-controls";
-import { Credit } from "./quota-rates";
+import { Status } from "./status";
 import { type Column, Pager, Table } from "./table";
-import { Badge, Bar, Countdown, Ratio, Share, Usage } from "./values";
+import { Bar, Ratio, Share } from "./values";
 
 interface Props {
   quota: StoredQuota;
@@ -42,42 +41,27 @@ function shareColumn({ rate, span, history }: RecentUsage): Column<TenantRow> {
   };
 }
 
-function rateColumn(quota: StoredQuota, column: QuotaRate): Column<TenantRow> {
-  const title = words(nameRate(column));
-  return {
-    title,
-    kind: "wide",
-    cell({ live, overrides }) {
-      const rates = tenantRates(quota, live?.plan);
-      const index = rates.findIndex((rate) => rateKey(rate) === rateKey(column));
-      const rate = rates[index];
-      if (!rate) return <span class="muted">No limit</span>;
-      const usage = live?.rates[index];
-      const override = overrides.find((it) => it.rate && rateKey(it.rate) === rateKey(rate));
-      const limit = usage?.limit ?? override?.value ?? rate.burst ?? rate.count;
-      return (
-        <>
-          <Usage label={title} value={usage?.used ?? 0} max={limit} unit={rate.unit} />
-          <Credit usage={usage} />
-          {override && (
-            <small class="info toned">
-              <OverrideText override={override} />
-            </small>
-          )}
-        </>
-      );
-    },
-  };
-}
-
 /** One column per unit and length that a listed tenant has. */
 function rateColumns(quota: StoredQuota, rows: TenantRow[]) {
-  const plans = [undefined, ...planNames(quota)].filter((plan) =>
-    rows.some(({ live }) => live?.plan === plan),
-  );
-  const rates = plans.flatMap((plan) => tenantRates(quota, plan));
-  const distinct = new Map(rates.map((rate) => [rateKey(rate), rate]));
-  return [...distinct.values()].map((rate) => rateColumn(quota, rate));
+  const ratesOf = ({ tenant, live }: TenantRow) =>
+    limitsOf(live, quota.name, tenant).filter(isRate);
+  const distinct = new Map(rows.flatMap(ratesOf).map(({ name, rate }) => [name, rate]));
+  return [...distinct].map(([name, rate]): Column<TenantRow> => ({
+    title: words(nameRate(rate)),
+    kind: "wide",
+    cell(row) {
+      const limit = ratesOf(row).find((limit) => limit.name === name);
+      const condition = row.live?.condition;
+      if (!limit) return condition && <span class="muted">No limit</span>;
+      return <LimitMeter limit={limit} condition={condition} bare />;
+    },
+  }));
+}
+
+/** What holds all tenants is at the top of the page, so a row has only its own first reason. */
+function ownCondition({ tenant, live }: TenantRow) {
+  const reason = live?.condition?.reasons?.find((reason) => reason.tenant === tenant);
+  return reason && { ...reason, reasons: [reason] };
 }
 
 function useColumns({ quota, recent }: Props, rows: TenantRow[]): (Column<TenantRow> | false)[] {
@@ -92,13 +76,7 @@ function useColumns({ quota, recent }: Props, rows: TenantRow[]): (Column<Tenant
           <a class="id" href={withQuery("#/jobs", { quota: quota.name, tenant: row.tenant })}>
             {row.tenant}
           </a>
-          {row.live?.backoff_until && (
-            <div>
-              <Badge tone="warn">
-                Paused for <Countdown at={row.live?.backoff_until} />
-              </Badge>
-            </div>
-          )}
+          <Status condition={ownCondition(row)} scope={{ quota: quota.name }} />
         </>
       ),
     },
@@ -143,12 +121,7 @@ function useColumns({ quota, recent }: Props, rows: TenantRow[]): (Column<Tenant
               />
             </DialogButton>
           )}
-          <QuotaControls
-            quota={quota}
-            tenant={row.tenant}
-            plan={row.live?.plan}
-            paused={Boolean(row.live?.backoff_until)}
-          />
+          {row.live && <QuotaControls quota={quota} of={row.live} />}
         </>
       ),
     },
@@ -186,7 +159,7 @@ export function QuotaTenants(props: Props) {
         previous={page ? () => setQuery({ page: page - 1 }) : undefined}
         next={page + 1 < pages ? () => setQuery({ page: page + 1 }) : undefined}
       />
-      {admin && rows.length > 0 && !rateColumns(quota, rows).length && (
+      {admin && rows[0]?.live?.condition && !rateColumns(quota, rows).length && (
         <footer>
           <small>
             To override or reset one tenant, add a rate for each tenant

@@ -1,14 +1,19 @@
 import { withQuery } from "../api/http";
 import type { Topics } from "../api/stream-types";
+import type { TenantQueue } from "../api/types";
 import { CancelJobsDialog } from "../dialogs/bulk";
-import { list, number } from "../format";
+import { list, number, words } from "../format";
 import { scopeOf } from "../state/route";
 import { useIsAdmin, useReadsAll } from "../state/session";
 import { DialogButton } from "./dialog";
 import { Card } from "./layout";
-import { WaitBadge } from "./pool-status";
 import { Table } from "./table";
 import { Bar, Link, WindowLink } from "./values";
+
+function waitsFor({ waits_for, waits_for_tenant_slot }: TenantQueue, quota?: string) {
+  if (waits_for?.gate === "rate") return <WindowLink id={waits_for.id} quota={quota} />;
+  return waits_for_tenant_slot ? "Tenant's slot" : words(waits_for?.gate ?? "its turn");
+}
 
 export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]) {
   const admin = useIsAdmin();
@@ -45,7 +50,7 @@ export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]
               cell: ({ waiting }) => (
                 <div class="usage">
                   <b>{number(waiting)}</b>
-                  <Bar label="Share of the backlog" value={waiting} max={queued} tone="warn" />
+                  <Bar label="Share of the backlog" value={waiting} max={queued} />
                 </div>
               ),
             },
@@ -54,21 +59,7 @@ export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]
               kind: "wide",
               cell: (queue) => <Link to="jobs" id={queue.head} />,
             },
-            {
-              title: "Status",
-              kind: "wide",
-              cell: ({ waits_for, waits_for_tenant_slot }) => (
-                <>
-                  <WaitBadge waits_for={waits_for} waits_for_tenant_slot={waits_for_tenant_slot} />
-                  {waits_for?.gate === "rate" && (
-                    <span>
-                      {" "}
-                      by <WindowLink id={waits_for.id} quota={row.quota} />
-                    </span>
-                  )}
-                </>
-              ),
-            },
+            { title: "Waits for", kind: "wide", cell: (queue) => waitsFor(queue, row.quota) },
             admin && {
               title: "Actions",
               kind: "buttons",

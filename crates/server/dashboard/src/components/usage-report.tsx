@@ -1,13 +1,13 @@
 import { resource, withQuery } from "../api/http";
 import type { Schemas, UsageCounts, UsageHistory } from "../api/types";
-import { milliseconds, nameRateKey, number, percent, plural, quantity, words } from "../format";
+import { milliseconds, nameRateKey, number, percent, plural, words } from "../format";
 import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
 import { type Column, Table } from "./table";
 import { TenantChart } from "./tenant-chart";
 import { Denials } from "./usage-denials";
 import { peakOf, peakSeries, seriesOf, useTimes } from "./usage-series";
-import { Bar, Count, RunsOut, Share, Time, Usage } from "./values";
+import { Bar, Count, Share, Time, Usage } from "./values";
 
 type Peak = Schemas["RatePeak"];
 
@@ -38,7 +38,7 @@ function Download({ history, by }: { history: UsageHistory; by?: string }) {
 }
 
 function Peaks(history: UsageHistory) {
-  const { total, points, rates, since, until } = history;
+  const { total, points, since, until } = history;
   const reachedAt = ({ rate, used, limit }: Peak) =>
     points.find(
       (point) => peakOf(point, rate)?.used === used && peakOf(point, rate)?.limit === limit,
@@ -90,15 +90,6 @@ function Peaks(history: UsageHistory) {
           <small>A peak includes estimated costs, also those that were settled lower later.</small>
         </footer>
       )}
-      {rates.map(
-        ({ window, limit, unit, remaining, runs_out_at }) =>
-          runs_out_at && (
-            <footer key={window}>
-              <span>The budget of {quantity(limit, unit)}</span>
-              <RunsOut runs_out_at={runs_out_at} remaining={remaining} />
-            </footer>
-          ),
-      )}
     </Card>
   );
 }
@@ -130,7 +121,7 @@ function Charts(history: UsageHistory) {
         `${number(total.starts)} in total`,
         series("Starts", "good", "area", (point) => point.starts),
         series("Throttles", "warn", "line", (point) => point.throttles),
-        series("Failures", "bad", "line", (point) => point.failures),
+        series("Failures", "series-5", "line", (point) => point.failures),
         ...(total.denials
           ? [series("Denials", "info", "line", (point) => point.denials ?? 0)]
           : []),

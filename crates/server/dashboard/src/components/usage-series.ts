@@ -36,6 +36,6 @@ export function peakSeries(points: Point[], rate: string) {
   let limit = points.map((point) => peakOf(point, rate)).find(Boolean)?.limit ?? null;
   return [
     series("Used", "info", "area", (point) => peakOf(point, rate)?.used ?? 0),
-    series("Limit", "bad", "limit", (point) => (limit = peakOf(point, rate)?.limit ?? limit)),
+    series("Limit", "neutral", "limit", (point) => (limit = peakOf(point, rate)?.limit ?? limit)),
   ];
 }

@@ -1,7 +1,7 @@
 import type { ComponentChildren } from "preact";
-import type { Cost, Job, RateUsage } from "../api/types";
+import type { Cost, Job } from "../api/types";
 import { abbreviate, duration, isLarge, nameWindow, number, percent, words } from "../format";
-import { parseQuotaBucket, quotaOfPool, REDACTED } from "../ids";
+import { isWindowId, parseQuotaBucket, quotaOfPool, REDACTED } from "../ids";
 import { useNow } from "../state/clock";
 import { href } from "../state/route";
 
@@ -17,11 +17,17 @@ export function Badge({
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
-export function JobState({ job }: { job: Pick<Job, "state" | "code" | "reason" | "cancel"> }) {
-  if (job.state === "aborted") return <Badge tone="bad">{words(job.reason ?? "aborted")}</Badge>;
+type JobOutcome = Pick<Job, "state"> & Partial<Job>;
+
+/** A permit's caller has seen its failure, so nobody else needs to act. */
+export const failureTone = (job: JobOutcome) => (job.executor === "caller" ? "warn" : "bad");
+
+export function JobState({ job }: { job: JobOutcome }) {
+  if (job.state === "aborted")
+    return <Badge tone={failureTone(job)}>{words(job.reason ?? "aborted")}</Badge>;
   if (job.state === "complete") {
     return job.code ? (
-      <Badge tone="bad">Failed ({job.code})</Badge>
+      <Badge tone={failureTone(job)}>Failed ({job.code})</Badge>
     ) : (
       <Badge tone="good">Succeeded</Badge>
     );
@@ -72,7 +78,7 @@ export function Costs({ cost, quota }: { cost: Cost; quota?: string | null }) {
       {Object.entries(cost).map(([id, units]) => (
         <div key={id}>
           <Count value={units} />{" "}
-          {id.includes(":") ? (
+          {isWindowId(id) ? (
             <>
               <span class="muted">in</span> <WindowLink id={id} quota={quota} />
             </>
@@ -127,7 +133,7 @@ export function Bar({
   const share = max ? Math.min(1, value / max) : 1;
   return (
     <div
-      class={`bar ${tone ?? (share === 1 ? "warn" : "info")}`}
+      class={`bar ${tone ?? "info"}`}
       role="meter"
       aria-label={label}
       aria-valuenow={value}
@@ -168,22 +174,6 @@ export function Ago({ at }: At) {
     </time>
   ) : (
     <>–</>
-  );
-}
-
-/** When a calendar rate is used up at the current pace, if that is before its reset. */
-export function RunsOut({ runs_out_at, remaining }: Pick<RateUsage, "runs_out_at" | "remaining">) {
-  if (!runs_out_at) return null;
-  return (
-    <small class="warn toned">
-      {remaining ? (
-        <>
-          Runs out in <Countdown at={runs_out_at} /> at the current pace
-        </>
-      ) : (
-        "Used up"
-      )}
-    </small>
   );
 }
 

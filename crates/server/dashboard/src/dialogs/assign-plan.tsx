@@ -1,10 +1,11 @@
 import { useState } from "preact/hooks";
-import { ApiError, request, resource } from "../api/http";
+import { request } from "../api/http";
 import type { StoredQuota } from "../api/types";
 import { FormDialog } from "../components/dialog";
 import { Fields, type Options } from "../components/form";
-import { describePlan, describeScope, sentence } from "../format";
+import { describePlan, describeScope } from "../format";
 import { planNames, tenantLimits } from "../rates";
+import { tenantPath } from "../state/tenants";
 
 /** Assigns or unassigns a tenant, and asks for its name if there is none. */
 export function AssignPlanDialog({
@@ -20,10 +21,7 @@ export function AssignPlanDialog({
   const [draft, setDraft] = useState(initial);
   const { tenant = "", plan } = draft;
   async function save() {
-    // Browsers resolve these as path segments, even when escaped.
-    if (tenant === "." || tenant === "..")
-      throw new ApiError("A browser cannot send this name in a URL.", 0, "tenant");
-    const path = `${resource("quotas", quota.name)}/${resource("tenants", tenant)}`;
+    const path = tenantPath(quota.name, tenant);
     if (plan) await request("PUT", path, { plan });
     else if (startsOn) await request("PUT", path, { starts_on: startsOn, replace: true });
     else await request("DELETE", path);
@@ -54,7 +52,7 @@ export function AssignPlanDialog({
           plan: {
             label: "Plan",
             options: [[undefined, "No plan"], ...plans],
-            hint: sentence(describePlan(tenantLimits(quota, plan))),
+            hint: `Limits: ${describePlan(tenantLimits(quota, plan))}`,
           },
         }}
       />

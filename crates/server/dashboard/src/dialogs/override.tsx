@@ -3,8 +3,8 @@ import { ApiError, get, request, resource } from "../api/http";
 import type { Impact, Override } from "../api/types";
 import { Confirm, FormDialog, LoadingDialog } from "../components/dialog";
 import { count, EXPIRIES, Fields, windowOptions } from "../components/form";
-import { OverrideWarnings } from "../components/pool-status";
-import { isBucket, parseQuotaBucket } from "../ids";
+import { Warnings } from "../components/warnings";
+import { isBucket, keyOfPool, parseQuotaBucket } from "../ids";
 import { inSeconds } from "../state/clock";
 import { impactPath, useImpact } from "../state/impact";
 import { usePoll, useSettled } from "../state/poll";
@@ -38,7 +38,7 @@ interface Props {
 export function OverrideDialog({ id, current }: Props) {
   const bucket = parseQuotaBucket(id);
   // An idle quota has no row in the stream, so only the server can tell it from a capacity key.
-  const mayBeQuota = id.startsWith("cap:");
+  const mayBeQuota = keyOfPool(id) != null;
   const { data, error } = usePoll<Impact>(mayBeQuota ? impactPath(id) : undefined);
   if (mayBeQuota && !data) return <LoadingDialog title="Override" error={error} />;
   const quota = bucket?.quota ?? data?.quota;
@@ -90,7 +90,7 @@ function PoolOverrideDialog({ id, current }: Props) {
           note: { label: "Note", placeholder: "Reason or ticket" },
         }}
       />
-      <OverrideWarnings warnings={impact?.warnings} />
+      <Warnings messages={impact?.warnings} />
     </FormDialog>
   );
 }

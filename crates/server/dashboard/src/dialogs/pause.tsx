@@ -66,7 +66,7 @@ function PauseDialog({ name, tenant }: Scope) {
   );
 }
 
-export function PauseButtons({ paused, ...target }: Scope & { paused: boolean }) {
+export function PauseButtons({ paused, ...target }: Scope & { paused?: boolean }) {
   const scope = describeScope(target.name, target.tenant);
   const admin = useIsAdmin();
   const canPause = useCanBackOff(quotaPool(target.name));

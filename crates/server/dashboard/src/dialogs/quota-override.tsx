@@ -1,16 +1,16 @@
 import { useState } from "preact/hooks";
-import { ApiError, request, resource, withQuery } from "../api/http";
-import type { LimitOverride, QuotaRate, Scalar, StoredQuota } from "../api/types";
+import { ApiError, request, withQuery } from "../api/http";
+import type { LimitOverride, LimitUsage, QuotaRate, Scalar } from "../api/types";
 import { Confirm, FormDialog, LoadingDialog } from "../components/dialog";
 import { count, EXPIRIES, Field, Fields } from "../components/form";
 import { OverrideText } from "../components/limit-override";
 import { describeScope, nameRate, number, words } from "../format";
 import { rateKey } from "../ids";
-import { rateName, tenantRates } from "../rates";
+import { limitsOf, rateName } from "../rates";
 import { inSeconds } from "../state/clock";
 import { usePoll } from "../state/poll";
-import { overridesPath, useOverrides } from "../state/quota";
-import { loadPlan } from "../state/tenants";
+import { overridesPath } from "../state/quota";
+import { loadUsage } from "../state/tenants";
 import { IfUpgraded, isUpgraded, NEEDS_UPGRADE } from "./upgrade";
 
 interface Scope {
@@ -55,21 +55,20 @@ export function ClearLimit({ name, override }: { name: string; override: LimitOv
   );
 }
 
-function OverrideForm(props: {
-  title: string;
-  quota: StoredQuota;
-  tenant?: string;
-  plan?: string | null;
-  current: LimitOverride[];
-}) {
-  const { title, quota, tenant, plan, current } = props;
+function OverrideForm({
+  title,
+  name,
+  tenant,
+  limits,
+}: Scope & { title: string; limits: LimitUsage[] }) {
+  const current = limits.flatMap((limit) => limit.override ?? []);
   const [values, setValues] = useState<Record<string, Scalar>>({});
   // Editing a timed override must not make it permanent by default.
   const ends = current.find((it) => it.expires_at)?.expires_at;
   const [options, setOptions] = useState<{ expires_at?: number | string; note?: string }>({
     expires_at: ends ?? undefined,
   });
-  const rates = tenant ? tenantRates(quota, plan) : quota.rates;
+  const rates = limits.flatMap((limit) => limit.rate ?? []);
   const isEdited = (rate?: QuotaRate) => values[limitKey(rate)] != null;
   const overrideOf = (rate?: QuotaRate) =>
     current.find((it) => limitKey(it.rate) === limitKey(rate));
@@ -77,7 +76,7 @@ function OverrideForm(props: {
   async function save() {
     if (!edited.length && !isEdited())
       throw new ApiError("Enter a new value for at least one limit.");
-    await request("POST", overridesPath(quota.name), {
+    await request("POST", overridesPath(name), {
       tenant,
       max: values.max,
       rates: edited.map((rate) => ({ ...rateName(rate), count: values[limitKey(rate)] })),
@@ -87,7 +86,9 @@ function OverrideForm(props: {
     });
   }
   function limitField(rate?: QuotaRate) {
-    const now = overrideOf(rate)?.value ?? (rate ? rate.count : quota.max);
+    const now =
+      overrideOf(rate)?.value ??
+      (rate ? rate.count : limits.find(({ kind }) => kind === "max")?.limit);
     const label = rate ? words(nameRate(rate)) : "Jobs at once";
     return (
       <Field
@@ -106,7 +107,7 @@ function OverrideForm(props: {
       submit="Set override"
       done="Override set"
       onSubmit={save}
-      buttons={current.length > 0 && <ClearOverrides name={quota.name} tenant={tenant} />}
+      buttons={current.length > 0 && <ClearOverrides name={name} tenant={tenant} />}
     >
       <p class="muted">
         Enter a count such as 45k, or 0 to block. It applies at once, also to queued jobs. Running
@@ -115,7 +116,7 @@ function OverrideForm(props: {
       {current.map((override) => (
         <p key={limitKey(override.rate)} class="notice info">
           <OverrideText override={override} />{" "}
-          {current.length > 1 && <ClearLimit name={quota.name} override={override} />}
+          {current.length > 1 && <ClearLimit name={name} override={override} />}
         </p>
       ))}
       <div class="fields">
@@ -138,23 +139,10 @@ function OverrideForm(props: {
 }
 
 function OverrideLoader({ title, name, tenant }: Scope & { title: string }) {
-  const quota = usePoll<StoredQuota>(resource("quotas", name));
-  const overrides = useOverrides(name);
-  const mayHavePlan = quota.data?.plans ? tenant : undefined;
-  const plan = usePoll(mayHavePlan, (tenant) => loadPlan(name, tenant));
-  const awaitsPlan = mayHavePlan && plan.data === undefined;
-  if (!quota.data || !overrides.data || awaitsPlan) {
-    return <LoadingDialog title={title} error={quota.error ?? overrides.error ?? plan.error} />;
-  }
-  const current = overrides.data.items.filter((it) => (it.tenant ?? undefined) === tenant);
+  const { data, error } = usePoll(title, () => loadUsage(name, tenant));
+  if (!data) return <LoadingDialog title={title} error={error} />;
   return (
-    <OverrideForm
-      title={title}
-      quota={quota.data}
-      tenant={tenant}
-      plan={plan.data}
-      current={current}
-    />
+    <OverrideForm title={title} name={name} tenant={tenant} limits={limitsOf(data, name, tenant)} />
   );
 }
 

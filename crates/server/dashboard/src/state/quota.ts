@@ -1,8 +1,8 @@
-import { get, resource, toApiError, withQuery } from "../api/http";
-import type { QuotaOverrides, QuotaRate, StoredQuota, UsageHistory } from "../api/types";
+import { get, resource, withQuery } from "../api/http";
+import type { QuotaOverrides, QuotaRate, UsageHistory } from "../api/types";
 import { periodStart } from "../calendar";
 import { duration } from "../format";
-import { rateKey, REDACTED } from "../ids";
+import { rateKey } from "../ids";
 import { clockSteps, inSeconds, serverNow } from "./clock";
 import { useLastLoaded, usePoll } from "./poll";
 import { useReadsAll } from "./session";
@@ -14,24 +14,6 @@ export const overridesPath = (name: string) => `${resource("quotas", name)}/over
 /** The overrides of a quota and its tenants. A key that reads only its own work gets none. */
 export const useOverrides = (name: string) =>
   usePoll<QuotaOverrides>(useReadsAll() ? overridesPath(name) : undefined);
-
-/** A key can be confined to a child, and a parent can be deleted between two polls. */
-const getIfVisible = (name: string) =>
-  get<StoredQuota>(resource("quotas", name)).catch((error) => {
-    if ([403, 404].includes(toApiError(error).status)) return undefined;
-    throw error;
-  });
-
-/** The quotas in `loaded`, and those in `names` that the key may read, by name. */
-export function useQuotas(names: string[], loaded: StoredQuota[] = []) {
-  const missing = [...new Set(names)].filter(
-    (name) => name !== REDACTED && !loaded.some((quota) => quota.name === name),
-  );
-  const key = missing.length ? JSON.stringify(missing) : undefined;
-  const { data = [], error } = usePoll(key, () => Promise.all(missing.map(getIfVisible)));
-  const found = error ? [] : data.filter((quota) => quota != null);
-  return new Map([...loaded, ...found].map((quota) => [quota.name, quota]));
-}
 
 export interface RecentUsage {
   rate?: QuotaRate;

@@ -1,6 +1,6 @@
 import { get } from "../api/http";
 import type { EventDefinition, Job, Session } from "../api/types";
-import { parseQuotaBucket } from "../ids";
+import { eventPool, keyOfPool, parseQuotaBucket, quotaPool, sharedBucket } from "../ids";
 import { createStore } from "./store";
 
 export const session = createStore<Session | undefined>(undefined);
@@ -28,17 +28,14 @@ export function useCanSetLimits() {
 export function useCanBackOff(pool: string) {
   const { role, events = [], capacity_keys = [], backoff_max_s } = session.use() ?? {};
   const listed = [
-    ...events.map((event) => `event:${event}`),
-    ...capacity_keys.flatMap((key) => [`cap:${key}`, `rate:${key}`]),
+    ...events.map(eventPool),
+    ...capacity_keys.flatMap((key) => [quotaPool(key), sharedBucket(key)]),
   ];
   const quota = parseQuotaBucket(pool)?.quota;
-  const covered = !listed.length || listed.includes(quota ? `cap:${quota}` : pool);
+  const covered = !listed.length || listed.includes(quota ? quotaPool(quota) : pool);
   // A key with a maximum may back off its own quotas without the `limits` right.
   const bounded =
-    role === "submitter" &&
-    backoff_max_s != null &&
-    pool.startsWith("cap:") &&
-    listed.includes(pool);
+    role === "submitter" && backoff_max_s != null && capacity_keys.map(quotaPool).includes(pool);
   return ((useCanSetLimits() && covered) || bounded) && backoff_max_s !== 0;
 }
 
@@ -64,5 +61,5 @@ export function useOwnsJob(job?: Job) {
   const { role, owner, read } = session.use() ?? {};
   if (!job || role !== "submitter") return role === "admin";
   if (read === "own") return true;
-  return job.owner ? job.owner === owner : isBoundTo(job.event, job.pool?.replace(/^cap:/, ""));
+  return job.owner ? job.owner === owner : isBoundTo(job.event, keyOfPool(job.pool));
 }

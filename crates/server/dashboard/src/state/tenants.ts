@@ -1,6 +1,7 @@
 // A quota can have a million tenants, so its table merges a few bounded lists.
-import { cursorBefore, get, type Query, resource, withQuery } from "../api/http";
-import type { LimitOverride, Page, TenantUsage } from "../api/types";
+import { ApiError, cursorBefore, get, type Query, resource, withQuery } from "../api/http";
+import type { LimitOverride, Page, StoredQuota, TenantUsage } from "../api/types";
+import { REDACTED } from "../ids";
 import { amountOf } from "../rates";
 import { useLastLoaded, usePoll } from "./poll";
 import type { RecentUsage } from "./quota";
@@ -13,9 +14,8 @@ export interface TenantRow {
   tenant: string;
   /** Its recent use of the scarcest rate. Absent if the history does not list it. */
   amount?: number;
-  /** Absent while it has no unfinished work, open window, pause or plan. */
+  /** Absent until it has loaded. */
   live?: TenantUsage;
-  overrides: LimitOverride[];
 }
 
 const list = (quota: string, query: Query) =>
@@ -28,24 +28,30 @@ async function loadActive(quota: string, prefix: string) {
   return { items: [...items, ...waiting.items], partial: true };
 }
 
-async function lookUp(quota: string, tenants: string[]) {
-  const pages = tenants.map((tenant) => list(quota, { limit: 1, after: cursorBefore(tenant) }));
-  return (await Promise.all(pages)).flatMap((page) => page.items);
+/** Browsers resolve dots as path segments, even when escaped. */
+export const isAddressable = (tenant: string) => ![".", "..", REDACTED].includes(tenant);
+
+export function tenantPath(quota: string, tenant: string) {
+  if (!isAddressable(tenant))
+    throw new ApiError("A browser cannot send this name in a URL.", 0, "tenant");
+  return `${resource("quotas", quota)}/${resource("tenants", tenant)}`;
 }
 
-/** The plan of a tenant, or null. The list has every tenant with a plan, even an idle one. */
-export const loadPlan = async (quota: string, tenant: string) =>
-  (await lookUp(quota, [tenant])).find((usage) => usage.tenant === tenant)?.plan ?? null;
+export const loadTenant = async (quota: string, tenant: string) =>
+  get<TenantUsage>(tenantPath(quota, tenant));
+
+/** The limits and the condition of a quota, or of one of its tenants. */
+export const loadUsage = async (quota: string, tenant?: string) =>
+  tenant ? loadTenant(quota, tenant) : (await get<StoredQuota>(resource("quotas", quota))).usage;
 
 function rank(active: TenantUsage[], overrides: LimitOverride[], recent?: RecentUsage) {
   const rows = new Map<string, TenantRow>();
   function row(tenant: string) {
-    if (!rows.has(tenant)) rows.set(tenant, { tenant, overrides: [] });
+    if (!rows.has(tenant)) rows.set(tenant, { tenant });
     return rows.get(tenant)!;
   }
   for (const live of active) row(live.tenant).live = live;
-  for (const override of overrides)
-    if (override.tenant) row(override.tenant).overrides.push(override);
+  for (const { tenant } of overrides) if (tenant) row(tenant);
   for (const counts of recent?.history.tenants ?? []) {
     row(counts.tenant).amount = amountOf(counts, recent?.rate?.unit);
   }
@@ -73,9 +79,12 @@ export function useTenants(
   const pages = Math.ceil(ranked.length / ROWS_MAX);
   const page = Math.max(0, Math.min(selection.page, pages - 1));
   const rows = ranked.slice(page * ROWS_MAX, (page + 1) * ROWS_MAX);
-  const missing = partial ? rows.filter((row) => !row.live).map((row) => row.tenant) : [];
-  const key = missing.length ? JSON.stringify(missing.toSorted()) : undefined;
-  const found = useLastLoaded(usePoll(key, () => lookUp(quota, missing), 5000).data);
-  if (partial) for (const row of rows) row.live ??= found?.find((it) => it.tenant === row.tenant);
+  const names = rows
+    .map((row) => row.tenant)
+    .filter(isAddressable)
+    .sort();
+  const load = () => Promise.all(names.map((tenant) => loadTenant(quota, tenant)));
+  const found = useLastLoaded(usePoll(JSON.stringify(names), load, 5000).data);
+  for (const row of rows) row.live = found?.find(({ tenant }) => tenant === row.tenant) ?? row.live;
   return { state, rows, page, pages, partial };
 }

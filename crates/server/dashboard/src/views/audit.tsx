@@ -2,7 +2,7 @@ import type { AuditEntry, Cluster, Plan, QuotaRate } from "../api/types";
 import { Card, Empty, LoadState } from "../components/layout";
 import { type Column, PagedTable } from "../components/table";
 import { Badge, Link, Time } from "../components/values";
-import { describePlan, describeRateFully, list, nameWindow, number, words } from "../format";
+import { describePlan, describeRateFully, nameWindow, number, words } from "../format";
 import { usePoll } from "../state/poll";
 
 function action({ operation, action }: AuditEntry) {
@@ -36,29 +36,14 @@ function quotaValue(field: string, value: unknown) {
   return parts.join(" · ") || "none";
 }
 
-/** Puts the JSON filter of a bulk action into words. It does not tell a quota from a capacity key. */
-function describeBulk(change: string) {
-  try {
-    return change.replace(/\{.*\}$/s, (json) => {
-      const { pool, ...rest } = JSON.parse(json) as Record<string, string | undefined>;
-      const others = Object.entries(rest).map(
-        ([name, value]) => `${name.replace("_", " ")} ${value}`,
-      );
-      return list(pool?.replace(/^cap:/, ""), ...others);
-    });
-  } catch {
-    return change;
-  }
-}
-
-function change({ operation, change, before, after }: AuditEntry) {
+function change({ operation, change, description, before, after }: AuditEntry) {
   const sides = [before, after].filter((side) => side != null);
   // The summary of a credit or a pause already has all its values.
   const hasValues = ["put_quota", "delete_quota", "assign_plan"].includes(operation ?? "");
   const fields = hasValues ? Object.keys({ ...before, ...after }) : [];
   return (
     <>
-      {operation?.endsWith("_jobs") && change ? describeBulk(change) : (change ?? "–")}
+      {description ?? change ?? "–"}
       {fields.map((field) => (
         <small key={field}>
           {field}: {sides.map((side) => quotaValue(field, side[field])).join(" → ")}

@@ -5,8 +5,8 @@ import { Confirm } from "../components/dialog";
 import { ForecastView } from "../components/forecast";
 import { Card, Empty, Facts, LoadState, PageHeader } from "../components/layout";
 import { Table } from "../components/table";
-import { Badge, Costs, JobState, Link, Time } from "../components/values";
-import { describeLimit, describeQueueTimeout, nameWindow, words } from "../format";
+import { Badge, Costs, failureTone, JobState, Link, Time } from "../components/values";
+import { describeLimit, describeQueueTimeout, words } from "../format";
 import { usePoll } from "../state/poll";
 import { href } from "../state/route";
 import { useOwnsJob } from "../state/session";
@@ -17,10 +17,6 @@ async function load(path: string) {
   const why = waits ? await get<Forecast>(`${path}/why`) : undefined;
   return { job, why, params: fieldText(text, "params") };
 }
-
-/** The meta log names the window of a settled cost by its ID. */
-const withNames = (text: string, { quota }: Job) =>
-  text.replace(/(?<=^settled ).+(?=: charged \d)/s, (id) => nameWindow(id, quota));
 
 function Details({ job, params }: { job: Job; params?: string }) {
   return (
@@ -106,7 +102,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
           {job.meta?.map(({ at, text }, index) => (
             <li key={index}>
               <Time at={at} />
-              <span>{withNames(text, job)}</span>
+              <span>{text}</span>
             </li>
           )) ?? <li class="muted">No entries</li>}
         </ol>
@@ -166,7 +162,7 @@ export function JobView({ id }: { id: string }) {
           </Confirm>
         )}
       </PageHeader>
-      {job?.error && <p class="notice bad error-line">{job.error}</p>}
+      {job?.error && <p class={`notice error-line ${failureTone(job)}`}>{job.error}</p>}
       {job?.dismissed && <p class="notice info">This failure was dismissed.</p>}
       {job && <Reruns job={job} />}
       {state.error?.status === 404 ? (

@@ -8,7 +8,7 @@ import { ClearBackoff } from "../dialogs/backoff";
 import { ClearOverride, OverrideDialog } from "../dialogs/override";
 import { Resume } from "../dialogs/pause";
 import { ClearLimit, limitKey } from "../dialogs/quota-override";
-import { describeOverride, describeScope, plural, sentence, words } from "../format";
+import { describeOverride, describeScope, plural, words } from "../format";
 import { parseQuotaBucket } from "../ids";
 import { type DetailedOverride, useOverrideDetails } from "../state/override-details";
 import { useIsAdmin, useReadsAll } from "../state/session";
@@ -22,7 +22,7 @@ function Effect({ impact, limits }: DetailedOverride) {
       {!limits?.length &&
         impact.warnings?.map((text) => (
           <small key={text} class="warn toned">
-            {sentence(text)}
+            {text}
           </small>
         ))}
     </>
@@ -43,9 +43,6 @@ function Target({
   );
 }
 
-const quotaOf = ({ impact, limits }: DetailedOverride) =>
-  limits?.length ? impact?.quota : undefined;
-
 /** `part` is set if the row shows one of several limits that have the same ID. */
 type Row = DetailedOverride & { part?: LimitOverride };
 
@@ -61,7 +58,7 @@ function rowsOf(entry: DetailedOverride): Row[] {
 }
 
 const OVERRIDE_COLUMNS: Column<Row>[] = [
-  { title: "Quota or pool", cell: (entry) => <Target id={entry.id} quota={quotaOf(entry)} /> },
+  { title: "Quota or pool", cell: (entry) => <Target id={entry.id} quota={entry.quota} /> },
   {
     title: "Override",
     kind: "wide",
@@ -81,9 +78,7 @@ const OVERRIDE_COLUMNS: Column<Row>[] = [
 const OVERRIDE_ACTIONS: Column<Row> = {
   title: "Actions",
   kind: "buttons",
-  cell(entry) {
-    const { id, override, part } = entry;
-    const quota = quotaOf(entry);
+  cell({ id, override, part, quota }) {
     return (
       <>
         <DialogButton label="Edit">

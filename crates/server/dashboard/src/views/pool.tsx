@@ -1,14 +1,15 @@
-import { withQuery } from "../api/http";
+import { resource, withQuery } from "../api/http";
 import type { Pool, Topics } from "../api/stream-types";
-import type { Impact } from "../api/types";
+import type { Impact, StoredQuota } from "../api/types";
 import { DialogButton } from "../components/dialog";
 import { FlowTiles } from "../components/flow";
 import { History } from "../components/history";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
-import { OverrideWarnings, PoolStatus } from "../components/pool-status";
+import { PoolStatus } from "../components/pool-status";
 import { byId, Table } from "../components/table";
 import { TenantQueues } from "../components/tenant-queues";
 import { Ago, Costs, Countdown, JobState, Link, Ratio, WindowLink } from "../components/values";
+import { Warnings } from "../components/warnings";
 import { BackoffButtons } from "../dialogs/backoff";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
@@ -16,7 +17,7 @@ import { nameWindow, noRate, number, per, words } from "../format";
 import { isBucket, parseQuotaBucket } from "../ids";
 import { monthStartsOn } from "../rates";
 import { useImpact } from "../state/impact";
-import { useQuotas } from "../state/quota";
+import { usePoll } from "../state/poll";
 import { href, scopeOf } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useBlocker, useStream } from "../state/stream";
@@ -96,7 +97,7 @@ function Overview({
         <div>{row && <PoolStatus pool={row} />}</div>
         <Events row={row} impact={impact} />
       </div>
-      {row?.override && <OverrideWarnings warnings={impact?.warnings} />}
+      {row?.override && <Warnings messages={impact?.warnings} />}
       {row ? (
         <Summary pool={row} blocker={blocker} />
       ) : (
@@ -153,7 +154,9 @@ export function PoolView({ id }: { id: string }) {
   const blocker = useBlocker(pool?.row);
   const impact = useImpact(id, pool?.row?.override);
   const quota = pool?.row?.quota ?? impact?.quota ?? parseQuotaBucket(id)?.quota;
-  const [definition] = useQuotas(pool?.row?.quota ? [pool.row.quota] : []).values();
+  const definition = usePoll<StoredQuota>(
+    pool?.row?.quota && resource("quotas", pool.row.quota),
+  ).data;
   return (
     <>
       <PageHeader title={nameWindow(id, quota)} parent="pools">

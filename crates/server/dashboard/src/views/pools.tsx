@@ -148,7 +148,7 @@ function Totals({ pools, stats }: { pools?: Topics["pools"]; stats?: Stats }) {
   return (
     <div class="tiles">
       <Tile label="Active pools" value={pools?.total}>
-        {number(pools?.in_trouble)} in trouble
+        {number(pools?.critical)} critical
       </Tile>
       <Tile label="Running" value={stats && stats.jobs.active + stats.jobs.starting}>
         {number(stats?.jobs.starting)} starting

@@ -13,13 +13,13 @@ import { QuotaEditor } from "../components/quota-editor";
 import { Family } from "../components/quota-family";
 import { Plans } from "../components/quota-plans";
 import { Rates, RecentChart } from "../components/quota-rates";
-import { QuotaStatus } from "../components/quota-status";
 import { QuotaTenants } from "../components/quota-tenants";
+import { Status } from "../components/status";
 import { Link, Ratio } from "../components/values";
 import { ClearLimit, ClearOverrides } from "../dialogs/quota-override";
 import { paces, words } from "../format";
 import { quotaPool } from "../ids";
-import { allRates, monthStartsOn, pausedUntil, scarcestRate } from "../rates";
+import { allRates, jobsMax, limitsOf, monthStartsOn, scarcestRate } from "../rates";
 import { inSeconds } from "../state/clock";
 import { usePoll } from "../state/poll";
 import { useOverrides, useRecentUsage } from "../state/quota";
@@ -31,12 +31,12 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
   const { name, pool, usage } = quota;
   const admin = useIsAdmin();
   const overrides = useOverrides(name).data?.items ?? [];
-  const own = overrides.filter(({ tenant }) => !tenant);
-  const scarcest = scarcestRate(quota, live?.row);
+  const own = limitsOf(usage, name).flatMap((limit) => limit.override ?? []);
+  const scarcest = scarcestRate(quota);
   const rankBy = scarcest?.rate ?? allRates(quota)[0];
   const startsOn = monthStartsOn(quota);
   const recent = useRecentUsage(pool, rankBy);
-  const bucket = useBucket(route.use().query.range === "live" ? scarcest?.usage.window : undefined);
+  const bucket = useBucket(route.use().query.range === "live" ? scarcest?.window : undefined);
   const [arrivals, starts] = paces(usage.flow?.arrivals_per_s ?? 0, usage.flow?.starts_per_s ?? 0);
   return (
     <>
@@ -54,16 +54,13 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
         </section>
       )}
       {usage.oversized_job && (
-        <p class="notice warn">
+        <p class="notice neutral">
           Job <Link to="jobs" id={usage.oversized_job} /> costs more than a rate allows, so other
           jobs pass it. Raise the rate or cancel the job.
         </p>
       )}
       <div class="tiles compact">
-        <Tile
-          label="Running"
-          value={<Ratio value={usage.running} max={live?.row?.override?.amount ?? quota.max} />}
-        >
+        <Tile label="Running" value={<Ratio value={usage.running} max={jobsMax(quota)} />}>
           {starts} starting
         </Tile>
         <Tile label="Queued" value={<Ratio value={usage.queued} max={quota.queue} />}>
@@ -72,9 +69,9 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
         <DrainTile flow={usage.flow} />
         <FailedTile scope={{ quota: name }} failures={usage.recent_failures} />
       </div>
-      {scarcest && (
+      {quota.rates.length > 0 && (
         <div class="columns">
-          <Rates quota={quota} scarcest={scarcest} />
+          <Rates quota={quota} />
           <RecentChart {...recent} />
         </div>
       )}
@@ -138,11 +135,12 @@ export function QuotaView({ id }: { id: string }) {
   return (
     <>
       <PageHeader title={id} parent="quotas">
-        {quota && <QuotaControls quota={quota} paused={Boolean(pausedUntil(quota))} />}
+        {quota && <QuotaControls quota={quota} />}
       </PageHeader>
       <div class="page-header">
-        <div class="actions quota-status">
-          {quota && <QuotaStatus quota={quota} row={live?.row} />}
+        <div class="quota-status">
+          <Status condition={quota?.usage.condition} scope={{ quota: id }} />
+          {live?.row?.backoff_key && <small>Paused by key {live.row.backoff_key}</small>}
         </div>
         <nav class="tabs" aria-label="Quota">
           {[undefined, "limits"].map((tab) => (

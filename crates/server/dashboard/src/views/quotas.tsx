@@ -4,15 +4,14 @@ import type { Pool, Topics } from "../api/stream-types";
 import type { StoredQuota } from "../api/types";
 import { Filter } from "../components/filter";
 import { Empty, LoadState, PageHeader } from "../components/layout";
-import { FailuresLink, FailuresNotice, isTrouble } from "../components/pool-status";
-import { ParentRate, QuotaLinks } from "../components/quota-family";
-import { RateMeter } from "../components/quota-rates";
-import { QuotaStatus } from "../components/quota-status";
+import { LimitMeter } from "../components/limit-meter";
+import { FailuresNotice } from "../components/pool-status";
+import { QuotaLinks } from "../components/quota-family";
 import { Sparkline } from "../components/sparkline";
+import { Status, toneOf, urgency } from "../components/status";
 import { type Column, Pager, Table, usePages } from "../components/table";
 import { Countdown, Link, Ratio } from "../components/values";
-import { type MeteredRate, scarcestRate } from "../rates";
-import { useQuotas } from "../state/quota";
+import { jobsMax, scarcestRate } from "../rates";
 import { redirectHome, route } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useStream } from "../state/stream";
@@ -22,18 +21,10 @@ const POOLS_MAX = 200;
 const NAMED_MAX = 10;
 const CHILDREN_MAX = 3;
 
-interface Row {
-  quota: StoredQuota;
-  pool?: Pool;
-  overridden?: boolean;
-  scarcest?: MeteredRate;
-  byName: Map<string, StoredQuota>;
-}
-
-const COLUMNS: Column<Row>[] = [
+const COLUMNS: Column<StoredQuota>[] = [
   {
     title: "Quota",
-    cell: ({ quota }) => (
+    cell: (quota) => (
       <>
         <Link to="quotas" id={quota.name} />
         {quota.usage.children && (
@@ -47,34 +38,29 @@ const COLUMNS: Column<Row>[] = [
   {
     title: "Scarcest rate",
     kind: "wide",
-    cell: ({ quota, scarcest, byName }) => (
-      <>
-        {scarcest ? <RateMeter {...scarcest} /> : <span class="muted">No shared rate</span>}
-        {quota.parents?.map((name, index) => (
-          <ParentRate key={index} name={name} parent={byName.get(name)} />
-        ))}
-      </>
-    ),
+    cell(quota) {
+      const limit = scarcestRate(quota);
+      if (!limit) return <span class="muted">No shared rate</span>;
+      return <LimitMeter limit={limit} condition={quota.usage.condition} />;
+    },
   },
   {
     title: "Last hour",
     kind: "wide",
-    cell: ({ quota, scarcest }) => <Sparkline pool={quota.pool} unit={scarcest?.rate.unit} />,
+    cell: (quota) => <Sparkline pool={quota.pool} unit={scarcestRate(quota)?.unit} />,
   },
   {
     title: "Running",
     kind: "numeric",
-    cell: ({ quota, pool }) => (
-      <Ratio value={quota.usage.running} max={pool?.override?.amount ?? quota.max} />
-    ),
+    cell: (quota) => <Ratio value={quota.usage.running} max={jobsMax(quota)} />,
   },
   {
     title: "Queued",
     kind: "numeric",
-    cell: ({ quota: { usage } }) => (
+    cell: ({ usage }) => (
       <>
         <Ratio value={usage.queued} />
-        {usage.flow?.drain === "not_draining" && <small class="bad toned">Not draining</small>}
+        {usage.flow?.drain === "not_draining" && <small>Not draining</small>}
         {usage.flow?.drains_at && (
           <small>
             Drains in <Countdown at={usage.flow.drains_at} />
@@ -86,26 +72,24 @@ const COLUMNS: Column<Row>[] = [
   {
     title: "Status",
     kind: "wide",
-    cell: ({ quota, pool, overridden }) => (
-      <>
-        <QuotaStatus quota={quota} row={pool} overridden={overridden} />
-        <FailuresLink scope={{ quota: quota.name }} count={quota.usage.recent_failures} />
-      </>
-    ),
+    cell: ({ name, usage }) => <Status condition={usage.condition} scope={{ quota: name }} />,
   },
 ];
 
 /** Points to what the table leaves out: quotas on other pages, and pools without a quota. */
 function Elsewhere({ pools, shown }: { pools: Pool[]; shown: StoredQuota[] }) {
-  const troubled = pools.filter((pool) => isTrouble(pool.status));
+  const troubled = pools
+    .filter((pool) => urgency(pool.condition))
+    .sort((a, b) => urgency(b.condition) - urgency(a.condition));
   const names = new Set(troubled.flatMap((pool) => pool.quota ?? []));
   for (const { name } of shown) names.delete(name);
-  const inlineTrouble = troubled.some((pool) => !pool.quota);
+  const worst = troubled.find(({ quota }) => quota && names.has(quota));
+  const inlineTrouble = troubled.find((pool) => !pool.quota);
   const onlyInline = !shown.length && pools.some((pool) => !pool.quota);
   return (
     <>
       {names.size > 0 && (
-        <p class="notice warn actions">
+        <p class={`notice actions ${toneOf(worst?.condition.severity)}`}>
           In trouble on other pages:
           {[...names].slice(0, NAMED_MAX).map((name) => (
             <Link key={name} to="quotas" id={name} />
@@ -114,7 +98,7 @@ function Elsewhere({ pools, shown }: { pools: Pool[]; shown: StoredQuota[] }) {
         </p>
       )}
       {(inlineTrouble || onlyInline) && (
-        <p class={`notice ${inlineTrouble ? "warn" : "info"}`}>
+        <p class={`notice ${toneOf(inlineTrouble?.condition.severity)}`}>
           Pools with inline limits are {inlineTrouble ? "in trouble" : "in use"}.{" "}
           <a href="#/pools">Show pools</a>
         </p>
@@ -139,17 +123,7 @@ function QuotaTable({ prefix, pools }: { prefix: string; pools?: Topics["pools"]
   useLayoutEffect(() => {
     if (hasOnlyPools) redirectHome("pools");
   }, [hasOnlyPools, route.use()]);
-  const parents = quotas.flatMap((quota) => quota.parents ?? []);
-  const byName = useQuotas(parents, page.data?.items);
-  const trouble = (quota: StoredQuota) => Number(isTrouble(quota.usage.status ?? "ok"));
-  const rows = quotas
-    .toSorted((a, b) => trouble(b) - trouble(a))
-    .map((quota) => {
-      const pool = pools?.rows.find(({ id }) => id === quota.pool);
-      // The usage does not reveal an override that leaves a token bucket's burst as it is.
-      const overridden = pools?.rows.some((row) => row.quota === quota.name && row.override);
-      return { quota, pool, overridden, byName, scarcest: scarcestRate(quota, pool) };
-    });
+  const rows = quotas.toSorted((a, b) => urgency(b.usage.condition) - urgency(a.usage.condition));
   const empty =
     prefix || pager.previous ? (
       <Empty title="No quotas match">
@@ -166,7 +140,7 @@ function QuotaTable({ prefix, pools }: { prefix: string; pools?: Topics["pools"]
       <div class="card quotas">
         <LoadState {...page} />
         {page.data && (
-          <Table columns={COLUMNS} rows={rows} rowKey={(row) => row.quota.name} empty={empty} />
+          <Table columns={COLUMNS} rows={rows} rowKey={({ name }) => name} empty={empty} />
         )}
         <Pager {...pager} next={page.data?.after?.startsWith(prefix) ? pager.next : undefined} />
       </div>

@@ -53,7 +53,7 @@ export function StatisticsView() {
           title="Job outcomes"
           counters={[
             ["Succeeded", stats.succeeded, "good"],
-            ["Failed", stats.failed, "bad"],
+            ["Failed", stats.failed, "warn"],
             ...aborted,
           ]}
         />
@@ -62,7 +62,7 @@ export function StatisticsView() {
           counters={[
             ["Allowed", stats.rates.acquired, "good"],
             ["Throttled", stats.rates.throttled, "warn"],
-            ["Skipped", stats.rates.skipped, "bad"],
+            ["Skipped", stats.rates.skipped, "warn"],
           ]}
         />
       </div>
