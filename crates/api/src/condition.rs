@@ -75,7 +75,7 @@ pub enum Severity {
 #[non_exhaustive]
 pub struct Reason {
     /// `override`, `backoff`, `oversized`, `no_server`, `spent`, `running_out`, `used_up`, `rate`, `slots`,
-    /// `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory` or `mixed_limits`. More may follow.
+    /// `too_costly`, `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory` or `mixed_limits`. More may follow.
     pub code: String,
     /// The state that it alone would give.
     pub state: ConditionState,

@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use crate::bounds::{self, QUOTA_RATES_MAX};
 use crate::named_quotas::RateUsage;
 use crate::quota_controls::{RateCount, RateName};
+use crate::warnings::EditWarning;
 
 /// The body of `POST /v1/quotas/{id}/credits`. A repeat with the same `Idempotency-Key` adds nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -47,4 +48,7 @@ pub struct CreditView {
     pub tenant: Option<String>,
     /// One entry per budget, in the order of the request.
     pub rates: Vec<RateUsage>,
+    /// Why the credit may not help.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<EditWarning>,
 }

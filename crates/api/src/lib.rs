@@ -31,7 +31,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod amount;
 pub mod audit;
 pub mod auth;
 pub mod batch;

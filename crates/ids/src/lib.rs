@@ -1,10 +1,12 @@
-//! The syntax of names, and of the IDs of pools and buckets (S9, S11, S78). No other Rust code knows
+//! The syntax of names and amounts, and of the IDs of pools and buckets (S9, S11, S78). No other Rust code knows
 //! the prefixes.
 
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
+
+pub mod amount;
 
 use alloc::borrow::Cow;
 use alloc::string::String;

@@ -122,3 +122,23 @@ fn an_online_server_keeps_its_owner_until_it_is_deleted() {
     ));
     assert_eq!(pool.count_rows(RowKind::ServerOwner), 0);
 }
+
+#[test]
+fn billing_key_needs_format_5() {
+    let key = ApiKey {
+        id: "shop".into(),
+        owner: "shop".into(),
+        limits: true,
+        capacity_keys: vec!["org".into()],
+        ..ApiKey::default()
+    };
+    assert!(key.is_billing() && !key.may_set_limits());
+    let mut pool = pool_with(0, Role::Viewer);
+    for to in 3..=5 {
+        assert!(accepts(&mut pool, Command::RaiseFormat { to }));
+        assert_eq!(
+            accepts(&mut pool, Command::CreateKey(key.clone().into())),
+            to == 5
+        );
+    }
+}

@@ -39,7 +39,7 @@ class Reservation:
             self._worst[unit] = stated
         elif unit == _costs.MONEY:
             worst = format_amount(stated, unit)
-            detail = f"the call's worst case of {worst} exceeds a whole budget of quota {self._quota!r}"
+            detail = f"the call's worst case of {worst} exceeds a whole budget ({error.detail})"
             raise ApiError(429, {"code": "over_budget", "detail": f"{detail}; {ADVICE}"})
         else:
             self._cluster.warn_once(

@@ -34,7 +34,8 @@ export class Reservation {
 
   /** Returns whether to launch again. Only the cluster knows a budget's plan, credits and override. */
   lower(error: unknown): boolean {
-    const [field, unit = ""] = (error instanceof ApiError && error.field?.split(".")) || [];
+    if (!(error instanceof ApiError)) return false;
+    const [field, unit = ""] = error.field?.split(".") ?? [];
     const rejected = this.#worst.get(unit);
     if (field !== "cost_max" || rejected === undefined) return false;
     this.#worst.delete(unit);
@@ -44,7 +45,7 @@ export class Reservation {
       this.#worst.set(unit, stated);
     } else if (unit === MONEY) {
       const detail = `the call's worst case of ${formatAmount(stated, unit)} exceeds a whole budget`;
-      throw new ApiError(429, "over_budget", `${detail} of quota "${this.quota}"; ${ADVICE}`);
+      throw new ApiError(429, "over_budget", `${detail} (${error.detail}); ${ADVICE}`);
     } else {
       this.warnings.push(
         `quota "${this.quota}": a call's worst case exceeds a whole budget of ${unit}, ` +

@@ -165,7 +165,7 @@ pub struct TenantUsage {
     /// What holds up its work.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
-    /// Its own and the shared limits in the quota and each ancestor, and then its own in descendants.
+    /// Its own and the shared limits in the quota and each ancestor, and then in the descendants that it uses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<LimitUsage>,
     /// Its current billing month, with its denials. Absent before format 5.

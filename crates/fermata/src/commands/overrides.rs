@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use clap::{ArgGroup, Subcommand};
-use fermata_api::amount::with_unit;
 use fermata_api::named_quotas::QuotaRate;
 use fermata_api::pools::{Override, OverrideView};
 use fermata_api::quota_controls::{ClearLimitsRequest, LimitOverride, QuotaOverrideRequest};
 use fermata_client::Client;
+use fermata_ids::amount::with_unit;
 use serde::Serialize;
 
 use super::batch::for_each;

@@ -1,6 +1,6 @@
 //! Parses `--cost`.
 
-use fermata_api::amount::MONEY;
+use fermata_ids::amount::MONEY;
 
 use super::arguments::{pool, unit};
 use super::count::{count, money};

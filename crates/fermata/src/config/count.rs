@@ -1,6 +1,5 @@
 //! Parses the count of a rate as people write it: `90000`, `90,000`, `90k` or `1.5M`, and money as `0.50usd`.
 
-use fermata_api::amount::{MONEY, number};
 use fermata_api::bounds::COUNT_MAX;
 
 pub(super) fn count(text: &str, least: u64) -> Result<u64, String> {
@@ -23,12 +22,15 @@ pub(super) fn money(text: &str, least: u64) -> Option<Result<u64, String>> {
         .or_else(|| text.strip_suffix("USD"));
     let amount = amount.or(text.contains('$').then_some(text))?;
     let count = parse(amount.trim_end(), 6).filter(|count| (least..=COUNT_MAX).contains(count));
-    let most = number(MONEY, COUNT_MAX);
-    Some(count.ok_or_else(|| format!("expected money such as 500usd or 0.50usd, without a unit or $, with at most 6 decimals and up to {most}")))
+    let [least, most] = [least, COUNT_MAX].map(format_money);
+    let allowed = format!(
+        "expected money such as 500usd or 0.50usd, from {least} to {most}, with no unit or $"
+    );
+    Some(count.ok_or(allowed))
 }
 
 /// The syntax that [`money`] parses.
-pub(super) fn format_money(count: u64) -> String {
+pub(crate) fn format_money(count: u64) -> String {
     let (whole, digits) = (count / 1_000_000, format!("{:06}", count % 1_000_000));
     match digits.trim_end_matches('0') {
         "" => format!("{whole}usd"),

@@ -2,7 +2,7 @@
 
 pub(crate) mod arguments;
 pub(crate) mod cost;
-mod count;
+pub(crate) mod count;
 pub(crate) mod definitions;
 pub(crate) mod duration;
 pub(crate) mod grace;

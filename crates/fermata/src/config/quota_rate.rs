@@ -1,10 +1,10 @@
 //! Parses and prints the rates of a quota: `[UNIT=]COUNT/LENGTH[,OPTION=VALUE]...`.
 
 use clap::ValueEnum as _;
-use fermata_api::amount::MONEY;
 use fermata_api::bounds::WINDOW_S_MAX;
 use fermata_api::limits::Style;
 use fermata_api::named_quotas::{Period, QuotaRate, TIME_ZONE_DEFAULT, UNIT_DEFAULT};
+use fermata_ids::amount::MONEY;
 
 use super::arguments::unit;
 use super::count::{count, format_money, money};
@@ -98,7 +98,10 @@ pub(crate) fn format_rate(rate: &QuotaRate) -> String {
     let parts = [
         Some(format!("{size}/{}", length(rate))),
         style.map(|style| format!("style={}", json_name(&style))),
-        rate.burst.map(|burst| format!("burst={burst}")),
+        rate.burst.map(|burst| match rate.unit.as_str() {
+            MONEY => format!("burst={}", format_money(burst)),
+            _ => format!("burst={burst}"),
+        }),
         zone.map(|zone| format!("time_zone={zone}")),
         rate.starts_on.map(|day| format!("starts_on={day}")),
     ];

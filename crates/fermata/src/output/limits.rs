@@ -1,9 +1,9 @@
 //! Formats limits as text (S2–S5, S49, S50).
 
-use fermata_api::amount::{MONEY, part};
 use fermata_api::limits::{JobLimit, Limit, RateLimit, Style};
 use fermata_api::named_quotas::Period;
 use fermata_api::pools::Window;
+use fermata_ids::amount::{MONEY, part};
 
 use crate::text::json_name;
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use fermata_api::amount::{MONEY, part};
+use fermata_ids::amount::{MONEY, part};
 use unicode_width::UnicodeWidthStr;
 
 use super::printer::{Printer, Tone};

@@ -148,3 +148,36 @@ fn tables_align_wide_characters() {
         .filter_map(|line| Some(line.split_once(" ok ")?.0.width()));
     assert_eq!(Vec::from_iter(columns), [9; 3], "{list}");
 }
+
+#[test]
+fn every_change_that_stops_a_customer_warns() {
+    let cluster = cluster();
+    ok(&cluster, "quota set tiny --rate 100usd/month", "");
+    for (line, expected) in [
+        (
+            "quota set big --parent tiny --dry-run",
+            "\"tiny\" allows $100, but has already used $300",
+        ),
+        ("quota assign org acme --no-plan", "is spent: $300 of $0.50"),
+        (
+            "quota credit org --tenant acme --rate 5usd/month",
+            "still held: the monthly budget of tenant",
+        ),
+        (
+            "quota credit org --rate microusd=5/month",
+            "write 5usd/month",
+        ),
+        (
+            "override set cap:org --count 500",
+            "allows $0.0005, but has already used $300",
+        ),
+    ] {
+        cluster.run_line(line).assert_exit(0, expected);
+    }
+    let raised = cluster.file("raised.yaml", &FILE.replace("5000usd", "6000.50usd"));
+    ok(
+        &cluster,
+        &format!("apply --dry-run -f {raised}"),
+        "count: 6000.50usd",
+    );
+}

@@ -156,7 +156,7 @@ impl Pool {
         actor: &str,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        match command {
+        let result = match command {
             Command::Launch(launch) => self.launch_scoped(launch, attributes, context),
             Command::Started { job, attempt, from } => {
                 self.started(job, *attempt, from.as_ref(), context)
@@ -205,7 +205,11 @@ impl Pool {
             other => self
                 .dispatch_non_job(other, attributes, context)
                 .map(PendingOutcome::Plain),
+        };
+        if let Err(refusal) = &result {
+            self.record_oversized(command, attributes, refusal);
         }
+        result
     }
 
     fn dispatch_non_job(

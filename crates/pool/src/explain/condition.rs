@@ -12,11 +12,14 @@ use crate::model::id::QuotaWindow;
 use crate::model::named_quota::{Quota, pool_of};
 use crate::model::series::{Counts, Step};
 use crate::model::time::{Instant, SECOND_US};
+use crate::query::RateUsage;
 
 /// From this use on, a budget is running out whatever its pace.
 const RUNNING_OUT_PERCENT: u64 = 90;
-/// Permits are failing once this many of the last ten minutes have, and at least one start in as many.
-const FAILED_PERMITS_MIN: u64 = 5;
+/// Below this use, a shared budget that refuses a request says more about that request.
+const SPENT_PERCENT_MIN: u64 = 50;
+/// Permits are failing once this many have failed in ten minutes, and a fifth of the starts.
+const FAILED_PERMITS_MIN: u64 = 10;
 
 fn last_minutes(minutes: i64, at: Instant) -> Range<Instant> {
     at.plus_us(-minutes * 60 * SECOND_US)..at.plus_us(1)
@@ -41,7 +44,7 @@ impl Pool {
         {
             let mut limits = self.rate_limits((quota.definition, window.tenant), at);
             let limit = limits.find(|limit| limit.usage.window == id);
-            reasons.extend(limit.and_then(|limit| self.shortage(limit, &reasons, false, at)));
+            reasons.extend(limit.and_then(|limit| self.shortage(limit, &reasons, at)));
         } else if reasons.is_empty()
             && self
                 .window_usage(id, at)
@@ -72,17 +75,22 @@ impl Pool {
             .then(|| self.most_denied(id, tenant, at))
             .flatten();
         let shown = tenant.or(denied.as_ref().map(|(_, name)| &**name));
-        for owner @ (quota, tenant) in self.owners(&quota.name, shown) {
+        let mut owners = self.owners(&quota.name, shown);
+        if tenant.is_none() && shown.is_some() {
+            // The shared limits of a descendant hold up that tenant, but not this quota.
+            owners.retain(|(owner, of)| {
+                of.is_some()
+                    || self
+                        .quota_lineage(&quota.name)
+                        .any(|it| it.name == owner.name)
+            });
+        }
+        for owner @ (quota, tenant) in owners {
             let whole = tenant.map(|tenant| QuotaWindow::whole_tenant(&quota.name, tenant));
             self.add_suspension(&whole.unwrap_or_else(|| pool_of(&quota.name)), at, reasons);
             for limit in self.rate_limits(owner, at) {
                 self.add_suspension(&limit.usage.window, at, reasons);
-                reasons.extend(self.shortage(
-                    limit,
-                    reasons,
-                    tenant.is_some() && denied.is_some(),
-                    at,
-                ));
+                reasons.extend(self.shortage(limit, reasons, at));
             }
         }
         match tenant {
@@ -101,43 +109,31 @@ impl Pool {
         reasons.extend(reason.filter(|reason| !reasons.contains(reason)));
     }
 
-    fn shortage(
-        &self,
-        limit: LimitView<'_>,
-        known: &[Reason],
-        is_denied: bool,
-        at: Instant,
-    ) -> Option<Reason> {
+    fn shortage(&self, limit: LimitView<'_>, known: &[Reason], at: Instant) -> Option<Reason> {
         let (Measure::Rate(rate), usage) = (limit.measure, limit.usage) else {
             return None;
         };
         let percent = usage.used.saturating_mul(100).checked_div(usage.limit)?;
         let (id, resets_at) = (usage.window.clone(), usage.resets_at);
-        // Costs rarely fit exactly, so a remainder that is too small for the work counts as nothing.
-        let needed = match known.first().map(|reason| &reason.cause) {
-            Some(Cause::Stalled(_)) if rate.period().is_none() => return None,
-            Some(Cause::Stalled(Stall::Rate { window, cost, .. }))
-                if *window == id && percent >= RUNNING_OUT_PERCENT =>
-            {
-                *cost
-            }
-            _ if percent >= 99 || (is_denied && percent >= 50) => {
-                let day = self.recent_counts(
-                    &pool_of(&limit.quota.name),
-                    Step::Hour,
-                    last_minutes(24 * 60, at),
-                );
-                day.units_of(&rate.unit) / day.starts.max(1)
-            }
-            _ => 1,
-        };
-        let is_used_up = usage.remaining < needed.max(1);
+        let stall = known.first().and_then(|reason| match &reason.cause {
+            Cause::Stalled(stall) => Some(stall),
+            _ => None,
+        });
+        let needed = self.cost_in_demand(&usage, stall, at).unwrap_or(1);
+        let (is_short, is_oversized) = (usage.remaining < needed, usage.limit < needed);
         if rate.period().is_none() {
-            return is_used_up.then(|| Cause::UsedUp.of(&id, resets_at));
+            return (is_short && !is_oversized && stall.is_none())
+                .then(|| Cause::UsedUp.of(&id, resets_at));
         }
         // Running work may still return what it has reserved.
-        if is_used_up && !self.may_open_on_settlement(&id, needed.max(1), at) {
-            return Some(Cause::Spent(usage).of(&id, resets_at));
+        if is_short && !self.may_open_on_settlement(&id, needed, at) {
+            let is_spent =
+                !is_oversized && (limit.tenant.is_some() || percent >= SPENT_PERCENT_MIN);
+            return Some(if is_spent {
+                Cause::Spent(usage, needed).of(&id, resets_at)
+            } else {
+                Cause::TooCostly(usage, needed).of(&id, None)
+            });
         }
         let runs_out_at = self
             .runs_out_at(&limit.quota.name, &usage, at)
@@ -146,11 +142,36 @@ impl Pool {
             .then(|| Cause::RunningOut(usage).of(&id, runs_out_at))
     }
 
+    /// The cost of the job that waits for a rate, or of the request that it last refused if that still stands.
+    fn cost_in_demand(&self, usage: &RateUsage, stall: Option<&Stall>, at: Instant) -> Option<u64> {
+        if let Some(Stall::Rate { window, cost, .. }) = stall
+            && *window == usage.window
+            && (1..=usage.limit).contains(cost)
+        {
+            return Some(*cost);
+        }
+        let refused = self.usage.shortfalls.get(&usage.window)?;
+        let is_within = |minutes| last_minutes(minutes, at).contains(&refused.at);
+        let stands = if refused.cost > usage.limit {
+            // A client may lower such a cost and ask again, so it counts only while nothing else happens.
+            usage.used == refused.used && usage.remaining > 0 && stall.is_none() && is_within(60)
+        } else {
+            // Smaller work has passed since, if the count has risen.
+            usage.used <= refused.used || is_within(1)
+        };
+        stands.then_some(refused.cost)
+    }
+
     fn failures(&self, id: &str, at: Instant) -> Option<Reason> {
         let open = Some(self.recent_failures_under(id, at)).filter(|open| *open > 0)?;
-        let recent = self.recent_counts(id, Step::Minute, last_minutes(10, at));
-        let are_many =
-            recent.failures.min(open) >= FAILED_PERMITS_MIN.max(recent.starts / FAILED_PERMITS_MIN);
+        let mut recent = Counts::default();
+        if let Some(reader) = self.usage.reader(id, Step::Minute) {
+            let points = reader
+                .periods(last_minutes(10, at))
+                .filter_map(|at| reader.point(at));
+            points.for_each(|point| recent.merge(&point.counts));
+        }
+        let are_many = recent.failures.min(open) >= FAILED_PERMITS_MIN.max(recent.starts / 5);
         // A permit's caller sees its error, but a worker's job waits for somebody to rerun it.
         let cause = if are_many || self.has_failed_worker_jobs(id, at) {
             Cause::Failing(open)
@@ -183,14 +204,5 @@ impl Pool {
             .into_iter()
             .map(|(name, counts)| (counts.unpacked().denials, Arc::clone(name)));
         denials.max().filter(|(count, _)| *count > 0)
-    }
-
-    fn recent_counts(&self, id: &str, step: Step, range: Range<Instant>) -> Counts {
-        let mut sum = Counts::default();
-        if let Some(reader) = self.usage.reader(id, step) {
-            let points = reader.periods(range).filter_map(|at| reader.point(at));
-            points.for_each(|point| sum.merge(&point.counts));
-        }
-        sum
     }
 }

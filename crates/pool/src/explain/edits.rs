@@ -34,9 +34,12 @@ impl Pool {
     /// What a shared budget would have counted and been credited by now, even if the quota lacks it yet.
     #[must_use]
     pub fn budget_use(&self, quota: &str, rate: &QuotaRate, at: Instant) -> Option<(u64, u64)> {
-        let old = self.rate_limits((self.quota(quota)?.definition, None), at).find(|limit| {
-            matches!(limit.measure, Measure::Rate(old) if (&old.unit, &old.length) == (&rate.unit, &rate.length))
-        });
+        let old = self
+            .rate_limits((self.quota(quota)?.definition, None), at)
+            .find(|limit| match limit.measure {
+                Measure::Rate(old) => old.unit == rate.unit && old.length == rate.length,
+                _ => false,
+            });
         let period = match (rate.period()?, old) {
             (_, Some(old)) => return Some((old.usage.used, old.usage.credit)),
             ((name, Period::Month), _) => self.definitions.month_at(split_calendar_name(name), at),

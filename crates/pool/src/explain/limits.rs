@@ -38,7 +38,7 @@ pub(super) type Owner<'a> = (&'a Quota, Option<&'a str>);
 
 impl Pool {
     /// The limits of a quota and then of each ancestor, a tenant's before the shared ones. Last come the
-    /// tenant's limits in descendants, which may be the ones that refuse it.
+    /// tenant's limits in descendants, and the shared ones of those that it has used.
     #[must_use]
     pub fn limits<'a>(
         &'a self,
@@ -64,11 +64,13 @@ impl Pool {
             .and(self.definitions.pool_of_quota(quota))
             .into_iter();
         for pool in pools.flat_map(|pool| self.definitions.subtree(pool).skip(1)) {
-            owners.extend(
-                self.definitions
-                    .quota_at(pool)
-                    .map(|it| (&it.quota, tenant)),
-            );
+            let Some(stored) = self.definitions.quota_at(pool) else {
+                continue;
+            };
+            let is_used =
+                tenant.is_some_and(|it| self.ledger.has_account(&stored.quota.name, &it.into()));
+            owners.push((&stored.quota, tenant));
+            owners.extend(is_used.then_some((&stored.quota, None)));
         }
         owners
     }

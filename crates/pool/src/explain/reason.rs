@@ -25,8 +25,10 @@ pub struct Reason {
 pub enum Cause {
     /// The next job waits, or any job would.
     Stalled(Stall),
-    /// A budget has too little left for ordinary work.
-    Spent(RateUsage),
+    /// A budget has too little left for work of this cost.
+    Spent(RateUsage, u64),
+    /// A budget that is not spent has too little for one request of this cost.
+    TooCostly(RateUsage, u64),
     /// A budget is nearly spent, or will be before it resets.
     RunningOut(RateUsage),
     /// A rate without a calendar period is used up.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use fermata_api::amount;
 use fermata_api::audit::{self, AuditAction, AuditEntry, FieldValues};
+use fermata_ids::amount;
 use fermata_pool::Pool;
 use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, Value};
 use serde_json::value::{RawValue, to_raw_value};

@@ -60,7 +60,7 @@ fn note(pool: &Pool, note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
         Note::Settled(it) => {
             let unit = pool.quota_rate_of(&it.window).map_or("", |rate| &rate.unit);
             let [charged, used] =
-                [it.charged, it.actual].map(|count| fermata_api::amount::number(unit, count));
+                [it.charged, it.actual].map(|count| fermata_ids::amount::number(unit, count));
             let name = names::quota_rate(pool, &it.window);
             format!(
                 "settled {}: charged {charged}, used {used}",

@@ -1,6 +1,6 @@
 //! Names pools and windows in messages. Those of a quota get words, and all others keep their IDs.
 
-use fermata_api::amount::MONEY;
+use fermata_ids::amount::MONEY;
 use fermata_pool::Pool;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::named_quota::QuotaRate;

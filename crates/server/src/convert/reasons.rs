@@ -1,8 +1,8 @@
 //! Grades and words the pool's reasons, after hiding what the reader may not see (S113, S163).
 
-use fermata_api::amount::{number, part, with_unit};
 use fermata_api::condition::{self, ConditionState as State, Severity};
 use fermata_api::flow::PoolStatus;
+use fermata_ids::amount::{number, part, with_unit};
 use fermata_pool::Pool;
 use fermata_pool::condition::{Cause, Reason};
 use fermata_pool::limits::Style;
@@ -40,7 +40,8 @@ fn grade(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity, Po
             Stall::BusyServers => ("servers", State::Waiting, Info, Saturated),
             _ => ("slots", State::Waiting, Info, Saturated),
         },
-        Cause::Spent(_) => ("spent", State::Spent, Critical, AtLimit),
+        Cause::TooCostly(..) => ("too_costly", State::AtLimit, Warning, PoolStatus::Ok),
+        Cause::Spent(..) => ("spent", State::Spent, Critical, AtLimit),
         Cause::RunningOut(usage) if usage.remaining == 0 => {
             ("running_out", State::RunningOut, Warning, AtLimit)
         }
@@ -82,7 +83,7 @@ pub(crate) fn convert(
     shown.limit = match (&reason.cause, code) {
         (_, "slots") => Some("max".to_owned()),
         (Cause::Stalled(Stall::Rate { .. }), _)
-        | (_, "rate" | "spent" | "running_out" | "used_up" | "reserved") => {
+        | (_, "rate" | "spent" | "too_costly" | "running_out" | "used_up" | "reserved") => {
             rate.map(QuotaRate::name)
         }
         _ => None,
@@ -114,51 +115,18 @@ pub(crate) fn denial(pool: &Pool, reason: &Reason, visibility: &Visibility) -> S
 
 pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
     let id = &reason.scope;
-    let (owner, limit) = (|| names::owner(pool, id), || names::limit(pool, id));
+    let limit = || names::limit(pool, id);
     let rate = pool.quota_rate_of(id);
     let unit = rate.map_or("units", |rate| &rate.unit);
     match &reason.cause {
-        Cause::Stalled(stall) => match *stall {
-            Stall::Paused { .. } => format!("an override of {} allows no starts", owner()),
-            Stall::BackingOff { .. } => format!("{} is in a backoff", owner()),
-            Stall::Rate {
-                cost,
-                left,
-                capacity,
-                ..
-            } => {
-                let needs = format!(
-                    "the next job needs {} of {}",
-                    with_unit(unit, cost),
-                    limit()
-                );
-                if cost > capacity {
-                    format!(
-                        "{needs}, which never has more than {}",
-                        number(unit, capacity)
-                    )
-                } else if cost > 1 && left < cost {
-                    format!("{needs}, which has {} left", number(unit, left))
-                } else {
-                    format!(
-                        "jobs wait for {}{}",
-                        rate.map_or("the rate limit of ", |_| ""),
-                        limit()
-                    )
-                }
-            }
-            Stall::Slowed { .. } => {
-                owner() + " spaces out its starts to stay within its vendor's limit"
-            }
-            Stall::TooHeavy { weight } => {
-                format!("the next job's weight of {weight} exceeds the capacity of every server")
-            }
-            Stall::NoServer => "no server that could run the next job is available".to_owned(),
-            Stall::BusyServers => "the servers are full".to_owned(),
-            _ if owner() == *id => "all slots are taken".to_owned(),
-            _ => format!("all slots of {} are taken", owner()),
-        },
-        Cause::Spent(it) => format!("{} is spent: {}", limit(), part(unit, it.used, it.limit)),
+        Cause::Stalled(stall) => stalled(pool, id, stall),
+        Cause::Spent(it, cost) | Cause::TooCostly(it, cost) if it.remaining > 0 => format!(
+            "{} has {} left, but a request needed {}",
+            limit(),
+            part(unit, it.remaining, it.limit),
+            number(unit, *cost)
+        ),
+        Cause::Spent(it, _) => format!("{} is spent: {}", limit(), part(unit, it.used, it.limit)),
         Cause::RunningOut(it) => format!("{} is at {}", limit(), part(unit, it.used, it.limit)),
         Cause::UsedUp if rate.is_none() => "the rate is used up".to_owned(),
         Cause::UsedUp => limit() + " is used up",
@@ -186,6 +154,52 @@ pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
     }
 }
 
+fn stalled(pool: &Pool, id: &str, stall: &Stall) -> String {
+    let (owner, limit) = (|| names::owner(pool, id), || names::limit(pool, id));
+    let rate = pool.quota_rate_of(id);
+    let unit = rate.map_or("units", |rate| &rate.unit);
+    match *stall {
+        Stall::Paused { .. } => format!("an override of {} allows no starts", owner()),
+        Stall::BackingOff { .. } => format!("{} is in a backoff", owner()),
+        Stall::Rate {
+            cost,
+            left,
+            capacity,
+            ..
+        } => {
+            let needs = format!(
+                "the next job needs {} of {}",
+                with_unit(unit, cost),
+                limit()
+            );
+            if cost > capacity {
+                format!(
+                    "{needs}, which never has more than {}",
+                    number(unit, capacity)
+                )
+            } else if cost > 1 && left < cost {
+                format!("{needs}, which has {} left", number(unit, left))
+            } else {
+                format!(
+                    "jobs wait for {}{}",
+                    rate.map_or("the rate limit of ", |_| ""),
+                    limit()
+                )
+            }
+        }
+        Stall::Slowed { .. } => {
+            owner() + " spaces out its starts to stay within its vendor's limit"
+        }
+        Stall::TooHeavy { weight } => {
+            format!("the next job's weight of {weight} exceeds the capacity of every server")
+        }
+        Stall::NoServer => "no server that could run the next job is available".to_owned(),
+        Stall::BusyServers => "the servers are full".to_owned(),
+        _ if owner() == *id => "all slots are taken".to_owned(),
+        _ => format!("all slots of {} are taken", owner()),
+    }
+}
+
 fn shortfall(pool: &Pool, short: &JobRate, defined: Option<&QuotaRate>) -> String {
     let (name, rate, unit) = (
         names::owner(pool, &short.window),
@@ -197,6 +211,9 @@ fn shortfall(pool: &Pool, short: &JobRate, defined: Option<&QuotaRate>) -> Strin
         (None, Style::Fixed | Style::Sliding) => format!("per {} s", rate.window_s),
         (None, Style::TokenBucket) => format!("per {} s, burst {}", rate.window_s, rate.burst),
     };
+    if rate.count == 0 && defined.is_some() {
+        return format!("an override of {name} allows no starts");
+    }
     if (short.cost, short.remaining) == (1, 0) {
         let all = with_unit(unit.unwrap_or("starts"), rate.count);
         return format!("{name} has used all {all} {per}");

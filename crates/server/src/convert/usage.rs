@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
-use fermata_api::amount::MONEY;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::usage::{
     QuotaSpending, RatePeak, Spending, TenantCounts, UsageCounts, UsageFigures, UsageGap,
     UsageHistory, UsagePoint, UsageQuery, UsageStep,
 };
+use fermata_ids::amount::MONEY;
 use fermata_pool::ledger::Gap;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::query::{self, Figures, Resolution};

@@ -19,6 +19,7 @@ use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{self, Json, Key, Query};
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
+use crate::warnings::limits::of_credit;
 
 pub(crate) async fn grant(
     State(app): State<AppState>,
@@ -65,6 +66,9 @@ async fn commit(
         error
     })?;
     let at = app.replica.now();
-    let view = app.replica.read(|pool| credits::view(pool, &request, at));
+    let mut view = app.replica.read(|pool| credits::view(pool, &request, at));
+    if !request.clears {
+        view.warnings = app.replica.read(|pool| of_credit(pool, &request, at));
+    }
     Ok(json(StatusCode::OK, &view))
 }

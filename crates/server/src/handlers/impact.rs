@@ -93,6 +93,9 @@ fn add_quota(pool: &Pool, id: &str, at: Instant, impact: &mut ImpactView) {
     let has_rate = usage.rates.iter().any(|rate| rate.window == id);
     impact.has_rate |= has_rate;
     if !is_bucket_name(id) {
+        // A parent's jobs are in the pools of its descendants.
+        impact.jobs = impact.jobs.max(usage.running + usage.queued);
+        impact.running = impact.running.max(Some(usage.running));
         impact.in_use = true;
         return;
     }

@@ -62,8 +62,14 @@ pub(crate) async fn check(
     Extension(deadline): Extension<Deadline>,
     Key(name): Key,
     Query(CallQuery { .. }): Query<CallQuery>,
-    Json(body): Json<QuotaCheck>,
+    body: Result<Json<QuotaCheck>, ApiError>,
 ) -> Result<Response, ApiError> {
+    // A form marks the same field as after a `PUT`.
+    let Json(body) = body.map_err(|mut error| {
+        let field = error.problem.field.take();
+        error.problem.field = field.map(|it| it.trim_start_matches("quota.").to_owned());
+        error
+    })?;
     let quota = named_quotas::stored(body.quota, &name)?;
     let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
     let mut edits = vec![quota.clone()];

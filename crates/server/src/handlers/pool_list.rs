@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use axum::extract::State;
 use axum::response::Response;
+use fermata_api::condition::Severity;
 use fermata_api::flow::{PoolSort, PoolsQuery};
 use fermata_api::pools;
 use fermata_api::query::{Page, PageQuery};
@@ -82,10 +83,12 @@ fn place(pool: &Pool, id: String, at: Instant) -> Place {
     if matches!(ScopeId::parse(&id), Some(ScopeId::Job(_))) {
         return (UNRANKED, Reverse(0), id);
     }
-    let (status, ..) = status::status(pool, (&id, None), &Visibility::ALL, at);
+    let (status, _, condition) = status::status(pool, (&id, None), &Visibility::ALL, at);
+    // A spent budget has the same released status as a rate that is merely full.
+    let is_critical = condition.is_some_and(|it| it.severity == Severity::Critical);
     let waiting = pool.pool(&id, at).map_or(0, |view| view.waiting);
     (
-        status.map_or(UNRANKED, |it| it as u64),
+        status.map_or(UNRANKED, |it| 2 * it as u64 + u64::from(!is_critical)),
         Reverse(waiting),
         id,
     )

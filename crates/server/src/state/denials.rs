@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// Beyond this many tenants in one interval, a denial counts only for its quota.
 const TENANTS_MAX: usize = 20_000;
 
-type Counts = BTreeMap<(Box<str>, Option<Arc<str>>), u32>;
+type Counts = BTreeMap<(Box<str>, Option<Arc<str>>), Denials>;
 
 #[derive(Default)]
 pub(crate) struct PendingDenials {
@@ -34,8 +34,18 @@ impl PendingDenials {
         } else if counts.len() >= TENANTS_MAX && !counts.contains_key(&key) {
             key.1 = None;
         }
-        let sum = counts.entry(key).or_default();
-        *sum = sum.saturating_add(count);
+        let sum = counts.entry(key).or_insert_with_key(|(quota, tenant)| {
+            let mut denials = Denials::default();
+            (denials.quota, denials.tenant) = (quota.clone(), tenant.clone());
+            // Window IDs are long, and could make the command too large.
+            let by_unit = take
+                .costs
+                .iter()
+                .filter(|cost| fermata_ids::is_unit(&cost.window));
+            denials.costs = by_unit.cloned().collect();
+            denials
+        });
+        sum.count = sum.count.saturating_add(count);
     }
 
     fn lock(&self) -> MutexGuard<'_, Counts> {
@@ -49,11 +59,7 @@ pub(crate) async fn commit_periodically(app: AppState) {
         app.denials.has_counts.notified().await;
         tokio::time::sleep(INTERVAL).await;
         let counts = std::mem::take(&mut *app.denials.lock());
-        let all = Vec::from_iter(counts.into_iter().map(|((quota, tenant), count)| {
-            let mut denials = Denials::default();
-            (denials.quota, denials.tenant, denials.count) = (quota, tenant, count);
-            denials
-        }));
+        let all = Vec::from_iter(counts.into_values());
         if app.replica.applied_format() < LEDGER {
             continue;
         }

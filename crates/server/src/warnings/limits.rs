@@ -1,14 +1,16 @@
 //! Warnings about single limits, which edits, assignments and overrides share.
 
-use fermata_api::amount::{MONEY, number, with_unit};
 use fermata_api::warnings::EditWarning;
+use fermata_ids::amount::{MONEY, number, with_unit};
 use fermata_pool::Pool;
-use fermata_pool::condition::Measure;
-use fermata_pool::named_quota::QuotaRate;
+use fermata_pool::condition::{Cause, Measure};
+use fermata_pool::ledger::QuotaCredit;
+use fermata_pool::named_quota::{QuotaRate, pool_of};
+use fermata_pool::outlook::Stall;
 use fermata_pool::time::Instant;
 
-use crate::convert::names;
 use crate::convert::to_api::time;
+use crate::convert::{names, reasons};
 
 /// Ten cents. A smaller budget was probably meant in dollars.
 const BUDGET_MICROUSD_MIN: u64 = 100_000;
@@ -35,7 +37,8 @@ pub(super) fn below_usage(
     rate.period().filter(|_| (1..=used).contains(&count))?;
     let [used, count] = [used, count].map(|amount| with_unit(&rate.unit, amount));
     let message = format!(
-        "{limit} allows {count}, but has already used {used}, so work that needs it stops until it resets"
+        "{limit} allows {count}, but has already used {used}, so work that needs it \
+         stops until it resets"
     );
     Some(EditWarning::new("below_usage", message))
 }
@@ -89,4 +92,26 @@ pub(crate) fn of_budgets(
         }
     }
     warnings
+}
+
+/// Says why a credit may not help.
+pub(crate) fn of_credit(pool: &Pool, credit: &QuotaCredit, at: Instant) -> Vec<EditWarning> {
+    let tiny = credit
+        .rates
+        .iter()
+        .filter_map(|rate| tiny_amount("the credit", rate, rate.count));
+    let mut reasons = pool.reasons(&pool_of(&credit.quota), credit.tenant.as_deref(), at);
+    reasons.retain(|it| {
+        matches!(
+            it.cause,
+            Cause::Spent(..) | Cause::Stalled(Stall::Paused { .. } | Stall::BackingOff { .. })
+        )
+    });
+    let held = reasons.iter().map(|it| {
+        EditWarning::new(
+            "still_held",
+            format!("still held: {}", reasons::message(pool, it)),
+        )
+    });
+    tiny.chain(held).collect()
 }

@@ -8,6 +8,8 @@ use fermata_pool::named_quota::QuotaRate;
 use fermata_pool::outlook::Stall;
 use fermata_pool::time::Instant;
 
+use super::limits::{below_usage, tiny_amount};
+use crate::convert::names;
 use crate::convert::reasons::message;
 
 pub(crate) fn warnings(
@@ -26,6 +28,7 @@ pub(crate) fn warnings(
         .into_iter()
         .chain(first_rate_only(pool, id).filter(|_| sets_rate))
         .chain(ineffective)
+        .chain(low_budget(pool, id, impact, sizes))
         .collect()
 }
 
@@ -42,6 +45,20 @@ fn first_rate_only(pool: &Pool, id: &str) -> Option<String> {
             quota.name
         )
     })
+}
+
+fn low_budget(pool: &Pool, id: &str, impact: &ImpactView, sizes: &ImpactQuery) -> Option<String> {
+    let (rate, count, limit) = (
+        pool.quota_rate_of(id)?,
+        sizes.count?,
+        names::limit(pool, id),
+    );
+    let warning = below_usage(&limit, rate, impact.used.unwrap_or(0), count);
+    Some(
+        warning
+            .or_else(|| tiny_amount(&limit, rate, count))?
+            .message,
+    )
 }
 
 fn wrong_id(id: &str, impact: &ImpactView) -> Option<String> {

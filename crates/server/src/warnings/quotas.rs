@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use fermata_api::amount::{MONEY, with_unit};
 use fermata_api::warnings::EditWarning;
+use fermata_ids::amount::{MONEY, with_unit};
 use fermata_pool::Pool;
 use fermata_pool::named_quota::{Period, Quota, QuotaRate, split_calendar_name};
 use fermata_pool::time::Instant;
@@ -85,6 +85,21 @@ impl<'a> Draft<'a> {
                 rate.count.saturating_add(credit),
             ));
         }
+        // A new ancestor also counts what the quota has spent so far.
+        let is_new = |it: &&&Quota| self.pool.quota_lineage(name).all(|old| old.name != it.name);
+        for ancestor in lineage[1..].iter().filter(is_new) {
+            for rate in &ancestor.rates {
+                let [(own, _), (used, credit)] = [name, &ancestor.name]
+                    .map(|it| self.pool.budget_use(it, rate, at).unwrap_or_default());
+                let limit = format!("{} of quota \"{}\"", names::rate(rate), ancestor.name);
+                warnings.extend(below_usage(
+                    &limit,
+                    rate,
+                    own.saturating_add(used),
+                    rate.count.saturating_add(credit),
+                ));
+            }
+        }
         for rate in quota.tenant_rates() {
             let limit = format!("{} of a tenant of quota \"{name}\"", names::rate(rate));
             warnings.extend(tiny_amount(&limit, rate, rate.count));
@@ -136,9 +151,15 @@ fn similar_units(quota: &Quota, relative: &Quota) -> Vec<EditWarning> {
         for other in others
             .filter(|other| is_similar(own, other) && (quota.name != relative.name || own < *other))
         {
+            let whose = if quota.name == relative.name {
+                "also".to_owned()
+            } else {
+                format!("quota \"{}\"", relative.name)
+            };
             let message = format!(
-                "quota \"{}\" counts {own}, but quota \"{}\" counts {other}; a cost in one does not count in the other",
-                quota.name, relative.name
+                "quota \"{}\" counts {own}, but {whose} counts {other}; a cost in one does not \
+                 count in the other",
+                quota.name
             );
             warnings.push(EditWarning::new("similar_unit", message));
         }
@@ -151,14 +172,25 @@ fn dropped_limits(quota: &Quota) -> impl Iterator<Item = EditWarning> {
     let usual = &quota.per_tenant;
     quota.options.plans.iter().flat_map(move |plan| {
         let own = &plan.limits;
-        let bounds = [("max", usual.max, own.max), ("queue", usual.queue, own.queue)].into_iter();
+        let bounds = [
+            ("max", usual.max, own.max),
+            ("queue", usual.queue, own.queue),
+        ]
+        .into_iter();
         let bounds = bounds.filter(|(_, usual, own)| usual.is_some() && own.is_none());
         let rates = usual.rates.iter().map(names::rate);
         let rates = rates.filter(|name| own.rates.iter().all(|rate| names::rate(rate) != *name));
-        bounds.map(|(name, ..)| format!("the {name}")).chain(rates).map(|limit| {
-            let message = format!("plan \"{}\" of quota \"{}\" has no limit in place of {limit} of other tenants, so its tenants are exempt", plan.name, quota.name);
-            EditWarning::new("plan_drops_limit", message)
-        })
+        bounds
+            .map(|(name, ..)| format!("the {name}"))
+            .chain(rates)
+            .map(|limit| {
+                let (plan, quota) = (&plan.name, &quota.name);
+                let message = format!(
+                    "plan \"{plan}\" of quota \"{quota}\" has no limit in place of {limit} of \
+                     other tenants, so its tenants are exempt"
+                );
+                EditWarning::new("plan_drops_limit", message)
+            })
     })
 }
 
@@ -178,7 +210,8 @@ fn other_months(quota: &Quota) -> Vec<EditWarning> {
         monthly_calendar(rate).filter(|own| Some(*own) != governing)?;
         let (zone, day) = split_calendar_name(governing?);
         let message = format!(
-            "the tenant rate {} has other months than the quota's reports; to align them, give it time_zone={zone},starts_on={day}",
+            "the tenant rate {} has other months than the quota's reports; to align them, \
+             give it time_zone={zone},starts_on={day}",
             rate.name()
         );
         Some(EditWarning::new("calendar", message))

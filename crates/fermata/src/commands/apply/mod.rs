@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use diffy::DiffOptions;
 use fermata_api::events::StartAction;
 use fermata_client::Client;
+use fermata_ids::amount::MONEY;
 use serde::Serialize;
 
 use self::plan::Change;
@@ -22,6 +23,7 @@ pub(super) use self::write::{WRITES_MAX, progress};
 use super::export::REDACTED;
 use super::impact::count;
 use super::quota::warnings;
+use crate::config::count::format_money;
 use crate::config::definitions::{self, Definition, Name, Syntax};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
@@ -190,16 +192,33 @@ fn diff(mut change: Change) -> Result<String, CommandError> {
     for action in stored.into_iter().chain(action(&mut change.new)) {
         hide_secrets(action, known.as_ref());
     }
-    let old = change
-        .old
-        .map(|old| Syntax::Yaml.render(&old))
-        .transpose()?;
-    let (old, new) = (old.unwrap_or_default(), Syntax::Yaml.render(&change.new)?);
+    let old = change.old.as_ref().map(render).transpose()?;
+    let (old, new) = (old.unwrap_or_default(), render(&change.new)?);
     let patch = DiffOptions::new()
         .set_original_filename("cluster")
         .set_modified_filename("file")
         .create_patch(&old, &new);
     Ok(patch.to_string())
+}
+
+/// A quota's money is in dollars, as a file may have it.
+fn render(definition: &Definition) -> Result<String, CommandError> {
+    let yaml = Syntax::Yaml.render(definition)?;
+    let (unit, mut previous) = (format!(" unit: {MONEY}"), "");
+    let lines = yaml.lines().map(|line| {
+        let is_money = std::mem::replace(&mut previous, line).ends_with(&unit)
+            && matches!(definition, Definition::Quota(_));
+        match line
+            .split_once("count: ")
+            .map(|(indent, count)| (indent, count.parse()))
+        {
+            Some((indent, Ok(count))) if is_money => {
+                format!("{indent}count: {}\n", format_money(count))
+            }
+            _ => format!("{line}\n"),
+        }
+    });
+    Ok(lines.collect())
 }
 
 fn action(definition: &mut Definition) -> Option<&mut StartAction> {

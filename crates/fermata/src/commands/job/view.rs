@@ -1,7 +1,7 @@
 //! Formats a job as a status line, a table row or a detailed view.
 
-use fermata_api::amount::with_unit;
 use fermata_api::jobs::{Job, JobState};
+use fermata_ids::amount::with_unit;
 
 use crate::output::limits::limit;
 use crate::output::printer::{Printer, Tone};

@@ -1,9 +1,9 @@
 //! Formats `job why` and dry runs: the job's status, its gates and its earliest start.
 
-use fermata_api::amount::{number, part};
 use fermata_api::jobs::{AbortReason, JobState};
 use fermata_api::pools::{Override, Window};
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom};
+use fermata_ids::amount::{number, part};
 
 use crate::config::time::after_s;
 use crate::output::printer::{Printer, Tone};

@@ -4,9 +4,9 @@ mod view;
 mod window;
 
 use clap::{ArgGroup, Subcommand, ValueEnum};
-use fermata_api::amount::with_unit;
 use fermata_client::Client;
 use fermata_ids as ids;
+use fermata_ids::amount::with_unit;
 
 use super::batch::for_each;
 use super::impact::{Impact, count};

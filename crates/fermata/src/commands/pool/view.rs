@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use fermata_api::amount::with_unit;
 use fermata_api::flow::PoolStatus;
 use fermata_api::incidents::ImpactView;
 use fermata_api::pools::{Gate, LimitsInForce, Pool, RateInForce, Window};
@@ -11,6 +10,7 @@ use fermata_api::quotas::TenantView;
 use fermata_api::time::Timestamp;
 use fermata_client::{Client, ClientError};
 use fermata_ids as ids;
+use fermata_ids::amount::with_unit;
 
 use super::{PoolOrder, TenantOrder};
 use crate::commands::impact::{count, unless_refused};

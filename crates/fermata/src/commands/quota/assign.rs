@@ -3,6 +3,7 @@
 use clap::ArgGroup;
 use fermata_api::named_quotas::{PlanAssignment, TenantUsage};
 use fermata_api::quota_controls::LimitOverride;
+use fermata_api::warnings::EditWarning;
 use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
@@ -82,9 +83,12 @@ pub(super) async fn run(
         };
         let usage = assigned.map_err(|error| CommandError::for_item("tenant", tenant, error))?;
         warnings::print(&usage.warnings, printer.format);
-for rate in usage.overrides.iter().flat_map(|limit| &limit.rate) { let (quota, tenant, rate) = (quoted(quota), quoted(tenant), format_rate_name(rate));
-printer.aside(&format!("To follow the plan, run `fermata override clear {quota} --tenant {tenant} --rate {rate}`\n")); }
-let report = Report {
+        for rate in usage.overrides.iter().flat_map(|limit| &limit.rate) {
+            let (quota, tenant, rate) = (quoted(quota), quoted(tenant), format_rate_name(rate));
+            let command = format!("fermata override clear {quota} --tenant {tenant} --rate {rate}");
+            printer.aside(&format!("To follow the plan, run `{command}`\n"));
+        }
+        let report = Report {
             quota,
             tenant,
             plan: usage.plan,
@@ -105,7 +109,15 @@ pub(crate) async fn replace(
 ) -> Result<TenantUsage, ClientError> {
     if wanted.is_empty() {
         client.assign_plan(quota, tenant, None).await?;
-        return Ok(TenantUsage::default());
+        // That response has no body, and so no warnings. The change is stored, so a failed read is ignored.
+        let after = client.quota_tenant(quota, tenant).await.unwrap_or_default();
+        let reasons = after.condition.unwrap_or_default().reasons.into_iter();
+        let spent = reasons.filter(|it| it.code == "spent" && it.tenant.is_some());
+        let mut usage = TenantUsage::default();
+        usage.warnings = spent
+            .map(|it| EditWarning::new("below_usage", it.message))
+            .collect();
+        return Ok(usage);
     }
     let mut request = request(wanted);
     // Older formats reject the field, and have no billing day to remove.

@@ -1,13 +1,14 @@
 //! `fermata quota credit`: adds to budgets for their current period, or withdraws that (S151).
 
-use fermata_api::amount::number;
 use fermata_api::credits::{ClearCreditsRequest, CreditView};
 use fermata_api::named_quotas::QuotaRate;
 use fermata_client::{Client, ClientError};
+use fermata_ids::amount::number;
 use uuid::Uuid;
 
 use super::changes::find;
 use super::overrides::subject;
+use super::warnings;
 use crate::config::arguments::{id, key};
 use crate::config::quota_rate::{credited_rate, format_rate_name, rate_name};
 use crate::error::CommandError;
@@ -92,6 +93,7 @@ pub(super) async fn run(
     } else {
         (add(client, args, &budgets).await?, "credited")
     };
+    warnings::print(&view.warnings, printer.format);
     printer.show(&view, |_| {
         let mut text = format!("{} {result}\n", subject(&args.name, args.tenant.as_deref()));
         for (rate, usage) in budgets.iter().zip(&view.rates) {

@@ -1,7 +1,7 @@
 //! The table of the limits in effect for a quota or tenant.
 
-use fermata_api::amount::number;
 use fermata_api::condition::LimitUsage;
+use fermata_ids::amount::number;
 
 use super::overrides::subject;
 use crate::config::quota_rate::format_rate;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use fermata_api::amount::number;
 use fermata_api::bounds::PAGE_ITEMS_MAX;
 use fermata_api::pools::OverrideView;
 use fermata_api::query::PageQuery;
 use fermata_api::quota_controls::LimitOverride;
 use fermata_client::{Client, ClientError};
 use fermata_ids as ids;
+use fermata_ids::amount::number;
 
 use crate::commands::impact::unless_refused;
 use crate::config::quota_rate::format_rate_name;

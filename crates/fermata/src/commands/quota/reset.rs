@@ -1,9 +1,9 @@
 //! `fermata quota reset`: discards what some rates of a quota have counted (S126).
 
-use fermata_api::amount::number;
 use fermata_api::named_quotas::{Quota, QuotaRate};
 use fermata_api::quota_controls::{QuotaResetRequest, QuotaResetView, RateReset};
 use fermata_client::Client;
+use fermata_ids::amount::number;
 
 use super::overrides::subject;
 use crate::config::arguments::key;

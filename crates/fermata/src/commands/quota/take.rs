@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fermata_api::amount::part;
 use fermata_api::bounds::WAIT_S_MAX;
 use fermata_api::jobs::Priority;
 use fermata_api::named_quotas::QuotaReceipt;
 use fermata_client::{Client, ClientError, TakeOutcome};
+use fermata_ids::amount::part;
 use fermata_supervisor::ShutdownSignals;
 
 use crate::config::arguments::{id, key, priority};

@@ -4,13 +4,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
-use fermata_api::amount::number;
 use fermata_api::named_quotas::{
     Quota, QuotaRate, QuotaUsage, RateUsage, TenantLimits, TenantUsage, UNIT_DEFAULT,
 };
 use fermata_api::pools::OverrideView;
 use fermata_api::query::Page;
 use fermata_client::Client;
+use fermata_ids::amount::number;
 use serde::Serialize;
 
 use super::changes::options;
@@ -218,7 +218,10 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
             "tenants",
             usage.tenant_memory.map(|memory| {
                 let percent = memory.used_bytes * 100 / memory.limit_bytes.max(1);
-                cell(format!("{}, in {percent}% of their memory", memory.tenants))
+                cell(format!(
+                    "{} loaded, in {percent}% of their memory",
+                    memory.tenants
+                ))
             }),
         ),
     ];

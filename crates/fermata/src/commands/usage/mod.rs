@@ -118,7 +118,7 @@ async fn by_quota(
     printer: Printer,
 ) -> Result<(), CommandError> {
     if args.step.is_some() || args.by == Some(Group::Tenant) {
-        let message = "--tenant and --by quota show totals by quota, so they take neither --step nor --by tenant";
+        let message = "--tenant and --by quota take neither --step nor --by tenant";
         return Err(CommandError::Usage(message.to_owned()));
     }
     let mut query = SpendingQuery::default();

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use fermata_api::amount::{MONEY, number};
 use fermata_api::named_quotas::RateUsage;
 use fermata_api::time::Timestamp;
 use fermata_api::usage::{RatePeak, UsageCounts, UsageFigures, UsageHistory, UsageStep};
+use fermata_ids::amount::{MONEY, number};
 
 use super::gaps;
 use crate::output::printer::{Printer, Tone};

@@ -1,8 +1,8 @@
 //! Lets the rates of a quota be written as on the command line: `tokens=90k/1m`, or `count: 200M`.
 
-use fermata_api::amount::MONEY;
 use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_ids::amount::MONEY;
 
 use super::tree::{Content, Tree};
 use crate::config::count::{count, money};

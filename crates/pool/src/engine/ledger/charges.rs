@@ -11,6 +11,7 @@ use crate::model::ledger::{
     Amounts, AttemptCharge, DENIALS_PER_COMMAND_MAX, Denials, Entries, Position, column,
 };
 use crate::model::limits::within;
+use crate::model::named_quota::QuotaUse;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::quota::Cost;
 use crate::model::series::Activity;
@@ -239,6 +240,14 @@ impl Pool {
         for denials in all.iter().filter(|it| it.count > 0) {
             if let Some(pool) = self.definitions.pool_of_quota(&denials.quota) {
                 self.record_denials(pool, denials.tenant.as_ref(), denials.count.into());
+                let take = QuotaUse {
+                    costs: denials.costs.clone(),
+                    tenant: denials.tenant.clone(),
+                    ..QuotaUse::new(&denials.quota)
+                };
+                if let Ok(job) = self.describe_use(&take) {
+                    self.record_shortfalls(&job);
+                }
             }
         }
         Ok(Outcome::Done)

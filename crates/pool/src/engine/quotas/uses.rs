@@ -19,17 +19,22 @@ use alloc::borrow::Cow;
 use alloc::sync::Arc;
 
 impl Pool {
-    /// Validates a take or charge, and describes it as the next job.
-    pub(crate) fn applicant_of_use(&self, request: &QuotaUse) -> Result<Applicant, Refusal> {
+    /// Describes a take or charge as the next job, whether or not its costs fit the quota.
+    pub(crate) fn describe_use(&self, request: &QuotaUse) -> Result<Applicant, Refusal> {
         request.check().map_err(Refusal::Invalid)?;
         let (pool, _) = self.definitions.quota_named(&request.quota)?;
         let spec = self.definitions.take_spec(pool, &request.quota);
         let options = Some(Arc::new(request.options()));
         let order = order(request.priority, JobNumber(self.header.last.job + 1));
-        let job = Applicant {
+        Ok(Applicant {
             may_wait: request.timeout_s > 0,
             ..self.gates().new_applicant(pool, spec, options, None, order)
-        };
+        })
+    }
+
+    /// Validates a take or charge, and describes it as the next job.
+    pub(crate) fn applicant_of_use(&self, request: &QuotaUse) -> Result<Applicant, Refusal> {
+        let job = self.describe_use(request)?;
         if !request.costs.is_empty() {
             self.gates()
                 .check_cost_names(&job, job.interned.pool_name.as_deref().unwrap_or_default())

@@ -171,6 +171,9 @@ impl Pool {
             }),
             _ => false,
         };
+        let is_of_quota = || self.keeps_ledger() && self.definitions.quota_at(pool).is_some();
+        let denied =
+            (is_denied && is_of_quota()).then(|| self.gates().applicant_in(pool, number, job));
         let has_failed = !spec.is_take && JobResult::of(job) == Some(JobResult::Failed);
         if has_failed {
             let activity = Activity {
@@ -180,7 +183,8 @@ impl Pool {
             let tenant = self.jobs.launch_options(number).tenant.clone();
             self.record_with_ancestors(pool, (self.now(), tenant.as_ref()), &activity);
         }
-        if is_denied && self.keeps_ledger() && self.definitions.quota_at(pool).is_some() {
+        if let Some(job) = denied {
+            self.record_shortfalls(&job);
             let tenant = self.jobs.launch_options(number).tenant.clone();
             self.record_denials(pool, tenant.as_ref(), 1);
         }

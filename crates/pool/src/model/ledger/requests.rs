@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::id::{check_id, quoted};
 use crate::model::limits::{COUNT_MAX, InvalidField, within};
 use crate::model::named_quota::QuotaRate;
+use crate::model::quota::Cost;
 use crate::model::quota_controls::check_budgets;
 use crate::model::validation::check_title;
 
@@ -63,4 +64,6 @@ pub struct Denials {
     pub tenant: Option<Arc<str>>,
     /// How many takes were denied.
     pub count: u32,
+    /// The costs of one of them, by unit.
+    pub costs: Vec<Cost>,
 }

@@ -6,6 +6,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use fermata_ids::amount::{MONEY, number};
+
 use crate::model::id::is_unit;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Difference, Note};
@@ -86,16 +88,20 @@ impl Gates<'_> {
             .filter(|_| need.pool != job.pool)
             .map(|level| format!(" of quota {:?}", level.stored.quota.name))
             .unwrap_or_default();
+        let [cost, most] = [need.cost, most].map(|count| match &*need.rate.unit {
+            MONEY => format!("{count} ({})", number(MONEY, count)),
+            _ => count.to_string(),
+        });
         let allowed = format!(
             "at most {most}, the capacity of {whose} rate {}{ancestor}{less}",
             need.rate.name()
         );
         if need.cost > job.cost_of_rate(&window, &need.rate.unit) {
-            return Err(InvalidField::new(&*need.rate.unit, need.cost, allowed).under("cost_max"));
+            return Err(InvalidField::new(&*need.rate.unit, cost, allowed).under("cost_max"));
         }
         let is_by_id = job.options().costs.iter().any(|it| *it.window == *window);
         let field = if is_by_id { &*window } else { &need.rate.unit };
-        Err(InvalidField::new(field, need.cost, allowed).under("cost"))
+        Err(InvalidField::new(field, cost, allowed).under("cost"))
     }
 }
 

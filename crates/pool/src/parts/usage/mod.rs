@@ -11,6 +11,7 @@ mod index;
 mod periods;
 mod reader;
 mod rewind;
+mod shortfalls;
 mod tables;
 mod tenants;
 #[cfg(test)]
@@ -30,6 +31,7 @@ use crate::parts::usage::tables::UsageTables;
 
 pub(crate) use days::TENANTS_PER_DAY_MAX;
 pub(crate) use reader::Reader;
+pub(crate) use shortfalls::Shortfall;
 
 /// One series for each recorded pool or bucket. A series outlives its scope, so it is found by name.
 ///
@@ -44,6 +46,7 @@ pub(crate) struct Usage {
     /// `None` stands for a scope that got no series, because there are too many.
     touched: BTreeMap<ScopeNumber, Option<Touch>>,
     days: days::DayIndex,
+    pub(crate) shortfalls: shortfalls::Shortfalls,
 }
 
 /// A series that the current entry has changed.

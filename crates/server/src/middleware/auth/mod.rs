@@ -147,7 +147,8 @@ fn check_billing(key: &ApiKey, rule: &Rule, path: &str) -> Result<(), ApiError> 
         return Ok(());
     }
     let detail = format!(
-        "API key \"{}\" has the role billing, so it may only assign plans, grant credits and read tenants in {:?}",
+        "API key \"{}\" has the role billing, so it may only assign plans, grant credits and \
+         read tenants in {:?}",
         key.id, key.capacity_keys
     );
     Err(ApiError::denied(Denial::Forbidden, detail))

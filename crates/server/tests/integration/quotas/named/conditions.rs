@@ -56,8 +56,18 @@ async fn children_report_the_budget_of_their_parent() {
         &json!({"quota": "org", "remaining": 434_000_000}),
     );
 
-    // The last dollar is less than work costs.
+    // The last dollar counts as spent once it is too little for a request.
     spend(&node, "big", None, 433).await;
+    assert_eq!(
+        usage(&node, "small").await["condition"]["state"],
+        "running_out"
+    );
+    assert_eq!(
+        node.post("/v1/quotas/big/take", cost(None, 2)).await.status,
+        429
+    );
+    node.until("/v1/quotas/org", |it| it["usage"]["recent_denials"] == 1)
+        .await;
     let small = usage(&node, "small").await;
     assert_eq!(small["status"], "at_limit");
     assert_fields(
@@ -129,7 +139,7 @@ async fn reserved_budget_is_not_spent() {
 #[tokio::test]
 async fn only_many_failed_permits_are_failing() {
     let node = family().await;
-    for (id, state) in ["ok", "ok", "ok", "ok", "failing"].into_iter().enumerate() {
+    for (id, state) in ["ok"; 9].into_iter().chain(["failing"]).enumerate() {
         permit(&node, &id.to_string(), "big", json!({})).await;
         ok(node
             .post(
@@ -226,4 +236,98 @@ async fn search_finds_tenants_that_only_spent_but_not_those_only_read() {
         ["Acme", "the-ACME-shop"]
     );
     assert_eq!(second["after"], Value::Null);
+}
+
+async fn first_reason(node: &Node, tenant: &str) -> Value {
+    get(node, &format!("quotas/org/tenants/{tenant}")).await["condition"]["reasons"][0].take()
+}
+
+#[tokio::test]
+async fn budget_that_refuses_a_maximum_cost_is_spent_until_it_has_room() {
+    let node = family().await;
+    spend(&node, "big", Some("a"), 4).await;
+    permit(
+        &node,
+        "p",
+        "big",
+        json!({"tenant": "a", "cost_max": {"microusd": 7_000_000}}),
+    )
+    .await;
+    assert_eq!(first_reason(&node, "a").await["state"], "spent");
+    ok(node.post("/v1/jobs/p/cancel", json!({})).await);
+    let message = "the monthly budget of tenant \"a\" of quota \"org\" has $6 of $10 left, \
+                   but a request needed $7";
+    assert_fields(
+        &first_reason(&node, "a").await,
+        &json!({"state": "spent", "message": message}),
+    );
+    ok(node
+        .post(
+            "/v1/quotas/org/credits",
+            json!({"tenant": "a", "rates": dollars(1)}),
+        )
+        .await);
+    assert_ne!(first_reason(&node, "a").await["state"], "spent");
+}
+
+#[tokio::test]
+async fn request_above_a_whole_budget_shows_until_other_work_passes() {
+    let node = family().await;
+    let job = json!({"quota": "big", "tenant": "a", "cost_max": {"microusd": 11_000_000}});
+    let rejected = node.post("/v1/jobs", job).await.json();
+    assert!(
+        rejected["detail"]
+            .to_string()
+            .contains("($11), expected at most 10000000 ($10)"),
+        "{rejected}"
+    );
+    assert_fields(
+        &first_reason(&node, "a").await,
+        &json!({"code": "too_costly", "quota": "org", "tenant": "a"}),
+    );
+    ok(node
+        .post("/v1/quotas/big/take", json!({"tenant": "a"}))
+        .await);
+    assert_eq!(first_reason(&node, "a").await, Value::Null);
+}
+
+#[tokio::test]
+async fn tenant_of_a_parent_shows_the_pause_of_a_child_that_it_uses() {
+    let node = family().await;
+    ok(node
+        .post("/v1/quotas/big/backoff", json!({"for_s": 600}))
+        .await);
+    assert_eq!(
+        node.post("/v1/quotas/big/take", cost(Some("a"), 1))
+            .await
+            .status,
+        429
+    );
+    let org = node
+        .until("/v1/quotas/org", |it| it["usage"]["recent_denials"] == 1)
+        .await;
+    assert_eq!(org["usage"]["condition"]["state"], "at_limit");
+    assert_fields(
+        &first_reason(&node, "a").await,
+        &json!({"state": "paused", "quota": "big"}),
+    );
+    assert_eq!(first_reason(&node, "b").await, Value::Null);
+}
+
+#[tokio::test]
+async fn spending_takes_any_range() {
+    let node = family().await;
+    spend(&node, "big", None, 1).await;
+    for (query, starts) in [
+        ("since=1970-01-01T00:00:00Z&until=9999-12-31T23:59:59Z", 1),
+        ("since=9999-01-01T00:00:00Z", 0),
+        ("until=1970-01-01T00:00:01Z", 0),
+        ("month=2020-01", 0),
+    ] {
+        assert_eq!(
+            get(&node, &format!("quotas/org/spending?{query}")).await["total"]["starts"],
+            starts,
+            "{query}"
+        );
+    }
 }

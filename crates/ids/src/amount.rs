@@ -1,5 +1,8 @@
 //! Amounts as people read them. Money is counted in millionths of a dollar, and shown in dollars.
 
+use alloc::format;
+use alloc::string::{String, ToString};
+
 /// The unit that counts money.
 pub const MONEY: &str = "microusd";
 
