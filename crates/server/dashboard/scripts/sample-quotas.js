@@ -1,34 +1,15 @@
 // Sample quotas for the screenshots. Their history comes from stepping the nodes' wall clock.
-import { execFileSync } from "node:child_process";
-import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { setClock } from "../tests/harness/clock.js";
 
-const MONTH_S = 30 * 86400;
-const directory = mkdtempSync(join(tmpdir(), "fermata-clock-"));
-const clockFile = join(directory, "offset");
-process.on("exit", () => rmSync(directory, { recursive: true }));
-
-function setClock(secondsAgo) {
-  writeFileSync(`${clockFile}.new`, `-${Math.max(0, Math.round(secondsAgo))}`);
-  renameSync(`${clockFile}.new`, clockFile);
-}
-
-/** The environment of nodes that start a month ago. */
-export function pastClock() {
-  setClock(MONTH_S);
-  return {
-    LD_PRELOAD: String(execFileSync("faketime", ["-m", "now", "printenv", "LD_PRELOAD"])).trim(),
-    FAKETIME_TIMESTAMP_FILE: clockFile,
-    FAKETIME_NO_CACHE: "1",
-    FAKETIME_DONT_FAKE_MONOTONIC: "1",
-  };
-}
+export const MONTH_S = 30 * 86400;
 
 const perMinute = (unit, count) => ({ unit, count, per_seconds: 60 });
 
 const QUOTAS = {
+  ai: { rates: [{ unit: "microusd", count: 5e9, period: "month" }] },
+  anthropic: { parents: ["ai"], max: 10, rates: [perMinute("requests", 10)] },
   openai: {
+    parents: ["ai"],
     max: 20,
     rates: [
       perMinute("requests", 500),
@@ -43,12 +24,15 @@ const QUOTAS = {
   twilio: { max: 10, rates: [perMinute("messages", 300)] },
 };
 
+const MICROUSD_PER_UNIT = { openai: 50, anthropic: 210_000 };
+
 // Quota, unit, mean cost, tenant.
 const TRAFFIC = [
   ["openai", "tokens", 36_000, "acme"],
   ["openai", "tokens", 14_000, "globex"],
   ["openai", "tokens", 4000, "initech"],
   ["openai", "tokens", 2500],
+  ["anthropic", "requests", 5, "acme"],
   ["deepl", "characters", 14_000],
   ["hubspot", "requests", 260],
   ["twilio", "messages", 120],
@@ -58,16 +42,18 @@ const TRAFFIC = [
 export async function seedHistory(cluster) {
   for (const [name, quota] of Object.entries(QUOTAS))
     await cluster.api("PUT", `quotas/${name}`, quota);
-  await cluster.api("PUT", "settings", { max_clock_step_s: 7200 });
+  await cluster.api("PUT", "settings", { max_clock_step_s: MONTH_S });
   for (let ago = MONTH_S, step = 0; ago >= 0; ago -= ago > 3600 ? 3600 : 60, step++) {
     setClock(ago);
     await Promise.all(
       TRAFFIC.map(([quota, unit, mean, tenant], index) => {
         const wave =
           1 + 0.35 * Math.sin(step / (4 + index) + index) + 0.15 * Math.sin(step ** 2 + index);
+        const amount = Math.round(mean * wave);
+        const price = MICROUSD_PER_UNIT[quota];
         return cluster.api("POST", `quotas/${quota}/charge`, {
           tenant,
-          cost: { [unit]: Math.round(mean * wave) },
+          cost: { [unit]: amount, microusd: price && price * amount },
         });
       }),
     );

@@ -13,8 +13,9 @@ import {
   see,
   visit,
 } from "../tests/harness/browser.js";
+import { pastClock } from "../tests/harness/clock.js";
 import { Cluster } from "../tests/harness/cluster.js";
-import { pastClock, seedHistory, seedIncident } from "./sample-quotas.js";
+import { MONTH_S, seedHistory, seedIncident } from "./sample-quotas.js";
 
 const README_IMAGE = join(import.meta.dirname, "../../../../docs/images/dashboard.png");
 
@@ -51,12 +52,14 @@ const PAGES = [
   ["override", "pools/cap:stripe", "Set override", "Override"],
   ["pool", "pools/cap:github", "Running jobs"],
   ["tenants", "pools/event:summarize", "Next job"],
-  ["bucket", "pools/rate:llm-tokens", "Backing off"],
+  ["bucket", "pools/rate:llm-tokens", "Paused"],
   ["backoff", "pools/rate:llm-tokens", "Set backoff", "Back off"],
   ["job-cost", "jobs/summary-initech", "This job costs"],
   ["launch-cost", "events/summarize", "Cost in", "Launch"],
   ["quotas", "quotas", "openai"],
   ["quota", "quotas/openai", "Usage by tenant"],
+  ["parent", "quotas/ai", "Spending by quota"],
+  ["tenant", "quotas/ai/tenants/acme", "Spending by quota"],
   ["quota-pause", "quotas/openai", "Duration", "Pause"],
   ["quota-override", "quotas/openai", "Jobs at once", "Override"],
   ["quota-reset", "quotas/openai", "will start", "Reset"],
@@ -145,7 +148,7 @@ const [directory, pattern = ""] = process.argv.slice(2);
 const cluster = new Cluster();
 const browser = await launchBrowser();
 try {
-  await cluster.start({ env: pastClock() });
+  await cluster.start({ env: pastClock(MONTH_S) });
   const { page, errors } = await newPage(browser);
   await page.goto(cluster.nodes[0].url);
   await see(page, "API key");
@@ -169,7 +172,7 @@ try {
   }
   await startWorkers(cluster);
   await seedIncident(cluster);
-  await see(page, /^Waiting$/);
+  await see(page, /^Paused$/);
   await page.emulateMedia({ colorScheme: "dark" });
   await button(page, "Use the light theme").waitFor();
   await page.locator("#app").screenshot({ path: README_IMAGE, caret: "initial" });

@@ -1,5 +1,6 @@
 import type { Limit, Override, Period, Plan, QuotaRate } from "./api/types";
 import { isBucket, parseQuotaBucket, quotaOfPool } from "./ids";
+import { dollars, MONEY } from "./money";
 
 const numbers = new Intl.NumberFormat("en");
 
@@ -17,6 +18,12 @@ export const isLarge = (value: number) => value >= 1e6;
 /** 1,250,000 becomes `1.25M`. Smaller numbers keep all their digits. */
 export const abbreviate = (value: number) =>
   isLarge(value) ? compact.format(value) : number(value);
+
+export const unitName = (unit = "starts") => (unit === MONEY ? "dollars" : unit);
+
+/** A count without the name of its unit. */
+export const figure = (count: number, unit?: string | null) =>
+  unit === MONEY ? dollars(count) : number(count);
 
 export const plural = (count: number, noun: string) =>
   `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
@@ -54,8 +61,11 @@ export function paces(...rates: number[]) {
 export const milliseconds = (ms: number) => (ms < 1000 ? `${number(ms)}ms` : duration(ms / 1000));
 
 /** Rounds down, so that only a full share is 100%. */
-export const percent = (part: number, whole: number) =>
-  whole ? `${Math.floor((100 * part) / whole)}%` : "–";
+export function percent(part: number, whole: number) {
+  if (!whole) return "–";
+  const share = Math.floor((100 * part) / whole);
+  return part && !share ? "<1%" : `${share}%`;
+}
 
 export const WINDOWS = new Map([
   [1, "second"],
@@ -73,7 +83,7 @@ export const per = (seconds: number, period?: Period | null) =>
 export const ratePer = (rate: QuotaRate) => per(rate.per_seconds ?? 0, rate.period);
 
 /** `tokens per minute`. */
-export const nameRate = (rate: QuotaRate) => `${rate.unit} ${ratePer(rate)}`;
+export const nameRate = (rate: QuotaRate) => `${unitName(rate.unit)} ${ratePer(rate)}`;
 
 export const describeScope = (quota: string, tenant?: string | null) =>
   tenant ? `tenant ${tenant} of ${quota}` : quota;
@@ -82,7 +92,7 @@ export const describeScope = (quota: string, tenant?: string | null) =>
 export function nameRateKey(key: string) {
   const slash = key.lastIndexOf("/");
   const length = key.slice(slash + 1);
-  return `${key.slice(0, slash)} ${per(
+  return `${unitName(key.slice(0, slash))} ${per(
     parseInt(length),
     PERIODS.find((name) => name === length),
   )}`;
@@ -96,9 +106,11 @@ export function nameWindow(id: string, quota?: string | null) {
   return quotaOfPool(id, quota) ?? id;
 }
 
-/** `1,200 tokens`. Only a quota's rates have a unit. */
-export const quantity = (count: number, unit?: string | null) =>
-  unit === "requests" ? plural(count, "request") : `${number(count)}${unit ? ` ${unit}` : ""}`;
+/** `1,200 tokens` or `$5`. Only a quota's rates have a unit. */
+export function quantity(count: number, unit?: string | null) {
+  if (unit === "requests") return plural(count, "request");
+  return unit && unit !== MONEY ? `${number(count)} ${unit}` : figure(count, unit);
+}
 
 /** A bucket has settings only while its window is open. */
 export const noRate = (id: string) => (isBucket(id) ? "No open window" : "No rate limit");
@@ -113,13 +125,12 @@ export function describeOverride({ amount, count, window_s }: Override, unit?: s
   );
 }
 
-export const describeRate = (rate: QuotaRate) =>
-  `${quantity(rate.count, rate.unit)} ${ratePer(rate)}`;
+const describeRate = (rate: QuotaRate) => `${quantity(rate.count, rate.unit)} ${ratePer(rate)}`;
 
-export const describeRateOptions = ({ style, burst, time_zone, starts_on }: QuotaRate) =>
+const describeRateOptions = ({ unit, style, burst, time_zone, starts_on }: QuotaRate) =>
   list(
     style?.replace("_", " "),
-    burst && `burst ${number(burst)}`,
+    burst && `burst ${figure(burst, unit)}`,
     time_zone,
     starts_on && `from day ${starts_on}`,
   );

@@ -36,6 +36,9 @@ export const isWindowId = (name: string) => name.includes(":");
 export const quotaOfPool = (id: string, quota?: string | null) =>
   quota ? keyOfPool(id) : undefined;
 
+export const quotaOfWindow = (id: string, quota?: string | null) =>
+  quotaOfPool(id, quota) ?? parseQuotaBucket(id)?.quota;
+
 /** Pages filter jobs by a quota's name, and the API by its pool. */
 export const byPool = ({ quota, ...filter }: Record<string, string | undefined>) =>
   quota ? { ...filter, pool: quotaPool(quota) } : filter;

@@ -5,7 +5,7 @@ import "./styles/controls.css";
 import "./styles/data.css";
 import { render } from "preact";
 import { useErrorBoundary } from "preact/hooks";
-import { Empty, LoadState } from "./components/layout";
+import { LoadState, PageHeader } from "./components/layout";
 import { Shell } from "./components/shell";
 import { usePoll } from "./state/poll";
 import { route } from "./state/route";
@@ -23,14 +23,16 @@ import { PoolsView } from "./views/pools";
 import { QuotaView } from "./views/quota";
 import { QuotasView } from "./views/quotas";
 import { SystemView } from "./views/system";
+import { TenantView } from "./views/tenant";
 
-function View({ section, id }: { section: string; id: string }) {
+function View({ section, id, tenant }: { section: string; id: string; tenant: string }) {
   const failure: unknown = useErrorBoundary((error) => console.error(error))[0];
-  if (failure) return <Empty title="This page failed">Reload it to try again.</Empty>;
+  if (failure) return <PageHeader title="This page failed" subtitle="Reload it to try again." />;
   switch (section) {
     case "pools":
       return id ? <PoolView id={id} /> : <PoolsView />;
     case "quotas":
+      if (tenant) return <TenantView name={id} tenant={tenant} />;
       return id ? <QuotaView id={id} /> : <QuotasView />;
     case "overrides":
       return <OverridesView />;
@@ -43,11 +45,7 @@ function View({ section, id }: { section: string; id: string }) {
     case "system":
       return <SystemView id={id} />;
     default:
-      return (
-        <Empty title="Page not found">
-          Go to the <a href="#/quotas">quotas</a>.
-        </Empty>
-      );
+      return <PageHeader title="Page not found" parent="quotas" />;
   }
 }
 
@@ -61,16 +59,16 @@ function Connecting() {
 
 function App() {
   const current = session.use();
-  const { section, id, path } = route.use();
+  const { section, id, tenant, path } = route.use();
   if (!current) return <Connecting />;
-  if (!current.role || section === "login") return <LoginView />;
+  if (!current.role || current.role === "billing" || section === "login") return <LoginView />;
   const streams = id
     ? ["pools", "quotas"]
     : ["pools", "quotas", "jobs", current.read !== "own" && "system"];
   return (
     <Shell>
-      {!streams.includes(section) && <Heartbeat />}
-      <View key={path} section={section} id={id} />
+      {(tenant || !streams.includes(section)) && <Heartbeat />}
+      <View key={path} section={section} id={id} tenant={tenant} />
     </Shell>
   );
 }

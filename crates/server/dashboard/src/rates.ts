@@ -40,5 +40,7 @@ export function monthStartsOn(quota?: StoredQuota) {
 }
 
 /** A quota without rates has no unit, and is measured in starts. */
-export const amountOf = (counts: UsageCounts, unit?: string) =>
-  unit ? (Object.hasOwn(counts.units, unit) ? counts.units[unit]! : 0) : counts.starts;
+export function amountOf(counts: UsageCounts | undefined, unit?: string) {
+  if (!counts || !unit) return counts?.starts ?? 0;
+  return Object.hasOwn(counts.units, unit) ? counts.units[unit]! : 0;
+}

@@ -43,7 +43,7 @@ pageTest(
     await open("quotas/edited?view=limits");
     async function corrects(input, wrong, right) {
       await input.fill(wrong);
-      await save(page);
+      await button(page, "Save").click();
       await input.and(page.locator("[aria-invalid=true]")).waitFor();
       await input.fill(right);
     }
@@ -96,7 +96,7 @@ pageTest("a family is linked, and explains a wait", {}, async (page, open) => {
   await permit("model", { cost: { tokens: 400 } });
   await permit("model", { id: "waiter" });
   await open("quotas");
-  await see(page, `Parent of ${team}`);
+  await hasTexts(page.locator(".child"), [team, "model"]);
   await showsNoIds(page);
   await capture(page, "options-home");
   await visit(page, "jobs/waiter");
@@ -105,8 +105,9 @@ pageTest("a family is linked, and explains a wait", {}, async (page, open) => {
   await showsNoIds(page);
   await capture(page, "options-why");
   await link(why, 'tokens/1h of quota "org"').click();
-  await link(card(page, "Children"), team).click();
-  await link(card(page, "Children"), "model").click();
+  await link(card(page, "Spending by quota"), team).click();
+  await hasTexts(page.locator("h1"), [team]);
+  await link(card(page, "Spending by quota"), "model").click();
   for (const text of [
     "400 / 800 tokens per hour",
     "400 / 1,000 tokens per hour",
@@ -183,6 +184,26 @@ pageTest("a slowed rate says what the vendor reported", {}, async (page, open) =
     /Slowed to \d+ because the vendor has little left; your limit is 1,200/,
   );
 });
+
+pageTest(
+  "a quota shows unread results, and a slowdown below its override",
+  {},
+  async (page, open) => {
+    await define("raised", { follow_vendor: true, rates: [tokens(500, 60), monthly(1e6)] });
+    await cluster.api("POST", "quotas/raised/overrides", { rates: [tokens(2000, 60)] });
+    await permit("raised", { id: "background" });
+    await cluster.api("POST", "jobs/background/completed", {
+      attempt: 1,
+      code: 0,
+      usage_id: "batch-1",
+    });
+    await reportVendor("raised", "lower", { limit: 1000 });
+    await open("quotas/raised");
+    await see(card(page, "Rates"), "The vendor allows 1,000; your limit is 2,000");
+    await see(page, /slowed for \d/);
+    await see(page, "1 unread result");
+  },
+);
 
 pageTest("this month begins on the billing day", {}, async (page, open) => {
   await define("billed", { rates: [{ ...monthly(500), time_zone: "UTC", starts_on: 15 }] });

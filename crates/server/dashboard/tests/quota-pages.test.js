@@ -31,13 +31,13 @@ pageTest("tenants rank by the scarcest rate, on the first screen", {}, async (pa
   for (let take = 0; take < 10; take++) await charge("ranked", "chatty", 20);
   await charge("ranked", "heavy", 89_000);
   await open("quotas/ranked");
-  await hasTexts(cells(page, "Tokens in the last 1h"), ["89,000 (99%)", "200 (0%)"]);
+  await hasTexts(cells(page, "Tokens in the last 1h"), ["89,000 (99%)", "200 (<1%)"]);
   const { y, height } = await row(page, "heavy").boundingBox();
   assert(y + height < page.viewportSize().height);
   const chart = card(page, "Usage by tenant");
   await link(page, "This month").click();
   await card(page, "Starts per day").waitFor();
-  await hasTexts(chart.locator("li"), ["heavy 89,000 (99%)", "chatty 200 (0%)"]);
+  await hasTexts(chart.locator("li"), ["heavy 89,000 (99%)", "chatty 200 (<1%)"]);
   await see(chart, "Tokens by day");
   await chart.locator("canvas").waitFor();
   await see(page, "Days and months begin in Etc/GMT");
@@ -52,7 +52,7 @@ pageTest("tenants beyond the first page of names are ranked and found", {}, asyn
   await charge("crowd", "zeta", 900);
   await open("quotas/crowd");
   await hasTexts(cells(page, "Tokens per hour").first(), ["900 / 1,000 tokens"]);
-  await field(page, "Tenant starts with").fill("t309");
+  await field(page, "Search tenants").fill("t309");
   await hasTexts(cells(page, "Tokens per hour"), ["1 / 1,000 tokens"]);
 });
 

@@ -11,7 +11,8 @@ function load(name) {
   return import(`data:text/javascript,${encodeURIComponent(code)}`);
 }
 
-const { parseCount } = await load("count");
+const { isDollars, parseCount, parseDollars } = await load("count");
+const { dollars, dollarsInput } = await load("money");
 const { periodStart } = await load("calendar");
 
 test("counts take groups and suffixes", () => {
@@ -38,14 +39,38 @@ test("unclear counts are refused with a reason", () => {
   }
 });
 
+test("money is truncated for reading, and exact in forms", () => {
+  for (const [micros, text] of [
+    [0, "$0"],
+    [1, "$0.000001"],
+    [800, "$0.0008"],
+    [500_000, "$0.50"],
+    [999_999, "$0.999999"],
+    [1_009_999, "$1"],
+    [4_566_109_999, "$4,566.10"],
+  ]) {
+    assert.equal(dollars(micros), text);
+    assert.deepEqual(parseDollars(dollarsInput(micros)), { count: micros });
+  }
+});
+
+test("dollars take cents, groups and suffixes", () => {
+  for (const text of ["1500", "$1,500.00", "1500usd", "1.5kUSD", " 1,500 usd "])
+    assert.deepEqual(parseDollars(text), { count: 15e8 }, text);
+  for (const text of ["usd", "-5", "0,50", "5m", "1e3", "0.0000001", "99G"])
+    assert(parseDollars(text).problem, text);
+  assert.match(parseCount("5usd").problem, /is money/);
+});
+
 test("counts agree with the rates that the clients parse", () => {
   const file = new URL("../../../../clients/tests/rates.json", import.meta.url);
   const { valid, invalid } = JSON.parse(readFileSync(file));
+  const parse = (text) => (isDollars(text) ? parseDollars : parseCount)(text);
   const countOf = (rate) => /^(?:\w+=)?(.*?)(?:\/| per |$)/.exec(rate)[1];
   const burstOf = (rate) => /burst=(.*?)(?:,[a-z_]+=|$)/.exec(rate)?.[1];
   for (const [rate, { count, burst }] of Object.entries(valid)) {
-    assert.deepEqual(parseCount(countOf(rate)), { count }, rate);
-    if (burst) assert.deepEqual(parseCount(burstOf(rate)), { count: burst }, rate);
+    assert.deepEqual(parse(countOf(rate)), { count }, rate);
+    if (burst) assert.deepEqual(parse(burstOf(rate)), { count: burst }, rate);
   }
   const withoutDays = invalid.filter((rate) => !rate.includes("starts_on="));
   // These are wrong in their length, which the forms do not parse.

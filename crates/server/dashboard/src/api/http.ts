@@ -83,3 +83,6 @@ export function cursorBefore(name: string) {
   const last = characters.pop()?.codePointAt(0);
   return last ? characters.join("") + String.fromCodePoint(last - 1, 0x10ffff) : undefined;
 }
+
+// crypto.randomUUID is not available over plain HTTP.
+export const idempotencyKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-");

@@ -2025,6 +2025,8 @@ export interface components {
             rates: components["schemas"]["RateUsage"][];
             /** @description The tenant, unless the budgets are shared. */
             tenant?: string | null;
+            /** @description Why the credit may not help. */
+            warnings?: components["schemas"]["EditWarning"][];
         };
         /**
          * @description The `reason` of a 401 or 403 problem. Its `code` is `invalid_request`, because released clients
@@ -2094,7 +2096,7 @@ export interface components {
         EditWarning: {
             /**
              * @description `below_usage`, `tiny_amount`, `similar_unit`, `plan_drops_limit`, `unprotected_budget`, `overridden`,
-             *     `oversized_job`, `calendar`, `targets` or `unknown_name`. More may follow.
+             *     `oversized_job`, `calendar`, `still_held`, `targets` or `unknown_name`. More may follow.
              */
             code: string;
             /** @description For humans. The wording may change. */
@@ -3948,7 +3950,7 @@ export interface components {
             at?: components["schemas"]["Timestamp"] | null;
             /**
              * @description `override`, `backoff`, `oversized`, `no_server`, `spent`, `running_out`, `used_up`, `rate`, `slots`,
-             *     `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory` or `mixed_limits`. More may follow.
+             *     `too_costly`, `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory` or `mixed_limits`. More may follow.
              */
             code: string;
             /**
@@ -4551,7 +4553,7 @@ export interface components {
         TenantUsage: {
             backoff_until?: components["schemas"]["Timestamp"] | null;
             condition?: components["schemas"]["Condition"] | null;
-            /** @description Its own and the shared limits in the quota and each ancestor, and then its own in descendants. */
+            /** @description Its own and the shared limits in the quota and each ancestor, and then in the descendants that it uses. */
             limits?: components["schemas"]["LimitUsage"][];
             /** @description In the response to an assignment: the overrides that apply instead of its plan's counts. */
             overrides?: components["schemas"]["LimitOverride"][];

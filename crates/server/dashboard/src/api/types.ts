@@ -13,6 +13,7 @@ export type Cluster = With<Schemas["ClusterStatus"], "warnings">;
 export type ClusterNode = Schemas["NodeView"];
 export type Condition = Schemas["Condition"];
 export type Cost = NonNullable<Job["cost"]>;
+export type EditWarning = Schemas["EditWarning"];
 export type FailureGroup = Failures["groups"][0];
 export type Failures = Schemas["Failures"];
 export type Flow = Schemas["Flow"];
@@ -38,6 +39,7 @@ export type Reason = Schemas["Reason"];
 export type Retention = Schemas["Retention"];
 export type Server = Schemas["ServerView"];
 export type Session = Schemas["SessionView"];
+export type Spending = Schemas["Spending"];
 export type Stats = Schemas["StatsView"];
 export type StoredQuota = With<Quota, "name" | "pool" | "rates" | "usage">;
 export type TenantQueue = Schemas["TenantView"];
@@ -46,6 +48,9 @@ export type UsageCounts = Schemas["UsageCounts"];
 export type UsageGap = Schemas["UsageGap"];
 export type UsageHistory = Schemas["UsageHistory"];
 export type WaitsFor = Schemas["Gate"];
+
+/** The response to an edit. */
+export type Warned = { warnings?: EditWarning[] };
 
 export type Scalar = string | number | boolean | null | undefined;
 

@@ -1,7 +1,8 @@
-import { useLayoutEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { dateFormat } from "../calendar";
-import { number } from "../format";
+import { figure } from "../format";
+import { dollars, MONEY } from "../money";
 import { theme } from "../state/theme";
 import type { Tone } from "./values";
 
@@ -19,6 +20,8 @@ const compact = new Intl.NumberFormat("en", { notation: "compact" });
 export interface Series {
   label: string;
   values: (number | null)[];
+  /** The first series gives the axis its unit. */
+  unit?: string;
   tone: Tone | `series-${number}`;
   /** A `stack` lies on top of the series before it. */
   shape: "area" | "bars" | "line" | "limit" | "stack";
@@ -57,6 +60,8 @@ function options(
   height: number,
   timeZone?: string | null,
 ): uPlot.Options {
+  const unit = series[0]?.unit;
+  const isMoney = unit === MONEY;
   const daily = step === DAY_S;
   const dates = dateFormat(timeZone ?? "UTC", DATE);
   // Takes the date at noon, because a day of whole UTC hours can begin before midnight.
@@ -78,7 +83,7 @@ function options(
     cursor: { y: false, drag: { x: false } },
     scales: {
       x: { range: (_, min, max) => [Math.min(min, max - Math.max(60, 12 * step)), max] },
-      y: { range: (_, _min, max) => [0, Math.max(1, max * 1.1)] },
+      y: { range: (_, _min, max) => [0, max ? Math.max(1, max * 1.1) : isMoney ? 1e6 : 1] },
     },
     bands: series.flatMap((_, index): uPlot.Band[] =>
       isRaised(index) ? [{ series: [index + 1, index] }] : [],
@@ -91,7 +96,12 @@ function options(
         ...(daily && { splits: daySplits }),
         values: (_, ticks) => ticks.map((s) => (daily ? dayLabel : tickLabel)(s, step)),
       },
-      { ...axis, incrs: INTEGER_STEPS, values: (_, ticks) => ticks.map((n) => compact.format(n)) },
+      {
+        ...axis,
+        incrs: INTEGER_STEPS,
+        size: isMoney ? 80 : 50,
+        values: (_, ticks) => ticks.map((n) => (isMoney ? dollars(n) : compact.format(n))),
+      },
     ],
     series: [
       { label: "Time", value: (_, s) => (s ? (daily ? dayLabel : pointLabel)(s, step) : "") },
@@ -113,7 +123,9 @@ function options(
             ? uPlot.paths.bars?.({ size: [0.6, 12] })
             : uPlot.paths.stepped?.({ align: 1 }),
         value: (plot, value, _, point) =>
-          value == null ? "" : number(value - (isRaised(index) ? plot.data[index]![point!]! : 0)),
+          value == null
+            ? ""
+            : figure(value - (isRaised(index) ? plot.data[index]![point!]! : 0), unit),
       })),
     ],
   };
@@ -154,7 +166,7 @@ export function Chart({
       cancelAnimationFrame(frame);
       chart.destroy();
     };
-  }, [theme.use(), step, timeZone, series.map(({ label }) => label).join()]);
+  }, [theme.use(), step, timeZone, series[0]?.unit, series.map(({ label }) => label).join()]);
   useLayoutEffect(() => plot.current?.setData(data), [times]);
   return <div class="chart" ref={ref} role="img" aria-label={label} />;
 }

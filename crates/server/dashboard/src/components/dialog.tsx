@@ -41,6 +41,22 @@ export function Dialog({ title, children }: { title: string; children: Component
   );
 }
 
+/** Reports the result of a form, in place of its dialog. */
+export function ResultDialog({ title, children }: { title: string; children: ComponentChildren }) {
+  return (
+    <Dialog title={title}>
+      <div class="stack">
+        {children}
+        <div class="actions end">
+          <button class="primary" onClick={closeDialog}>
+            Done
+          </button>
+        </div>
+      </div>
+    </Dialog>
+  );
+}
+
 /** Stands in for a dialog until its data has loaded. */
 export function LoadingDialog({ title, error }: { title: string; error?: Error }) {
   return (
@@ -67,7 +83,7 @@ export function FormDialog({
     const result = await onSubmit();
     if (dialog.get() === opened) closeDialog();
     const message = typeof result === "string" ? result : done;
-    if (message) notify(message);
+    if (message && !dialog.get()) notify(message);
   }
   return (
     <Dialog title={title}>

@@ -2,9 +2,10 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { ApiError, type Reply, request, toApiError } from "../api/http";
 import { patch } from "../api/json";
+import type { Warned } from "../api/types";
 import { useIsAdmin } from "../state/session";
+import { CheckedForm } from "./checked-form";
 import { notify } from "./dialog";
-import { Form } from "./form";
 import { LoadState } from "./layout";
 
 const CONFLICT =
@@ -13,9 +14,11 @@ const CONFLICT =
 /** Edits a document that has a revision, without overwriting concurrent changes. */
 export function DocumentForm<T extends object>({
   path,
+  check,
   children,
 }: {
   path: string;
+  check?: (draft: T) => Promise<Warned>;
   children: (draft: T, onChange: (draft: T) => void, text: string) => ComponentChildren;
 }) {
   const admin = useIsAdmin();
@@ -53,8 +56,15 @@ export function DocumentForm<T extends object>({
     }
   };
   return (
-    <Form submit="Save" onSubmit={save} readOnly={!admin} buttons={reloadButton}>
+    <CheckedForm
+      draft={state.data}
+      check={check && (() => check(state.data))}
+      submit="Save"
+      onSubmit={save}
+      readOnly={!admin}
+      buttons={reloadButton}
+    >
       {children(state.data, (data) => setState({ ...state, data }), state.text)}
-    </Form>
+    </CheckedForm>
   );
 }

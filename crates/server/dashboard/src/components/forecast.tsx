@@ -1,6 +1,16 @@
 import type { Forecast, Gate } from "../api/types";
-import { describeOverride, number, plural, quantity, words } from "../format";
-import { REDACTED } from "../ids";
+import {
+  describeOverride,
+  describeScope,
+  figure,
+  number,
+  plural,
+  quantity,
+  words,
+} from "../format";
+import { quotaOfWindow, REDACTED } from "../ids";
+import { MONEY } from "../money";
+import { conditionOf, Status } from "./status";
 import { Badge, Countdown, Link, WindowLink } from "./values";
 
 const serverName = (id: string) => (id === REDACTED ? "a hidden server" : id);
@@ -30,7 +40,11 @@ function RateUsage({
   quota?: string | null;
 }) {
   const { id, max, window, cost, backoff_until, reserved_by, ahead, override } = gate;
-  const { name, unit, period } = gate;
+  const { unit, period, tenant } = gate;
+  // The server's name for a rate has the unit of the API.
+  const owner = quotaOfWindow(id, quota);
+  const name =
+    unit === MONEY ? `Spending of ${describeScope(owner ?? "a parent", tenant)}` : gate.name;
   const left = unit ? "left" : "tokens left";
   // A backoff gives a rate gate to a job that has no rate.
   const hasRate = max > 0 || window || override?.count === 0;
@@ -38,7 +52,7 @@ function RateUsage({
     <>
       <b>{name ? <WindowLink id={id} quota={quota} name={name} /> : gateTitle(gate, "Rate")}</b>:{" "}
       {hasRate
-        ? `${number(window?.count ?? 0)} of ${quantity(max, unit)} ${window?.style === "token_bucket" ? left : "used"}`
+        ? `${figure(window?.count ?? 0, unit)} of ${quantity(max, unit)} ${window?.style === "token_bucket" ? left : "used"}`
         : "no limit"}{" "}
       {period && (period === "day" ? "today " : `this ${period} `)}
       {!name && (
@@ -142,6 +156,7 @@ export function ForecastView({ forecast }: { forecast: Forecast }) {
   return (
     <div class="stack">
       <Outcome forecast={forecast} />
+      {forecast.cause && <Status condition={conditionOf(forecast.cause)} scope={{}} />}
       {forecast.turn && (
         <p>
           Another queue of the pool goes first, with <Link to="jobs" id={forecast.turn.job} />

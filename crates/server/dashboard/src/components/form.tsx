@@ -2,8 +2,9 @@ import { type ComponentChildren, createContext } from "preact";
 import { useContext, useEffect, useId, useRef, useState } from "preact/hooks";
 import { ApiError, toApiError } from "../api/http";
 import type { Scalar } from "../api/types";
-import { parseCount } from "../count";
+import { parseCount, parseDollars } from "../count";
 import { isLarge, number, per, WINDOWS, words } from "../format";
+import { dollars, dollarsInput, MONEY } from "../money";
 import { refresh } from "../state/poll";
 
 const FormError = createContext<ApiError | undefined>(undefined);
@@ -21,8 +22,9 @@ export interface FormProps {
 
 /** The server reads only plain numbers, so the page reports a count that it cannot convert. */
 function countError(form: HTMLFormElement) {
-  for (const { name, value } of form.querySelectorAll<HTMLInputElement>(".count input")) {
-    const problem = value && parseCount(value).problem;
+  for (const input of form.querySelectorAll<HTMLInputElement>(".count input, .money input")) {
+    const { name, value } = input;
+    const problem = value && (input.closest(".money") ? parseDollars : parseCount)(value).problem;
     if (problem) return new ApiError(problem, 0, name);
   }
 }
@@ -77,7 +79,7 @@ export type Options = [value: Scalar, label: string][];
 
 export interface FieldSpec {
   label: string;
-  kind?: "integer" | "count" | "password" | "json" | "checkbox";
+  kind?: "integer" | "count" | "money" | "password" | "json" | "checkbox";
   options?: Options;
   placeholder?: string;
   hint?: string;
@@ -96,6 +98,7 @@ interface FieldProps extends FieldSpec {
 /** Text that is no number stays as typed, and is reported when the form is submitted. */
 function parse(kind: FieldSpec["kind"], text: string) {
   if (!text) return undefined;
+  if (kind === "money") return parseDollars(text).count ?? text;
   if (kind === "count") return parseCount(text).count ?? text;
   return kind === "integer" && /^-?\d{1,15}$/.test(text) ? Number(text) : text;
 }
@@ -108,11 +111,13 @@ export function Field(props: FieldProps) {
   const error = useContext(FormError);
   const path = alias && error?.field === alias ? alias : name;
   const invalid = error?.field === path || error?.field?.replace(/\[\d+\]$/, "") === path;
-  const shown = typed && parse(kind, typed) === value ? typed : String(value ?? "");
+  const isMoney = kind === "money" && typeof value === "number";
+  const stored = isMoney ? dollarsInput(value) : String(value ?? "");
+  const shown = typed && parse(kind, typed) === value ? typed : stored;
   // Long runs of zeros are hard to count, and a suffix is easy to mistype.
   const grouped =
     !options && typeof value === "number" && (isLarge(value) || /\D$/.test(shown)) && number(value);
-  const help = [grouped, hint].filter(Boolean).join(" · ") || undefined;
+  const help = [isMoney ? dollars(value) : grouped, hint].filter(Boolean).join(" · ") || undefined;
   const note = invalid ? error?.message : help;
   const common = { id, name, "aria-invalid": invalid, "aria-describedby": note && `${id}-note` };
   const text = {
@@ -210,6 +215,10 @@ export const integer = (label: string, placeholder?: string, hint?: string): Fie
 
 /** An integer that may be written as `90,000` or `90k`. */
 export const count: typeof integer = (...spec) => ({ ...integer(...spec), kind: "count" });
+
+/** Makes a field take dollars if its unit is money. */
+export const inUnit = (unit: string | undefined, spec: FieldSpec): FieldSpec =>
+  unit === MONEY ? { ...spec, kind: "money" } : spec;
 
 /** In seconds from the time of saving. */
 export const EXPIRIES: Options = [

@@ -2,10 +2,11 @@ import { get, type Query, resource, withQuery } from "../api/http";
 import type { Topics } from "../api/stream-types";
 import type { Period, UsageHistory } from "../api/types";
 import { periodStart } from "../calendar";
-import { hasHistory } from "../ids";
+import { hasHistory, keyOfPool } from "../ids";
 import { clockSteps, inSeconds, serverNow } from "../state/clock";
 import { usePoll } from "../state/poll";
 import { route } from "../state/route";
+import { loadSpending, monthBefore } from "../state/spending";
 import { Empty, LoadState } from "./layout";
 import { LiveCharts } from "./live-charts";
 import { UsageGaps } from "./usage-gaps";
@@ -67,18 +68,25 @@ async function thisMonth(subject: Subject) {
   return { since: start("month", serverNow()), ...longStep(subject) };
 }
 
+async function lastMonth({ id }: Subject) {
+  return { month: monthBefore(await loadSpending(keyOfPool(id)!)), ...LOCAL_DAYS };
+}
+
 const RANGES: Range[] = [
   { id: "live", title: "Live" },
   { id: "1h", title: "1 hour", query: last(1), intervalMs: 5000 },
   { id: "24h", title: "24 hours", query: last(24), intervalMs: 30_000 },
   { id: "yesterday", title: "Yesterday", query: yesterday, intervalMs: 300_000 },
   { id: "month", title: "This month", query: thisMonth, intervalMs: 60_000 },
+  { id: "last-month", title: "Last month", query: lastMonth, intervalMs: 300_000 },
   { id: "30d", title: "30 days", query: last30Days, intervalMs: 60_000 },
 ];
 
 function Recorded({ id, isQuota, startsOn, range }: Subject & { range: Range }) {
-  const load = async () =>
-    usage(id, { ...(await range.query?.({ id, isQuota, startsOn })), by: "tenant" });
+  async function load() {
+    const query = await range.query?.({ id, isQuota, startsOn });
+    return { ...(await usage(id, { ...query, by: "tenant" })), month: query?.month?.toString() };
+  }
   const key = `${id} ${range.id} ${isQuota} ${startsOn} ${clockSteps.use()}`;
   const state = usePoll(key, load, range.intervalMs);
   if (state.error?.status === 404 || state.data?.points.length === 0) {
@@ -95,9 +103,11 @@ function Recorded({ id, isQuota, startsOn, range }: Subject & { range: Range }) 
     <>
       <LoadState {...state} />
       {isQuota && state.data?.time_zone && state.data.step !== "minute" && (
-        <small>Days and months begin in {state.data.time_zone}</small>
+        <small>
+          Days and months begin in {state.data.time_zone}.
+          {startsOn && ` Months begin on day ${startsOn}.`}
+        </small>
       )}
-      {startsOn && range.id === "month" && <small>Months begin on day {startsOn}</small>}
       {state.data && <UsageGaps history={state.data} />}
       {state.data && <UsageReport history={state.data} />}
     </>
@@ -116,7 +126,9 @@ export function History(
   const { path, query } = route.use();
   const charts = live ? <LiveCharts live={live} blocker={blocker} /> : <LoadState />;
   if (!hasHistory(id)) return charts;
-  const find = (name?: string) => RANGES.find((range) => range.id === name);
+  // Only a quota has billing months.
+  const ranges = RANGES.filter((range) => props.isQuota || range.query !== lastMonth);
+  const find = (name?: string) => ranges.find((range) => range.id === name);
   const current = find(query.range) ?? find(initial)!;
   return (
     // The minimum height keeps the scroll position while another range loads.
@@ -124,7 +136,7 @@ export function History(
       <div class="page-header">
         <h2>History</h2>
         <nav class="tabs" aria-label="Range">
-          {RANGES.map((range) => (
+          {ranges.map((range) => (
             <a
               key={range.id}
               href={withQuery(`#/${path}`, { ...query, range: range.id })}

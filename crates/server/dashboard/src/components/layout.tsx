@@ -64,7 +64,7 @@ export function Empty({
 }) {
   return (
     <div class="empty">
-      <h3>{title}</h3>
+      <b>{title}</b>
       <p class="muted">{children}</p>
       {command && <code>{command}</code>}
     </div>

@@ -1,5 +1,5 @@
 import type { Condition, LimitUsage } from "../api/types";
-import { number, quantity, ratePer } from "../format";
+import { figure, quantity, ratePer, unitName } from "../format";
 import { OverrideText } from "./limit-override";
 import { limitTone } from "./status";
 import { Bar, Countdown, Ratio } from "./values";
@@ -10,11 +10,12 @@ function VendorNote({ rate, override, vendor, unit }: LimitUsage) {
   if (!vendor || vendor.count >= inEffect) return null;
   const { limit, count, until } = vendor;
   const yours = `your limit is ${quantity(inEffect, unit)}`;
-  const slowed = `Slowed to ${number(count)}`;
+  const slowed = `Slowed to ${figure(count, unit)}`;
   let text;
   if (limit == null) text = `${slowed} after refusals by the vendor; ${yours}.`;
   else if (limit >= inEffect) text = `${slowed} because the vendor has little left; ${yours}.`;
-  else text = `The vendor allows ${number(limit)}; ${yours}.${count < limit ? ` ${slowed}.` : ""}`;
+  else
+    text = `The vendor allows ${figure(limit, unit)}; ${yours}.${count < limit ? ` ${slowed}.` : ""}`;
   return (
     <small>
       {text} Expires in <Countdown at={until} />.
@@ -27,26 +28,28 @@ function span({ kind, rate }: LimitUsage) {
   return rate.burst != null && rate.burst !== rate.count ? "in a burst" : ratePer(rate);
 }
 
-/** `bare` leaves out the window, for a column whose title has it. */
+/** `bare` leaves out the window, for a column whose title has it. `brief` shortens an override. */
 export function LimitMeter(props: {
   limit: LimitUsage;
   condition?: Condition | null;
   bare?: boolean;
+  brief?: boolean;
 }) {
-  const { limit, condition, bare } = props;
+  const { limit, condition, bare, brief } = props;
   const { used, unit, credit, override } = limit;
   return (
     <div class="usage">
       <Ratio value={used} max={limit.limit} unit={unit} />
       {!bare && <span class="muted"> {span(limit)}</span>}
       <Bar
-        label={`${unit} ${span(limit)}`}
+        label={`${unitName(unit)} ${span(limit)}`}
         value={used}
         max={limit.limit}
         tone={limitTone(limit, condition)}
       />
       {credit ? <small>Includes a credit of {quantity(credit, unit)}</small> : null}
-      {override && (
+      {override && brief && <small>Overridden from {figure(override.defined ?? 0, unit)}</small>}
+      {override && !brief && (
         <small>
           Override: <OverrideText override={override} />
         </small>

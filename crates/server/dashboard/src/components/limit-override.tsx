@@ -1,14 +1,13 @@
 import type { LimitOverride } from "../api/types";
-import { nameRate, number, per, quantity, ratePer } from "../format";
+import { figure, per, quantity, ratePer } from "../format";
 import { Countdown } from "./values";
 
 /** `45,000 tokens per minute instead of 90,000, set by oncall`. */
 export function describeLimitOverride({ rate, value, defined, window_s, author }: LimitOverride) {
-  const old = defined == null ? "no limit" : number(defined);
-  const change =
-    rate && window_s
-      ? `${quantity(value, rate.unit)} ${per(window_s)} instead of ${old} ${ratePer(rate)}`
-      : `${number(value)} ${rate ? nameRate(rate) : "at once"} instead of ${old}`;
+  const old = defined == null ? "no limit" : figure(defined, rate?.unit);
+  const span = window_s ? per(window_s) : rate ? ratePer(rate) : "at once";
+  const oldSpan = rate && window_s ? ` ${ratePer(rate)}` : "";
+  const change = `${quantity(value, rate?.unit)} ${span} instead of ${old}${oldSpan}`;
   return author ? `${change}, set by ${author}` : change;
 }
 

@@ -1,27 +1,37 @@
 import type { Topics } from "../api/stream-types";
-import { per, words } from "../format";
+import { per, unitName, words } from "../format";
+import { MONEY } from "../money";
 import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
 
 export function LiveCharts({ live, blocker }: { live: Topics["pool"]; blocker?: Topics["pool"] }) {
   const { history, row } = blocker ?? live;
+  const unit = row?.unit;
   const series: Series[] = [
-    { label: "Starts per second", values: history.starts, tone: "good", shape: "bars" },
-    { label: "Limit", values: history.max, tone: "neutral", shape: "limit" },
+    { label: "Limit", unit, values: history.max, tone: "neutral", shape: "limit" },
   ];
+  // Starts cannot share an axis with dollars.
+  if (unit !== MONEY)
+    series.unshift({
+      label: "Starts per second",
+      values: history.starts,
+      tone: "good",
+      shape: "bars",
+    });
   const rate = row?.window ?? row?.limits.rate;
   const counted = row?.unit ?? (rate?.style === "token_bucket" && "tokens");
   // One sample per second says nothing about a one-second window.
   if (rate?.window_s !== 1) {
     series.unshift({
-      label: counted ? `${words(counted)} used` : "Used in window",
+      label: counted ? `${words(unitName(counted))} used` : "Used in window",
+      unit,
       values: history.used,
       tone: "info",
       shape: "area",
     });
   }
   const name = row?.unit
-    ? rate && `${words(row.unit)} ${per(rate.window_s, row.period)}`
+    ? rate && `${words(unitName(row.unit))} ${per(rate.window_s, row.period)}`
     : blocker?.row?.id;
   return (
     <div class="columns">

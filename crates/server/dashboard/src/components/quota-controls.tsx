@@ -12,20 +12,21 @@ export function QuotaControls({ quota, of }: { quota: StoredQuota; of?: TenantUs
   const paused = (of ?? quota.usage).condition?.reasons?.some(
     (reason) => reason.code === "backoff" && reason.quota === quota.name && reason.tenant == tenant,
   );
-  // A tenant's override and reset act on its own rates.
-  const canEdit = useIsAdmin() && (!of || of.rates.length > 0);
-  const hasRates = allRates(quota).length > 0;
+  // A tenant's override and reset act on its own rates, which a relative may define.
+  const name = of ? of.limits?.find((limit) => limit.tenant && limit.rate)?.quota : quota.name;
+  const canEdit = useIsAdmin() && name;
+  const hasRates = tenant || allRates(quota).length > 0;
   return (
     <>
       <PauseButtons name={quota.name} tenant={tenant} paused={paused} />
       {canEdit && (
         <DialogButton label="Override">
-          <QuotaOverrideDialog name={quota.name} tenant={tenant} />
+          <QuotaOverrideDialog name={name} tenant={tenant} />
         </DialogButton>
       )}
       {canEdit && hasRates && (
         <DialogButton label="Reset">
-          <QuotaResetDialog name={quota.name} tenant={tenant} />
+          <QuotaResetDialog name={name} tenant={tenant} />
         </DialogButton>
       )}
     </>

@@ -1,11 +1,12 @@
 import type { ComponentChildren } from "preact";
 import type { Plan, Quota, QuotaRate } from "../api/types";
 import { NewPlanDialog } from "../dialogs/new-plan";
-import { duration, PERIODS, words } from "../format";
+import { words } from "../format";
 import { useIsAdmin } from "../state/session";
 import { DialogButton } from "./dialog";
 import { count, Field, Fields, integer, type Specs } from "./form";
 import { Card } from "./layout";
+import { RateFields, readUnit, showUnit } from "./rate-fields";
 
 const RATES_MAX = 8;
 const PARENTS_MAX = 4;
@@ -18,47 +19,6 @@ const TENANT_SPECS: Specs = {
 };
 
 export const NEW_RATE: QuotaRate = { count: 100, per_seconds: 60 };
-
-function rateSpecs({ period, per_seconds, style }: QuotaRate, path: string): Specs {
-  const length = Number(per_seconds) >= 60 ? duration(Number(per_seconds)) : undefined;
-  return {
-    count: { ...count("Count", "Such as 500 or 90k"), required: true },
-    // A duplicate is reported for the rate as a whole.
-    unit: { label: "Unit", placeholder: "requests", alias: path },
-    period: {
-      label: "Window",
-      options: [
-        [undefined, "A number of seconds"],
-        ...PERIODS.map((name): [string, string] => [name, `Calendar ${name}`]),
-      ],
-    },
-    time_zone: Boolean(period) && {
-      label: "Time zone",
-      placeholder: "UTC",
-      hint: "An IANA name, such as America/Los_Angeles",
-    },
-    starts_on:
-      period === "month" && integer("Starts on day", "1", "In a shorter month, its last day"),
-    per_seconds: !period && { ...integer("Seconds", undefined, length), required: true },
-    style: !period && {
-      label: "Style",
-      options: [
-        [style === "sliding" ? "sliding" : undefined, "Sliding"],
-        ["fixed", "Fixed"],
-        ["token_bucket", "Token bucket"],
-      ],
-    },
-    burst: style === "token_bucket" && count("Burst", "Same as the count"),
-  };
-}
-
-/** Removes the options that the server rejects for the rate's window and style. */
-function fitWindow(rate: QuotaRate) {
-  const { unit, count, period, time_zone, starts_on, per_seconds, style, burst } = rate;
-  return period
-    ? { unit, count, period, time_zone, starts_on: period === "month" ? starts_on : undefined }
-    : { unit, count, per_seconds, style, burst: style === "token_bucket" ? burst : undefined };
-}
 
 type Limits = NonNullable<Quota["per_tenant"]>;
 
@@ -110,11 +70,10 @@ function LimitsCard<T extends Limits>({
         return (
           <div key={index} class="limit" role="group" aria-label={name}>
             <h3>{name}</h3>
-            <Fields
-              prefix={`${path}.`}
-              specs={rateSpecs(rate, path)}
-              value={rate}
-              onChange={(next) => setRates(rates.with(index, fitWindow(next)))}
+            <RateFields
+              path={path}
+              rate={rate}
+              onChange={(next) => setRates(rates.with(index, next))}
             />
             {admin && (
               <button
@@ -156,6 +115,8 @@ function NamesEditor({
   const admin = useIsAdmin();
   const names = quota[field] ?? [];
   const setNames = (names: string[]) => onChange({ ...quota, [field]: names });
+  const setName = (index: number, text: string) =>
+    setNames(names.with(index, field === "units" ? readUnit(text) : text));
   const add = (
     <button
       type="button"
@@ -179,8 +140,8 @@ function NamesEditor({
               name={`${field}[${index}]`}
               label={label}
               required
-              value={name}
-              onChange={(text) => setNames(names.with(index, String(text ?? "")))}
+              value={field === "units" ? showUnit(name) : name}
+              onChange={(text) => setName(index, String(text ?? ""))}
             />
           </div>
           {admin && (
@@ -279,7 +240,7 @@ export function QuotaEditor({ quota, onChange }: EditorProps) {
         label="Unit name"
         max={UNITS_MAX}
       >
-        The quota accepts and records these units although no rate limits them.
+        The quota accepts and records these units although no rate limits them. Write $ for money.
       </NamesEditor>
     </>
   );

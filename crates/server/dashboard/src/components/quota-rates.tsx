@@ -1,5 +1,5 @@
 import type { StoredQuota } from "../api/types";
-import { describeRateFully, list, nameRate, words } from "../format";
+import { describeRateFully, list, nameRate, unitName, words } from "../format";
 import { rateKey } from "../ids";
 import { isRate, limitsOf } from "../rates";
 import type { RecentUsage } from "../state/quota";
@@ -22,7 +22,7 @@ export function Rates({ quota }: { quota: StoredQuota }) {
           .filter(isRate)
           .map((limit) => (
             <div key={limit.name} title={describeRateFully(limit.rate)}>
-              <LimitMeter limit={limit} condition={quota.usage.condition} />
+              <LimitMeter limit={limit} condition={quota.usage.condition} brief />
               <div>
                 {rates.length > 1 && limit.scarcest && limit.used > 0 && <Badge>Scarcest</Badge>}
                 {limit.resets_at && (
@@ -42,7 +42,7 @@ export function RecentChart({ data, error }: { data?: RecentUsage; error?: Error
   const times = useTimes(data?.history);
   if (!data?.rate) return <LoadState error={error} />;
   const { rate, span, history } = data;
-  const title = `${words(rate.period ? (rate.unit ?? "requests") : nameRate(rate))} ${span}`;
+  const title = `${words(rate.period ? unitName(rate.unit) : nameRate(rate))} ${span}`;
   return (
     <Card title={title}>
       <LoadState data={data} error={error} />

@@ -1,7 +1,8 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { get, resource, withQuery } from "../api/http";
 import type { UsageHistory } from "../api/types";
-import { abbreviate } from "../format";
+import { abbreviate, unitName } from "../format";
+import { dollars, MONEY } from "../money";
 import { amountOf } from "../rates";
 import { clockSteps, inSeconds } from "../state/clock";
 import { useLastLoaded, usePoll } from "../state/poll";
@@ -36,7 +37,8 @@ export function Sparkline({ pool, unit }: { pool: string; unit?: string }) {
     const x = MINUTES - values.length + index + 0.5;
     return value ? `M${x} ${HEIGHT}v-${Math.max(1, (HEIGHT * value) / peak)}` : "";
   });
-  const caption = peak ? `Up to ${abbreviate(peak)} ${unit ?? "starts"}/min` : "Not used";
+  const most = unit === MONEY ? dollars(peak) : `${abbreviate(peak)} ${unitName(unit)}`;
+  const caption = peak ? `Up to ${most}/min` : "Not used";
   return (
     <div class="sparkline" ref={ref}>
       <svg viewBox={`0 0 ${MINUTES} ${HEIGHT}`} preserveAspectRatio="none" aria-hidden="true">

@@ -1,7 +1,9 @@
 // The only place that turns the server's condition into words and colours.
 import type { Condition, LimitUsage, Reason } from "../api/types";
 import { words } from "../format";
-import { failuresHref, type JobScope } from "../state/route";
+import { REDACTED } from "../ids";
+import { failuresHref, href, type JobScope, tenantHref } from "../state/route";
+import { isAddressable } from "../state/tenants";
 import { Badge, Countdown, type Tone } from "./values";
 
 const TONES: Record<string, Tone> = { critical: "bad", warning: "warn", ok: "good" };
@@ -20,15 +22,40 @@ export function limitTone({ quota, tenant, name }: LimitUsage, condition?: Condi
   return urgency(reason) ? toneOf(reason?.severity) : undefined;
 }
 
+export const conditionOf = (reason: Reason): Condition => ({ ...reason, reasons: [reason] });
+
 function timeLabel({ code }: Reason) {
   if (code === "running_out") return "runs out";
   return code === "spent" || code === "used_up" ? "resets" : "ends";
 }
 
-export function ReasonText({ reason, scope }: { reason: Reason; scope: JobScope }) {
+/** Links to whose limit it is, unless the reader is already there. */
+function Owner({ reason, scope }: { reason: Reason; scope: JobScope }) {
+  const { quota = scope.quota, tenant } = reason;
+  if (!quota || quota === REDACTED) return null;
+  const isHere = quota === scope.quota;
+  if (tenant && isAddressable(tenant)) {
+    if (isHere && tenant === scope.tenant) return null;
+    return (
+      <>
+        {" "}
+        · <a href={tenantHref(quota, tenant)}>Open {isHere ? tenant : `${tenant} in ${quota}`}</a>
+      </>
+    );
+  }
+  return isHere ? null : (
+    <>
+      {" "}
+      · <a href={href("quotas", quota)}>Open {quota}</a>
+    </>
+  );
+}
+
+function ReasonText({ reason, scope }: { reason: Reason; scope: JobScope }) {
   const { code, message, at } = reason;
   return (
-    <small class="sentence">
+    // Without a quota, the message may begin with an ID, which must keep its case.
+    <small class={reason.quota ? "sentence" : undefined}>
       {code === "failures" ? <a href={failuresHref(scope)}>{message}</a> : message}
       {at && (
         <>
@@ -36,18 +63,28 @@ export function ReasonText({ reason, scope }: { reason: Reason; scope: JobScope 
           · {timeLabel(reason)} in <Countdown at={at} />
         </>
       )}
+      <Owner reason={reason} scope={scope} />
     </small>
   );
 }
 
 /** `scope` is whose condition it is. */
-export function Status({ condition, scope }: { condition?: Condition | null; scope: JobScope }) {
+export function Status({
+  condition,
+  scope,
+  note,
+}: {
+  condition?: Condition | null;
+  scope: JobScope;
+  note?: string;
+}) {
   if (!condition) return null;
   const { state, severity, reasons = [] } = condition;
   return (
     <div class="status">
       <Badge tone={toneOf(severity)}>{state === "ok" ? "OK" : words(state)}</Badge>
       <div>
+        {note && <small>{note}</small>}
         {reasons.map((reason, index) => (
           <ReasonText key={index} reason={reason} scope={scope} />
         ))}

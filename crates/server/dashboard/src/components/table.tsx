@@ -33,7 +33,8 @@ export function Table<T>({ rows, rowKey, empty, sorting, ...props }: Props<T> & 
     .filter(({ optional, cell }) => !optional || rows.some(cell));
   const direction = sorting?.descending ? "descending" : "ascending";
   return (
-    <div class="scroll">
+    // Focusable, so that the keyboard can scroll it.
+    <div class="scroll" tabIndex={0}>
       <table>
         <thead>
           <tr>

@@ -1,11 +1,11 @@
 import type { ComponentChildren } from "preact";
 import type { UsageHistory } from "../api/types";
-import { plural, words } from "../format";
+import { plural, unitName, words } from "../format";
 import { amountOf } from "../rates";
 import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
 import { seriesOf, useTimes } from "./usage-series";
-import { Share } from "./values";
+import { Share, TenantLink } from "./values";
 
 // A step that is narrower than a pixel would not be drawn, so a day of minutes is merged.
 const POINTS_MAX = 180;
@@ -27,23 +27,27 @@ export function TenantChart({
   const merge = (amounts: number[]) =>
     times.slice(1).map((_, index) => sum(amounts.slice(index * size, (index + 1) * size)));
   const unit = history.ranked_by ?? undefined;
-  const layers = (history.tenants ?? []).flatMap(({ tenant, amounts }, index) => {
+  const layers = (history.tenants ?? []).flatMap((counts, index) => {
+    const { tenant, amounts } = counts;
     const tone = `series-${index + 1}` as Series["tone"];
-    return amounts?.length ? [{ label: tenant, tone, amounts }] : [];
+    return amounts?.length ? [{ label: tenant, tone, amounts, value: amountOf(counts, unit) }] : [];
   });
   if (!layers.length) return null;
   const rest = points.map((point, index) =>
     Math.max(0, amountOf(point, unit) - sum(layers.map(({ amounts }) => amounts[index]!))),
   );
-  if (rest.some(Boolean))
-    layers.push({ label: "Other, or no tenant", tone: "series-0", amounts: rest });
+  // A month keeps its totals for longer than its points.
+  const total = amountOf(history.total, unit);
+  const others = total - sum(layers.map(({ value }) => value));
+  if (others > 0)
+    layers.push({ label: "Other, or no tenant", tone: "series-0", amounts: rest, value: others });
   return (
     <Card
       title="Usage by tenant"
       aside={
         <>
           <span>
-            {words(unit ?? "starts")} by {size > 1 ? plural(size, step) : step}
+            {words(unitName(unit))} by {size > 1 ? plural(size, step) : step}
           </span>
           {aside}
         </>
@@ -56,15 +60,17 @@ export function TenantChart({
           step={step_s}
           timeZone={time_zone}
           series={layers.map(({ label, tone, amounts }) =>
-            seriesOf(merge(amounts))(label, tone, "stack", (amount) => amount),
+            seriesOf(merge(amounts), unit)(label, tone, "stack", (amount) => amount),
           )}
         />
         <ol class="body ranking">
-          {layers.map(({ label, tone, amounts }) => (
+          {layers.map(({ label, tone, value }) => (
             <li key={tone}>
               <i style={{ background: `var(--${tone})` }} />
-              <span>{label}</span>{" "}
-              <Share value={sum(amounts)} total={amountOf(history.total, unit)} />
+              <span>
+                {tone === "series-0" ? label : <TenantLink quota={history.quota} tenant={label} />}
+              </span>{" "}
+              <Share value={value} total={total} unit={unit} />
             </li>
           ))}
         </ol>

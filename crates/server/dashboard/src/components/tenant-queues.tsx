@@ -8,7 +8,7 @@ import { useIsAdmin, useReadsAll } from "../state/session";
 import { DialogButton } from "./dialog";
 import { Card } from "./layout";
 import { Table } from "./table";
-import { Bar, Link, WindowLink } from "./values";
+import { Bar, Link, TenantLink, WindowLink } from "./values";
 
 function waitsFor({ waits_for, waits_for_tenant_slot }: TenantQueue, quota?: string) {
   if (waits_for?.gate === "rate") return <WindowLink id={waits_for.id} quota={quota} />;
@@ -36,14 +36,17 @@ export function TenantQueues({ tenant_queues: queues = [], row }: Topics["pool"]
           columns={[
             {
               title: "Tenant",
-              cell: ({ tenant }) => (
-                <a
-                  class="id"
-                  href={withQuery("#/jobs", { ...scopeOf(row), tenant, state: "queued" })}
-                >
-                  {tenant}
-                </a>
-              ),
+              cell: ({ tenant }) =>
+                row.quota ? (
+                  <TenantLink quota={row.quota} tenant={tenant} />
+                ) : (
+                  <a
+                    class="id"
+                    href={withQuery("#/jobs", { ...scopeOf(row), tenant, state: "queued" })}
+                  >
+                    {tenant}
+                  </a>
+                ),
             },
             {
               title: "Queued",

@@ -2,7 +2,7 @@ import type { UsageHistory } from "../api/types";
 import { number } from "../format";
 import { Card } from "./layout";
 import { Table } from "./table";
-import { Count } from "./values";
+import { Count, TenantLink } from "./values";
 
 const TENANTS_MAX = 10;
 
@@ -24,7 +24,12 @@ export function Denials({ history }: { history: UsageHistory }) {
           {
             title: "Tenant",
             kind: "wide",
-            cell: ({ tenant }) => tenant ?? <i class="muted">Other, or no tenant</i>,
+            cell: ({ tenant }) =>
+              tenant ? (
+                <TenantLink quota={history.quota} tenant={tenant} />
+              ) : (
+                <i class="muted">Other, or no tenant</i>
+              ),
           },
           { title: "Denials", kind: "numeric", cell: ({ denials }) => <Count value={denials} /> },
         ]}

@@ -9,7 +9,7 @@ const REASONS: Partial<Record<UsageGap, string>> = {
 };
 
 /** Says why a report is not exact. A list that is only cut short still has exact numbers. */
-export function UsageGaps({ history }: { history: UsageHistory }) {
+export function UsageGaps({ history }: { history: Pick<UsageHistory, "incomplete" | "tenants"> }) {
   const { incomplete = [], tenants } = history;
   const reasons = incomplete
     .filter((gap) => gap !== "limit")

@@ -1,30 +1,32 @@
 import { resource, withQuery } from "../api/http";
 import type { Schemas, UsageCounts, UsageHistory } from "../api/types";
-import { milliseconds, nameRateKey, number, percent, plural, words } from "../format";
+import { milliseconds, nameRateKey, number, percent, plural, unitName, words } from "../format";
 import { Chart, type Series } from "./chart";
 import { Card } from "./layout";
 import { type Column, Table } from "./table";
 import { TenantChart } from "./tenant-chart";
 import { Denials } from "./usage-denials";
 import { peakOf, peakSeries, seriesOf, useTimes } from "./usage-series";
-import { Bar, Count, Share, Time, Usage } from "./values";
+import { Count, ShareBar, Time, Usage } from "./values";
+
+/** `month` is set if the report was requested as a billing month. */
+type Report = UsageHistory & { month?: string };
 
 type Peak = Schemas["RatePeak"];
 
 const describePeak = ({ rate }: Peak) => words(nameRateKey(rate));
 
 /** It sends no `limit`, so that the file has every tenant. */
-function Download({ history, by }: { history: UsageHistory; by?: string }) {
-  const { pool, since, until, step } = history;
-  const name = [history.quota ?? pool, since.slice(0, 10), by ?? step]
+function Download({ history, by }: { history: Report; by?: string }) {
+  const { pool, month, since, until, step } = history;
+  const name = [history.quota ?? pool, month ?? since.slice(0, 10), by ?? step]
     .join("-")
     .replace(/[^\w.-]/g, "-");
   return (
     <a
       class="button small"
       href={withQuery(`v1/${resource("usage", pool)}`, {
-        since,
-        until,
+        ...(month ? { month } : { since, until }),
         step,
         local_days: step === "day" ? "true" : undefined,
         by,
@@ -37,7 +39,7 @@ function Download({ history, by }: { history: UsageHistory; by?: string }) {
   );
 }
 
-function Peaks(history: UsageHistory) {
+function Peaks(history: Report) {
   const { total, points, since, until } = history;
   const reachedAt = ({ rate, used, limit }: Peak) =>
     points.find(
@@ -158,12 +160,14 @@ function Tenants(history: UsageHistory) {
       ...Object.entries(units).map(([unit, used]) => used / (total.units[unit] || 1)),
     );
   const units = Object.entries(total.units).map(([unit, sum]): Column<TenantRow> => ({
-    title: words(unit),
+    title: words(unitName(unit)),
     cell: ({ units }) => (
-      <div class="usage">
-        <Share value={units[unit] ?? 0} total={sum} />
-        <Bar label={`Share of ${unit}`} value={units[unit] ?? 0} max={sum || 1} tone="info" />
-      </div>
+      <ShareBar
+        label={`Share of ${unitName(unit)}`}
+        value={units[unit] ?? 0}
+        total={sum}
+        unit={unit}
+      />
     ),
   }));
   return (
@@ -208,7 +212,7 @@ function Tenants(history: UsageHistory) {
 }
 
 /** Needs at least one point. */
-export function UsageReport({ history }: { history: UsageHistory }) {
+export function UsageReport({ history }: { history: Report }) {
   return (
     <>
       {history.quota && (

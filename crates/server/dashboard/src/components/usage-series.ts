@@ -21,19 +21,20 @@ export function useTimes(history?: UsageHistory, size = 1) {
 }
 
 export const seriesOf =
-  <T>(points: T[]) =>
+  <T>(points: T[], unit?: string) =>
   (
     label: string,
     tone: Series["tone"],
     shape: Series["shape"],
     value: (point: T) => number | null,
-  ): Series => ({ label, tone, shape, values: [...points, ...points.slice(-1)].map(value) });
+  ): Series => ({ label, unit, tone, shape, values: [...points, ...points.slice(-1)].map(value) });
 
 /** A rate's peaks and its limit. */
 export function peakSeries(points: Point[], rate: string) {
-  const series = seriesOf(points);
+  const first = points.map((point) => peakOf(point, rate)).find(Boolean);
+  const series = seriesOf(points, first?.unit);
   // A quiet step has no peak, but the limit still applied.
-  let limit = points.map((point) => peakOf(point, rate)).find(Boolean)?.limit ?? null;
+  let limit = first?.limit ?? null;
   return [
     series("Used", "info", "area", (point) => peakOf(point, rate)?.used ?? 0),
     series("Limit", "neutral", "limit", (point) => (limit = peakOf(point, rate)?.limit ?? limit)),

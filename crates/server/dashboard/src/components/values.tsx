@@ -1,9 +1,11 @@
 import type { ComponentChildren } from "preact";
 import type { Cost, Job } from "../api/types";
 import { abbreviate, duration, isLarge, nameWindow, number, percent, words } from "../format";
-import { isWindowId, parseQuotaBucket, quotaOfPool, REDACTED } from "../ids";
+import { isWindowId, quotaOfWindow, REDACTED } from "../ids";
+import { dollars, MONEY } from "../money";
 import { useNow } from "../state/clock";
-import { href } from "../state/route";
+import { href, tenantHref } from "../state/route";
+import { isAddressable } from "../state/tenants";
 
 export type Tone = "good" | "warn" | "bad" | "info" | "neutral";
 
@@ -48,6 +50,16 @@ export function Link({ to, id }: { to: string; id?: string | null }) {
   );
 }
 
+/** Only the tenants of a quota have a page. */
+export function TenantLink({ quota, tenant }: { quota?: string | null; tenant: string }) {
+  if (!quota || !isAddressable(tenant)) return <>{tenant}</>;
+  return (
+    <a class="id" href={tenantHref(quota, tenant)}>
+      {tenant}
+    </a>
+  );
+}
+
 /** Links to the page of a pool or window, or to that of its quota. */
 export function WindowLink({
   id,
@@ -58,7 +70,7 @@ export function WindowLink({
   quota?: string | null;
   name?: string;
 }) {
-  const owner = id && (quotaOfPool(id, quota) ?? parseQuotaBucket(id)?.quota);
+  const owner = id && quotaOfWindow(id, quota);
   if (!id || !owner) return <Link to="pools" id={id} />;
   return (
     <a class="id" href={href("quotas", owner)}>
@@ -68,7 +80,8 @@ export function WindowLink({
 }
 
 /** A count that fits a table cell. The tooltip has all the digits. */
-export function Count({ value }: { value: number }) {
+export function Count({ value, unit }: { value: number; unit?: string }) {
+  if (unit === MONEY) return <>{dollars(value)}</>;
   return <span title={isLarge(value) ? number(value) : undefined}>{abbreviate(value)}</span>;
 }
 
@@ -77,13 +90,13 @@ export function Costs({ cost, quota }: { cost: Cost; quota?: string | null }) {
     <>
       {Object.entries(cost).map(([id, units]) => (
         <div key={id}>
-          <Count value={units} />{" "}
+          <Count value={units} unit={id} />{" "}
           {isWindowId(id) ? (
             <>
               <span class="muted">in</span> <WindowLink id={id} quota={quota} />
             </>
           ) : (
-            id
+            id !== MONEY && id
           )}
         </div>
       ))}
@@ -95,26 +108,26 @@ export function Ratio({ value, max, unit }: { value: number; max?: number | null
   return (
     <span class="nowrap">
       <b>
-        <Count value={value} />
+        <Count value={value} unit={unit} />
       </b>
       {max != null && (
         <span class="muted">
           {" "}
-          / <Count value={max} />
-          {unit && ` ${unit}`}
+          {unit === MONEY ? "of" : "/"} <Count value={max} unit={unit} />
+          {unit && unit !== MONEY && ` ${unit}`}
         </span>
       )}
     </span>
   );
 }
 
-export function Share({ value, total }: { value: number; total: number }) {
+export function Share({ value, total, unit }: { value: number; total: number; unit?: string }) {
   return (
     <span class="nowrap">
       <b>
-        <Count value={value} />
-      </b>{" "}
-      <span class="muted">({percent(value, total)})</span>
+        <Count value={value} unit={unit} />
+      </b>
+      {total > 0 && <span class="muted"> ({percent(value, total)})</span>}
     </span>
   );
 }
@@ -149,6 +162,15 @@ export function Usage(props: { label: string; value: number; max: number; unit?:
     <div class="usage">
       <Ratio {...props} />
       <Bar {...props} />
+    </div>
+  );
+}
+
+export function ShareBar(props: { label: string; value: number; total: number; unit?: string }) {
+  return (
+    <div class="usage">
+      <Share {...props} />
+      <Bar {...props} max={props.total || 1} tone="neutral" />
     </div>
   );
 }

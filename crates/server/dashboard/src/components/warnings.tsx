@@ -1,3 +1,6 @@
+import type { Warned } from "../api/types";
+import { dialog, ResultDialog } from "./dialog";
+
 export function Warnings({ messages = [] }: { messages?: string[] }) {
   return (
     <>
@@ -7,5 +10,17 @@ export function Warnings({ messages = [] }: { messages?: string[] }) {
         </p>
       ))}
     </>
+  );
+}
+
+export const messagesOf = ({ warnings = [] }: Warned) => warnings.map(({ message }) => message);
+
+/** Replaces the dialog of an edit that succeeded, because a toast would vanish unread. */
+export function showWarnings(title: string, response: Warned) {
+  if (!response.warnings?.length) return;
+  dialog.set(
+    <ResultDialog title={title}>
+      <Warnings messages={messagesOf(response)} />
+    </ResultDialog>,
   );
 }

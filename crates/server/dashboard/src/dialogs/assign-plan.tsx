@@ -1,8 +1,9 @@
 import { useState } from "preact/hooks";
 import { request } from "../api/http";
-import type { StoredQuota } from "../api/types";
+import type { StoredQuota, Warned } from "../api/types";
 import { FormDialog } from "../components/dialog";
 import { Fields, type Options } from "../components/form";
+import { showWarnings } from "../components/warnings";
 import { describePlan, describeScope } from "../format";
 import { planNames, tenantLimits } from "../rates";
 import { tenantPath } from "../state/tenants";
@@ -20,11 +21,12 @@ export function AssignPlanDialog({
 }) {
   const [draft, setDraft] = useState(initial);
   const { tenant = "", plan } = draft;
+  const done = plan ? `Assigned ${tenant} to ${plan}` : `Unassigned ${tenant}`;
   async function save() {
     const path = tenantPath(quota.name, tenant);
-    if (plan) await request("PUT", path, { plan });
-    else if (startsOn) await request("PUT", path, { starts_on: startsOn, replace: true });
-    else await request("DELETE", path);
+    if (!plan && !startsOn) return request("DELETE", path);
+    const body = plan ? { plan } : { starts_on: startsOn, replace: true };
+    showWarnings(done, (await request<Warned>("PUT", path, body)).data);
   }
   const plans: Options = planNames(quota).map((name) => [name, name]);
   return (
@@ -35,7 +37,7 @@ export function AssignPlanDialog({
           : `Assign a tenant of ${quota.name}`
       }
       submit={plan ? "Assign" : "Unassign"}
-      done={plan ? `Assigned ${tenant} to ${plan}` : `Unassigned ${tenant}`}
+      done={done}
       onSubmit={save}
     >
       <p class="muted">

@@ -1,10 +1,18 @@
 import { useRef, useState } from "preact/hooks";
-import { ApiError, request } from "../api/http";
+import { ApiError, idempotencyKey, request } from "../api/http";
 import type { EventDefinition, Forecast, Job, Scalar } from "../api/types";
 import { DialogButton, FormDialog } from "../components/dialog";
 import { ForecastView } from "../components/forecast";
-import { Fields, type FieldSpec, integer, type Options, QUEUE_TIMEOUT } from "../components/form";
+import {
+  Fields,
+  type FieldSpec,
+  integer,
+  inUnit,
+  type Options,
+  QUEUE_TIMEOUT,
+} from "../components/form";
 import { INHERIT_RATES } from "../components/limit-editor";
+import { figure, unitName } from "../format";
 import { usePoll, useSettled } from "../state/poll";
 import { href } from "../state/route";
 import { session, useCanLaunch, useCanSetLimits } from "../state/session";
@@ -26,9 +34,6 @@ function body({ params, ...fields }: Draft) {
   }
   return `${text.slice(0, -1)},"params":${params}}`;
 }
-
-// crypto.randomUUID is not available over plain HTTP.
-const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-");
 
 /** A cost field for each unit or window of the dry run. A field stays while it has a value. */
 function CostFields({
@@ -57,7 +62,9 @@ function CostFields({
       prefix="cost."
       value={cost}
       onChange={change}
-      specs={Object.fromEntries(ids.map((id) => [id, integer(`Cost in ${id}`, "1")]))}
+      specs={Object.fromEntries(
+        ids.map((id) => [id, inUnit(id, integer(`Cost in ${unitName(id)}`, figure(1, id)))]),
+      )}
     />
   ) : null;
 }
@@ -74,7 +81,7 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
   const settled = useSettled(draft);
   const { tenants, priority_max } = session.use() ?? {};
   const canSetLimits = useCanSetLimits();
-  const key = useRef(newKey());
+  const key = useRef(idempotencyKey());
   const preview = usePoll(JSON.stringify(settled), async () =>
     request<Forecast>("POST", "jobs?dry_run=true", body(settled)),
   );
@@ -86,7 +93,7 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
       location.hash = href("jobs", data.id);
     } catch (error) {
       // After any other failure the job may exist, and the same key prevents a duplicate.
-      if (error instanceof ApiError && error.retryWith === "new_id") key.current = newKey();
+      if (error instanceof ApiError && error.retryWith === "new_id") key.current = idempotencyKey();
       throw error;
     }
   }

@@ -1,28 +1,24 @@
 import { useState } from "preact/hooks";
 import { ApiError, request } from "../api/http";
-import { closeDialog, Dialog, dialog, FormDialog } from "../components/dialog";
+import type { Warned } from "../api/types";
+import { dialog, FormDialog, ResultDialog } from "../components/dialog";
 import { Fields, integer, type Specs } from "../components/form";
+import { messagesOf, Warnings } from "../components/warnings";
 import { words } from "../format";
 import { serverNow } from "../state/clock";
 
-function SecretDialog({ secret }: { secret: string }) {
+function SecretDialog({ secret, warnings }: { secret: string; warnings: string[] }) {
   return (
-    <Dialog title="Copy the key now">
-      <div class="stack">
-        <p>It is shown only once. The cluster stores a hash of it.</p>
-        <textarea
-          aria-label="Secret"
-          readOnly
-          value={secret}
-          onFocus={(event) => event.currentTarget.select()}
-        />
-        <div class="actions end">
-          <button class="primary" onClick={closeDialog}>
-            Done
-          </button>
-        </div>
-      </div>
-    </Dialog>
+    <ResultDialog title="Copy the key now">
+      <p>It is shown only once. The cluster stores a hash of it.</p>
+      <textarea
+        aria-label="Secret"
+        readOnly
+        value={secret}
+        onFocus={(event) => event.currentTarget.select()}
+      />
+      <Warnings messages={warnings} />
+    </ResultDialog>
   );
 }
 
@@ -74,6 +70,8 @@ function isolation({ role, id, owner = id, events }: Identity): Restrictions {
 
 const split = (text?: string) => text?.split(",").map((item) => item.trim());
 
+const isRestrictable = (role: string) => role !== "admin" && role !== "billing";
+
 const hasBindings = ({ role }: Identity, { read }: Restrictions) =>
   role === "submitter" || read === "own";
 
@@ -96,6 +94,7 @@ function body(identity: Identity, restrictions: Restrictions) {
     }),
     ...(role === "submitter" && { limits }),
     ...(role === "worker" && { server }),
+    ...(role === "billing" && { capacity_keys: split(capacity_keys) }),
   };
 }
 
@@ -108,7 +107,11 @@ function identitySpecs(identity: Identity, restrictions: Restrictions): Specs {
     id: { label: "ID", required: true },
     role: {
       label: "Role",
-      options: ["viewer", "submitter", "worker", "admin"].map((name) => [name, words(name)]),
+      options: ["viewer", "submitter", "worker", "billing", "admin"].map((name) => [
+        name,
+        words(name),
+      ]),
+      hint: role === "billing" ? "Assigns plans and grants credits" : undefined,
     },
     expires_at: {
       label: "Expires",
@@ -126,10 +129,13 @@ function identitySpecs(identity: Identity, restrictions: Restrictions): Specs {
       hint: "To rotate a key, reuse its owner",
     },
     events: bound && { label: "Events", ...many },
-    capacity_keys: bound && { label: "Quotas and capacity keys", ...many },
+    capacity_keys:
+      role === "billing"
+        ? { label: "Quotas", hint: many.hint, required: true }
+        : bound && { label: "Quotas and capacity keys", ...many },
     server: role === "worker" && { label: "Server", placeholder: "Any" },
     limits: role === "submitter" && { label: "May set limits on a launch", kind: "checkbox" },
-    isolated: role !== "admin" && { label: "Isolated from other teams", kind: "checkbox" },
+    isolated: isRestrictable(role) && { label: "Isolated from other teams", kind: "checkbox" },
   };
 }
 
@@ -181,7 +187,9 @@ export function NewKeyDialog() {
   // The preset follows the owner and the events, except in the fields that the user has edited.
   const [edits, setEdits] = useState<Restrictions>({});
   const { role, isolated, expires_at } = identity;
-  const restrictions = role === "admin" ? {} : { ...(isolated && isolation(identity)), ...edits };
+  const restrictions = isRestrictable(role)
+    ? { ...(isolated && isolation(identity)), ...edits }
+    : {};
   function changeIdentity(next: Identity) {
     if (next.role !== role || next.isolated !== isolated) setEdits({});
     setIdentity(next);
@@ -193,21 +201,21 @@ export function NewKeyDialog() {
     setEdits({ ...edits, ...Object.fromEntries(changed) });
   }
   async function create() {
-    await request("POST", "keys", {
+    const { data } = await request<Warned>("POST", "keys", {
       ...body(identity, restrictions),
       secret,
       expires_at: expires_at && new Date(openedAt + expires_at * 86_400_000),
     });
-    dialog.set(<SecretDialog secret={secret} />);
+    dialog.set(<SecretDialog secret={secret} warnings={messagesOf(data)} />);
   }
   return (
-    <FormDialog title="New API key" submit="Create" done="Key created" onSubmit={create}>
+    <FormDialog title="New API key" submit="Create" onSubmit={create}>
       <Fields
         value={identity}
         onChange={changeIdentity}
         specs={identitySpecs(identity, restrictions)}
       />
-      {role !== "admin" && (
+      {isRestrictable(role) && (
         <>
           <h3>Restrictions</h3>
           <Fields

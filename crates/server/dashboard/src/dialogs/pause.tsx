@@ -1,15 +1,18 @@
 import { useState } from "preact/hooks";
 import { get, request, resource, withQuery } from "../api/http";
-import type { StoredQuota } from "../api/types";
-import { Confirm, DialogButton, FormDialog } from "../components/dialog";
+import type { Reason, StoredQuota } from "../api/types";
+import { Confirm, dialog, DialogButton, FormDialog, ResultDialog } from "../components/dialog";
 import { Fields, type Options } from "../components/form";
+import { Status } from "../components/status";
 import { describeScope, duration } from "../format";
 import { quotaPool } from "../ids";
 import { session, useCanBackOff, useIsAdmin } from "../state/session";
+import { loadUsage } from "../state/tenants";
 import { BACKOFF_S_MAX, backoffPath } from "./backoff";
 import { IfUpgraded, isUpgraded, NEEDS_UPGRADE } from "./upgrade";
 
 const DURATIONS_S = [30, 300, 900, 3600, 4 * 3600, 86400, 7 * 86400];
+const HOLDING = ["blocked", "spent", "paused"];
 
 interface Scope {
   name: string;
@@ -83,15 +86,27 @@ export function PauseButtons({ paused, ...target }: Scope & { paused?: boolean }
   );
 }
 
+function StillHeld({ title, reasons }: { title: string; reasons: Reason[] }) {
+  return (
+    <ResultDialog title={title}>
+      <p>This still holds its work:</p>
+      <Status condition={{ ...reasons[0]!, reasons }} scope={{}} />
+    </ResultDialog>
+  );
+}
+
 export function Resume(target: Scope) {
   const scope = describeScope(target.name, target.tenant);
+  async function submit() {
+    await resume(target);
+    // The pause has ended, so a failed read is not a failure of the form.
+    const usage = await loadUsage(target.name, target.tenant).catch(() => undefined);
+    const reasons = usage?.condition?.reasons?.filter(({ state }) => HOLDING.includes(state));
+    if (reasons?.length)
+      dialog.set(<StillHeld title={`Ended the pause of ${scope}`} reasons={reasons} />);
+  }
   return (
-    <Confirm
-      label="Resume"
-      title={`Resume ${scope}?`}
-      done={`Resumed ${scope}`}
-      onSubmit={() => resume(target)}
-    >
+    <Confirm label="Resume" title={`Resume ${scope}?`} done={`Resumed ${scope}`} onSubmit={submit}>
       Queued jobs may start at once. If the vendor asked for this pause, it may refuse them.
     </Confirm>
   );

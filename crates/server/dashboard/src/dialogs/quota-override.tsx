@@ -1,10 +1,11 @@
 import { useState } from "preact/hooks";
 import { ApiError, request, withQuery } from "../api/http";
-import type { LimitOverride, LimitUsage, QuotaRate, Scalar } from "../api/types";
+import type { LimitOverride, LimitUsage, QuotaRate, Scalar, Warned } from "../api/types";
 import { Confirm, FormDialog, LoadingDialog } from "../components/dialog";
-import { count, EXPIRIES, Field, Fields } from "../components/form";
+import { count, EXPIRIES, Field, Fields, inUnit } from "../components/form";
 import { OverrideText } from "../components/limit-override";
-import { describeScope, nameRate, number, words } from "../format";
+import { showWarnings } from "../components/warnings";
+import { describeScope, figure, nameRate, words } from "../format";
 import { rateKey } from "../ids";
 import { limitsOf, rateName } from "../rates";
 import { inSeconds } from "../state/clock";
@@ -76,7 +77,7 @@ function OverrideForm({
   async function save() {
     if (!edited.length && !isEdited())
       throw new ApiError("Enter a new value for at least one limit.");
-    await request("POST", overridesPath(name), {
+    const { data } = await request<Warned>("POST", overridesPath(name), {
       tenant,
       max: values.max,
       rates: edited.map((rate) => ({ ...rateName(rate), count: values[limitKey(rate)] })),
@@ -84,6 +85,7 @@ function OverrideForm({
         typeof options.expires_at === "number" ? inSeconds(options.expires_at) : options.expires_at,
       note: options.note,
     });
+    showWarnings("Override set", data);
   }
   function limitField(rate?: QuotaRate) {
     const now =
@@ -93,7 +95,10 @@ function OverrideForm({
     return (
       <Field
         key={limitKey(rate)}
-        {...count(label, "Unchanged", `Now ${now == null ? "unlimited" : number(now)}`)}
+        {...inUnit(
+          rate?.unit,
+          count(label, "Unchanged", `Now ${now == null ? "unlimited" : figure(now, rate?.unit)}`),
+        )}
         // The server's errors count only the rates that were sent.
         name={rate && isEdited(rate) ? `rates[${edited.indexOf(rate)}].count` : limitKey(rate)}
         value={values[limitKey(rate)]}
@@ -110,7 +115,7 @@ function OverrideForm({
       buttons={current.length > 0 && <ClearOverrides name={name} tenant={tenant} />}
     >
       <p class="muted">
-        Enter a count such as 45k, or 0 to block. It applies at once, also to queued jobs. Running
+        Enter a limit such as 45k, or 0 to block. It applies at once, also to queued jobs. Running
         jobs continue.
       </p>
       {current.map((override) => (

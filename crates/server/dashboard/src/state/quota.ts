@@ -1,5 +1,5 @@
-import { get, resource, withQuery } from "../api/http";
-import type { QuotaOverrides, QuotaRate, UsageHistory } from "../api/types";
+import { get, request, resource, withQuery } from "../api/http";
+import type { Quota, QuotaOverrides, QuotaRate, UsageHistory, Warned } from "../api/types";
 import { periodStart } from "../calendar";
 import { duration } from "../format";
 import { rateKey } from "../ids";
@@ -15,10 +15,16 @@ export const overridesPath = (name: string) => `${resource("quotas", name)}/over
 export const useOverrides = (name: string) =>
   usePoll<QuotaOverrides>(useReadsAll() ? overridesPath(name) : undefined);
 
+export async function checkQuota(name: string, draft: Quota) {
+  const quota = { ...draft, usage: undefined };
+  return (await request<Warned>("POST", `${resource("quotas", name)}/check`, { quota })).data;
+}
+
 export interface RecentUsage {
   rate?: QuotaRate;
   /** The range in words, such as `this month`. */
   span: string;
+  since: string;
   history: UsageHistory;
 }
 
@@ -42,7 +48,7 @@ export function useRecentUsage(pool: string, rate?: QuotaRate) {
   async function load(): Promise<RecentUsage> {
     const { span, ...range } = recentRange(rate);
     const path = withQuery(resource("usage", pool), { ...range, by: "tenant" });
-    return { rate, span, history: await get<UsageHistory>(path) };
+    return { rate, span, since: range.since, history: await get<UsageHistory>(path) };
   }
   const key = `${pool} ${rate && rateKey(rate)} ${clockSteps.use()}`;
   const { data, error } = usePoll(key, load, rate?.period ? 15_000 : 5000);

@@ -7,11 +7,11 @@ function parse() {
   // The pools were once the home page, and bookmarks of it have their parameters.
   const home = ["search", "sort", "order", "page"].some((it) => it in query) ? "pools" : "quotas";
   const path = given || home;
-  const [section = "", id = ""] = path.split("/");
+  const [section = "", id = "", , tenant = ""] = path.split("/");
   try {
-    return { path, section, id: decodeURIComponent(id), query };
+    return { path, section, id: decodeURIComponent(id), tenant: decodeURIComponent(tenant), query };
   } catch {
-    return { path, section: "unknown", id: "", query };
+    return { path, section: "unknown", id: "", tenant: "", query };
   }
 }
 
@@ -20,8 +20,11 @@ addEventListener("hashchange", () => route.set(parse()));
 
 export const href = (section: string, id: string) => `#/${resource(section, id)}`;
 
-/** The jobs of a pool or a quota. */
-export type JobScope = { pool?: string; quota?: string };
+export const tenantHref = (quota: string, tenant: string) =>
+  `${href("quotas", quota)}/${resource("tenants", tenant)}`;
+
+/** The jobs of a pool, a quota or a tenant. */
+export type JobScope = { pool?: string; quota?: string; tenant?: string };
 
 export const scopeOf = ({ id, quota }: { id: string; quota?: string }): JobScope =>
   quota ? { quota } : { pool: id };

@@ -1,5 +1,5 @@
 // A quota can have a million tenants, so its table merges a few bounded lists.
-import { ApiError, cursorBefore, get, type Query, resource, withQuery } from "../api/http";
+import { ApiError, get, type Query, resource, withQuery } from "../api/http";
 import type { LimitOverride, Page, StoredQuota, TenantUsage } from "../api/types";
 import { REDACTED } from "../ids";
 import { amountOf } from "../rates";
@@ -12,7 +12,7 @@ const ROWS_MAX = 10;
 
 export interface TenantRow {
   tenant: string;
-  /** Its recent use of the scarcest rate. Absent if the history does not list it. */
+  /** Its recent use of the scarcest rate. Absent if it is not among the largest. */
   amount?: number;
   /** Absent until it has loaded. */
   live?: TenantUsage;
@@ -21,9 +21,21 @@ export interface TenantRow {
 const list = (quota: string, query: Query) =>
   get<Page<TenantUsage>>(withQuery(`${resource("quotas", quota)}/tenants`, query));
 
-async function loadActive(quota: string, prefix: string) {
-  const { items, after } = await list(quota, { limit: BY_NAME_MAX, after: cursorBefore(prefix) });
-  if (!after?.startsWith(prefix)) return { items, partial: false };
+async function find(quota: string, search: string) {
+  const items: TenantUsage[] = [];
+  let after: string | undefined;
+  // A request scans a bounded number of names, so an empty page need not be the last.
+  do {
+    const page = await list(quota, { search, after, limit: BY_NAME_MAX });
+    items.push(...page.items);
+    after = page.after;
+  } while (after && items.length < ROWS_MAX);
+  return { items, partial: Boolean(after) };
+}
+
+async function loadActive(quota: string) {
+  const { items, after } = await list(quota, { limit: BY_NAME_MAX });
+  if (!after) return { items, partial: false };
   const waiting = await list(quota, { limit: BY_BACKLOG_MAX, sort: "backlog" });
   return { items: [...items, ...waiting.items], partial: true };
 }
@@ -65,17 +77,23 @@ function rank(active: TenantUsage[], overrides: LimitOverride[], recent?: Recent
   );
 }
 
-/** One page of the tenants whose names start with `prefix`, the largest user first. */
+/** One page of the tenants whose names contain `search`, the largest user first. */
 export function useTenants(
   quota: string,
-  selection: { prefix: string; page: number },
+  selection: { search: string; page: number },
   overrides: LimitOverride[],
   recent?: RecentUsage,
 ) {
-  const { prefix } = selection;
-  const state = usePoll(`${quota} ${prefix}`, () => loadActive(quota, prefix));
+  const { search } = selection;
+  const state = usePoll(
+    `${quota} ${search}`,
+    () => (search ? find(quota, search) : loadActive(quota)),
+    search ? 15_000 : undefined,
+  );
   const { items = [], partial } = state.data ?? {};
-  const ranked = rank(items, overrides, recent).filter(({ tenant }) => tenant.startsWith(prefix));
+  const ranked = rank(items, overrides, recent).filter(({ tenant }) =>
+    tenant.toLowerCase().includes(search.toLowerCase()),
+  );
   const pages = Math.ceil(ranked.length / ROWS_MAX);
   const page = Math.max(0, Math.min(selection.page, pages - 1));
   const rows = ranked.slice(page * ROWS_MAX, (page + 1) * ROWS_MAX);

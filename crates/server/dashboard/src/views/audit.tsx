@@ -1,8 +1,8 @@
 import type { AuditEntry, Cluster, Plan, QuotaRate } from "../api/types";
 import { Card, Empty, LoadState } from "../components/layout";
 import { type Column, PagedTable } from "../components/table";
-import { Badge, Link, Time } from "../components/values";
-import { describePlan, describeRateFully, nameWindow, number, words } from "../format";
+import { Badge, Link, TenantLink, Time } from "../components/values";
+import { describePlan, describeRateFully, nameWindow, number, unitName, words } from "../format";
 import { usePoll } from "../state/poll";
 
 function action({ operation, action }: AuditEntry) {
@@ -17,7 +17,11 @@ function target({ operation, target, quota, tenant }: AuditEntry) {
   return (
     <>
       {operation === "delete_quota" ? quota : <Link to="quotas" id={quota} />}
-      {tenant && <small>Tenant {tenant}</small>}
+      {tenant && (
+        <small>
+          Tenant <TenantLink quota={quota} tenant={tenant} />
+        </small>
+      )}
     </>
   );
 }
@@ -27,7 +31,8 @@ function quotaValue(field: string, value: unknown) {
   if (typeof value === "number") return number(value);
   if (!value) return "none";
   if (typeof value === "string") return value;
-  if (field === "parents" || field === "units") return (value as string[]).join(", ");
+  if (field === "units") return (value as string[]).map(unitName).join(", ");
+  if (field === "parents") return (value as string[]).join(", ");
   const parts = Array.isArray(value)
     ? (value as QuotaRate[]).map(describeRateFully)
     : Object.entries(value as Record<string, Plan>).map(

@@ -5,7 +5,7 @@ import { Confirm } from "../components/dialog";
 import { ForecastView } from "../components/forecast";
 import { Card, Empty, Facts, LoadState, PageHeader } from "../components/layout";
 import { Table } from "../components/table";
-import { Badge, Costs, failureTone, JobState, Link, Time } from "../components/values";
+import { Badge, Costs, failureTone, JobState, Link, TenantLink, Time } from "../components/values";
 import { describeLimit, describeQueueTimeout, words } from "../format";
 import { usePoll } from "../state/poll";
 import { href } from "../state/route";
@@ -31,7 +31,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
                 : { Pool: <Link to="pools" id={job.pool} /> }),
               Owner: job.owner,
               Priority: job.priority,
-              Tenant: job.tenant,
+              Tenant: job.tenant && <TenantLink quota={job.quota} tenant={job.tenant} />,
               "Deduplication key": job.dedup_key,
               Cost: job.cost && <Costs cost={job.cost} quota={job.quota} />,
               Launched: <Time at={job.launched_at} />,

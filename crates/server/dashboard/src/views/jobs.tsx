@@ -7,7 +7,7 @@ import { FailureGroups } from "../components/failures";
 import { type JobFilter, JobFilters, UNFINISHED, useJobFilter } from "../components/job-filters";
 import { Empty, LoadState, PageHeader } from "../components/layout";
 import { byId, type Column, PAGE_SIZE, PagedTable, Pager, Table } from "../components/table";
-import { Ago, Costs, JobState, Link } from "../components/values";
+import { Ago, Costs, JobState, Link, TenantLink } from "../components/values";
 import { CancelJobsDialog, RetryJobsDialog } from "../dialogs/bulk";
 import { byPool } from "../ids";
 import { href, route } from "../state/route";
@@ -58,7 +58,11 @@ const COLUMNS: Column<Job>[] = [
     cell: ({ pool, quota }) => !quota && pool && <Link to="pools" id={pool} />,
   },
   { title: "Quota", optional: true, cell: ({ quota }) => quota && <Link to="quotas" id={quota} /> },
-  { title: "Tenant", optional: true, cell: (job) => job.tenant },
+  {
+    title: "Tenant",
+    optional: true,
+    cell: ({ quota, tenant }) => tenant && <TenantLink quota={quota} tenant={tenant} />,
+  },
   {
     title: "Cost",
     optional: true,

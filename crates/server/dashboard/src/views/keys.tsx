@@ -45,10 +45,10 @@ const COLUMNS: Column<ApiKey>[] = [
   },
   {
     title: "Bound to",
-    cell: ({ events = [], capacity_keys = [], server }) =>
+    cell: ({ role, events = [], capacity_keys = [], server }) =>
       list(
         ...events.map((id) => `event ${id}`),
-        ...capacity_keys.map((key) => `key ${key}`),
+        ...capacity_keys.map((key) => `${role === "billing" ? "quota" : "key"} ${key}`),
         server && `server ${server}`,
       ) || "–",
   },

@@ -40,6 +40,11 @@ export function LoginView() {
         fermata
       </h1>
       <LogoutWarning />
+      {session.use()?.role === "billing" && (
+        <p class="notice warn" role="alert">
+          A billing key cannot use the dashboard. Log in with another key.
+        </p>
+      )}
       <Form submit="Log in" onSubmit={logIn}>
         <Fields
           value={draft}

@@ -1,17 +1,19 @@
 import { useState } from "preact/hooks";
 import { ApiError, request, resource, toApiError } from "../api/http";
 import type { Quota } from "../api/types";
+import { CheckedForm } from "../components/checked-form";
 import { notify } from "../components/dialog";
-import { Fields, Form } from "../components/form";
+import { Fields } from "../components/form";
 import { Card, PageHeader } from "../components/layout";
 import { NEW_RATE, QuotaEditor } from "../components/quota-editor";
+import { checkQuota } from "../state/quota";
 import { href } from "../state/route";
 
 // One request creates the whole quota: an empty one would lift the limits of a busy pool (S80).
 export function NewQuota() {
   const [draft, setDraft] = useState<Quota>({ rates: [NEW_RATE] });
+  const name = draft.name ?? "";
   async function create() {
-    const name = draft.name ?? "";
     try {
       await request("PUT", resource("quotas", name), draft, { "If-None-Match": "*" });
     } catch (error) {
@@ -28,7 +30,12 @@ export function NewQuota() {
         parent="quotas"
         subtitle="Jobs that have its name as their capacity key are held to it at once."
       />
-      <Form submit="Create" onSubmit={create}>
+      <CheckedForm
+        draft={draft}
+        check={() => checkQuota(name, draft)}
+        submit="Create"
+        onSubmit={create}
+      >
         <Card title="Definition">
           <div class="body">
             <Fields
@@ -39,7 +46,7 @@ export function NewQuota() {
           </div>
         </Card>
         <QuotaEditor quota={draft} onChange={setDraft} />
-      </Form>
+      </CheckedForm>
     </>
   );
 }

@@ -3,7 +3,7 @@ import { DialogButton } from "../components/dialog";
 import { Card, Empty, LoadState, PageHeader } from "../components/layout";
 import { describeLimitOverride } from "../components/limit-override";
 import { byId, type Column, PagedTable, Pager, Table, usePages } from "../components/table";
-import { Countdown, Link, WindowLink } from "../components/values";
+import { Countdown, Link, TenantLink, WindowLink } from "../components/values";
 import { ClearBackoff } from "../dialogs/backoff";
 import { ClearOverride, OverrideDialog } from "../dialogs/override";
 import { Resume } from "../dialogs/pause";
@@ -38,7 +38,11 @@ function Target({
   return (
     <>
       <Link to="quotas" id={quota} />
-      {tenant && <small>Tenant {tenant}</small>}
+      {tenant && (
+        <small>
+          Tenant <TenantLink quota={quota} tenant={tenant} />
+        </small>
+      )}
     </>
   );
 }

@@ -1,6 +1,6 @@
 import { resource, withQuery } from "../api/http";
 import type { Pool, Topics } from "../api/stream-types";
-import type { Impact, StoredQuota } from "../api/types";
+import type { Impact, Job, StoredQuota } from "../api/types";
 import { DialogButton } from "../components/dialog";
 import { FlowTiles } from "../components/flow";
 import { History } from "../components/history";
@@ -8,12 +8,21 @@ import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { PoolStatus } from "../components/pool-status";
 import { byId, Table } from "../components/table";
 import { TenantQueues } from "../components/tenant-queues";
-import { Ago, Costs, Countdown, JobState, Link, Ratio, WindowLink } from "../components/values";
+import {
+  Ago,
+  Costs,
+  Countdown,
+  JobState,
+  Link,
+  Ratio,
+  TenantLink,
+  WindowLink,
+} from "../components/values";
 import { Warnings } from "../components/warnings";
 import { BackoffButtons } from "../dialogs/backoff";
 import { OverrideDialog } from "../dialogs/override";
 import { ResetDialog } from "../dialogs/reset";
-import { nameWindow, noRate, number, per, words } from "../format";
+import { figure, nameWindow, noRate, number, per, words } from "../format";
 import { isBucket, parseQuotaBucket } from "../ids";
 import { monthStartsOn } from "../rates";
 import { useImpact } from "../state/impact";
@@ -42,7 +51,7 @@ function Summary({ pool, blocker }: { pool: Pool; blocker?: Pool | null }) {
         }
       >
         {rate
-          ? `${words(rate.style)}, ${limits.rate?.burst ? number(limits.rate.count) : ""} ${per(rate.window_s, period)}`
+          ? `${words(rate.style)}, ${limits.rate?.burst ? figure(limits.rate.count, unit) : ""} ${per(rate.window_s, period)}`
           : noRate(pool.id)}
       </Tile>
       <Tile label="Expires in" value={<Countdown at={window?.expires_at} />}>
@@ -111,6 +120,8 @@ function Overview({
 }
 
 function Jobs({ queue, running, row }: Topics["pool"]) {
+  const tenantOf = ({ tenant }: Pick<Job, "tenant">) =>
+    tenant && <TenantLink quota={row?.quota} tenant={tenant} />;
   const shown = (total = 0) => total > JOBS_MAX && `First ${JOBS_MAX} of ${number(total)}`;
   return (
     <div class="columns">
@@ -121,7 +132,7 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
           empty={<Empty title="No queued jobs">Jobs wait here when a limit blocks them.</Empty>}
           columns={[
             { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
-            { title: "Tenant", optional: true, cell: (job) => job.tenant },
+            { title: "Tenant", optional: true, cell: tenantOf },
             { title: "Cost", optional: true, cell: ({ cost }) => cost && <Costs cost={cost} /> },
             // Tenants take turns, so their jobs have no fixed position in the pool.
             !row?.tenants && { title: "Position", kind: "numeric", cell: (_, index) => index + 1 },
@@ -137,7 +148,7 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
           empty={<Empty title="No running jobs">Jobs appear here when they start.</Empty>}
           columns={[
             { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
-            { title: "Tenant", optional: true, cell: (job) => job.tenant },
+            { title: "Tenant", optional: true, cell: tenantOf },
             { title: "State", cell: (job) => <JobState job={job} /> },
             { title: "Server", cell: (job) => job.server ?? "Caller" },
             { title: "Started", kind: "numeric", cell: (job) => <Ago at={job.started_at} /> },

@@ -6,23 +6,26 @@ import { DocumentForm } from "../components/document-form";
 import { FailureGroups } from "../components/failures";
 import { DrainTile, FailedTile } from "../components/flow";
 import { History } from "../components/history";
-import { Empty, LoadState, PageHeader, Tile } from "../components/layout";
+import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { OverrideText } from "../components/limit-override";
+import { LimitTable } from "../components/limit-table";
 import { QuotaControls } from "../components/quota-controls";
 import { QuotaEditor } from "../components/quota-editor";
-import { Family } from "../components/quota-family";
+import { QuotaLinks } from "../components/quota-links";
 import { Plans } from "../components/quota-plans";
 import { Rates, RecentChart } from "../components/quota-rates";
 import { QuotaTenants } from "../components/quota-tenants";
+import { SpendingByQuota } from "../components/spending";
 import { Status } from "../components/status";
-import { Link, Ratio } from "../components/values";
+import { Countdown, Link, Ratio } from "../components/values";
+import { CreditButton } from "../dialogs/credit";
 import { ClearLimit, ClearOverrides } from "../dialogs/quota-override";
-import { paces, words } from "../format";
+import { paces, plural, words } from "../format";
 import { quotaPool } from "../ids";
-import { allRates, jobsMax, limitsOf, monthStartsOn, scarcestRate } from "../rates";
+import { allRates, isRate, jobsMax, limitsOf, monthStartsOn, scarcestRate } from "../rates";
 import { inSeconds } from "../state/clock";
 import { usePoll } from "../state/poll";
-import { useOverrides, useRecentUsage } from "../state/quota";
+import { checkQuota, useOverrides, useRecentUsage } from "../state/quota";
 import { href, route } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useBucket, useStream } from "../state/stream";
@@ -33,7 +36,7 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
   const overrides = useOverrides(name).data?.items ?? [];
   const own = limitsOf(usage, name).flatMap((limit) => limit.override ?? []);
   const scarcest = scarcestRate(quota);
-  const rankBy = scarcest?.rate ?? allRates(quota)[0];
+  const rankBy = scarcest?.rate ?? allRates(quota)[0] ?? usage.limits?.find(isRate)?.rate;
   const startsOn = monthStartsOn(quota);
   const recent = useRecentUsage(pool, rankBy);
   const bucket = useBucket(route.use().query.range === "live" ? scarcest?.window : undefined);
@@ -59,9 +62,20 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
           jobs pass it. Raise the rate or cancel the job.
         </p>
       )}
+      {usage.unsettled_usage ? (
+        <p class="notice neutral">
+          {plural(usage.unsettled_usage, "unread result")} of batches or background calls. Budgets
+          hold the maximum cost of each until it is read.
+        </p>
+      ) : null}
       <div class="tiles compact">
         <Tile label="Running" value={<Ratio value={usage.running} max={jobsMax(quota)} />}>
           {starts} starting
+          {usage.slowed_until && (
+            <>
+              , slowed for <Countdown at={usage.slowed_until} />
+            </>
+          )}
         </Tile>
         <Tile label="Queued" value={<Ratio value={usage.queued} max={quota.queue} />}>
           {arrivals} arriving
@@ -75,7 +89,15 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
           <RecentChart {...recent} />
         </div>
       )}
-      <Family quota={quota} />
+      {usage.ancestors && (
+        <Card title="Parents" aside="Their limits apply too">
+          <LimitTable
+            limits={usage.limits?.filter((limit) => limit.quota !== name) ?? []}
+            condition={usage.condition}
+          />
+        </Card>
+      )}
+      {usage.children && <SpendingByQuota quota={name} limits={usage.limits} />}
       <QuotaTenants quota={quota} overrides={overrides} recent={recent.data} />
       {Boolean(usage.recent_failures) && (
         <FailureGroups
@@ -110,7 +132,7 @@ function Editor({ name }: { name: string }) {
           </Confirm>
         )}
       </div>
-      <DocumentForm<Quota> path={path}>
+      <DocumentForm<Quota> path={path} check={(draft) => checkQuota(name, draft)}>
         {(quota, onChange) => <QuotaEditor quota={quota} onChange={onChange} />}
       </DocumentForm>
     </>
@@ -134,7 +156,18 @@ export function QuotaView({ id }: { id: string }) {
   }
   return (
     <>
-      <PageHeader title={id} parent="quotas">
+      <PageHeader
+        title={id}
+        parent="quotas"
+        subtitle={
+          quota?.parents && (
+            <>
+              Part of <QuotaLinks names={quota.parents} />
+            </>
+          )
+        }
+      >
+        {quota && <CreditButton limits={limitsOf(quota.usage, id)} />}
         {quota && <QuotaControls quota={quota} />}
       </PageHeader>
       <div class="page-header">

@@ -4,14 +4,11 @@ import type { Pool, Topics } from "../api/stream-types";
 import type { StoredQuota } from "../api/types";
 import { Filter } from "../components/filter";
 import { Empty, LoadState, PageHeader } from "../components/layout";
-import { LimitMeter } from "../components/limit-meter";
 import { FailuresNotice } from "../components/pool-status";
-import { QuotaLinks } from "../components/quota-family";
-import { Sparkline } from "../components/sparkline";
-import { Status, toneOf, urgency } from "../components/status";
-import { type Column, Pager, Table, usePages } from "../components/table";
-import { Countdown, Link, Ratio } from "../components/values";
-import { jobsMax, scarcestRate } from "../rates";
+import { QuotaTree } from "../components/quota-tree";
+import { toneOf, urgency } from "../components/status";
+import { Pager, usePages } from "../components/table";
+import { Link } from "../components/values";
 import { redirectHome, route } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useStream } from "../state/stream";
@@ -19,62 +16,6 @@ import { NewQuota } from "./new-quota";
 
 const POOLS_MAX = 200;
 const NAMED_MAX = 10;
-const CHILDREN_MAX = 3;
-
-const COLUMNS: Column<StoredQuota>[] = [
-  {
-    title: "Quota",
-    cell: (quota) => (
-      <>
-        <Link to="quotas" id={quota.name} />
-        {quota.usage.children && (
-          <small>
-            Parent of <QuotaLinks names={quota.usage.children} max={CHILDREN_MAX} />
-          </small>
-        )}
-      </>
-    ),
-  },
-  {
-    title: "Scarcest rate",
-    kind: "wide",
-    cell(quota) {
-      const limit = scarcestRate(quota);
-      if (!limit) return <span class="muted">No shared rate</span>;
-      return <LimitMeter limit={limit} condition={quota.usage.condition} />;
-    },
-  },
-  {
-    title: "Last hour",
-    kind: "wide",
-    cell: (quota) => <Sparkline pool={quota.pool} unit={scarcestRate(quota)?.unit} />,
-  },
-  {
-    title: "Running",
-    kind: "numeric",
-    cell: (quota) => <Ratio value={quota.usage.running} max={jobsMax(quota)} />,
-  },
-  {
-    title: "Queued",
-    kind: "numeric",
-    cell: ({ usage }) => (
-      <>
-        <Ratio value={usage.queued} />
-        {usage.flow?.drain === "not_draining" && <small>Not draining</small>}
-        {usage.flow?.drains_at && (
-          <small>
-            Drains in <Countdown at={usage.flow.drains_at} />
-          </small>
-        )}
-      </>
-    ),
-  },
-  {
-    title: "Status",
-    kind: "wide",
-    cell: ({ name, usage }) => <Status condition={usage.condition} scope={{ quota: name }} />,
-  },
-];
 
 /** Points to what the table leaves out: quotas on other pages, and pools without a quota. */
 function Elsewhere({ pools, shown }: { pools: Pool[]; shown: StoredQuota[] }) {
@@ -123,7 +64,6 @@ function QuotaTable({ prefix, pools }: { prefix: string; pools?: Topics["pools"]
   useLayoutEffect(() => {
     if (hasOnlyPools) redirectHome("pools");
   }, [hasOnlyPools, route.use()]);
-  const rows = quotas.toSorted((a, b) => urgency(b.usage.condition) - urgency(a.usage.condition));
   const empty =
     prefix || pager.previous ? (
       <Empty title="No quotas match">
@@ -139,9 +79,7 @@ function QuotaTable({ prefix, pools }: { prefix: string; pools?: Topics["pools"]
       )}
       <div class="card quotas">
         <LoadState {...page} />
-        {page.data && (
-          <Table columns={COLUMNS} rows={rows} rowKey={({ name }) => name} empty={empty} />
-        )}
+        {page.data && <QuotaTree quotas={quotas} empty={empty} />}
         <Pager {...pager} next={page.data?.after?.startsWith(prefix) ? pager.next : undefined} />
       </div>
     </>

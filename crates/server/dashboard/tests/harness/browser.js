@@ -64,6 +64,9 @@ export async function confirm(page, name) {
   await gone(page.getByRole("dialog"));
 }
 
+export const tile = (page, label) =>
+  page.locator(".tile", { has: page.getByText(label, { exact: true }) }).locator("strong");
+
 /** The lines of the CSV file that `scope` offers. */
 export async function download(page, scope) {
   const started = page.waitForEvent("download");
@@ -77,6 +80,8 @@ export async function captureLooks(page, directory, name) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize(viewport);
     await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
+    // The header is sticky, and would cover the middle of the page.
+    await page.evaluate(() => scrollTo(0, 0));
     await page.screenshot({
       path: join(directory, `${name}-${look}.png`),
       fullPage: true,

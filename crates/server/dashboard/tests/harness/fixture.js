@@ -7,11 +7,13 @@ import { startProxy } from "./proxy.js";
 
 export const cluster = new Cluster();
 export const proxy = await startProxy();
+/** A test file can add to the environment of the nodes while it loads. */
+export const nodeEnv = {};
 let browser;
 
 before(async () => {
   browser = await launchBrowser();
-  await cluster.start({ flags: [`--public-url=${proxy.url}`] });
+  await cluster.start({ flags: [`--public-url=${proxy.url}`], env: nodeEnv });
   await cluster.worker("echo", "cat");
 });
 

@@ -11,6 +11,8 @@ const time_zone = `Etc/GMT${hoursWest < 0 ? "" : "+"}${hoursWest}`;
 export const tokens = (count, per_seconds = 3600) => ({ unit: "tokens", count, per_seconds });
 export const monthly = (count) => ({ unit: "tokens", count, period: "month", time_zone });
 
+export const budget = (dollars) => ({ ...monthly(dollars * 1e6), unit: "microusd" });
+
 export const define = (name, quota) => cluster.api("PUT", path(name), quota);
 
 export const charge = (name, tenant, tokens) =>
@@ -26,7 +28,7 @@ export async function showsNoIds(page) {
   const links = await page.locator('a[href^="#"]').evaluateAll((all) => all.map((a) => a.hash));
   const lines = (await page.locator("body").innerText()).split("\n");
   assert.deepEqual(
-    [...lines, ...links].filter((text) => /(cap|quota)(:|%3A)/.test(text)),
+    [...lines, ...links].filter((text) => /(cap|quota)(:|%3A)|microusd/.test(text)),
     [],
   );
 }
