@@ -198,6 +198,9 @@ pageTest(
 );
 
 pageTest("a spent parent is red in each child, until it gets a credit", {}, async (page, open) => {
+  // A budget is not spent while a running permit may still return some of it.
+  await cluster.api("POST", "jobs/held/started", { attempt: 1 });
+  await cluster.api("POST", "jobs/held/completed", { attempt: 1, code: 0 });
   await spend(["gpt", "acme", 433]);
   await open("quotas");
   await hasTexts(page.locator("main .badge.bad"), Array(4).fill("Spent"));

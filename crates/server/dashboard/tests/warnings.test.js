@@ -46,7 +46,7 @@ pageTest("a new quota warns of a unit that resembles its parent's", {}, async (p
   await see(card(page, "Rates"), "0 / 100 token per");
 });
 
-pageTest("an override and an assignment show their warnings", {}, async (page, open) => {
+pageTest("an override, an assignment and a credit show their warnings", {}, async (page, open) => {
   await define("shop", {
     per_tenant: { rates: [budget(20)] },
     plans: { gold: { rates: [budget(99)] } },
@@ -64,6 +64,11 @@ pageTest("an override and an assignment show their warnings", {}, async (page, o
   await button(page, "Assign plan").click();
   await button(dialog, "Assign").click();
   await see(dialog, /Warning: .*overrid/);
+  await confirm(page, "Done");
+  await button(page, "Credit").click();
+  await field(dialog, "Dollars to add").fill("1");
+  await button(dialog, "Credit").click();
+  await see(dialog, "is spent: $10 of $6");
   await showsNoIds(page);
 });
 

@@ -1,9 +1,10 @@
 import { useState } from "preact/hooks";
 import { idempotencyKey, request, resource } from "../api/http";
-import type { LimitUsage, RateLimit, Scalar } from "../api/types";
+import type { LimitUsage, RateLimit, Scalar, Warned } from "../api/types";
 import { DialogButton, FormDialog } from "../components/dialog";
 import { count, Field, inUnit, type Options } from "../components/form";
 import { LimitMeter } from "../components/limit-meter";
+import { showWarnings } from "../components/warnings";
 import { describeScope, nameRate, quantity, unitName, words } from "../format";
 import { isRate, rateName } from "../rates";
 import { useIsAdmin } from "../state/session";
@@ -18,8 +19,11 @@ function CreditDialog({ budgets }: { budgets: RateLimit[] }) {
   const { quota, tenant, rate, unit } = budget;
   async function save() {
     const body = { tenant, note, rates: [{ ...rateName(rate), count: amount }] };
-    await request("POST", `${resource("quotas", quota)}/credits`, body, { "Idempotency-Key": key });
-    return `Credited ${quantity(Number(amount), unit)}`;
+    const path = `${resource("quotas", quota)}/credits`;
+    const { data } = await request<Warned>("POST", path, body, { "Idempotency-Key": key });
+    const done = `Credited ${quantity(Number(amount), unit)}`;
+    showWarnings(done, data);
+    return done;
   }
   function choose(next: Scalar) {
     setIndex(Number(next));
