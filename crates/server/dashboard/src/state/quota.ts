@@ -1,4 +1,4 @@
-import { get, request, resource, withQuery } from "../api/http";
+import { get, request, resource, withQuery, toApiError } from "../api/http";
 import type { Quota, QuotaOverrides, QuotaRate, UsageHistory, Warned } from "../api/types";
 import { periodStart } from "../calendar";
 import { duration } from "../format";
@@ -15,9 +15,15 @@ export const overridesPath = (name: string) => `${resource("quotas", name)}/over
 export const useOverrides = (name: string) =>
   usePoll<QuotaOverrides>(useReadsAll() ? overridesPath(name) : undefined);
 
-export async function checkQuota(name: string, draft: Quota) {
+export async function checkQuota(name: string, draft: Quota): Promise<Warned> {
   const quota = { ...draft, usage: undefined };
-  return (await request<Warned>("POST", `${resource("quotas", name)}/check`, { quota })).data;
+  try {
+    return (await request<Warned>("POST", `${resource("quotas", name)}/check`, { quota })).data;
+  } catch (error) {
+    // During a rolling upgrade the leader may lack the route, which must not prevent an edit.
+    if (toApiError(error).status === 404) return {};
+    throw error;
+  }
 }
 
 export interface RecentUsage {
