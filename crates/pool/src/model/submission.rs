@@ -41,6 +41,11 @@ impl<'a> Submission<'a> {
         &self.options
     }
 
+    /// Whether it has a cost or a maximum cost, which must fit its rates.
+    pub(crate) fn has_costs(&self) -> bool {
+        !self.options.costs.is_empty() || find_attribute!(self.attributes, CostsMax).is_some()
+    }
+
     /// Validates the attributes, as far as they do not depend on the job's limits.
     ///
     /// # Errors

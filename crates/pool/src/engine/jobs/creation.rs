@@ -37,7 +37,7 @@ impl Pool {
         let borrows = find_attribute!(submission.attributes, Borrows).is_some();
         // Checks the costs, the lender and the tenant against the limits before anything is stored.
         let needs_check = borrows
-            || !options.costs.is_empty()
+            || submission.has_costs()
             || (options.tenant.is_some() && self.windows.has_tenant_rows());
         let resolved = needs_check
             .then(|| self.resolve_checked(submission, &definition))

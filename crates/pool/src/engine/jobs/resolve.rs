@@ -244,7 +244,7 @@ impl Pool {
         };
         self.check_lender(submission, &resolved)
             .map_err(Refusal::Invalid)?;
-        if !options.costs.is_empty() || find_attribute!(submission.attributes, CostsMax).is_some() {
+        if submission.has_costs() {
             let (job, pool) = (
                 self.applicant_for(submission, &resolved),
                 &*resolved.pool_name,
