@@ -80,10 +80,11 @@ impl Pool {
                         | Gate::Server
                 ));
         let is_outrun = |pace: f64| work.inflow_per_s >= pace * BUSY_MAX;
-        // The budget opens when running work has settled, and not only at the end of its period.
+        // Work that reserves its worst case returns most of it, so the budget opens before its period ends.
         let awaits_settlement = work.loads.iter().any(|load| {
             let window = &load.window;
             window.is_budget
+                && head.costs_max.is_some()
                 && self.blocks(head, load)
                 && self.may_open_on_settlement(&window.name, window.cost + window.reserve, at)
         });
