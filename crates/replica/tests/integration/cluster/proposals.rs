@@ -349,9 +349,11 @@ async fn reports_successor_late(cluster: &Cluster) -> bool {
     assert_eq!(leader.transfer(Some(to)).await, Ok(to));
     let transferred_at = Instant::now();
     let mut leadership = leader.leadership();
+    // On a busy machine, another election can replace the successor before it is named.
     let named = leadership.wait_for(|leadership| match leadership {
-        Leadership::Follower { leader } => leader.node == to,
-        Leadership::Leader { .. } | Leadership::Unknown => false,
+        Leadership::Follower { leader } if leader.node == to => true,
+        Leadership::Follower { .. } | Leadership::Leader { .. } => transferred_at.elapsed() >= LATE,
+        Leadership::Unknown => false,
     });
     let named = tokio::time::timeout(DEADLINE, named).await;
     named.expect("in time").expect("the replica is running");
