@@ -20,7 +20,7 @@ pub(super) fn tiny_amount(limit: &str, rate: &QuotaRate, count: u64) -> Option<E
         .period()
         .filter(|_| *rate.unit == *MONEY && (1..BUDGET_MICROUSD_MIN).contains(&count))?;
     let message = format!(
-        "{limit} is only {}, because {MONEY} counts millionths; for dollars, write {count}usd/{}",
+        "{limit} is only {}; if {count} {MONEY} was meant as dollars, write {count}usd/{}",
         number(MONEY, count),
         period.word()
     );

@@ -49,6 +49,27 @@ fn with_field(object: &Value, name: &str, value: Value) -> Value {
     object
 }
 
+/// Merges the parts of each `allOf`, which is how the document describes a flattened struct.
+fn flatten(document: &Value) -> Value {
+    let mut flat = document.clone();
+    let schemas = flat["components"]["schemas"]
+        .as_object_mut()
+        .expect("schemas");
+    for schema in schemas.values_mut().filter(|it| it["allOf"].is_array()) {
+        let (mut properties, mut required) = (Map::new(), Vec::new());
+        for part in items(&schema["allOf"]) {
+            let target = part["$ref"]
+                .as_str()
+                .and_then(|it| document.pointer(&it[1..]));
+            let part = target.unwrap_or(part);
+            properties.extend(part["properties"].as_object().cloned().unwrap_or_default());
+            required.extend(items(&part["required"]).cloned());
+        }
+        *schema = json!({"type": "object", "properties": properties, "required": required});
+    }
+    flat
+}
+
 impl Walk {
     fn resolve<'a>(&'a self, schema: &'a Value) -> &'a Value {
         let target = schema["$ref"].as_str();
@@ -260,7 +281,7 @@ async fn no_route_echoes_a_huge_string() {
     let node = Node::configured(1, Start::Bootstrap, options).await;
     let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let walk = Walk {
-        document: node.get("/openapi.json").await.json(),
+        document: flatten(&node.get("/openapi.json").await.json()),
         address: socket.local_addr().unwrap().to_string(),
     };
     let client = harness::client();

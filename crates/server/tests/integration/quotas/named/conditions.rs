@@ -239,7 +239,7 @@ async fn search_finds_tenants_that_only_spent_but_not_those_only_read() {
 }
 
 async fn first_reason(node: &Node, tenant: &str) -> Value {
-    get(node, &format!("quotas/org/tenants/{tenant}")).await["condition"]["reasons"][0].take()
+    get(node, &format!("quotas/org/tenants/{tenant}")).await["condition"]["reasons"][0].clone()
 }
 
 #[tokio::test]
