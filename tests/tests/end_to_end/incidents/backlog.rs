@@ -54,7 +54,7 @@ async fn flood(cluster: &Cluster) {
 
 async fn find_and_cancel_flood(cluster: &Cluster) {
     let pools = text(cluster, "pool list").await;
-    assert_eq!(first_row(&pools)[..2], ["cap:llm", "throttled"], "{pools}");
+    assert_eq!(first_row(&pools)[..2], ["cap:llm", "waiting"], "{pools}");
     let pool = text(cluster, "pool show cap:llm").await;
     for expected in ["3000 tokens", "summarize", "translate", "zeta"] {
         assert!(pool.contains(expected), "no {expected:?} in {pool}");
