@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::marker::PhantomData;
 
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -23,10 +24,36 @@ pub(crate) fn costs<'de, D: Deserializer<'de>, const MIN: u64>(
         }
     }
 
-    struct Costs<const MIN: u64>;
+    impl<const MIN: u64> CostValue for Amount<MIN> {
+        type Output = u64;
 
-    impl<'de, const MIN: u64> Visitor<'de> for Costs<MIN> {
-        type Value = BTreeMap<String, u64>;
+        fn read<'de, A: MapAccess<'de>>(map: &mut A, name: &str) -> Result<u64, A::Error> {
+            Ok(if name.contains(':') {
+                map.next_value::<Self>()?.0
+            } else {
+                map.next_value::<Amount<0>>()?.0
+            })
+        }
+    }
+
+    by_window::<_, Amount<MIN>>(deserializer)
+}
+
+/// Reads the value of a unit or window id.
+pub(crate) trait CostValue {
+    type Output;
+
+    fn read<'de, A: MapAccess<'de>>(map: &mut A, name: &str) -> Result<Self::Output, A::Error>;
+}
+
+/// Reads a bounded number of distinct units or window ids.
+pub(crate) fn by_window<'de, D: Deserializer<'de>, V: CostValue>(
+    deserializer: D,
+) -> Result<BTreeMap<String, V::Output>, D::Error> {
+    struct Costs<V>(PhantomData<V>);
+
+    impl<'de, V: CostValue> Visitor<'de> for Costs<V> {
+        type Value = BTreeMap<String, V::Output>;
 
         fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
             formatter.write_str("an object with a cost for each unit or window id")
@@ -35,11 +62,7 @@ pub(crate) fn costs<'de, D: Deserializer<'de>, const MIN: u64>(
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
             let mut costs = BTreeMap::new();
             while let Some(window) = map.next_key::<String>()? {
-                let amount = if window.contains(':') {
-                    map.next_value::<Amount<MIN>>()?.0
-                } else {
-                    map.next_value::<Amount<0>>()?.0
-                };
+                let amount = V::read(&mut map, &window)?;
                 if costs.contains_key(&window) {
                     let window = excerpt(&window);
                     return Err(Error::custom(format_args!("duplicate window \"{window}\"")));
@@ -55,5 +78,5 @@ pub(crate) fn costs<'de, D: Deserializer<'de>, const MIN: u64>(
         }
     }
 
-    deserializer.deserialize_map(Costs::<MIN>)
+    deserializer.deserialize_map(Costs::<V>(PhantomData))
 }

@@ -87,6 +87,7 @@ pub mod state {
 
 /// Log entries, their commands, and the definitions that commands carry.
 pub mod command {
+    pub use crate::model::batch::{PermitBatch, TakeBatch};
     pub use crate::model::command::*;
     pub use crate::model::definitions::*;
     pub use crate::model::submission::Submission;
@@ -107,7 +108,7 @@ pub mod named_quota {
     pub use crate::model::nesting::Nesting;
     pub use crate::model::pace::Pace;
     pub use crate::model::quota_controls::{QuotaLimits, QuotaOverride, QuotaReset};
-    pub use crate::model::receipt::Receipt;
+    pub use crate::model::receipt::{Grants, Receipt};
     pub use crate::model::share::ShareClock;
     pub use crate::model::slowdown::{Slowdown, VendorRefusal};
     pub use crate::model::tenant::{TenantRow, TenantSet};

@@ -76,6 +76,8 @@ impl Request {
 pub(crate) enum Response {
     /// The command was committed.
     Done(Outcome),
+    /// The outcomes of a batch with several items.
+    Items(Vec<Outcome>),
     /// A worker's offers, and its lease, counted from when it sent the poll.
     Offers {
         lease_ms: u64,
@@ -252,6 +254,12 @@ async fn handle(replica: &Replica, request: Request) -> Response {
 }
 
 async fn propose(replica: &Replica, command: Command) -> Response {
+    if command.items() > 1 {
+        return match replica.propose_all(vec![command]).await {
+            Ok(proposed) => Response::Items(proposed.outcomes),
+            Err(error) => propose_error(&error),
+        };
+    }
     match replica.propose(command).await {
         Ok(Outcome::Refused(refusal)) => Response::Refused(refusal),
         Ok(outcome) => Response::Done(outcome),

@@ -3,6 +3,7 @@
 //! As with events, a `PUT` and its response use the same type, and `revision` works like
 //! `If-Match`. A quota that does not exist is `unknown_pool`.
 
+mod take_lists;
 mod usage;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use crate::limits::Style;
 use crate::priority::Priority;
 use crate::{integer, object};
 
+pub use take_lists::{FailedTake, RateLists, TakeResults};
 pub use usage::{BillingCalendar, QuotaUsage, RateUsage, TenantMemory, TenantUsage};
 
 /// The queue length of a quota that sets none.
@@ -388,6 +390,22 @@ pub struct QuotaTake {
     )]
     #[schema(minimum = 1, maximum = 1000)]
     pub count: Option<u32>,
+    /// Makes one take for each item, which is its tenant or `null`. Not with `tenant`, `count` or a timeout.
+    /// The response then also has the fields of `TakeResults` (S167).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "take_lists::tenants"
+    )]
+    #[schema(min_items = 1, max_items = 1000)]
+    pub tenants: Option<Vec<Option<String>>>,
+    /// The costs of those takes by unit or window id, each with one amount for every take. Not with `cost`.
+    #[serde(
+        default,
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "take_lists::costs"
+    )]
+    pub costs: BTreeMap<String, Vec<u64>>,
 }
 
 /// The query of `POST /v1/quotas/{id}/take`.
@@ -439,7 +457,7 @@ pub struct QuotaReceipt {
     pub quota: String,
     /// The quota's usage when the response was built.
     pub usage: QuotaUsage,
-    /// How many takes were granted, if the request had a `count`.
+    /// How many takes were granted, if the request had a `count` or `tenants`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub granted: Option<u32>,
 }

@@ -82,6 +82,10 @@ impl<V> PagedMap<V> {
     }
 
     pub(crate) fn get(&self, key: u64) -> Option<&V> {
+        // Most of the optional rows of jobs are unused.
+        if self.len == 0 {
+            return None;
+        }
         let page = self.page(key / PAGE_KEYS)?;
         page.values.get(page.search(key).ok()?)
     }

@@ -1,10 +1,11 @@
 //! A string key that is quick to compare.
 
 use alloc::sync::Arc;
+use core::cmp::Ordering;
 use serde::{Serialize, Serializer};
 
 /// Sorts and serializes as its text does. Most comparisons end within the inline prefix.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Prefixed {
     prefix: u128,
     text: Arc<str>,
@@ -23,6 +24,29 @@ impl Prefixed {
 
     pub(crate) fn text(&self) -> &Arc<str> {
         &self.text
+    }
+}
+
+/// Compares two texts whose first `prefix` bytes are equal after padding with zeros. Short ones are not read.
+pub(crate) fn compare_rest(one: &str, other: &str, prefix: usize) -> Ordering {
+    if one.len().min(other.len()) <= prefix {
+        one.len().cmp(&other.len())
+    } else {
+        one.cmp(other)
+    }
+}
+
+impl Ord for Prefixed {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.prefix
+            .cmp(&other.prefix)
+            .then_with(|| compare_rest(&self.text, &other.text, size_of::<u128>()))
+    }
+}
+
+impl PartialOrd for Prefixed {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

@@ -40,6 +40,10 @@ pub(crate) struct Slot<V> {
 /// Marks a changed row. No real hash has this value.
 const UNHASHED: u64 = 0;
 
+fn row_hash(key: &impl Serialize, row: &impl Serialize) -> u64 {
+    hash_of(&(key, row)).max(UNHASHED + 1)
+}
+
 #[derive(Debug)]
 struct Walk<K, V> {
     /// The last key scanned.
@@ -147,7 +151,7 @@ where
                 continue;
             };
             if slot.hash == UNHASHED {
-                slot.hash = hash_of(&(&key, &slot.row)).max(UNHASHED + 1);
+                slot.hash = row_hash(&key, &slot.row);
                 self.digest = self.digest.wrapping_add(slot.hash);
             }
         }
@@ -182,6 +186,21 @@ where
             self.changed.push(key.clone());
         }
         Some(change(&mut slot.row))
+    }
+
+    /// Like [`Table::change`], but hashes the row at once. For a small row that an entry rarely changes
+    /// twice, that is cheaper than finding it again.
+    pub(crate) fn change_and_seal<R>(
+        &mut self,
+        key: &K,
+        change: impl FnOnce(&mut V) -> R,
+    ) -> Option<R> {
+        self.save_original(key);
+        let slot = self.rows.get_mut(key)?;
+        let result = change(&mut slot.row);
+        let before = core::mem::replace(&mut slot.hash, row_hash(key, &slot.row));
+        self.digest = self.digest.wrapping_sub(before).wrapping_add(slot.hash);
+        Some(result)
     }
 
     fn save_original(&mut self, key: &K) {

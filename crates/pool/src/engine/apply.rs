@@ -14,6 +14,7 @@ use crate::collections::violations::{self, Required};
 use crate::engine::Pool;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::{Attribute, check_attributes, find_attribute};
+use crate::model::batch::PermitBatch;
 use crate::model::command::{Command, Entry};
 use crate::model::job::JobNumber;
 use crate::model::legacy::commands::{legacy_command, upgrade};
@@ -70,17 +71,63 @@ impl Pool {
     fn execute_all(&mut self, commands: &[Command], context: &mut ApplyContext) -> Vec<Outcome> {
         let mut outcomes = Vec::with_capacity(commands.len());
         for command in commands {
-            let answer = self.execute(command, context);
-            self.schedule(context);
-            outcomes.push(match answer {
-                Ok(PendingOutcome::Plain(outcome)) => outcome,
-                Ok(PendingOutcome::Job(number, repeated)) => self.outcome_of(number, repeated),
-                Err(refusal) => Outcome::Refused(refusal),
-            });
+            context.spec = None;
+            let result = self.execute(command, context);
+            self.conclude(result, command.items(), &mut outcomes, context);
             #[cfg(debug_assertions)]
             self.assert_invariants_if_small(context);
         }
         outcomes
+    }
+
+    /// Runs the scheduler after a command, and then adds the outcomes of its `items`.
+    fn conclude(
+        &mut self,
+        result: Result<PendingOutcome, Refusal>,
+        items: usize,
+        outcomes: &mut Vec<Outcome>,
+        context: &mut ApplyContext,
+    ) {
+        self.schedule(context);
+        match result {
+            Ok(PendingOutcome::Plain(outcome)) => outcomes.push(outcome),
+            Ok(PendingOutcome::Job(number, repeated)) => {
+                outcomes.push(self.outcome_of(number, repeated))
+            }
+            Ok(PendingOutcome::Items(all)) => outcomes.extend(all),
+            Err(refusal) => outcomes.resize(outcomes.len() + items, Outcome::Refused(refusal)),
+        }
+    }
+
+    fn permit_batch(
+        &mut self,
+        batch: &PermitBatch,
+        context: &mut ApplyContext,
+    ) -> Result<Vec<Outcome>, Refusal> {
+        let mut outcomes = Vec::new();
+        let mut execute = |pool: &mut Pool| {
+            batch.for_each(|command, attributes| {
+                let result = pool.dispatch(command, attributes, "", context);
+                pool.conclude(result, 1, &mut outcomes, context);
+            })
+        };
+        // A completion may read or correct the totals.
+        let result = if batch.has_launches() {
+            self.with_deferred_totals(execute)
+        } else {
+            execute(self)
+        };
+        result.map(|()| outcomes).map_err(Refusal::Invalid)
+    }
+
+    /// Adds the starts of `work` to the totals of the ledger and the history once, at its end. It must not read them.
+    pub(super) fn with_deferred_totals<R>(&mut self, work: impl FnOnce(&mut Pool) -> R) -> R {
+        self.ledger.defer_totals();
+        self.usage.defer_totals();
+        let result = work(self);
+        self.ledger.flush_totals();
+        self.usage.flush_totals();
+        result
     }
 
     fn outcome_of(&self, number: JobNumber, repeated: bool) -> Outcome {
@@ -156,7 +203,7 @@ impl Pool {
         actor: &str,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        let result = match command {
+        match command {
             Command::Launch(launch) => self.launch_scoped(launch, attributes, context),
             Command::Started { job, attempt, from } => {
                 self.started(job, *attempt, from.as_ref(), context)
@@ -183,6 +230,12 @@ impl Pool {
                     .map(PendingOutcome::Plain),
                 None => self.use_quota_scoped(request, attributes, context),
             },
+            Command::TakeBatch(batch) => self
+                .take_batch(batch, attributes, context)
+                .map(PendingOutcome::Items),
+            Command::PermitBatch(batch) => {
+                self.permit_batch(batch, context).map(PendingOutcome::Items)
+            }
             Command::Dismiss(job) => self.dismiss(*job),
             Command::AssignPlan(assignment) => self
                 .assign_plan(assignment, attributes)
@@ -205,11 +258,7 @@ impl Pool {
             other => self
                 .dispatch_non_job(other, attributes, context)
                 .map(PendingOutcome::Plain),
-        };
-        if let Err(refusal) = &result {
-            self.record_oversized(command, attributes, refusal);
         }
-        result
     }
 
     fn dispatch_non_job(
@@ -296,6 +345,8 @@ impl Pool {
             }
             Command::Launch(_)
             | Command::UseQuota(_)
+            | Command::TakeBatch(_)
+            | Command::PermitBatch(_)
             | Command::Dismiss(_)
             | Command::AssignPlan(_)
             | Command::AuditBulk(_)

@@ -2,6 +2,7 @@
 
 use crate::collections::violations::Required;
 use crate::engine::Pool;
+use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Job, JobNumber, ServerNumber, State};
 use crate::model::outcome::{JobStatus, Move, Outcome, RateCheck};
 use alloc::sync::Arc;
@@ -26,6 +27,8 @@ pub(crate) struct ApplyContext {
     pub(crate) deadlock_budget: usize,
     pub(crate) moves: Vec<Move>,
     pub(crate) checks: Vec<RateCheck>,
+    /// The spec of the job that the current command created last. All launches of a batch have the same.
+    pub(crate) spec: Option<Arc<InternedSpec>>,
 }
 
 impl ApplyContext {
@@ -37,6 +40,7 @@ impl ApplyContext {
             deadlock_budget: DEADLOCK_VISITS_PER_ENTRY_MAX,
             moves: Vec::with_capacity(commands),
             checks: Vec::new(),
+            spec: None,
         }
     }
 
@@ -52,6 +56,8 @@ pub(crate) enum PendingOutcome {
     Plain(Outcome),
     /// The job whose status to report, and whether the command repeated an earlier one (S40).
     Job(JobNumber, bool),
+    /// The final outcomes of a batch.
+    Items(Vec<Outcome>),
 }
 
 impl PendingOutcome {

@@ -185,6 +185,7 @@ impl Pool {
             | Row::LedgerMigration(..)
             | Row::WindowCredit(..)
             | Row::QuotaUnits(..)
+            | Row::BatchGrants(..)
             | Row::BillingDay(..) => {}
         }
     }

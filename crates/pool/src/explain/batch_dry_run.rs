@@ -99,7 +99,7 @@ impl Pool {
             .iter()
             .filter_map(|one| self.receipt_of(&one.launch.id, one.attributes))
         {
-            pool.receipts.insert(*receipt);
+            pool.receipts.insert(*receipt, None);
         }
         pool.advance_copy(at, calendar);
         Ok(Rehearsal {

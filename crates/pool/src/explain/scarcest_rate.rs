@@ -7,9 +7,11 @@ use core::cmp::Reverse;
 use super::outlook::Stall;
 use super::reason::{Cause, Reason};
 use crate::engine::Pool;
+use crate::model::batch::TakeBatch;
 use crate::model::id::QuotaWindow;
 use crate::model::named_quota::{QuotaUse, pool_of};
 use crate::model::time::{Calendar, Instant};
+use crate::parts::gates::{Applicant, Need};
 use crate::query::JobRate;
 
 /// What is left of one rate.
@@ -33,6 +35,20 @@ fn requests_left(rate: &JobRate) -> u64 {
     units.checked_div(cost).unwrap_or(u64::MAX)
 }
 
+/// Finding the recovery searches the window, so only a tie pays for it.
+fn scarcest_by<T>(
+    rates: impl IntoIterator<Item = T>,
+    left: impl Fn(&T) -> u64,
+    recovers_in_s: impl Fn(&T) -> Option<u64>,
+) -> Option<T> {
+    let recovery = |rate: &T| Reverse(recovers_in_s(rate).unwrap_or(u64::MAX));
+    rates.into_iter().min_by(|one, other| {
+        left(one)
+            .cmp(&left(other))
+            .then_with(|| recovery(one).cmp(&recovery(other)))
+    })
+}
+
 impl Pool {
     /// The rate that allows the fewest further requests, and among equals the one that recovers last.
     pub fn scarcest(
@@ -41,13 +57,8 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<JobRate> {
-        // This searches the window, so only a tie pays for it.
-        let recovery =
-            |rate: &JobRate| Reverse(self.recovers_in_s(rate, at, calendar).unwrap_or(u64::MAX));
-        rates.into_iter().min_by(|one, other| {
-            let order = requests_left(one).cmp(&requests_left(other));
-            order.then_with(|| recovery(one).cmp(&recovery(other)))
-        })
+        let recovery = |rate: &JobRate| self.recovers_in_s(rate, at, calendar);
+        scarcest_by(rates, requests_left, recovery)
     }
 
     /// The [scarcest](Pool::scarcest) rate of a take. `None` if the take is invalid or has no rate.
@@ -58,16 +69,58 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<RateLeft> {
+        self.scarcest_rate_of(&self.applicant_of_use(request).ok()?, at, calendar)
+    }
+
+    /// The same for each take of a batch, whether or not its costs are valid. Empty if the quota does not exist.
+    #[must_use]
+    pub fn scarcest_rates(
+        &self,
+        batch: &TakeBatch,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Vec<Option<RateLeft>> {
+        let Ok(mut job) = self.describe_use(&batch.shared) else {
+            return Vec::new();
+        };
+        let rates = batch.iter().map(|(tenant, amounts)| {
+            self.gates().reuse_applicant(&mut job, tenant, amounts);
+            self.scarcest_rate_of(&job, at, calendar)
+        });
+        rates.collect()
+    }
+
+    fn scarcest_rate_of(
+        &self,
+        take: &Applicant,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<RateLeft> {
         let at = at.max(self.now());
-        let rate = self.scarcest(self.quota_use_rates(request, at), at, calendar)?;
+        let rates = self
+            .gates()
+            .needs_of(take)
+            .map(|need| (self.counts_of(&need, at), need));
+        let recovery = |(rate, need): &(JobRate, Need<'_>)| {
+            let window = need.window().into_owned();
+            self.recovers_in_s(
+                &JobRate {
+                    window,
+                    ..rate.clone()
+                },
+                at,
+                calendar,
+            )
+        };
+        let (rate, need) = scarcest_by(rates, |(rate, _)| requests_left(rate), recovery)?;
         let full_at = rate
             .replenished_at
-            .or_else(|| self.rate_resets_at(&rate.window, at, calendar));
+            .or_else(|| self.rate_resets_at(&need.window(), at, calendar));
         Some(RateLeft {
             limit: rate.capacity,
             remaining: rate.available(),
             full_at: full_at.max(rate.backoff_until),
-            unit: rate.unit?,
+            unit: need.rate.unit.clone(),
         })
     }
 

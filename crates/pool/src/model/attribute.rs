@@ -124,6 +124,7 @@ enum Target {
     Override,
     Server,
     QuotaUse,
+    TakeBatch,
     Backoff,
     NewKey,
     Cancel,
@@ -136,13 +137,13 @@ impl Attribute {
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
         use Target::{
             Assignment, Backoff, Cancel, Completion, Event, Launch, NewKey, Override, Quota,
-            QuotaUse, Server,
+            QuotaUse, Server, TakeBatch,
         };
         match self {
             Self::Key(_) => (
                 "key",
                 ATTRIBUTES,
-                &[Launch, QuotaUse, Completion, Server, Backoff],
+                &[Launch, QuotaUse, TakeBatch, Completion, Server, Backoff],
             ),
             Self::Trace(_) => ("trace", ATTRIBUTES, &[Launch]),
             Self::Costs(_) => ("cost", ATTRIBUTES, &[Launch, Completion]),
@@ -154,7 +155,11 @@ impl Attribute {
             Self::SelfRegistered => ("registration", WORKER_CHURN, &[Server]),
             Self::Confirm => ("confirm", NAMED_QUOTAS, &[Launch]),
             Self::QueueTimeout(_) => ("queue_timeout_s", NAMED_QUOTAS, &[Launch, Event]),
-            Self::DerivedId => ("idempotency key", SEPARATE_SENDERS, &[Launch, QuotaUse]),
+            Self::DerivedId => (
+                "idempotency key",
+                SEPARATE_SENDERS,
+                &[Launch, QuotaUse, TakeBatch],
+            ),
             Self::Restrictions(_) => ("restrictions", SHARED_CLUSTERS, &[NewKey]),
             Self::BackoffMax(_) => ("backoff_max_s", SHARED_CLUSTERS, &[Launch]),
             Self::DedupKey(_) => ("dedup_key", FAILED_JOBS, &[Launch]),
@@ -245,6 +250,7 @@ pub(crate) fn check_attributes(
         Command::PutOverride { .. } => Some(Target::Override),
         Command::PutServer { .. } => Some(Target::Server),
         Command::UseQuota(_) => Some(Target::QuotaUse),
+        Command::TakeBatch(_) => Some(Target::TakeBatch),
         Command::BackOff { .. } => Some(Target::Backoff),
         Command::CreateKey(_) => Some(Target::NewKey),
         Command::PutQuota { .. } => Some(Target::Quota),

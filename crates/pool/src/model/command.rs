@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::access::ApiKey;
 use crate::model::attribute::Attribute;
+use crate::model::batch::{PermitBatch, TakeBatch};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::job::JobNumber;
@@ -44,7 +45,7 @@ pub struct Entry {
     pub commands: Vec<Command>,
 }
 
-/// Maximum number of commands per entry.
+/// Maximum number of commands per entry. Each item of a batch counts as one.
 pub const COMMANDS_PER_ENTRY_MAX: usize = 1_000;
 
 /// A request to change the state.
@@ -366,6 +367,10 @@ pub enum Command {
     CreditQuota(Box<QuotaCredit>),
     /// Counts takes that the leader has denied since its last such command (S154). Since format 5.
     CountDenials(Vec<Denials>),
+    /// Several takes from a quota, with an outcome for each (S167). Since format 5.
+    TakeBatch(Box<TakeBatch>),
+    /// Several launches of permits or completions, with an outcome for each (S168). Since format 5.
+    PermitBatch(Box<PermitBatch>),
 }
 
 /// A change of membership or leadership.

@@ -51,6 +51,9 @@ const QUEUE_BYTES: usize = 1_024;
 /// A receipt with its index entries.
 pub(crate) const RECEIPT_BYTES: u64 = 96;
 
+/// What a receipt adds if only some takes of its batch passed.
+pub(crate) const GRANTS_BYTES: u64 = 192;
+
 /// Receipts may take this much under any budget, so that a retry after a failover still finds its own.
 const RECEIPTS_BYTES_MIN: u64 = 4 << 20;
 
@@ -161,9 +164,9 @@ impl TenantSize {
     }
 }
 
-/// How many receipts fit in their eighth of the budget.
-pub(crate) fn receipts_max(budget_bytes: u64) -> u64 {
-    (budget_bytes / 8).max(RECEIPTS_BYTES_MIN) / RECEIPT_BYTES
+/// The part of the budget that receipts may take.
+pub(crate) fn receipt_bytes_max(budget_bytes: u64) -> u64 {
+    (budget_bytes / 8).max(RECEIPTS_BYTES_MIN)
 }
 
 /// The size of a job without its parameters and spec.

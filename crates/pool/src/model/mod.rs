@@ -3,6 +3,7 @@
 pub mod access;
 pub mod attribute;
 pub mod audit;
+pub(crate) mod batch;
 pub(crate) mod calendar;
 pub(crate) mod change;
 pub(crate) mod command;

@@ -1,6 +1,6 @@
 //! The results of applying an entry.
 //!
-//! Every command has exactly one outcome. A rejection is a value and changes nothing. Job status
+//! Every command, or each item of a batch, has exactly one outcome. A rejection is a value and changes nothing. Job status
 //! changes are also reported as notifications for long polls and streams; a consumer that misses
 //! one can query the state.
 
@@ -23,7 +23,7 @@ pub struct Applied {
     pub index: u64,
     /// The entry's timestamp, or the previous one if that is later (S36).
     pub at: Instant,
-    /// One outcome per command, or an error if the entry came from another leader term.
+    /// One outcome per command or item of a batch, or an error if the entry came from another leader term.
     pub outcomes: Result<Vec<Outcome>, NotLeader>,
     /// All job status changes, in order.
     pub moves: Vec<Move>,

@@ -1,7 +1,9 @@
 //! What is kept of a take or charge that did not wait (S119). Stored since format 4.
 
 use crate::collections::digest::hash_of;
+use crate::model::outcome::Outcome;
 use crate::model::time::Instant;
+use alloc::boxed::Box;
 use serde::{Deserialize, Serialize};
 
 /// Lets a repeat of a take or charge be recognized.
@@ -43,5 +45,27 @@ impl ReceiptKey {
     pub(crate) fn matches(self, other: Self) -> bool {
         let is_same_owner = self.owner == other.owner || self.owner.min(other.owner) == 0;
         (self.hash, self.check) == (other.hash, other.check) && is_same_owner
+    }
+}
+
+/// One bit for each take of a batch, which is set if it passed. Stored since format 5.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grants(#[serde(with = "serde_bytes")] Box<[u8]>);
+
+impl Grants {
+    pub(crate) fn of(outcomes: &[Outcome]) -> Self {
+        let push = |bits: u8, outcome: &Outcome| bits << 1 | u8::from(*outcome == Outcome::Done);
+        Self(
+            outcomes
+                .chunks(8)
+                .map(|byte| byte.iter().rfold(0, push))
+                .collect(),
+        )
+    }
+
+    pub(crate) fn contains(&self, position: usize) -> bool {
+        self.0
+            .get(position / 8)
+            .is_some_and(|bits| bits >> (position % 8) & 1 == 1)
     }
 }

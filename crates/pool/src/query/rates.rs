@@ -176,6 +176,28 @@ impl Pool {
         }
     }
 
+    /// A quota's rate without its names, holder and pace, which are too slow to find for every take.
+    pub(crate) fn counts_of(&self, need: &Need<'_>, at: Instant) -> JobRate {
+        let (r#override, window) = (self.gates().override_of(need), self.gates().read(need, at));
+        let rate = need.rate.settings().under(r#override);
+        let used = window.as_ref().map_or(0, |window| window.used(at));
+        JobRate {
+            window: String::new(),
+            cost: need.cost,
+            rate,
+            remaining: rate.capacity().saturating_sub(used),
+            backoff_until: self.windows.backoff_of(need.scope.unwrap_or_default(), at),
+            reserved_by: None,
+            unit: Some(Box::default()),
+            reserve: need.reserve(r#override),
+            paced_until: None,
+            capacity: rate.capacity(),
+            replenished_at: window
+                .filter(|_| !r#override.is_set())
+                .and_then(|window| window.replenished_at()),
+        }
+    }
+
     pub(crate) fn rates_of(&self, job: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
         let (at, gates, waiters) = (at.max(self.now()), self.gates(), self.waiters_view());
         let reserved_by = |scope: Option<_>, cost| {
@@ -183,32 +205,16 @@ impl Pool {
             let holder = holder.filter(|holder| holder.rank < waiters.rank_of(job))?;
             Some(Arc::clone(&self.jobs.get(holder.rank.job)?.id))
         };
-        // Every take reads these, so they are not looked up by their IDs.
+
         let of_quota = |need: Need<'_>| {
-            let (r#override, window) = (gates.override_of(&need), gates.read(&need, at));
-            let (rate, scope) = (
-                need.rate.settings().under(r#override),
-                need.scope.unwrap_or_default(),
-            );
-            let used = window.as_ref().map_or(0, |window| window.used(at));
+            let slowed_until =
+                gates.slowed_until(need.scope.unwrap_or_default(), job.priority(), at);
             JobRate {
                 window: need.window().into_owned(),
-                cost: need.cost,
-                rate,
-                remaining: rate.capacity().saturating_sub(used),
-                backoff_until: self.windows.backoff_of(scope, at),
-                reserved_by: reserved_by(need.scope, need.cost),
                 unit: Some(need.rate.unit.clone()),
-                reserve: need.reserve(r#override),
-                paced_until: gates.paced_until(&need, at).max(gates.slowed_until(
-                    scope,
-                    job.priority(),
-                    at,
-                )),
-                capacity: rate.capacity(),
-                replenished_at: window
-                    .filter(|_| !r#override.is_set())
-                    .and_then(|window| window.replenished_at()),
+                reserved_by: reserved_by(need.scope, need.cost),
+                paced_until: gates.paced_until(&need, at).max(slowed_until),
+                ..self.counts_of(&need, at)
             }
         };
         let inline = job.inline_rates(pool).map(|(id, rate)| JobRate {

@@ -12,7 +12,7 @@ use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
     FORMAT_FIRST, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
     QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS,
     SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
@@ -30,7 +30,7 @@ use crate::model::nesting::Nesting;
 use crate::model::pace::Pace;
 use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::quota::LaunchOptions;
-use crate::model::receipt::Receipt;
+use crate::model::receipt::{Grants, Receipt};
 use crate::model::scope::{Gate, Scope, SplitOverride};
 use crate::model::series::{
     Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
@@ -242,4 +242,6 @@ rows! {
     Slowdown(ScopeNumber, Cow<'a, Slowdown>) since VENDOR_CALLS;
     /// What was charged under a usage ID, by the ID's hashes (S162).
     DeferredUsage((u64, u64), Cow<'a, DeferredUsage>) since VENDOR_CALLS;
+    /// Which takes of a batch passed, by the number of its receipt, unless all did (S167).
+    BatchGrants(u64, Cow<'a, Grants>) since BATCHES;
 }

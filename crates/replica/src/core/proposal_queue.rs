@@ -42,6 +42,11 @@ struct Load {
     became_large: Notify,
 }
 
+/// A batch counts as its items, since it takes about as long to apply.
+pub(crate) fn items(commands: &[Command]) -> usize {
+    commands.iter().map(Command::items).sum()
+}
+
 fn is_large(commands: u64, bytes: u64) -> bool {
     commands >= LARGE_BATCH_COMMANDS || bytes >= LARGE_BATCH_BYTES
 }
@@ -101,7 +106,7 @@ impl Queue {
         let parts = split(commands)?;
         let (mut count, mut bytes) = (0, 0);
         for (commands, part_bytes) in &parts {
-            count += commands.len() as u64;
+            count += items(commands) as u64;
             bytes += part_bytes;
         }
         self.reserve(count, bytes)?;
@@ -123,7 +128,7 @@ impl Queue {
     fn send(&self, commands: Vec<Command>, bytes: u64) -> oneshot::Receiver<ProposeResult> {
         let (answer, answered) = oneshot::channel();
         let waiting = Pending {
-            count: commands.len(),
+            count: items(&commands),
             commands,
             bytes,
             answer,
@@ -156,7 +161,7 @@ impl Queue {
 
 /// Splits commands into parts that fit into an entry, each with its size in bytes.
 fn split(commands: Vec<Command>) -> Result<Vec<(Vec<Command>, u64)>, ProposeError> {
-    if (1..=COMMANDS_PER_ENTRY_MAX).contains(&commands.len()) {
+    if (1..=COMMANDS_PER_ENTRY_MAX).contains(&items(&commands)) {
         let sizes = commands.iter().map(command_bytes);
         let bytes = sizes.fold(0, u64::saturating_add);
         if bytes <= BATCH_BYTES_MAX {
@@ -165,20 +170,25 @@ fn split(commands: Vec<Command>) -> Result<Vec<(Vec<Command>, u64)>, ProposeErro
     }
     let most = ENTRY_BYTES_MAX - ENTRY_OVERHEAD_BYTES;
     let mut parts: Vec<(Vec<Command>, u64)> = Vec::new();
+    let mut part_items = 0;
     for command in commands {
         let bytes = command_bytes(&command);
+        part_items += command.items();
         if bytes > most {
             return Err(ProposeError::TooLarge { given: bytes, most });
         }
         match parts.last_mut() {
             Some((part, part_bytes))
-                if part.len() < COMMANDS_PER_ENTRY_MAX
+                if part_items <= COMMANDS_PER_ENTRY_MAX
                     && *part_bytes + bytes <= BATCH_BYTES_MAX =>
             {
                 part.push(command);
                 *part_bytes += bytes;
             }
-            _ => parts.push((vec![command], bytes)),
+            _ => {
+                part_items = command.items();
+                parts.push((vec![command], bytes));
+            }
         }
     }
     Ok(parts)
@@ -247,7 +257,7 @@ impl Batcher {
 pub struct Proposed {
     /// Log index of the last command.
     pub index: u64,
-    /// An outcome per command.
+    /// An outcome per command or item of a batch.
     pub outcomes: Vec<Outcome>,
 }
 

@@ -292,7 +292,7 @@ impl Driver {
     /// Proposes the next batch, or an empty entry that advances time.
     async fn propose(&mut self, state: &mut TermState) {
         let mut waiting = self.batcher.next_batch();
-        let mut commands = Vec::with_capacity(waiting.iter().map(Pending::count).sum());
+        let mut commands = Vec::with_capacity(waiting.len());
         for one in &mut waiting {
             commands.append(&mut one.take());
         }

@@ -106,7 +106,7 @@ pub(super) fn update_caller_leases(core: &Core, outcomes: &[Outcome], moves: &[M
 /// The driver records them on apply, because the requester may be gone by then. A lease that is in
 /// the pool but not in the leader's table would never expire.
 pub(super) struct Renewals {
-    /// Each renewal with its position in the entry.
+    /// Each renewal with the position of its outcome.
     commands: Vec<(usize, Command)>,
     /// No earlier than the real arrival, so leases expire late rather than early.
     arrived_us: i64,
@@ -123,7 +123,11 @@ impl Renewals {
                     | Command::Started { from: None, .. }
             )
         };
-        let commands = commands.iter().enumerate();
+        let commands = commands.iter().scan(0, |next, command| {
+            let position = *next;
+            *next += command.items();
+            Some((position, command))
+        });
         let renewals = commands.filter(|(_, command)| renews(command));
         Renewals {
             commands: renewals

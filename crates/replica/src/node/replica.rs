@@ -14,7 +14,7 @@ use super::open::{Flush, Opened, open, spawn_open};
 use super::threads::Threads;
 use crate::cluster::upgrade::{self, FormatBlocker};
 use crate::cluster::{membership, peer_status, progress};
-use crate::core::proposal_queue::Proposed;
+use crate::core::proposal_queue::{Proposed, items};
 use crate::core::{Core, clock};
 use crate::format::raft::NodeId;
 use crate::model::config::{Config, Member, Options};
@@ -149,7 +149,8 @@ impl Replica {
 
     /// Leader only: commits a command and applies it locally.
     ///
-    /// Concurrent commands are batched. Dropping the future does not withdraw the command.
+    /// Concurrent commands are batched. Dropping the future does not withdraw the command. For a command
+    /// with several items, this returns the last outcome, and [`Replica::propose_all`] all of them.
     ///
     /// # Errors
     /// See [`ProposeError`] for which errors leave the outcome unknown.
@@ -178,7 +179,7 @@ impl Replica {
             commands = Vec::from_iter(commands.into_iter().map(|it| it.for_format(format)));
             let newest = commands.iter().max_by_key(|command| command.format());
             if let Some(Err(refusal)) = newest.map(|command| command.check_format(format)) {
-                proposed.outcomes = vec![Outcome::Refused(refusal); commands.len()];
+                proposed.outcomes = vec![Outcome::Refused(refusal); items(&commands)];
                 return Ok(proposed);
             }
         }

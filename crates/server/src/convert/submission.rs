@@ -75,6 +75,10 @@ impl NewJob {
         self.attributes.push(Attribute::DerivedId);
     }
 
+    pub(crate) fn has(&self, attribute: &Attribute) -> bool {
+        self.attributes.contains(attribute)
+    }
+
     pub(crate) fn borrows(&self) -> bool {
         find_attribute!(self.attributes, Borrows).is_some()
     }

@@ -38,6 +38,8 @@ pub(crate) mod retry;
 pub(crate) mod servers;
 pub(crate) mod spending;
 pub(crate) mod take;
+mod take_batch;
+mod take_responses;
 pub(crate) mod tenants;
 pub(crate) mod time;
 pub(crate) mod upgrade;

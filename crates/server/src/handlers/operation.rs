@@ -11,8 +11,8 @@ use axum::response::Response;
 use fermata_api::jobs::{AttemptAnswer, CancelOptions, CompletionReport};
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::Command;
-use fermata_pool::format::FORMAT_FIRST;
+use fermata_pool::command::{Command, PermitBatch};
+use fermata_pool::format::{BATCHES, FORMAT_FIRST};
 use fermata_pool::outcome::{JobOutcome, Outcome, Refusal};
 use fermata_pool::quota::Take;
 use futures_util::future::join;
@@ -25,6 +25,7 @@ use super::launch::single::SingleLaunch;
 use super::ownership::Confirmation;
 use super::quota_use::{QuotaRequest, SharedUse};
 use super::take::RateResult;
+use super::take_batch::Takes;
 use crate::convert::rejections;
 use crate::convert::visibility::Visibility;
 use crate::protocol::deadline::Deadline;
@@ -50,9 +51,14 @@ pub(super) enum Operation {
 pub(super) enum Step {
     Propose(Command, Pending),
     Renew(Heartbeat),
-    /// A take with an id that the state denies, unless an earlier proposal has that id.
-    Verify(QuotaRequest, Arc<SharedUse>),
+    Verify(Unverified),
     Done(Reply),
+}
+
+/// A request with an id that the state denies, unless an earlier proposal has that id.
+pub(super) enum Unverified {
+    Take(QuotaRequest, Arc<SharedUse>),
+    Batch(Box<Takes>),
 }
 
 /// What is needed to finish an operation whose command was proposed.
@@ -62,6 +68,7 @@ pub(super) enum Pending {
     /// Has the count of a counted take.
     UseQuota(Arc<SharedUse>, Option<u32>),
     Withdrawal(Arc<SharedUse>, Arc<str>),
+    TakeBatch(Box<Takes>),
     TakeRate(Take),
     /// A cancellation of this job, or the completion of this attempt.
     End(Box<str>, Option<u32>),
@@ -79,6 +86,7 @@ pub(super) enum Reply {
     /// The id of a take that waits its turn.
     Waiting(Arc<str>),
     Rate(Take, RateResult),
+    Takes(Box<Takes>),
 }
 
 /// Runs operations of one sender, which share their quorum confirmations and their proposal.
@@ -109,7 +117,7 @@ struct Progress {
     commands: Vec<Command>,
     pending: Vec<(usize, Pending)>,
     heartbeats: Vec<(usize, Heartbeat)>,
-    unverified: Vec<(usize, QuotaRequest, Arc<SharedUse>)>,
+    unverified: Vec<(usize, Unverified)>,
     replies: Vec<Option<Result<Reply, ApiError>>>,
 }
 
@@ -127,7 +135,7 @@ impl Progress {
                 self.pending.push((place, pending));
             }
             Ok(Step::Renew(heartbeat)) => self.heartbeats.push((place, heartbeat)),
-            Ok(Step::Verify(take, shared)) => self.unverified.push((place, take, shared)),
+            Ok(Step::Verify(request)) => self.unverified.push((place, request)),
             Ok(Step::Done(reply)) => self.replies[place] = Some(Ok(reply)),
             Err(error) => self.replies[place] = Some(Err(error)),
         }
@@ -168,8 +176,8 @@ impl<'a> Runner<'a> {
         let mut step = self.prepare(operation).await?;
         // Most requests need one command and nothing else, and so skip the bookkeeping of a list.
         if let Step::Propose(command, pending) = step {
-            let outcome = self.propose(vec![command]).await?.pop();
-            step = self.finish(pending, outcome.ok_or_else(ApiError::unknown)?)?;
+            let outcomes = self.propose(vec![command]).await?;
+            step = self.finish(pending, &mut outcomes.into_iter())?;
         }
         let reply = match step {
             Step::Done(reply) if !matches!(&reply, Reply::Launched(it, _) if it.repeated) => reply,
@@ -197,6 +205,7 @@ impl<'a> Runner<'a> {
                 json(StatusCode::ACCEPTED, &job)
             }
             Reply::Rate(take, result) => app.rate_response(&take, result),
+            Reply::Takes(takes) => takes.into_response(app),
         })
     }
 
@@ -245,13 +254,22 @@ impl<'a> Runner<'a> {
         Ok(step)
     }
 
-    fn finish(&mut self, pending: Pending, outcome: Outcome) -> Result<Step, ApiError> {
+    /// Consumes the outcomes of the operation's command.
+    fn finish(
+        &mut self,
+        pending: Pending,
+        outcomes: &mut impl Iterator<Item = Outcome>,
+    ) -> Result<Step, ApiError> {
+        let mut outcome = || outcomes.next().ok_or_else(ApiError::unknown);
         match pending {
-            Pending::Launch(dedup_id) => self.finish_launch(dedup_id.as_deref(), outcome),
-            Pending::UseQuota(shared, count) => self.finish_use(shared, count, outcome),
-            Pending::Withdrawal(shared, id) => self.finish_withdrawal(shared, &id),
-            Pending::TakeRate(take) => self.finish_rate_take(take, outcome),
-            Pending::End(job, attempt) => self.finish_end(job, attempt, outcome),
+            Pending::Launch(dedup_id) => self.finish_launch(dedup_id.as_deref(), outcome()?),
+            Pending::UseQuota(shared, count) => self.finish_use(shared, count, outcome()?),
+            Pending::Withdrawal(shared, id) => {
+                outcome().and_then(|_| self.finish_withdrawal(shared, &id))
+            }
+            Pending::TakeBatch(takes) => self.finish_batch(takes, outcomes),
+            Pending::TakeRate(take) => self.finish_rate_take(take, outcome()?),
+            Pending::End(job, attempt) => self.finish_end(job, attempt, outcome()?),
         }
     }
 
@@ -287,8 +305,11 @@ impl<'a> Runner<'a> {
         capacity.reserve_commands(self.principal, count, self.body_bytes)
     }
 
-    async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ApiError> {
-        let share = self.reserve_commands(commands.len())?;
+    async fn propose(&self, mut commands: Vec<Command>) -> Result<Vec<Outcome>, ApiError> {
+        let share = self.reserve_commands(commands.iter().map(Command::items).sum())?;
+        if commands.len() > 1 && self.app.replica.applied_format() >= BATCHES {
+            commands = PermitBatch::combine(commands);
+        }
         self.app
             .propose_reserved(self.deadline, commands, share)
             .await
@@ -302,8 +323,9 @@ impl<'a> Runner<'a> {
         self.has_effect |= !proposed.as_ref().is_err_and(|error| error.is_no_leader);
         match proposed {
             Ok(outcomes) => {
-                for ((place, pending), outcome) in pending.into_iter().zip(outcomes) {
-                    progress.record(place, self.finish(pending, outcome));
+                let mut outcomes = outcomes.into_iter();
+                for (place, pending) in pending {
+                    progress.record(place, self.finish(pending, &mut outcomes));
                 }
                 true
             }
@@ -322,8 +344,11 @@ impl<'a> Runner<'a> {
             true => Ok(()),
             false => self.confirm_proposals().await,
         };
-        for (place, take, shared) in mem::take(&mut progress.unverified) {
-            let step = confirmed.clone().map(|()| self.finish_denial(take, shared));
+        for (place, request) in mem::take(&mut progress.unverified) {
+            let step = confirmed.clone().and_then(|()| match request {
+                Unverified::Take(take, shared) => Ok(self.finish_denial(take, shared)),
+                Unverified::Batch(takes) => self.finish_denied_batch(takes),
+            });
             progress.record(place, step);
         }
     }

@@ -12,33 +12,30 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::batch::TightestRate;
 use fermata_api::headers::IDEMPOTENCY_KEY;
-use fermata_api::jobs::{AbortReason, Job, JobState, Priority};
-use fermata_api::named_quotas::{QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery};
+use fermata_api::jobs::Priority;
+use fermata_api::named_quotas::{QuotaCharge, QuotaTake, TakeQuery};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::condition::Measure;
+
 use fermata_pool::id::check_key;
 use fermata_pool::limits::InvalidField;
-use fermata_pool::named_quota::{QuotaUse, RateLeft, pool_of};
+use fermata_pool::named_quota::{QuotaUse, RateLeft};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::time::Instant;
-use http::{HeaderMap, StatusCode};
+use http::HeaderMap;
 
-use super::operation::{Operation, Pending, Reply, Runner, Step};
-use super::rate_headers::Rate;
-use super::take::contended_if_zero;
-use super::{full_queue, rate_headers};
+use super::operation::{Operation, Pending, Reply, Runner, Step, Unverified};
+use super::take_batch::TakeLists;
 use crate::convert::from_api::invalid;
-use crate::convert::visibility::Visibility;
-use crate::convert::{named_quotas, rates, reasons, to_api};
+use crate::convert::{named_quotas, to_api};
 use crate::idempotency::job_id::{self, IdSeed};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{self, Key, OptionalJson, Query};
 use crate::protocol::principal::Principal;
-use crate::protocol::response::{self, ApiError, json};
+use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
 /// How many distinct takes of a batch are remembered.
@@ -58,7 +55,7 @@ pub(crate) async fn take(
         extract::idempotency_key(&headers)?,
         query.timeout_s.unwrap_or(0),
     );
-    let mut take = QuotaRequest::take(&app, &principal, &name, body, key, timeout_s);
+    let mut take = QuotaRequest::take(&app, &principal, &name, body, key, timeout_s)?;
     take.ensure_id(|| IdSeed::read(&headers).id(0));
     app.run_alone(&principal, deadline, Operation::UseQuota(take))
         .await
@@ -84,8 +81,10 @@ pub(super) struct QuotaRequest {
     pub(super) request: QuotaUse,
     /// How many identical takes it stands for (S114).
     count: Option<u32>,
+    /// The tenants and costs of a batch of takes, for which `request` has the rest.
+    lists: Option<TakeLists>,
     /// Whether the id comes from an idempotency key.
-    is_derived: bool,
+    pub(super) is_derived: bool,
     /// Whether that id belongs to the sender's owner (S111).
     is_scoped: bool,
     /// The fields of a charge that counts once by its usage ID (S162).
@@ -98,24 +97,32 @@ impl QuotaRequest {
         app: &AppState,
         principal: &Principal,
         name: &str,
-        body: QuotaTake,
+        mut body: QuotaTake,
         key: Option<&str>,
         timeout_s: u64,
-    ) -> Self {
+    ) -> Result<Self, ProblemDetails> {
+        let lists = TakeLists::extract(&mut body, timeout_s).map_err(invalid)?;
         let mut request = named_quotas::quota_use(name, body.cost, body.tenant);
         let default = principal.restrictions().cap_priority(0);
         request.priority = body.priority.map_or(default, Priority::get);
         request.timeout_s = timeout_s;
-        Self {
+        Ok(Self {
             count: body.count,
+            lists,
             ..Self::new(app, request, key)
-        }
+        })
     }
 
-    /// A take that may wait or has a count is stored, so it needs an id even without a key.
+    pub(super) fn listed_takes(&self) -> usize {
+        self.lists.as_ref().map_or(0, |lists| lists.tenants.len())
+    }
+
+    /// A take that may wait or stands for several is stored, so it needs an id even without a key.
     pub(super) fn ensure_id(&mut self, generate: impl FnOnce() -> String) {
         let request = &mut self.request;
-        if request.id.is_none() && (request.timeout_s > 0 || self.count.is_some()) {
+        if request.id.is_none()
+            && (request.timeout_s > 0 || self.count.is_some() || self.lists.is_some())
+        {
             request.id = Some(generate().into());
         }
     }
@@ -146,6 +153,7 @@ impl QuotaRequest {
             usage_id: None,
             if_known: false,
             count: None,
+            lists: None,
             request,
         }
     }
@@ -155,7 +163,7 @@ impl QuotaRequest {
 pub(super) struct SharedUse {
     /// The first of them.
     pub(super) request: QuotaUse,
-    is_ruled_out: bool,
+    pub(super) is_ruled_out: bool,
     denial: OnceLock<Arc<ProblemDetails>>,
     tightest_rate: OnceLock<Option<RateLeft>>,
 }
@@ -213,6 +221,9 @@ impl Runner<'_> {
             request.id = Some(scoped);
             it.is_scoped = true;
         }
+        if let Some(lists) = it.lists.take() {
+            return self.prepare_batch(it, lists).await;
+        }
         app.authorize_use(principal, &mut self.confirmation, request)
             .await?;
         let shared = self.share(request);
@@ -222,7 +233,7 @@ impl Runner<'_> {
         // Built now, while the state still shows the cause.
         let denial = self.denial(&shared);
         Ok(match it.is_derived {
-            true => Step::Verify(it, shared),
+            true => Step::Verify(Unverified::Take(it, shared)),
             false => {
                 app.denials.add(&shared.request, it.count.unwrap_or(1));
                 Step::Done(Reply::Denied(shared, denial))
@@ -230,7 +241,7 @@ impl Runner<'_> {
         })
     }
 
-    fn is_repeat(&self, request: &QuotaUse) -> bool {
+    pub(super) fn is_repeat(&self, request: &QuotaUse) -> bool {
         request.id.as_deref().is_some_and(|id| {
             self.app.replica.read(|pool| {
                 pool.holder_of_id(id).is_some()
@@ -239,7 +250,7 @@ impl Runner<'_> {
         })
     }
 
-    fn share(&mut self, request: &QuotaUse) -> Arc<SharedUse> {
+    pub(super) fn share(&mut self, request: &QuotaUse) -> Arc<SharedUse> {
         if let Some(shared) = self.uses.iter().rfind(|it| it.covers(request)) {
             return Arc::clone(shared);
         }
@@ -262,9 +273,23 @@ impl Runner<'_> {
         shared
     }
 
+    /// Whose id the request has.
+    pub(super) fn sender_of_use(&self, request: &QuotaRequest) -> Vec<Attribute> {
+        let derived = request.is_scoped.then_some(Attribute::DerivedId);
+        Vec::from_iter(self.owner.clone().into_iter().chain(derived))
+    }
+
+    pub(super) fn rejection_of_use(&mut self, refusal: Refusal) -> ApiError {
+        let mut problem = self.rejection(refusal);
+        if problem.code == ErrorCode::IdConflict {
+            problem.detail = "the key was already used for a different request".into();
+            problem.field = Some(IDEMPOTENCY_KEY.to_owned());
+        }
+        problem.into()
+    }
+
     fn propose_use(&self, it: QuotaRequest, shared: Arc<SharedUse>) -> Step {
-        let derived = it.is_scoped.then_some(Attribute::DerivedId);
-        let mut attributes = Vec::from_iter(self.owner.clone().into_iter().chain(derived));
+        let mut attributes = self.sender_of_use(&it);
         attributes.extend(it.count.map(Attribute::Takes));
         attributes.extend(it.usage_id.map(|id| Attribute::UsageId(id.into())));
         attributes.extend(it.if_known.then_some(Attribute::IfKnown));
@@ -306,14 +331,7 @@ impl Runner<'_> {
                 Step::Done(Reply::Denied(shared, Arc::new(problem)))
             }
             Outcome::Refused(Refusal::RateLimited) => self.deny_unstored(shared, count),
-            Outcome::Refused(refusal) => {
-                let mut problem = self.rejection(refusal);
-                if problem.code == ErrorCode::IdConflict {
-                    problem.detail = "the key was already used for a different request".into();
-                    problem.field = Some(IDEMPOTENCY_KEY.to_owned());
-                }
-                return Err(problem.into());
-            }
+            Outcome::Refused(refusal) => return Err(self.rejection_of_use(refusal)),
             Outcome::Job(it) if count.is_some() => {
                 // Only some passed. If the row is evicted already, at least one did.
                 let granted = self
@@ -350,7 +368,7 @@ impl Runner<'_> {
         Step::Done(Reply::Denied(shared, denial))
     }
 
-    fn denial(&self, shared: &SharedUse) -> Arc<ProblemDetails> {
+    pub(super) fn denial(&self, shared: &SharedUse) -> Arc<ProblemDetails> {
         let (request, visibility) = (&shared.request, &self.visibility);
         Arc::clone(shared.denial.get_or_init(|| {
             Arc::new(match request.timeout_s {
@@ -358,140 +376,5 @@ impl Runner<'_> {
                 _ => self.app.deny_wait(request, visibility),
             })
         }))
-    }
-}
-
-impl AppState {
-    /// The response to a take that waited and has ended. One whose time is up is withdrawn by
-    /// cancelling it, so only an early cancellation is somebody else's.
-    pub(crate) fn ended_take_response(
-        &self,
-        job: Job,
-        is_early: bool,
-        visibility: &Visibility,
-    ) -> Response {
-        if is_early && job.reason == Some(AbortReason::Cancelled) {
-            let detail = format!("take \"{}\" was cancelled while it waited", job.id);
-            return response::problem(&ProblemDetails::new(ErrorCode::Final, detail));
-        }
-        let is_charged = job.state == JobState::Complete;
-        let request = named_quotas::use_of_job(job);
-        if is_charged {
-            return self.receipt_response(&request, None);
-        }
-        let denial = response::problem(&self.deny_use(&request, visibility));
-        self.with_quota_headers(&request, denial)
-    }
-
-    /// A lower bound on the wait until the take succeeds, or `None` if time alone does not help.
-    fn quota_wait_ms(&self, request: &QuotaUse) -> Option<u64> {
-        let now = self.replica.now();
-        self.replica.read(|pool| {
-            let at = now.max(pool.stamp().at);
-            let opens_at = pool.quota_use_opens_at(request, at, &self.calendar())?;
-            Some(to_api::millis_until(opens_at, at))
-        })
-    }
-
-    pub(super) fn receipt_response(&self, request: &QuotaUse, granted: Option<u32>) -> Response {
-        self.with_quota_headers(
-            request,
-            json(StatusCode::OK, &self.receipt(request, granted)),
-        )
-    }
-
-    pub(super) fn receipt(&self, request: &QuotaUse, granted: Option<u32>) -> QuotaReceipt {
-        let at = self.replica.now();
-        let usage = self
-            .replica
-            .read(|pool| named_quotas::usage(pool, &request.quota, at));
-        let mut receipt = QuotaReceipt::default();
-        receipt.quota = request.quota.to_string();
-        // The quota may have been deleted since, but the take has succeeded.
-        receipt.usage = usage.unwrap_or_default();
-        receipt.granted = granted;
-        receipt
-    }
-
-    /// A take with a timeout is denied at once only if it cannot queue. With a `queue` of 0, the
-    /// blocked gate is the cause (S80).
-    fn deny_wait(&self, request: &QuotaUse, visibility: &Visibility) -> ProblemDetails {
-        let name = pool_of(&request.quota);
-        let cause = self.replica.read(|pool| {
-            pool.quota_of_pool(&name)?;
-            let has_queue = pool
-                .limits(&request.quota, None, pool.stamp().at)
-                .iter()
-                .all(|limit| limit.measure != Measure::Queue || limit.usage.limit > 0);
-            has_queue.then(|| full_queue::cause(pool, &name, request.tenant.as_deref(), visibility))
-        });
-        let Some(cause) = cause else {
-            return self.deny_use(request, visibility);
-        };
-        let mut problem = self.denial(request, ErrorCode::QueueFull, &cause.detail);
-        problem.field = cause.field;
-        problem
-    }
-
-    fn deny_use(&self, request: &QuotaUse, visibility: &Visibility) -> ProblemDetails {
-        let (name, at) = (pool_of(&request.quota), self.replica.now());
-        let cause = self.replica.read(|pool| {
-            let needs = pool.quota_use_rates(request, at);
-            let overridden = || {
-                pool.quota_lineage(&request.quota).find_map(|quota| {
-                    let id = pool_of(&quota.name);
-                    let r#override = rates::describe_overrides(pool, &id)?;
-                    Some(format!(
-                        "quota \"{}\" is overridden: {override}",
-                        quota.name
-                    ))
-                })
-            };
-            let denial = pool.denial(
-                &needs,
-                (&name, request.tenant.as_deref()),
-                at,
-                &self.calendar(),
-            );
-            denial
-                .map(|reason| reasons::denial(pool, &reason, visibility))
-                .or_else(overridden)
-        });
-        let mut cause = cause.unwrap_or_else(|| {
-            format!(
-                "quota \"{}\" is in use by waiting jobs or other takes",
-                request.quota
-            )
-        });
-        let usage = |pool: &Pool| Some(pool.quota_usage(&request.quota, None, at)?.queued);
-        if request.timeout_s == 0 && self.replica.read(usage) > Some(0) {
-            cause.push_str("; other work is waiting, so set timeout_s to get a turn");
-        }
-        self.denial(request, ErrorCode::RateLimited, &cause)
-    }
-
-    fn denial(&self, request: &QuotaUse, code: ErrorCode, cause: &str) -> ProblemDetails {
-        let mut problem = ProblemDetails::new(code, format!("take denied; {cause}"));
-        problem.retry_after_ms = self.quota_wait_ms(request).map(contended_if_zero);
-        problem
-    }
-
-    pub(super) fn with_quota_headers(
-        &self,
-        request: &QuotaUse,
-        mut response: Response,
-    ) -> Response {
-        if let Some(rate) = self.tightest_rate_of_use(request) {
-            rate.write(response.headers_mut());
-        }
-        response
-    }
-
-    fn tightest_rate_of_use(&self, request: &QuotaUse) -> Option<Rate> {
-        let at = self.replica.now();
-        self.replica.read(|pool| {
-            let needs = pool.quota_use_rates(request, at);
-            rate_headers::tightest_of(pool, needs, at, &self.calendar())
-        })
     }
 }

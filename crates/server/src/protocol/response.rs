@@ -142,12 +142,29 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// Builds a problem response. `Retry-After` is rounded up so that clients never retry too early.
+impl ApiError {
+    /// The error as a part of a larger response.
+    pub(crate) fn status_and_body(&self) -> (u16, Value) {
+        match self.denial.map(|denial| denial_body(denial, &self.problem)) {
+            Some((status, body)) => (status.as_u16(), body),
+            None => (self.problem.code.status(), serde_json::json!(self.problem)),
+        }
+    }
+}
+
 pub(crate) fn problem(problem: &ProblemDetails) -> Response {
-    let status =
-        StatusCode::from_u16(problem.code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let mut response = serialize(status, headers::PROBLEM_JSON, problem);
-    if let Some(after_ms) = problem.retry_after_ms {
+    extended_problem(problem.code.status(), problem.retry_after_ms, problem)
+}
+
+/// The response for a problem with any fields. `Retry-After` is rounded up so that clients never retry too early.
+pub(crate) fn extended_problem(
+    status: u16,
+    retry_after_ms: Option<u64>,
+    body: &impl Serialize,
+) -> Response {
+    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let mut response = serialize(status, headers::PROBLEM_JSON, body);
+    if let Some(after_ms) = retry_after_ms {
         let seconds = HeaderValue::from(after_ms.div_ceil(1_000).max(1));
         response.headers_mut().insert(headers::RETRY_AFTER, seconds);
     }

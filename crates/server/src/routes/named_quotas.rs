@@ -3,7 +3,8 @@
 use fermata_api::credits::{ClearCreditsRequest, CreditRequest, CreditView};
 use fermata_api::flow::TenantsQuery;
 use fermata_api::named_quotas::{
-    PlanAssignment, Quota, QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery, TenantUsage,
+    PlanAssignment, Quota, QuotaCharge, QuotaReceipt, QuotaTake, TakeQuery, TakeResults,
+    TenantUsage,
 };
 use fermata_api::query::PageQuery;
 use fermata_api::quota_controls::{
@@ -15,6 +16,7 @@ use fermata_api::routes;
 use fermata_api::usage::{Spending, SpendingQuery};
 use fermata_api::warnings::{QuotaCheck, QuotaCheckResult};
 use fermata_pool::format::{LEDGER, LIMIT_OVERRIDES, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTA_OPTIONS};
+use serde_json::Value;
 
 use super::route::{Route, delete, get, post, put};
 use crate::handlers::{
@@ -22,7 +24,7 @@ use crate::handlers::{
 };
 use crate::middleware::auth::policy::Access::{Admin, Submitter, Viewer};
 use crate::openapi::Operation;
-use crate::openapi::schemas::{inline, of, page};
+use crate::openapi::schemas::{Schemas, inline, of, page};
 
 const QUOTA: &str = r#"{"max": 20, "rates": [
     {"count": 500, "per_seconds": 60},
@@ -46,13 +48,17 @@ pub(super) fn routes() -> Vec<Route> {
             .waits_for_take()
             .describe("take_quota", "Take from all rates of a quota", |it| {
                 let it = named(it).query(inline::<TakeQuery>);
-                with_receipt(it.optional_body(&[of::<QuotaTake>], COST)).errors(&[429])
+                with_receipt(it.optional_body(&[of::<QuotaTake>], COST), &[take_receipt])
+                    .errors(&[429])
             }),
         post(routes::QUOTA_CHARGE, Submitter, quota_use::charge)
             .filtered()
             .needs_format(NAMED_QUOTAS)
             .describe("charge_quota", "Record usage of a quota", |it| {
-                with_receipt(named(it).optional_body(&[of::<QuotaCharge>], COST))
+                with_receipt(
+                    named(it).optional_body(&[of::<QuotaCharge>], COST),
+                    &[of::<QuotaReceipt>],
+                )
             }),
         get(routes::QUOTAS, Viewer, named_quotas::list)
             .filtered()
@@ -255,8 +261,14 @@ fn named(operation: Operation) -> Operation {
     operation.id_pattern("^.+$", "openai")
 }
 
-fn with_receipt(operation: Operation) -> Operation {
+/// Also registers the further fields of a take with `tenants`.
+fn take_receipt(schemas: &mut Schemas) -> Value {
+    of::<TakeResults>(schemas);
+    of::<QuotaReceipt>(schemas)
+}
+
+fn with_receipt(operation: Operation, receipt: &'static [fn(&mut Schemas) -> Value]) -> Operation {
     operation
-        .ok(&[of::<QuotaReceipt>])
+        .ok(receipt)
         .headers(&["Idempotency-Key"], &["RateLimit", "RateLimit-Policy"])
 }

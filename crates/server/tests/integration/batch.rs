@@ -251,3 +251,30 @@ async fn an_idempotency_key_for_the_whole_batch_is_rejected() {
     assert_eq!(response.json()["field"], "idempotency-key");
     assert!(node.replica.read(|pool| pool.job("a").is_none()));
 }
+
+#[tokio::test]
+async fn permits_that_look_alike_keep_their_own_fields() {
+    let node = harness::single_node().await;
+    let launch = |id: &str, tenant: &str| json!({"id": id, "tenant": tenant, "executor": "caller", "confirm": true});
+    let launches = [
+        ("p1", "p1"),
+        ("p2", "p1"),
+        ("p3", "p1"),
+        ("p 4", "p1"),
+        ("p5", "p6"),
+    ];
+    let responses = send(
+        &node,
+        launches.map(|(id, tenant)| item("jobs", launch(id, tenant))),
+    )
+    .await;
+    assert_eq!(statuses(&responses), json!([201, 201, 201, 400, 201]));
+    for (id, tenant) in [launches[1], launches[2], launches[4]] {
+        // A repeat is accepted only if it has the stored fingerprint.
+        let job = node.post("/v1/jobs", launch(id, tenant)).await.json();
+        assert_eq!(
+            [&job["id"], &job["tenant"], &job["state"]],
+            [id, tenant, "active"]
+        );
+    }
+}

@@ -5,6 +5,7 @@
 //! on format 2, where the replica turns attributes into that format's commands.
 
 mod admin;
+mod batches;
 mod billing;
 mod client;
 pub(crate) mod family;
@@ -52,6 +53,7 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(permits::deadlock(client("cross")));
     clients.spawn(takes::run(client("takes")));
     clients.spawn(billing::run(client("billing")));
+    clients.spawn(batches::run(client("batches")));
     operator::run(operator).await;
 
     // Repeated, because a delayed request can bring an override back.

@@ -86,6 +86,7 @@ const SLOW: &[&str] = &[
     "crates/pool/integration families::sharing_and_vendor",
     "crates/pool/integration families::slowdowns::",
     "crates/pool/integration ledger::audit::",
+    "crates/pool/integration ledger::batches::batch_equals",
     "crates/pool/integration ledger::limits::",
     "crates/pool/integration ledger::migration::upgrade_",
     "crates/pool/integration ledger::property::",

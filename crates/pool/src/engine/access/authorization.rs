@@ -139,16 +139,17 @@ impl Pool {
             .transpose()
     }
 
-    /// Checks the key that sent a take or charge, if any, and returns its owner (S86).
+    /// Checks the key that sent a take or charge for this tenant, if any, and returns its owner (S86).
     pub(crate) fn authorize_use(
         &self,
         request: &QuotaUse,
+        tenant: Option<&str>,
         key: Option<&Arc<str>>,
     ) -> Result<Option<Arc<str>>, Refusal> {
         let check = |key: &ApiKey| {
             key.authorize_quota(&request.quota)?;
             if let Some(restrictions) = self.access.restrictions(key) {
-                restrictions.authorize_work(request.tenant.as_deref(), request.priority)?;
+                restrictions.authorize_work(tenant, request.priority)?;
                 self.authorize_costs(key, &request.costs)?;
             }
             request

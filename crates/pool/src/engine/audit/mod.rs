@@ -258,6 +258,8 @@ impl Pool {
             | Command::CountDenials(_)
             | Command::Take(_)
             | Command::UseQuota(_)
+            | Command::TakeBatch(_)
+            | Command::PermitBatch(_)
             | Command::SetCalendar(_)
             | Command::PrepareEdit { .. }
             | Command::Dismiss(_)

@@ -40,8 +40,14 @@ impl Pool {
             || submission.has_costs()
             || (options.tenant.is_some() && self.windows.has_tenant_rows());
         let resolved = needs_check
-            .then(|| self.resolve_checked(submission, &definition))
+            .then(|| self.resolve_unchecked(submission, &definition, context.spec.as_ref()))
             .transpose()?;
+        if let Some(resolved) = &resolved
+            && let Err(refusal) = self.check_against_limits(submission, resolved)
+        {
+            self.record_oversized(&self.applicant_for(submission, resolved));
+            return Err(refusal);
+        }
         let priority = definition.priority(launch);
         let timeout_s = self.queue_timeout_of(submission, definition.event);
         let unresolved = definition.unresolved(launch);
@@ -52,8 +58,9 @@ impl Pool {
         let spec = match cached.filter(|spec| self.jobs.interner().get(*spec).is_some()) {
             Some(cached) => cached,
             None => {
-                let mut spec = match &resolved {
-                    Some(resolved) => Cow::Borrowed(&*resolved.interned.spec),
+                let known = resolved.as_ref().map(|resolved| &resolved.interned);
+                let mut spec = match known.or(context.spec.as_ref()) {
+                    Some(known) => Cow::Borrowed(&*known.spec),
                     None => Cow::Owned(self.resolve_spec(submission, &definition)?),
                 };
                 if unresolved.is_some() {
@@ -72,6 +79,7 @@ impl Pool {
         (job.priority, job.unresolved) = (priority, unresolved);
         job.parent = launch.parent.clone().map(Box::new);
         let interned = self.jobs.interned(&job);
+        context.spec = job.unresolved.is_none().then(|| Arc::clone(&interned));
         job.lease = self.first_lease(launch, &interned);
         let pool = job
             .unresolved

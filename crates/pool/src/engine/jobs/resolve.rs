@@ -228,25 +228,51 @@ impl Pool {
         submission: &Submission<'_>,
         definition: &Definition<'_>,
     ) -> Result<ResolvedLaunch, Refusal> {
+        let resolved = self.resolve_unchecked(submission, definition, None)?;
+        self.check_against_limits(submission, &resolved)?;
+        Ok(resolved)
+    }
+
+    /// `known` is the launch's spec, if an earlier launch of its batch has resolved it.
+    pub(super) fn resolve_unchecked(
+        &self,
+        submission: &Submission<'_>,
+        definition: &Definition<'_>,
+        known: Option<&Arc<InternedSpec>>,
+    ) -> Result<ResolvedLaunch, Refusal> {
         let Submission {
             launch, options, ..
         } = submission;
-        let spec = self.resolve_spec(submission, definition)?;
-        let interned = self.jobs.interner().describe(spec);
+        let interned = match known {
+            Some(known) => Arc::clone(known),
+            None => self
+                .jobs
+                .interner()
+                .describe(self.resolve_spec(submission, definition)?),
+        };
         let pool_name = pool_name(&interned, launch.parent.as_ref(), &launch.id).into_owned();
-        let resolved = ResolvedLaunch {
+        Ok(ResolvedLaunch {
             interned,
             options: (!options.is_default()).then(|| Arc::new(options.clone())),
             priority: definition.priority(launch),
             pool_name,
             is_late: definition.is_late(launch),
             timeout_s: self.queue_timeout_of(submission, definition.event),
-        };
-        self.check_lender(submission, &resolved)
+        })
+    }
+
+    /// Checks the lender, the costs and the tenant.
+    pub(super) fn check_against_limits(
+        &self,
+        submission: &Submission<'_>,
+        resolved: &ResolvedLaunch,
+    ) -> Result<(), Refusal> {
+        let options = &submission.options;
+        self.check_lender(submission, resolved)
             .map_err(Refusal::Invalid)?;
         if submission.has_costs() {
             let (job, pool) = (
-                self.applicant_for(submission, &resolved),
+                self.applicant_for(submission, resolved),
                 &*resolved.pool_name,
             );
             let names = self.gates().check_cost_names(&job, pool);
@@ -259,7 +285,7 @@ impl Pool {
         {
             self.check_tenant_room(quota, options.tenant.as_deref())?;
         }
-        Ok(resolved)
+        Ok(())
     }
 
     /// The job that a launch would create.

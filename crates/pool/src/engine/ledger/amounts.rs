@@ -2,6 +2,8 @@
 
 use alloc::vec::Vec;
 
+use smallvec::SmallVec;
+
 use crate::engine::Pool;
 use crate::model::calendar::Period;
 use crate::model::ledger::{Amounts, Column, Entries, Sums};
@@ -21,13 +23,13 @@ fn named_cost(job: &Applicant, costs: &[Cost], unit: &str) -> Option<u64> {
 }
 
 /// What a start spends of each unit. A unit without a rate counts only where a cost names it.
-pub(crate) fn units_of(job: &Applicant) -> Vec<(&str, i64)> {
+pub(crate) fn units_of(job: &Applicant) -> SmallVec<[(&str, i64); 4]> {
     let rates = job.levels().flat_map(|it| it.stored.quota.all_rates());
     let limited = rates.map(|rate| &*rate.unit).chain([UNIT_DEFAULT]);
     let limited = limited.map(|unit| (unit, Some(1)));
     let costs = &job.options().costs;
     let named = costs.iter().filter(|cost| !cost.names_window());
-    let mut units: Vec<(&str, i64)> = Vec::with_capacity(4);
+    let mut units = SmallVec::<[(&str, i64); 4]>::new();
     for (unit, default) in limited.chain(named.map(|cost| (&*cost.window, None))) {
         if units.iter().all(|(known, _)| *known != unit)
             && let Some(amount) = named_cost(job, costs, unit).or(default)

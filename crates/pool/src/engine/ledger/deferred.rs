@@ -73,7 +73,7 @@ impl Pool {
             .check()
             .and_then(|()| check_units("cost", &request.costs))
             .map_err(Refusal::Invalid)?;
-        self.authorize_use(request, sender)?;
+        self.authorize_use(request, request.tenant.as_deref(), sender)?;
         self.definitions.quota_named(&request.quota)?;
         if self.ledger.usage(key).is_none() && attributes.contains(&Attribute::IfKnown) {
             return Ok(Outcome::Done);
@@ -89,10 +89,11 @@ impl Pool {
             payer.quota = (*usage.quota).into();
         }
         // The usual error would name another owner's quota or tenant.
-        self.authorize_use(&payer, sender).map_err(|_| {
-            let allowed = "the ID of work in a quota and tenant that the key may use";
-            Refusal::Invalid(InvalidField::new("usage_id", id, allowed))
-        })?;
+        self.authorize_use(&payer, payer.tenant.as_deref(), sender)
+            .map_err(|_| {
+                let allowed = "the ID of work in a quota and tenant that the key may use";
+                Refusal::Invalid(InvalidField::new("usage_id", id, allowed))
+            })?;
         let job = self.applicant_of_use(&payer)?;
         self.check_window_room(&job)?;
         let is_recorded = |cost: &&Cost| job.records(&cost.window);

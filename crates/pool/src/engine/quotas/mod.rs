@@ -18,6 +18,7 @@ mod preparation;
 mod receipts;
 mod recount;
 mod slowdowns;
+mod take_batches;
 mod tenants;
 mod uses;
 mod windows;

@@ -5,9 +5,10 @@ use crate::engine::Pool;
 use crate::engine::access::derived_ids::shared_form;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
+use crate::model::batch::TakeBatch;
 use crate::model::named_quota::QuotaUse;
 use crate::model::outcome::{JobOutcome, JobStatus, Move, Outcome, Refusal};
-use crate::model::receipt::{Receipt, ReceiptKey};
+use crate::model::receipt::{Grants, Receipt, ReceiptKey};
 use crate::model::submission::Submission;
 use crate::model::time::Instant;
 use alloc::sync::Arc;
@@ -16,7 +17,7 @@ use alloc::sync::Arc;
 pub(super) struct KeyedUse {
     id: Arc<str>,
     count: Option<u32>,
-    key: ReceiptKey,
+    pub(super) key: ReceiptKey,
     quota: u64,
     fingerprint: u32,
 }
@@ -41,6 +42,12 @@ impl KeyedUse {
             key: ReceiptKey::new(shared_form(id), owner),
             fingerprint: hash_of(&(quota, costs, tenant, priority, is_charge, count)) as u32,
         })
+    }
+
+    pub(super) fn of_batch(batch: &TakeBatch, owner: Option<&str>) -> Option<Self> {
+        let mut keyed = Self::new(&batch.shared, None, owner)?;
+        keyed.fingerprint = hash_of(&(keyed.fingerprint, batch.lists())) as u32;
+        Some(keyed)
     }
 
     /// The same outcome as that of a take which is stored as a job.
@@ -97,15 +104,19 @@ impl Pool {
         &mut self,
         keyed: &KeyedUse,
         granted: u32,
+        grants: Option<Grants>,
         context: &mut ApplyContext,
     ) -> Outcome {
-        self.receipts.insert(Receipt {
-            key: keyed.key,
-            fingerprint: keyed.fingerprint,
-            granted,
-            quota: keyed.quota,
-            at: self.header.now(),
-        });
+        self.receipts.insert(
+            Receipt {
+                key: keyed.key,
+                fingerprint: keyed.fingerprint,
+                granted,
+                quota: keyed.quota,
+                at: self.header.now(),
+            },
+            grants,
+        );
         context.moves.push(Move {
             job: Arc::clone(&keyed.id),
             standing: JobStatus::Complete { code: 0 },

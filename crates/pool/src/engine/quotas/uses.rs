@@ -9,6 +9,7 @@ use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::engine::quotas::receipts::KeyedUse;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::{End, Job, JobNumber, Note, State};
+use crate::model::limits::InvalidField;
 use crate::model::named_quota::QuotaUse;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::queue_order::order;
@@ -35,17 +36,24 @@ impl Pool {
     /// Validates a take or charge, and describes it as the next job.
     pub(crate) fn applicant_of_use(&self, request: &QuotaUse) -> Result<Applicant, Refusal> {
         let job = self.describe_use(request)?;
-        if !request.costs.is_empty() {
-            self.gates()
-                .check_cost_names(&job, job.interned.pool_name.as_deref().unwrap_or_default())
-                .map_err(Refusal::Invalid)?;
-        }
-        if !request.is_charge {
-            self.gates()
-                .check_quota_capacities(&job)
-                .map_err(Refusal::Invalid)?;
-        }
+        self.check_costs_of_use(&job, request.is_charge)
+            .map_err(Refusal::Invalid)?;
         Ok(job)
+    }
+
+    /// Checks that the quota knows each cost, and that those of a take can ever fit.
+    pub(crate) fn check_costs_of_use(
+        &self,
+        job: &Applicant,
+        is_charge: bool,
+    ) -> Result<(), InvalidField> {
+        let pool = job.interned.pool_name.as_deref().unwrap_or_default();
+        self.gates().check_cost_names(job, pool)?;
+        if is_charge {
+            Ok(())
+        } else {
+            self.gates().check_quota_capacities(job)
+        }
     }
 
     fn use_quota(
@@ -54,79 +62,120 @@ impl Pool {
         attributes: &[Attribute],
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        let owner = self.authorize_use(request, find_attribute!(attributes, Key))?;
+        let key = find_attribute!(attributes, Key);
+        let owner = self.authorize_use(request, request.tenant.as_deref(), key)?;
         let count = find_attribute!(attributes, Takes).copied();
         let checked = count.map_or(Ok(()), |count| request.check_count(count));
         checked.map_err(Refusal::Invalid)?;
         let keyed = KeyedUse::new(request, count, owner.as_deref())
             .filter(|_| self.features().keeps_receipts());
-        if let Some(keyed) = &keyed
-            && let Some(outcome) = self.repeat_of(keyed)?
-        {
-            return Ok(PendingOutcome::Plain(outcome));
+        if let Some(outcome) = self.earlier_outcome(request, count, keyed.as_ref())? {
+            return Ok(outcome);
         }
-        let earlier = request
-            .id
-            .as_ref()
-            .and_then(|id| self.jobs.holder_of_id(id, &self.header));
-        if let Some((number, job)) = earlier.and_then(|it| Some((it, self.jobs.get(it)?))) {
-            if job.fingerprint != fingerprint(request, count) {
-                return Err(Refusal::IdConflict);
-            }
-            if !matches!(&job.state, State::Ended(end) if end.result.is_err()) {
-                return Ok(self.outcome_of_use(PendingOutcome::repeated(number), count));
-            }
+
+        let mut job = self.describe_use(request)?;
+        let waits = self.admit_use(&job, request.is_charge, context)?;
+        if waits {
+            self.check_sender_room(attributes)?;
+        } else if request.is_charge {
+            self.confine_charge(&mut job, key);
+        } else if let Some(count) = count {
+            job.count = self.most_that_pass(&job, count, context);
         }
-        let mut applicant = self.applicant_of_use(request)?;
-        self.check_window_room(&applicant)?;
-        if request.is_charge {
-            self.confine_charge(&mut applicant, find_attribute!(attributes, Key));
-        }
-        let waits = match (!request.is_charge)
-            .then(|| self.waiters_view().decide_now(&applicant, context.place()))
-        {
-            Some(Decision::Abort(_) | Decision::TimeOut(_)) => return Err(Refusal::RateLimited),
-            Some(Decision::Queue(_)) => self.check_sender_room(attributes).map(|()| true)?,
-            Some(Decision::Start(_)) | None => false,
-        };
-        if let Some(count) = count {
-            applicant.count = self.most_that_pass(&applicant, count, context);
-        }
-        if request.id.is_none() {
-            self.charge_use(request, &applicant, context);
+        let Some(id) = &request.id else {
+            self.charge_use(&job, request.is_charge, context);
             return Ok(PendingOutcome::Plain(Outcome::Done));
-        }
-        let keyed = keyed.filter(|_| !waits);
-        if keyed.is_none() {
+        };
+
+        let receipt = keyed.filter(|_| !waits);
+        if receipt.is_none() {
             self.jobs.check_cluster_room(&self.header)?;
         }
-        if let Some(aborted) = earlier {
+        if let Some(aborted) = self.jobs.holder_of_id(id, &self.header) {
             self.jobs.evict(aborted);
         }
         if !waits {
-            if !request.is_charge {
-                self.waiters
-                    .count_arrival(&applicant, Decision::Start(None), self.now());
-            }
-            self.waiters
-                .count_start(applicant.pool, &applicant, self.now());
-            self.charge_use(request, &applicant, context);
-            context.starts += 1;
+            self.grant_use(&job, request.is_charge, context);
         }
-        if let Some(keyed) = keyed {
-            return Ok(PendingOutcome::Plain(self.store_receipt(
-                &keyed,
-                applicant.count,
-                context,
-            )));
+        if let Some(keyed) = receipt {
+            return Ok(PendingOutcome::Plain(
+                self.store_receipt(&keyed, job.count, None, context),
+            ));
         }
-        let number = self.store_take((request, attributes), &applicant, owner, waits);
+        let number = self.store_take((request, attributes), &job, owner, waits);
         if waits {
-            self.consider_now(&applicant, context);
+            self.consider_now(&job, context);
         } else {
             self.notify(number, context);
         }
         Ok(self.outcome_of_use(PendingOutcome::first(number), count))
+    }
+
+    /// The outcome of the request that this one repeats. One that was aborted is tried again.
+    fn earlier_outcome(
+        &self,
+        request: &QuotaUse,
+        count: Option<u32>,
+        keyed: Option<&KeyedUse>,
+    ) -> Result<Option<PendingOutcome>, Refusal> {
+        if let Some(keyed) = keyed
+            && let Some(outcome) = self.repeat_of(keyed)?
+        {
+            return Ok(Some(PendingOutcome::Plain(outcome)));
+        }
+        let stored = request.id.as_ref().and_then(|id| {
+            let number = self.jobs.holder_of_id(id, &self.header)?;
+            Some((number, self.jobs.get(number)?))
+        });
+        match stored {
+            Some((_, job)) if job.fingerprint != fingerprint(request, count) => {
+                Err(Refusal::IdConflict)
+            }
+            Some((number, job)) if !matches!(&job.state, State::Ended(end) if end.result.is_err()) => {
+                Ok(Some(
+                    self.outcome_of_use(PendingOutcome::repeated(number), count),
+                ))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Rejects or denies a new take or charge, or else returns whether it must wait.
+    pub(super) fn admit_use(
+        &mut self,
+        job: &Applicant,
+        is_charge: bool,
+        context: &ApplyContext,
+    ) -> Result<bool, Refusal> {
+        if let Err(fault) = self.check_costs_of_use(job, is_charge) {
+            self.record_oversized(job);
+            return Err(Refusal::Invalid(fault));
+        }
+        self.check_window_room(job)?;
+        if is_charge {
+            return Ok(false);
+        }
+        match self.waiters_view().decide_now(job, context.place()) {
+            Decision::Start(_) => Ok(false),
+            Decision::Queue(_) => Ok(true),
+            Decision::Abort(_) | Decision::TimeOut(_) => Err(Refusal::RateLimited),
+        }
+    }
+
+    /// Charges an admitted take or charge with an id, and counts it as a start.
+    pub(super) fn grant_use(
+        &mut self,
+        job: &Applicant,
+        is_charge: bool,
+        context: &mut ApplyContext,
+    ) {
+        if !is_charge {
+            self.waiters
+                .count_arrival(job, Decision::Start(None), self.now());
+        }
+        self.waiters.count_start(job.pool, job, self.now());
+        self.charge_use(job, is_charge, context);
+        context.starts += 1;
     }
 
     fn store_take(
@@ -210,8 +259,8 @@ impl Pool {
         most
     }
 
-    fn charge_use(&mut self, request: &QuotaUse, job: &Applicant, context: &mut ApplyContext) {
-        if request.is_charge {
+    fn charge_use(&mut self, job: &Applicant, is_charge: bool, context: &mut ApplyContext) {
+        if is_charge {
             self.scheduler().account_for_charge(job);
         } else {
             self.scheduler().account_for_start(job);

@@ -127,6 +127,9 @@ pub(crate) const VENDOR_CALLS: u32 = 5;
 /// From this format on, there are billing keys (S165).
 const BILLING_KEYS: u32 = 5;
 
+/// From this format on, one command can have many takes or permits (S167, S168).
+pub const BATCHES: u32 = 5;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -198,6 +201,8 @@ impl Command {
             Command::ClearQuotaOverride(_) => LIMIT_OVERRIDES,
             Command::PrepareEdit { .. } => PARENT_LIMITS,
             Command::CreditQuota(_) | Command::CountDenials(_) => LEDGER,
+            Command::TakeBatch(_) => BATCHES,
+            Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
             Command::EndSession { .. } => SEPARATE_SENDERS,
             Command::LaunchWith { .. }

@@ -8,10 +8,12 @@ mod requests;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 use core::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collections::prefixed::compare_rest;
 use crate::model::calendar::Period;
 use crate::model::date::{DAY_US, Date};
 use crate::model::job::ScopeNumber;
@@ -126,13 +128,37 @@ pub enum Holder {
 }
 
 /// Identifies an account. The tenants of a book sort by name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountKey {
     pub(crate) book: u32,
     pub(crate) holder: Holder,
     /// Most comparisons end within this start of the name, which fills the padding.
     prefix: [u8; 11],
     pub(crate) name: Arc<str>,
+}
+
+/// The order of the fields. A derived comparison would call `memcmp` for each prefix.
+impl Ord for AccountKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let head = |key: &Self| {
+            let [start @ .., x, y, z] = key.prefix;
+            (
+                key.book,
+                key.holder,
+                u64::from_be_bytes(start),
+                u32::from_be_bytes([0, x, y, z]),
+            )
+        };
+        head(self)
+            .cmp(&head(other))
+            .then_with(|| compare_rest(&self.name, &other.name, self.prefix.len()))
+    }
+}
+
+impl PartialOrd for AccountKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl AccountKey {

@@ -175,6 +175,27 @@ impl Gates<'_> {
         }
     }
 
+    /// Turns a take into the next one of its batch, which saves resolving its quotas again.
+    pub(crate) fn reuse_applicant(
+        self,
+        job: &mut Applicant,
+        tenant: Option<&Arc<str>>,
+        amounts: &[u64],
+    ) {
+        let options = Arc::make_mut(job.options.get_or_insert_default());
+        for (cost, amount) in options.costs.iter_mut().zip(amounts) {
+            cost.amount = *amount;
+        }
+        (options.tenant, job.queue.tenant) = (tenant.cloned(), tenant.cloned());
+        let plan = |pool, stored: &StoredQuota| {
+            self.definitions.plan_position(pool, &stored.quota, tenant)
+        };
+        job.plan = job.quota.as_ref().and_then(|stored| plan(job.pool, stored));
+        for ancestor in &mut job.ancestors {
+            ancestor.plan = plan(ancestor.pool, &ancestor.stored);
+        }
+    }
+
     /// Returns `None` for a job without a pool: it is unresolved or has ended.
     pub(crate) fn applicant(self, number: JobNumber) -> Option<Applicant> {
         let job = self.jobs.get(number)?;

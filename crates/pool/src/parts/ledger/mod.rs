@@ -26,9 +26,10 @@ mod tables;
 
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::ledger::{AccountKey, Cells, Migration, Segment};
+use crate::model::ledger::{AccountKey, Cells, Migration, Position, Segment, Sums};
 use crate::model::time::Instant;
 use crate::parts::ledger::tables::LedgerTables;
 
@@ -54,6 +55,8 @@ const ITEM_BYTES: usize = 160;
 pub(crate) struct Ledger {
     tables: LedgerTables,
     index: Index,
+    /// During a batch, what it adds to each total and segment.
+    pending_totals: Option<Vec<(Position, u64, Sums)>>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]

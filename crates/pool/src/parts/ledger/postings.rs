@@ -1,6 +1,7 @@
 //! Adds charges and their corrections to accounts.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use super::{Ledger, account_bytes};
 use crate::collections::violations::Required;
@@ -8,7 +9,7 @@ use crate::model::calendar::Period;
 use crate::model::job::JobNumber;
 use crate::model::ledger::{
     AccountKey, Amounts, AttemptCharge, Book, COLUMNS_MAX, Cells, Column, Gap, Holder, Position,
-    TENANTS_PER_MONTH_MAX, column,
+    Sums, TENANTS_PER_MONTH_MAX, column,
 };
 use crate::model::time::Instant;
 
@@ -151,14 +152,26 @@ impl Ledger {
     }
 
     fn add_to_total(&mut self, at: Position, segment: u64, amounts: &Amounts) {
-        let holder = if at.has_tenant {
-            Holder::AllTenants
-        } else {
-            Holder::Other
-        };
         let entries = amounts.common.iter().chain(&amounts.shared).copied();
-        let key = AccountKey::of(at.book, holder);
-        self.add_to_account(key, (segment, at.sequence), entries);
+        if let Some(pending) = &mut self.pending_totals {
+            if let Some((_, _, sums)) = pending.iter_mut().find(|(known, ..)| *known == at) {
+                return sums.add(entries);
+            }
+            // The first charge is not deferred, because it may create a cell, which counts toward the memory limit.
+            pending.push((at, segment, Sums::default()));
+        }
+        self.add_to_account(total_at(at), (segment, at.sequence), entries);
+    }
+
+    /// Sums what is added to the totals, until [`Ledger::flush_totals`] stores it.
+    pub(crate) fn defer_totals(&mut self) {
+        self.pending_totals = Some(Vec::new());
+    }
+
+    pub(crate) fn flush_totals(&mut self) {
+        for (at, segment, sums) in self.pending_totals.take().unwrap_or_default() {
+            self.add_to_account(total_at(at), (segment, at.sequence), sums.entries());
+        }
     }
 
     /// Adds to the newest cell in a range of sequence numbers, or else to a new one at its end.
@@ -182,7 +195,7 @@ impl Ledger {
         key: &AccountKey,
         change: impl FnOnce(&mut Cells) -> R,
     ) -> Option<R> {
-        self.tables.accounts.change(key, |cells| {
+        self.tables.accounts.change_and_seal(key, |cells| {
             self.index.bytes -= cells.len();
             let result = change(cells);
             self.index.bytes += cells.len();
@@ -206,4 +219,13 @@ impl Ledger {
     pub(crate) fn take_charge(&mut self, job: JobNumber) -> Option<AttemptCharge> {
         self.tables.charges.remove(&job)
     }
+}
+
+fn total_at(at: Position) -> AccountKey {
+    let holder = if at.has_tenant {
+        Holder::AllTenants
+    } else {
+        Holder::Other
+    };
+    AccountKey::of(at.book, holder)
 }

@@ -10,8 +10,8 @@ use self::tables::ReceiptsTables;
 use crate::collections::number_index::NumberIndex;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
-use crate::model::memory::{GRACE_S, RECEIPT_BYTES, receipts_max};
-use crate::model::receipt::{Receipt, ReceiptKey};
+use crate::model::memory::{GRACE_S, GRANTS_BYTES, RECEIPT_BYTES, receipt_bytes_max};
+use crate::model::receipt::{Grants, Receipt, ReceiptKey};
 use crate::model::retention::SWEPT_PER_ENTRY_MAX;
 use crate::model::time::Instant;
 use crate::schema::header::Header;
@@ -40,18 +40,31 @@ pub(crate) struct Receipts {
 impl Receipts {
     pub(crate) fn bytes(&self) -> u64 {
         self.tables.receipts.len() as u64 * RECEIPT_BYTES
+            + self.tables.grants.len() as u64 * GRANTS_BYTES
+    }
+
+    pub(crate) fn find(&self, key: ReceiptKey) -> Option<&Receipt> {
+        self.tables.receipts.get(&self.number_of(key)?)
+    }
+
+    /// Which takes of a batch passed, unless all did.
+    pub(crate) fn grants(&self, key: ReceiptKey) -> Option<&Grants> {
+        self.tables.grants.get(&self.number_of(key)?)
     }
 
     /// The oldest match, because the order of the index differs between nodes.
-    pub(crate) fn find(&self, key: ReceiptKey) -> Option<&Receipt> {
+    fn number_of(&self, key: ReceiptKey) -> Option<u64> {
         let rows = &self.tables.receipts;
         let matches = |number: &u64| rows.get(number).is_some_and(|row| row.key.matches(key));
-        rows.get(&self.by_key.candidates(key.hash).filter(matches).min()?)
+        self.by_key.candidates(key.hash).filter(matches).min()
     }
 
-    pub(crate) fn insert(&mut self, receipt: Receipt) {
+    pub(crate) fn insert(&mut self, receipt: Receipt, grants: Option<Grants>) {
         let number = self.tables.receipts.next_key();
         self.tables.receipts.insert(number, receipt);
+        if let Some(grants) = grants {
+            self.tables.grants.insert(number, grants);
+        }
         self.index(number, receipt.key.hash, receipt.quota);
     }
 
@@ -98,7 +111,7 @@ impl Receipts {
             .at
             .plus_s(GRACE_S)
             <= header.now();
-        let is_over = count > receipts_max(budget_bytes)
+        let is_over = self.bytes() > receipt_bytes_max(budget_bytes)
             || (is_old && count > header.settings.finished_max.into());
         is_over.then_some(*quota)
     }
@@ -130,6 +143,7 @@ impl Receipts {
             numbers.shrink_to(numbers.len() * 2);
         }
 
+        self.tables.grants.remove(&number);
         let receipt = self.tables.receipts.remove(&number)?;
         self.by_key.remove(receipt.key.hash, number);
         Some(())

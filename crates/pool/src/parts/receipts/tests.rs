@@ -7,13 +7,16 @@ use crate::parts::fixtures::{header, reloaded, second};
 fn receipts(rows: &[(&str, Option<&str>, u64)]) -> Receipts {
     let mut receipts = Receipts::default();
     for (id, owner, quota) in rows {
-        receipts.insert(Receipt {
-            key: ReceiptKey::new(id, *owner),
-            fingerprint: 0,
-            granted: 1,
-            quota: *quota,
-            at: second(0),
-        });
+        receipts.insert(
+            Receipt {
+                key: ReceiptKey::new(id, *owner),
+                fingerprint: 0,
+                granted: 1,
+                quota: *quota,
+                at: second(0),
+            },
+            None,
+        );
     }
     let mut receipts = reloaded(&mut receipts);
     receipts.rebuild_indexes();

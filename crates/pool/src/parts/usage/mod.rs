@@ -24,7 +24,7 @@ use alloc::vec::Vec;
 
 use crate::collections::violations::Required;
 use crate::model::job::ScopeNumber;
-use crate::model::series::{Point, PointKey, RateLevel, Series, SeriesNumber};
+use crate::model::series::{Counts, Point, PointKey, RateLevel, Series, SeriesNumber};
 use crate::model::time::Instant;
 use crate::parts::usage::index::SeriesIndex;
 use crate::parts::usage::tables::UsageTables;
@@ -46,6 +46,8 @@ pub(crate) struct Usage {
     /// `None` stands for a scope that got no series, because there are too many.
     touched: BTreeMap<ScopeNumber, Option<Touch>>,
     days: days::DayIndex,
+    /// During a batch, the starts that it adds to the totals and open points of each series.
+    pending_totals: Option<Vec<(SeriesNumber, Counts)>>,
     pub(crate) shortfalls: shortfalls::Shortfalls,
 }
 

@@ -2,12 +2,13 @@
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::collections::violations::Required;
 use crate::model::format::Features;
 use crate::model::series::{
-    Activity, IDLE_S_MIN, OTHER_SERIES_MAX, OpenPoint, POINT_BYTES_MAX, Point, PointKey, Series,
-    SeriesNumber, Step,
+    Activity, Counts, IDLE_S_MIN, OTHER_SERIES_MAX, OpenPoint, POINT_BYTES_MAX, Point, PointKey,
+    Series, SeriesNumber, Step,
 };
 use crate::model::time::{Instant, SECOND_US};
 use crate::parts::usage::Usage;
@@ -104,6 +105,35 @@ impl Usage {
         activity: &Activity<'_>,
         features: Features,
     ) {
+        let Some(are_open) = self.add_to_totals(number, at, activity) else {
+            return;
+        };
+        for (step, is_open) in Step::ALL.into_iter().zip(are_open) {
+            match (is_open, tenant) {
+                (true, Some(tenant)) => {
+                    self.track_activity((number, step), tenant, activity, features);
+                }
+                (true, None) => {}
+                (false, _) => self.correct_point(number, step, (at, tenant), activity),
+            }
+        }
+    }
+
+    /// Returns whether the minute and the hour are still open, unless the activity is not counted.
+    fn add_to_totals(
+        &mut self,
+        number: SeriesNumber,
+        at: Instant,
+        activity: &Activity<'_>,
+    ) -> Option<[bool; 2]> {
+        // Only starts are deferred, because they all have the entry's time and never subtract.
+        let mut pending = self.pending_totals.as_mut().filter(|_| activity.starts > 0);
+        if let Some(pending) = &mut pending
+            && let Some((_, counts)) = pending.iter_mut().find(|(known, _)| *known == number)
+        {
+            counts.add(activity);
+            return Some([true; 2]);
+        }
         let are_open = self.tables.series.change(&number, |series| {
             // A start that was not counted is not corrected either.
             if at < series.created_at {
@@ -116,17 +146,38 @@ impl Usage {
                 open.map(|open| open.point.counts.add(activity)).is_some()
             }))
         });
-        let Some(are_open) = are_open.required().flatten() else {
-            return;
-        };
-        for (step, is_open) in Step::ALL.into_iter().zip(are_open) {
-            match (is_open, tenant) {
-                (true, Some(tenant)) => {
-                    self.track_activity((number, step), tenant, activity, features);
+        let are_open = are_open.required()??;
+        if let Some(pending) = pending.filter(|_| are_open == [true; 2]) {
+            pending.push((number, Counts::default()));
+        }
+        Some(are_open)
+    }
+
+    /// Sums the starts of each series, until [`Usage::flush_totals`] stores them.
+    pub(crate) fn defer_totals(&mut self) {
+        self.pending_totals = Some(Vec::new());
+    }
+
+    pub(crate) fn flush_totals(&mut self) {
+        for (number, counts) in self.pending_totals.take().unwrap_or_default() {
+            let units = Vec::from_iter(
+                counts
+                    .units
+                    .iter()
+                    .map(|(unit, sum)| (&**unit, sum.cast_signed())),
+            );
+            let starts = Activity {
+                starts: counts.starts,
+                units: &units,
+                ..Activity::default()
+            };
+            let flushed = self.tables.series.change(&number, |series| {
+                series.totals.add(&starts);
+                for open in series.open.iter_mut().flatten() {
+                    open.point.counts.merge(&counts);
                 }
-                (true, None) => {}
-                (false, _) => self.correct_point(number, step, (at, tenant), activity),
-            }
+            });
+            flushed.required();
         }
     }
 

@@ -29,7 +29,12 @@ impl Usage {
     ) {
         let key = (number, step, Prefixed::new(Arc::clone(tenant)));
         let add = |it: &mut TrackedTenant| it.counts.add(activity);
-        if self.tables.series_tenants.change(&key, add).is_some() {
+        if self
+            .tables
+            .series_tenants
+            .change_and_seal(&key, add)
+            .is_some()
+        {
             return;
         }
         let mut counts = Counts::default();

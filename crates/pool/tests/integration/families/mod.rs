@@ -1,6 +1,6 @@
 //! Parents, plans, even sharing and following the vendor (S131–S138).
 
-mod callers;
+pub(crate) mod callers;
 mod examples;
 mod laws;
 mod ledger;

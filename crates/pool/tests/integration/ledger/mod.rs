@@ -1,6 +1,7 @@
 //! The ledger: budgets and reports through edits, with real calendars (S148–S156).
 
 mod audit;
+mod batches;
 mod budgets;
 mod limits;
 mod migration;

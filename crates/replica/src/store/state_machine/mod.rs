@@ -81,6 +81,9 @@ struct Machine {
     format_max: u32,
 }
 
+/// Added to the growth for each further item of a batch, which is tiny but still takes time to replay.
+const BATCH_ITEM_BYTES: u64 = 16;
+
 /// Log growth since the last snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Growth {
@@ -309,6 +312,11 @@ impl StateMachine {
                 decoded = proposal.take_entry()?;
                 let applied = machine.pool.apply(entry.log_id.index, &decoded);
                 self.shared.summarize(&machine.pool);
+                let further_items = decoded
+                    .commands
+                    .iter()
+                    .map(|command| command.items() as u64 - 1);
+                machine.growth.log_bytes += further_items.sum::<u64>() * BATCH_ITEM_BYTES;
                 Some(Arc::new(applied))
             }
             EntryPayload::Membership(membership) => {

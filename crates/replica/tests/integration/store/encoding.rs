@@ -193,6 +193,8 @@ fn ordinal(command: &Command) -> usize {
         Command::PrepareEdit { .. } => 57,
         Command::CreditQuota(_) => 58,
         Command::CountDenials(_) => 59,
+        Command::TakeBatch(_) => 60,
+        Command::PermitBatch(_) => 61,
     }
 }
 

@@ -19,6 +19,7 @@ mod format_3_usage;
 mod format_3_workers;
 mod format_4;
 mod format_5;
+mod format_5_batches;
 mod format_5_parents;
 mod format_5_vendors;
 mod frozen_fixtures;

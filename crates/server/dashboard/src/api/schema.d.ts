@@ -2166,6 +2166,18 @@ export interface components {
          * @enum {string}
          */
         Executor: "server" | "caller";
+        /** @description The response that one take would have had alone. */
+        FailedTake: {
+            /** @description The problem. */
+            body: Record<string, never>;
+            /** @description Its position in `tenants`, from 0. */
+            index: number;
+            /**
+             * Format: int32
+             * @description The HTTP status.
+             */
+            status: number;
+        };
         /** @description Failures whose errors differ only in numbers and ids. */
         FailureGroup: {
             /** @description The error of the newest job. */
@@ -3679,7 +3691,7 @@ export interface components {
         QuotaReceipt: {
             /**
              * Format: int32
-             * @description How many takes were granted, if the request had a `count`.
+             * @description How many takes were granted, if the request had a `count` or `tenants`.
              */
             granted?: number | null;
             /** @description The quota's name. */
@@ -3723,6 +3735,10 @@ export interface components {
             cost?: {
                 [key: string]: number;
             };
+            /** @description The costs of those takes by unit or window id, each with one amount for every take. Not with `cost`. */
+            costs?: {
+                [key: string]: number[];
+            };
             /**
              * Format: int32
              * @description Makes this many identical takes, of which as many as fit are granted. Not with a timeout (S114).
@@ -3731,6 +3747,11 @@ export interface components {
             priority?: components["schemas"]["Priority"] | null;
             /** @description The tenant. */
             tenant?: string | null;
+            /**
+             * @description Makes one take for each item, which is its tenant or `null`. Not with `tenant`, `count` or a timeout.
+             *     The response then also has the fields of `TakeResults` (S167).
+             */
+            tenants?: (string | null)[] | null;
         };
         /** @description The current usage of a quota. */
         QuotaUsage: {
@@ -3848,6 +3869,17 @@ export interface components {
              * @enum {string}
              */
             type: "rate";
+        };
+        /** @description The fields of a `TightestRate` as lists with one item for each take, which is `null` if it has no such value. */
+        RateLists: {
+            /** @description The capacity in effect. */
+            limit: (number | null)[];
+            /** @description The units that are left. */
+            remaining: (number | null)[];
+            /** @description Milliseconds until the whole limit is available again. */
+            resets_in_ms: (number | null)[];
+            /** @description What the rate counts. */
+            unit: (string | null)[];
         };
         /** @description Identifies a rate of a quota. */
         RateName: {
@@ -4486,6 +4518,13 @@ export interface components {
              */
             per_seconds: number;
             style?: components["schemas"]["Style"] | null;
+        };
+        /** @description What a take with `tenants` adds to its receipt, or to its problem if no take passed. */
+        TakeResults: {
+            /** @description The takes that did not pass, in order. All others were granted. */
+            failures: components["schemas"]["FailedTake"][];
+            /** @description The rate that each take would use up first if it were repeated. */
+            rates: components["schemas"]["RateLists"];
         };
         /** @description The response to a successful take. */
         TakeView: {

@@ -11,6 +11,7 @@ use fermata_pool::trace::TraceContext;
 use http::Uri;
 use serde::de::DeserializeOwned;
 
+use super::permits::ParsedPermit;
 use crate::convert::{from_api, quotas};
 use crate::handlers::launch::single::{IdSource, SingleLaunch};
 use crate::handlers::operation::Operation;
@@ -74,7 +75,13 @@ pub(super) struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    pub(super) fn item(&self, item: &ItemRequest<'_>, place: usize) -> Item {
+    /// `last` is the batch's previous launch, if that was a permit's.
+    pub(super) fn item<'a>(
+        &self,
+        item: &ItemRequest<'a>,
+        place: usize,
+        last: &mut Option<ParsedPermit<'a>>,
+    ) -> Item {
         let (path, query) = item.path.split_once('?').unwrap_or((&item.path, ""));
         let bytes = item.body.map_or(0, |body| body.get().len());
         let Some((kind, route, id)) = route(path) else {
@@ -86,7 +93,7 @@ impl Parser<'_> {
         };
         let operation = (self.authorize)(route, self.principal).and_then(|()| {
             let timeout_s = timeout_s(kind, query)?;
-            Ok(self.operation(kind, &extract::decode_id(id)?, timeout_s, item, place)?)
+            Ok(self.operation(kind, &extract::decode_id(id)?, timeout_s, item, place, last)?)
         });
         Item {
             route,
@@ -95,13 +102,14 @@ impl Parser<'_> {
         }
     }
 
-    fn operation(
+    fn operation<'a>(
         &self,
         kind: Kind,
         id: &str,
         timeout_s: u64,
-        item: &ItemRequest<'_>,
+        item: &ItemRequest<'a>,
         place: usize,
+        last: &mut Option<ParsedPermit<'a>>,
     ) -> Result<Operation, ProblemDetails> {
         let (app, principal) = (self.app, self.principal);
         let body = item.body.map_or("", |body| body.get());
@@ -114,8 +122,12 @@ impl Parser<'_> {
                 };
                 let own = item.traceparent.as_deref().and_then(TraceContext::parse);
                 let trace = own.or(self.trace).filter(|_| self.keeps_traces);
-                let request = parse(body.as_bytes())?;
-                Operation::Launch(SingleLaunch::new(app, request, body, source, trace)?)
+                if let Some(launch) = last.as_ref().and_then(|last| last.launch_like(body, trace)) {
+                    return Ok(Operation::Launch(launch));
+                }
+                let launch = SingleLaunch::new(app, parse(body.as_bytes())?, body, source, trace)?;
+                *last = ParsedPermit::new(body, &launch);
+                Operation::Launch(launch)
             }
             Kind::Take => {
                 let (name, body, key) = (name()?, optional(body)?, key(item)?);
@@ -124,7 +136,7 @@ impl Parser<'_> {
                     let problem = ProblemDetails::new(ErrorCode::InvalidRequest, detail);
                     return Err(problem.with_field("idempotency_key"));
                 }
-                let mut take = QuotaRequest::take(app, principal, name, body, key, timeout_s);
+                let mut take = QuotaRequest::take(app, principal, name, body, key, timeout_s)?;
                 take.ensure_id(|| self.seed.id(place));
                 Operation::UseQuota(take)
             }

@@ -6,6 +6,7 @@
 
 mod item;
 mod output;
+mod permits;
 
 use std::collections::HashMap;
 use std::mem::{Discriminant, discriminant};
@@ -38,6 +39,9 @@ use crate::telemetry::trace_context;
 /// A larger item is a segment of its own, because a command that exceeds a log entry fails its
 /// whole proposal.
 const SHARED_ITEM_BYTES_MAX: usize = 512 << 10;
+
+/// A listed take has a few bytes, so the size of the body does not bound the work or the response.
+const LISTED_TAKES_MAX: usize = 2 * REQUESTS_MAX;
 
 pub(crate) async fn batch(
     app: &AppState,
@@ -82,8 +86,22 @@ fn parse_items(parser: &Parser<'_>, body: &[u8]) -> Result<Vec<Item>, ProblemDet
         let detail = format!("invalid requests: got 0 items, expected 1 to {REQUESTS_MAX}");
         return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("requests"));
     }
-    let requests = requests.iter().enumerate();
-    Ok(requests.map(|(place, it)| parser.item(it, place)).collect())
+    let (requests, mut last) = (requests.iter().enumerate(), None);
+    let items = Vec::from_iter(requests.map(|(place, item)| parser.item(item, place, &mut last)));
+    let takes: usize = items
+        .iter()
+        .map(|item| match &item.operation {
+            Ok(Operation::UseQuota(take)) => take.listed_takes(),
+            _ => 0,
+        })
+        .sum();
+    if takes > LISTED_TAKES_MAX {
+        let detail = format!(
+            "invalid requests: got {takes} items of `tenants`, expected at most {LISTED_TAKES_MAX} in all"
+        );
+        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("requests"));
+    }
+    Ok(items)
 }
 
 /// Fails only if no item had an effect, so that leader forwarding may retry the whole batch.

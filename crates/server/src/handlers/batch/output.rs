@@ -78,17 +78,27 @@ impl<'a> Output<'a> {
         if !self.counts.is_empty() {
             self.json.push(b',');
         }
+        let listed = match &reply {
+            Ok(Reply::Takes(takes)) => Some(takes.statuses()),
+            _ => None,
+        };
         let status = match reply.and_then(|reply| self.write_reply(reply)) {
             Ok(status) => status,
             Err(error) => self.write_error(&error),
         };
+        for &status in listed.as_deref().unwrap_or(&[status]) {
+            self.count(route, status);
+        }
+    }
+
+    fn count(&mut self, route: &'static str, status: u16) {
         match self.counts.iter_mut().find(|it| it.0 == (route, status)) {
             Some((_, count)) => *count += 1,
             None => self.counts.push(((route, status), 1)),
         }
     }
 
-    /// Also counts each item as a request to its own route.
+    /// Also counts each item, and each take of a list, as a request to its own route.
     pub(super) fn into_response(mut self) -> Response {
         for ((route, status), count) in self.counts {
             let status = status.to_string();
@@ -124,6 +134,10 @@ impl<'a> Output<'a> {
             Reply::Waiting(id) => self
                 .write_job(StatusCode::ACCEPTED, &id)
                 .map_err(|_| ApiError::unknown())?,
+            Reply::Takes(takes) => {
+                let (status, body) = takes.into_body(app, self.form);
+                self.write(status, &body)
+            }
             Reply::Attempt(answer) => self.write(ok, &answer),
             Reply::Charged(shared, granted) if is_minimal => {
                 self.write_use(ok, &Granted { granted }, &shared)

@@ -16,11 +16,12 @@ use crate::protocol::response::ApiError;
 use crate::state::{AppState, unexpected};
 
 /// A validated launch that is not authorized yet.
+#[derive(Clone)]
 pub(in crate::handlers) struct SingleLaunch {
     pub(in crate::handlers) job: NewJob,
     /// Whether the id comes from an idempotency key.
-    is_derived: bool,
-    trace: Option<TraceContext>,
+    pub(in crate::handlers) is_derived: bool,
+    pub(in crate::handlers) trace: Option<TraceContext>,
 }
 
 /// Where the id of a launch comes from, unless it has its own.

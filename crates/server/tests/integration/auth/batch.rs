@@ -171,3 +171,24 @@ async fn items_are_answered_as_if_sent_alone() {
     }
     assert_eq!(statuses, [200, 201, 400, 403, 404, 409, 429, 503].into());
 }
+
+#[tokio::test]
+async fn listed_take_for_a_forbidden_tenant_fails_alone() {
+    let (node, key) = (populated().await, secret("isolated"));
+    let body = json!({"tenants": ["other", "t", null]});
+    let results = node
+        .expect(200, &key, "POST /v1/quotas/open/take", body.clone())
+        .await;
+    assert_eq!(results["granted"], 2);
+    assert_eq!(
+        [
+            &results["failures"][0]["index"],
+            &results["failures"][0]["status"]
+        ],
+        [0, 403]
+    );
+    let refusal = node
+        .expect(403, &key, "POST /v1/quotas/other/take", body)
+        .await;
+    assert!(refusal["rates"].is_null(), "{refusal}");
+}

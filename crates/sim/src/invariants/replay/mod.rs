@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use fermata_pool::Pool;
 use fermata_pool::command::Entry;
 use fermata_pool::job::JobNumber;
-use fermata_pool::outcome::{Applied, Outcome};
+use fermata_pool::outcome::Applied;
 use fermata_pool::snapshot::Restore;
 use fermata_replica::format::decode_entry;
 use openraft::EntryPayload;
@@ -113,9 +113,7 @@ impl Replay {
     }
 
     fn add_commands(&mut self, entry: &Entry, applied: &Applied) {
-        let outcomes = applied.outcomes.iter().flatten();
-        for (command, outcome) in entry.commands.iter().zip(outcomes) {
-            let is_accepted = !matches!(outcome, Outcome::Refused(_));
+        for (command, is_accepted) in readings::results(entry, applied) {
             self.variants.add_command(command, is_accepted);
         }
     }

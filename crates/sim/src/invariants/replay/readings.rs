@@ -65,8 +65,7 @@ impl Step {
                 .any(|it| it.expires_at.is_some_and(|expiry| expiry <= at))
         });
         let applied = pool.apply(index, entry);
-        let results = entry.commands.iter().zip(applied.outcomes.iter().flatten());
-        let accepted = results.filter(|(_, outcome)| !matches!(outcome, Outcome::Refused(_)));
+        let accepted = results(entry, &applied).filter(|(_, is_accepted)| *is_accepted);
         Step {
             commands: accepted.map(|(it, _)| unwrapped(it).clone()).collect(),
             starts: starts(pool, &applied),
@@ -97,6 +96,22 @@ fn unwrapped(command: &Command) -> &Command {
     }
 }
 
+/// Each command, and whether it or any of its items was accepted.
+pub(super) fn results<'a>(
+    entry: &'a Entry,
+    applied: &'a Applied,
+) -> impl Iterator<Item = (&'a Command, bool)> {
+    let mut outcomes = applied.outcomes.as_deref().unwrap_or_default();
+    entry.commands.iter().map_while(move |command| {
+        let own = outcomes.split_off(..command.items())?;
+        Some((
+            command,
+            own.iter()
+                .any(|outcome| !matches!(outcome, Outcome::Refused(_))),
+        ))
+    })
+}
+
 /// Lists the exceptions, so that a new command excuses an entry instead of failing it.
 fn may_change_limits(command: &Command) -> bool {
     !matches!(
@@ -107,6 +122,8 @@ fn may_change_limits(command: &Command) -> bool {
             | Command::Completed { .. }
             | Command::Cancel { .. }
             | Command::UseQuota(_)
+            | Command::TakeBatch(_)
+            | Command::PermitBatch(_)
             | Command::CallerSeen { .. }
             | Command::LeaseExpired { .. }
     )

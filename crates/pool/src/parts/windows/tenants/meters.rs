@@ -11,11 +11,12 @@ use crate::model::window::carry_over::{added, carry_over};
 use crate::model::window::history::{END, History};
 use crate::model::window::meter::{Charge, Meter};
 use alloc::vec::Vec;
+use smallvec::SmallVec;
 
 #[derive(Default)]
 pub(super) struct Meters<'a> {
     /// Includes the windows of removed rates, until they expire.
-    pub(super) open: Vec<(&'a QuotaRate, Meter)>,
+    pub(super) open: SmallVec<[(&'a QuotaRate, Meter); 2]>,
     /// The numbers of the sliding windows that were dropped, whose history must be swept.
     pub(super) closed: Vec<u64>,
 }
@@ -23,7 +24,7 @@ pub(super) struct Meters<'a> {
 impl<'a> Meters<'a> {
     /// The windows as they are stored, without the edits that the row has missed.
     pub(super) fn unpack(set: &'a TenantSet, row: &TenantRow) -> Self {
-        let mut open = Vec::with_capacity(row.windows.len());
+        let mut open = SmallVec::with_capacity(row.windows.len());
         for window in &row.windows {
             let rate = set.rate_of(window).required();
             open.extend(rate.map(|rate| (rate, window.meter(rate.settings()))));

@@ -4,6 +4,8 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use smallvec::SmallVec;
+
 use super::meters::Meters;
 use super::row_hash;
 use crate::collections::violations::Required;
@@ -209,7 +211,7 @@ impl Windows {
         for window in &meters.closed {
             self.discard_history(*window);
         }
-        let mut windows = Vec::with_capacity(meters.open.len());
+        let mut windows = SmallVec::<[_; 2]>::new();
         for (rate, meter) in &meters.open {
             windows.push(PackedWindow::new(
                 self.position_of_rate(set, rate).required()?,
@@ -218,7 +220,7 @@ impl Windows {
         }
         let version = self.tables.tenant_sets.get(&set).required()?.version;
         let (index, history) = (&mut self.tenants, &self.tables.history);
-        let unused = self.tables.tenants.change(&number, |row| {
+        let unused = self.tables.tenants.change_and_seal(&number, |row| {
             let needed = meters.next_check(history);
             let check_at = if row.check_at <= now {
                 needed
@@ -230,7 +232,12 @@ impl Windows {
                 .checks
                 .reschedule(number, scheduled, (!windows.is_empty()).then_some(check_at));
             let unused = index.count_uses(set, &row.windows, &windows);
-            (row.version, row.check_at, row.windows) = (version, check_at, windows.into());
+            (row.version, row.check_at) = (version, check_at);
+            if row.windows.len() == windows.len() {
+                row.windows.clone_from_slice(&windows);
+            } else {
+                row.windows = windows[..].into();
+            }
             index.resize(set, size, TenantSize::of(row, history));
             unused
         });

@@ -10,6 +10,7 @@ mod jobs;
 mod overrides;
 mod rate_headers;
 mod take_leases;
+mod take_lists;
 mod takes;
 mod usage;
 mod views;
