@@ -65,6 +65,22 @@ def test_equal_takes_get_what_fits_despite_lost_responses(each: Each, cluster):
         assert cluster.used(quota) == {"requests": 3, "tokens": 9}
 
 
+def test_different_takes_count_once_despite_lost_responses(each: Each, cluster):
+    @each
+    def _(case: Case):
+        (driver, relay), quota = case.relayed_driver(), case.quota(tokens=100)
+        take = {"op": "try_take", "quota": quota}
+        # The response tells the client that the cluster accepts lists.
+        driver.call("try_take", quota=quota, cost={"tokens": 50})
+        relay.lose_first_responses()
+        costs = [1, 60, 2, 3, 70, 4, 5, 6]
+        driver.call(
+            "spawn", calls=[take | {"tenant": f"t{n}", "cost": {"tokens": n}} for n in costs]
+        )
+        assert [result["ok"] for result in driver.join()] == [cost < 50 for cost in costs]
+        assert cluster.used(quota) == {"requests": 7, "tokens": 71}
+
+
 def test_waiting_or_cancelled_call_delays_no_other(each: Each, cluster):
     @each
     def _(case: Case):

@@ -30,6 +30,12 @@ SOURCES = {
     "Idle limit": ("_connections IDLE_S", "worker/http IDLE_MS"),
     "Batches in flight": ("_batch IN_FLIGHT_MAX", "worker/batcher BATCHES_MAX"),
     "Slow batch": ("_batch SLOW_AFTER_S", "worker/batcher SLOW_AFTER_MS"),
+    "Lists of takes in flight": (
+        "_take_lists LISTS_IN_FLIGHT_MAX",
+        "worker/take-lists LISTS_IN_FLIGHT_MAX",
+    ),
+    "Linger of a list": ("_take_lists LINGER_S", "worker/take-lists LINGER_MS"),
+    "Takes in a list": ("_take_lists LIST_TAKES_MAX", "worker/take-requests LIST_TAKES_MAX"),
     "Batch size": ("_batch ITEMS_MAX", "worker/batcher ITEMS_MAX"),
     "Default lease": ("_options lease: int = {}", "quota LEASE_MS_DEFAULT"),
     "Usable share": ("_lease USABLE_SHARE", "worker/renewal USABLE_SHARE"),

@@ -111,6 +111,8 @@ class Node:
                     job["state"] = "queued" if "throttled" in body else "complete"
                 elif action == "cancel" and job["state"] == "queued":
                     job.update(state="aborted", reason="cancelled")
+            case ["quotas", _, "take"] if "tenants" in body and not self.is_full:
+                job = {"failures": [], "rates": {"remaining": list(range(len(body["tenants"])))}}
             case ["quotas", _, "take"] if self.is_full:
                 id = request.headers["idempotency-key"]
                 if "timeout_s" in request.url.params:

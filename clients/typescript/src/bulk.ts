@@ -1,10 +1,7 @@
 // Passes the launches and immediate takes of one tick to the worker as one operation each, since an
 // operation costs several times as much as a call in it.
-import type { ErrorData, Outcomes } from "./protocol";
+import type { Demand, ErrorData, Outcomes, RateLeft, TakeList } from "./protocol";
 import { begin, type Reply, unposted } from "./thread";
-
-/** The most takes that the cluster accepts as one. */
-const COUNT_MAX = 1000;
 
 type Waiter<K extends keyof Outcomes> = (outcome: Outcomes[K]) => void;
 
@@ -25,9 +22,9 @@ export function launch(settings: string, body: string): Promise<Outcomes["submit
   return joinable(settings, "/v1/jobs", Launches).add(body);
 }
 
-export function takeNow(settings: string, path: string, body: string, signal?: AbortSignal) {
+export function takeNow(settings: string, path: string, demand: Demand, signal?: AbortSignal) {
   // An abort ends the whole operation, so such a call has its own.
-  return (signal ? new Takes(settings, path, signal) : joinable(settings, path, Takes)).add(body);
+  return (signal ? new Takes(settings, path, signal) : joinable(settings, path, Takes)).add(demand);
 }
 
 /** Returns the client's operation for `path` that is not posted yet, or starts one. */
@@ -60,33 +57,60 @@ class Launches {
   }
 }
 
-/** One client's takes from one quota. Those with the same body form a group. */
+/** One client's takes from one quota, in a list for each priority and set of units. */
 class Takes {
-  readonly #bodies: string[] = [];
-  readonly #counts: number[] = [];
-  readonly #groups: Waiter<"tryTake">[][] = [];
-  /** The index of each body's last group. */
-  readonly #indexes = new Map<string, number>();
+  readonly #lists: TakeList[] = [];
+  readonly #groups = new Map<string, Group>();
+  #last: Group | undefined;
 
   constructor(settings: string, path: string, signal?: AbortSignal) {
     const waiters: Waiter<"tryTake">[] = [];
-    begin(settings, "tryTake", [path, this.#bodies, this.#counts], signal, (reply) => {
-      // The worker numbers the calls group by group.
-      if (waiters.length === 0) for (const group of this.#groups) waiters.push(...group);
-      settle(waiters, reply, (error) => [error]);
-    });
-  }
-
-  add(body: string): Promise<Outcomes["tryTake"]> {
-    return new Promise((resolve) => {
-      const at = this.#indexes.get(body);
-      if (at !== undefined && this.#counts[at]! < COUNT_MAX) {
-        this.#counts[at] = this.#groups[at]!.push(resolve);
-      } else {
-        this.#indexes.set(body, this.#bodies.push(body) - 1);
-        this.#counts.push(1);
-        this.#groups.push([resolve]);
+    begin(settings, "tryTake", [path, this.#lists], signal, (reply) => {
+      if (waiters.length === 0) {
+        for (const group of this.#groups.values())
+          for (const waiter of group.waiters) waiters.push(waiter);
+      }
+      if (reply[0] !== "granted") return settle(waiters, reply, (error) => [error]);
+      const values = reply[2];
+      for (let at = 0; at < values.length; at += 5) {
+        const rate = values[at + 1] ? (values.slice(at + 1, at + 5) as RateLeft) : undefined;
+        waiters[values[at] as number]!([undefined, rate]);
       }
     });
   }
+
+  add({ cost, tenant, priority }: Demand): Promise<Outcomes["tryTake"]> {
+    const units = cost ? Object.keys(cost) : [];
+    // Neighbours are mostly alike, which saves building a key.
+    if (!this.#last || !fits(this.#last.list, priority, units))
+      this.#last = this.#group(priority, units);
+    const { list, waiters } = this.#last;
+    list[2].push(tenant);
+    for (const unit of units) list[3].push(cost![unit]!);
+    return new Promise((resolve) => waiters.push(resolve));
+  }
+
+  #group(priority: number | undefined, units: string[]): Group {
+    const key = JSON.stringify([priority, units]);
+    let group = this.#groups.get(key);
+    if (!group) {
+      this.#groups.set(key, (group = { list: [priority, units, [], []], waiters: [] }));
+      this.#lists.push(group.list);
+    }
+    return group;
+  }
+}
+
+interface Group {
+  list: TakeList;
+  waiters: Waiter<"tryTake">[];
+}
+
+function fits(list: TakeList, priority: number | undefined, units: string[]): boolean {
+  const known = list[1];
+  return (
+    list[0] === priority &&
+    known.length === units.length &&
+    known.every((unit, at) => unit === units[at])
+  );
 }

@@ -2,6 +2,7 @@ import { randomUUID } from "node:crypto";
 import { onAbort } from "./abort";
 import { Borrower, Lender } from "./borrowing";
 import { checkCost } from "./cost";
+import { deduplicator } from "./deduplicate";
 import { FermataError, LeaseLost, messageOf, shown } from "./errors";
 import { describe } from "./failure";
 import { checkBoolean, checkNames, checkNoOptions } from "./options";
@@ -30,11 +31,18 @@ interface Origin {
   borrower: Borrower | undefined;
 }
 
+const sharedDemand = deduplicator<PermitDemand>();
+const sharedReport = deduplicator<Report>();
+
 /** Waits with a new job, or with the throttled one that `report` is about. */
 const request =
   ({ session, lease, demand }: Origin, report?: Report) =>
   (signal: AbortSignal | undefined, borrows?: string) =>
-    session.call("acquire", [lease, borrows ? { ...demand, borrows } : demand, report], signal);
+    session.call(
+      "acquire",
+      [lease, borrows ? { ...demand, borrows } : sharedDemand(demand), report],
+      signal,
+    );
 
 /** The right to run one piece of work under a quota. */
 export class Permit {
@@ -231,7 +239,7 @@ export class Permit {
       if (warning) session.warn(`releasing permit ${this.id}: ${warning}`);
     };
     return session
-      .release(lease, this.#detach())
+      .release(lease, sharedReport(this.#detach()))
       .then(finish, (error: Error) => finish(error.message));
   }
 

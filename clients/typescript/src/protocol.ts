@@ -104,6 +104,15 @@ export interface Demand {
   deadline: number;
 }
 
+/** Takes that differ only in their tenants and amounts. It is a tuple, because every tick has some. */
+export type TakeList = [
+  priority: number | undefined,
+  units: string[],
+  tenants: (string | undefined)[],
+  /** Take by take, in the order of `units`. */
+  amounts: number[],
+];
+
 export interface PermitDemand extends Demand {
   leaseS: number;
   /** A preset's estimate, which replaces `cost` and is fitted to the quota. */
@@ -157,8 +166,8 @@ export interface Operations {
   cancel: [[job: string], JobView];
   wait: [[job: string], JobView];
   charge: [[path: string, body: string], void];
-  /** Each body stands for its count of calls. */
-  tryTake: [[path: string, bodies: string[], counts: number[]], void];
+  /** The calls are numbered list by list. */
+  tryTake: [[path: string, lists: TakeList[]], void];
   take: [[Demand], void];
   /** With a report, it first reports a throttle of the held permit. */
   acquire: [[lease: number, PermitDemand, Report?], Grant];
@@ -170,11 +179,10 @@ export interface Operations {
 export interface Outcomes {
   /** Only the state, if the launch says all the rest. */
   submit: JobState | JobView | Failed;
-  tryTake: [
-    error?: ErrorData,
-    rate?: [unit: string, limit: number, remaining: number, resetAfterMs?: number],
-  ];
+  tryTake: [error?: ErrorData, rate?: RateLeft];
 }
+
+export type RateLeft = [unit: string, limit: number, remaining: number, resetAfterMs?: number];
 
 /** The rate that takes like the last one would use up first. */
 export interface TightestRate {
@@ -203,6 +211,8 @@ export type FromWorker =
   | [type: "error", id: number, ErrorData]
   // The outcome of a range of an operation's calls, before its result.
   | [type: "settled", id: number, from: number, to: number, outcome: unknown]
+  // Takes that passed, in one flat list: the number of each call, and the four values of its rate.
+  | [type: "granted", id: number, values: unknown[]]
   | [type: "warning", id: number, message: string]
   | [type: "lost", lease: number, reason: string]
   // The work goes on without a lease, because the client fails open.
@@ -239,3 +249,6 @@ export const jobPath = (id: string) => `/v1/jobs/${encodeURIComponent(id)}`;
 
 /** The first format with `cost_max`, `usage_id` and `refused`. */
 export const BILLING_FORMAT = 5;
+
+/** The first format whose takes may have `tenants` and `costs`. */
+export const TAKE_LISTS_FORMAT = 5;

@@ -141,13 +141,21 @@ export class Quota {
    * `if (await quota.tryTake())` is always true.
    */
   async tryTake(options: Omit<TakeOptions, "timeoutMs"> = {}): Promise<TakeResult> {
-    const [error, rate] = await this.#takeNow(this.#demand(options, TRY_OPTIONS), options.signal);
+    // Destructuring as an array would run its iterator, which is slow in an async function.
+    const { 0: error, 1: rate } = await this.#takeNow(
+      this.#demand(options, TRY_OPTIONS),
+      options.signal,
+    );
     const denial = error && this.#denial(error, options.signal);
-    const result: TakeResult = denial
-      ? { ok: false, retryAfterMs: denial.retryAfterMs }
-      : { ok: true };
-    if (rate) [result.unit, result.limit, result.remaining, result.resetAfterMs] = rate;
-    return result;
+    if (!rate) return denial ? { ok: false, retryAfterMs: denial.retryAfterMs } : { ok: true };
+    const result = {
+      ok: !denial,
+      unit: rate[0],
+      limit: rate[1],
+      remaining: rate[2],
+      resetAfterMs: rate[3],
+    };
+    return denial ? { ...result, retryAfterMs: denial.retryAfterMs } : result;
   }
 
   /** Records usage that has already happened, even beyond the limit. */
@@ -264,11 +272,9 @@ export class Quota {
     );
   }
 
-  #takeNow({ cost, tenant, priority }: Demand, signal: AbortSignal | undefined) {
+  #takeNow(demand: Demand, signal: AbortSignal | undefined) {
     const path = (this.#takePath ??= `${quotaPath(this.name)}/take`);
-    const isPlain = cost === undefined && tenant === undefined && priority === undefined;
-    const body = isPlain ? "{}" : JSON.stringify({ cost, tenant, priority });
-    const take = () => this.#session.takeNow(path, body, signal);
+    const take = () => this.#session.takeNow(path, demand, signal);
     if (!this.#session.declared.has(this.name)) return take();
     const takeOrThrow = async () => {
       const outcome = await take();

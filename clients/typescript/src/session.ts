@@ -4,7 +4,7 @@ import { Declared } from "./declared";
 import type { QuotaDefinition } from "./definition";
 import { FermataError, Unavailable } from "./errors";
 import { warnOfTypes } from "./option-types";
-import type { ApiRequest, Connection, Operations, Report } from "./protocol";
+import type { ApiRequest, Connection, Demand, Operations, Report } from "./protocol";
 import { type Route, routing } from "./routing";
 import { call } from "./thread";
 import { now } from "./time";
@@ -94,8 +94,8 @@ export class Session {
     return launch(this.#settings, body);
   }
 
-  takeNow(path: string, body: string, signal?: AbortSignal) {
-    return takeNow(this.#settings, path, body, signal);
+  takeNow(path: string, demand: Demand, signal?: AbortSignal) {
+    return takeNow(this.#settings, path, demand, signal);
   }
 
   request<T>(request: ApiRequest): Promise<T> {

@@ -34,7 +34,7 @@ test("concurrent calls share a few requests and keep their own results", async (
 test("equal takes are one item, and others stay apart", async (t) => {
   const cluster = await node(t, ({ body }) => body?.tenant === "b" && problem(429, "rate_limited"));
   const fermata = new Fermata(cluster.url);
-  const kinds = [{}, { cost: { tokens: 1 } }, { cost: { tokens: 2 } }, { tenant: "b" }];
+  const kinds = [{}, { tenant: "b" }, { cost: { tokens: 1 } }, { cost: { tokens: 2 } }];
   const results = await Promise.all([
     ...times(8, (at) => fermata.quota("q").tryTake(kinds[at % 4])),
     fermata.quota("q").take({ timeoutMs: 0 }),
@@ -42,7 +42,7 @@ test("equal takes are one item, and others stay apart", async (t) => {
     fermata.quota("other").tryTake(),
   ]);
   const denied = results.flatMap((result, at) => (result?.ok === false ? [at] : []));
-  assert.deepEqual(denied, [3, 7]);
+  assert.deepEqual(denied, [1, 5]);
   const counted = kinds.map((kind, at) => ({ ...kind, count: at === 0 ? 3 : 2 }));
   assert.deepEqual(cluster.bodies("/q/take"), [...counted, { priority: 1 }]);
   assert.deepEqual(cluster.bodies("/other/take"), [{}]);

@@ -3,6 +3,7 @@
 import asyncio
 import copy
 from collections import defaultdict, deque
+from itertools import islice
 
 from ._call import REPLACED, Call, Failure, Response, error_of, is_transient
 from ._errors import ApiError, Unavailable
@@ -79,9 +80,11 @@ class Batcher:
         self._start()
 
     def _next_items(self) -> list[_Item]:
-        share = max(SPLIT_ABOVE, len(self._queue) // max(1, self._room()))
+        waiting = sum(call.weight for call, _, _ in islice(self._queue, IN_FLIGHT_MAX * ITEMS_MAX))
+        room = min(max(SPLIT_ABOVE, waiting // max(1, self._room())), ITEMS_MAX)
         items, size = list[_Item](), 0
-        for _ in range(min(len(self._queue), share, ITEMS_MAX)):
+        while self._queue and room > 0:
+            room -= self._queue[0][0].weight
             size += len(self._queue[0][1]) + 1
             if size > BATCH_BYTES_MAX:
                 break

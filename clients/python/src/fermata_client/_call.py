@@ -57,6 +57,8 @@ class Call:
     """When another node is tried."""
     unavailable_timeout: float | None = None
     prefer: str | None = None
+    weight: int = 1
+    """How many items of a batch it counts as: one for each take of a list."""
 
     # The last attempt's start, and the task of its batch, which goes on if the call is cancelled.
     sent_at: float = -math.inf

@@ -17,6 +17,7 @@ from ._long_waits import LongWaits
 from ._renewals import Renewals
 from ._runtime import Blocked, Caller, log, loop, now, spawn, wait_until
 from ._sender import Sender
+from ._take_lists import TakeLists
 
 T = TypeVar("T")
 
@@ -50,6 +51,7 @@ class Cluster:
         """Starts with no connections, work or permits, as a forked child must."""
         self.sender = Sender(self.config)
         self.long_waits = LongWaits(self.sender.send, self.config)
+        self.take_lists = TakeLists(self.sender)
         self.renewals = Renewals()
         self.releases: set[Callable[[], object]] = set()
         self.definitions: dict[str, tuple[float, Json]] = {}
@@ -113,6 +115,7 @@ class Cluster:
         self.test_node, self.config = node, self.config.for_test_node(node[1])
         self.sender, self._finalizer = Sender(self.config), None
         self.long_waits = LongWaits(self.sender.send, self.config)
+        self.take_lists = TakeLists(self.sender)
         self.definitions.clear()
         self.compared.clear()
         self._warnings.clear()

@@ -40,7 +40,7 @@ class TakeResult:
 _path = functools.lru_cache(maxsize=256)(path)
 
 
-def _call(action: str, options: Options) -> Call:
+def _body(action: str, options: Options) -> Json:
     body: Json = {}
     if options.cost:
         body["cost"] = options.cost
@@ -48,7 +48,11 @@ def _call(action: str, options: Options) -> Call:
         body["tenant"] = options.tenant
     if options.priority and action == "take":
         body["priority"] = options.priority
-    url = _path("quotas", options.quota, action)
+    return body
+
+
+def _call(action: str, options: Options) -> Call:
+    url, body = _path("quotas", options.quota, action), _body(action, options)
     return Call("POST", url, body, loop().new_id(), is_batched=True, fail_open_quota=options.quota)
 
 
@@ -60,15 +64,15 @@ async def charge(cluster: Cluster, options: Options) -> None:
 
 
 async def try_take(cluster: Cluster, options: Options) -> TakeResult:
-    call = _call("take", options)
+    url = _path("quotas", options.quota, "take")
     try:
-        status, body = await cluster.sender.request(call)
+        status, body, rate = await cluster.take_lists.take(options.quota, url, _body("take", options))
     except Unavailable as error:
         cluster.fail_open(options.quota, error)
         return TakeResult(True)
     if status >= 300 and status != 429:
         raise error_of(status, body)
-    ok, rate = status != 429, call.rate or {}
+    ok = status != 429
     resets_in_ms = rate.get("resets_in_ms")
     return TakeResult(
         ok,

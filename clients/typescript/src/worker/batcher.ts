@@ -24,6 +24,8 @@ export interface Post {
   /** JSON text. */
   body?: string;
   idempotencyKey?: string;
+  /** How many items it counts as, if it is a list of takes. */
+  weight?: number;
 }
 
 /** Tells a caller that gives up whether it has something to withdraw. */
@@ -105,7 +107,8 @@ export class Batcher {
   readonly #flush = coalesced(() => {
     while (this.#waiting.length > 0 && this.#batchesInFlight < BATCHES_MAX && !this.#pause) {
       // Equal shares, or a large batch would alternate with a tiny one.
-      const share = Math.ceil((this.#waiting.length + this.#itemsInFlight) / BATCHES_MAX);
+      const waiting = weightOf(this.#waiting.slice(0, BATCHES_MAX * ITEMS_MAX));
+      const share = Math.ceil((waiting + this.#itemsInFlight) / BATCHES_MAX);
       const items = this.#next(Math.min(Math.max(share, SPLIT_ITEMS_MIN), ITEMS_MAX));
       if (items.length === 0) continue;
       const batch = this.#run(items);
@@ -119,9 +122,10 @@ export class Batcher {
     const time = now();
     let taken = 0;
     let length = 0;
+    let count = 0;
     for (const item of this.#waiting) {
       const { post, options, isSuspect } = item;
-      if (items.length === countMax || length > BATCH_LENGTH_MAX - ITEM_LENGTH_MAX) break;
+      if (count >= countMax || length > BATCH_LENGTH_MAX - ITEM_LENGTH_MAX) break;
       if (items.length > 0 && (isSuspect || items[0]?.isSuspect)) break;
       taken++;
       if (options.signal?.reason) continue;
@@ -129,6 +133,7 @@ export class Batcher {
         this.#sender.throwIfReplaced(item.epoch ?? (options.follows ?? options.delivery)?.epoch);
         item.retry ??= this.#sender.begin(item.began, options.persistMs, time);
         items.push(item);
+        count += post.weight ?? 1;
         length += post.path.length + (post.body?.length ?? 0);
       } catch (error) {
         item.reject(error);
@@ -140,22 +145,24 @@ export class Batcher {
 
   async #run(items: Item[]): Promise<void> {
     this.#batchesInFlight++;
-    this.#itemsInFlight += items.length;
+    const weight = weightOf(items);
+    this.#itemsInFlight += weight;
     let isCounted = true;
     const makeRoom = () => {
       if (!isCounted) return;
       isCounted = false;
       this.#batchesInFlight--;
-      this.#itemsInFlight -= items.length;
+      this.#itemsInFlight -= weight;
       this.#flush();
     };
     const timers = [setTimeout(makeRoom, SLOW_AFTER_MS)];
     const hedgedMs = this.#renewalMs ? undefined : this.#sender.hedgedMs;
-    for (const { retry, reject } of items) {
+    for (const item of items) {
+      const { retry } = item;
       // The batch goes on for its other items if the time of a retry ends first.
       const leftMs = retry?.failures ? retry.limitMs - retry.failedMs : Infinity;
       if (leftMs < (hedgedMs ?? 0))
-        timers.push(setTimeout(() => reject(this.#sender.unavailable()), leftMs));
+        timers.push(setTimeout(() => abandon(item, this.#sender.unavailable()), leftMs));
     }
     const body = `{"requests":[${items.map(encode).join()}]}`;
     const onSent = () => {
@@ -165,7 +172,7 @@ export class Batcher {
       const outcome = await this.#sender.attempt(
         { method: "POST", path: "/v1/batch", body, prefer: "return=minimal" },
         // A full batch gets one more second.
-        { responseMs: (this.#renewalMs ?? RESPONSE_MS) + items.length, onSent, hedgedMs },
+        { responseMs: (this.#renewalMs ?? RESPONSE_MS) + weight, onSent, hedgedMs },
       );
       for (const item of items) {
         item.epoch ??= outcome.epoch;
@@ -243,6 +250,14 @@ export class Batcher {
     this.#flush();
   }
 }
+
+/** Rejects an item in flight, whose batch must not then give it a second outcome. */
+function abandon(item: Item, error: Error): void {
+  item.reject(error);
+  item.resolve = item.reject = () => {};
+}
+
+const weightOf = (items: Item[]) => items.reduce((sum, { post }) => sum + (post.weight ?? 1), 0);
 
 /** `JSON.stringify` writes one as `\ud…`, whose backslash is not itself escaped. */
 function hasLoneSurrogate(json: string): boolean {

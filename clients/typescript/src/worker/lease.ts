@@ -306,7 +306,6 @@ export class Lease {
     const isExplained = timeoutS > 0 && expiresAt < deadline + ROUNDING_MS_MAX;
     const id = randomUUID();
     const fields = JSON.stringify({
-      id,
       quota,
       tenant,
       priority,
@@ -317,7 +316,7 @@ export class Lease {
       queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
     });
     // Nodes recognize the borrowers of release 0.4.0 by their order of fields, with `id` first.
-    const body = `{${PERMIT_FIELDS},${fields.slice(1)}`;
+    const body = `{${PERMIT_FIELDS},"id":"${id}",${fields.slice(1)}`;
     const delivery = { wasSent: false, batch: undefined, epoch: undefined };
     const renewal = new Renewal(this.#cluster, id, leaseS * 1000, delivery);
     const completion = new Completion(this.#cluster, id, quota, leaseS, delivery);

@@ -2,22 +2,38 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { FermataError } from "../errors";
 import { encodeError, jobPath, quotaPath } from "../protocol";
-import type { Call, Connection, FromWorker, JobView, Report, ToWorker } from "../protocol";
+import type {
+  Call,
+  Connection,
+  FromWorker,
+  JobView,
+  RateLeft,
+  Report,
+  ToWorker,
+} from "../protocol";
 import { Table } from "../table";
 import { alignClock } from "../time";
 import { bodyOf } from "./answer";
-import { submit, tryTake } from "./bulk";
 import { Cluster } from "./cluster";
 import { Lease } from "./lease";
 import { LongWaits } from "./long-waits";
 import { ABORTED, Signal } from "./signal";
+import { submit } from "./submit";
 import { charge, take } from "./take";
+import { TakeLists } from "./take-lists";
 import { allFinished, coalesced, onFinished, onStarted } from "./tasks";
 
 alignClock(workerData as number);
 
+interface Client {
+  connection: Connection;
+  cluster?: Cluster;
+  waits?: LongWaits;
+  takes?: TakeLists;
+}
+
 /** Clients with the same settings share connections and the known leader. */
-const clients = new Map<number, { connection: Connection; cluster?: Cluster; waits?: LongWaits }>();
+const clients = new Map<number, Client>();
 const calls = new Table<Signal>();
 /** The leases that the application holds. */
 const leases = new Table<Lease>();
@@ -38,11 +54,17 @@ const heldCounter = (cluster: Cluster) => (quota: string) =>
   leases.values().filter((lease) => lease.covers(cluster, quota)).length;
 
 /** Neighbouring calls with the same outcome share a message. */
-const settler = (id: number) => (from: number, to: number, outcome: unknown) => {
+const settler = (id: number) => (call: number, outcome: unknown) => {
   const last = outbox.at(-1);
-  if (last?.[0] === "settled" && last[1] === id && last[3] === from && last[4] === outcome)
-    last[3] = to;
-  else post(["settled", id, from, to, outcome]);
+  if (last?.[0] === "settled" && last[1] === id && last[3] === call && last[4] === outcome)
+    last[3]++;
+  else post(["settled", id, call, call + 1, outcome]);
+};
+
+const granter = (id: number) => (call: number, rate: RateLeft | undefined) => {
+  let last = outbox.at(-1);
+  if (last?.[0] !== "granted" || last[1] !== id) post((last = ["granted", id, []]));
+  last[2].push(call, rate?.[0], rate?.[1], rate?.[2], rate?.[3]);
 };
 
 parentPort?.on("message", (messages: ToWorker[]) => {
@@ -89,10 +111,13 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
       return waitForEnd(cluster, call[3], signal);
     case "charge":
       return cluster.unlessDown(parentOf(call[3]), signal, () => charge(cluster, call[3], call[4]));
-    case "tryTake":
+    case "tryTake": {
+      const takes = (client.takes ??= new TakeLists(cluster));
+      const reporter = { settle: settler(call[1]), grant: granter(call[1]) };
       return cluster.unlessDown(parentOf(call[3]), signal, () =>
-        tryTake(cluster, call[3], call[4], call[5], signal, settler(call[1])),
+        takes.add(call[3], call[4], signal, reporter),
       );
+    }
     case "take":
       return cluster.unlessDown(quotaPath(call[3].quota), signal, () =>
         take(cluster, call[3], signal, waits.add(call[1], call[3].quota)),

@@ -157,7 +157,13 @@ impl TakeBuilder {
         let (client, has_own_key) = (&self.client, self.key.is_some());
         let at_once = keyed(routes::QUOTA_TAKE, &self.quota, &self.take, self.key)?;
         if self.timeout.is_zero() {
-            return TakeOutcome::of(client.use_quota(&at_once.combinable()).await);
+            let call = at_once.combinable();
+            let alone = client.use_quota(&call);
+            return TakeOutcome::of(if has_own_key {
+                alone.await
+            } else {
+                client.combined_take(&call, self.take, alone).await
+            });
         }
         let mut waiting = at_once.clone().long_poll(self.timeout);
         waiting.waits_for = Some(String::new());

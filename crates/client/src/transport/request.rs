@@ -59,6 +59,8 @@ pub(crate) struct ApiRequest {
     pub(super) is_streamed: bool,
     /// Whether the request may be an item of `POST /v1/batch`.
     pub(super) is_combinable: bool,
+    /// How many items of a batch it counts as: one for each take of a list.
+    pub(super) weight: usize,
     /// The value of the `Prefer` header.
     preference: Option<&'static str>,
 }
@@ -78,6 +80,7 @@ impl ApiRequest {
             warns_on_failure: false,
             is_streamed: false,
             is_combinable: false,
+            weight: 1,
             preference: None,
         }
     }

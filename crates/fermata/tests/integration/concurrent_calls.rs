@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fermata_api::named_quotas::{Quota, QuotaRate};
+use fermata_api::problem::ErrorCode;
 use fermata_client::{Client, ClientOptions};
 use tokio::task::JoinSet;
 
@@ -73,4 +74,52 @@ async fn concurrent_takes_and_permits_share_requests() {
         let count = count(&metrics, name, route);
         assert!(count < CALLS / 2, "{count} requests to {route}");
     }
+}
+
+#[tokio::test]
+async fn listed_takes_share_a_receipt_and_keep_their_own_results() {
+    let cluster = Cluster::start();
+    let client = Client::connect([&cluster.node.url]).expect("a URL");
+    let mut quota = Quota::new("q");
+    quota.per_tenant.get_or_insert_default().rates = vec![QuotaRate::new(10, 86_400)];
+    client.put_quota("q", &quota).await.expect("a quota");
+    client
+        .charge_quota("q")
+        .tenant("spent")
+        .cost("requests", 10)
+        .send()
+        .await
+        .expect("a charge");
+
+    let takes = Vec::from_iter((0..CALLS).map(|call| {
+        let (tenant, cost) = match call % 10 {
+            8 => ("spent".to_owned(), 1),
+            9 => (call.to_string(), 11),
+            cost => (call.to_string(), cost),
+        };
+        tokio::spawn(
+            client
+                .take_quota("q")
+                .tenant(tenant)
+                .cost("requests", cost.into())
+                .send(),
+        )
+    }));
+    for (call, take) in takes.into_iter().enumerate() {
+        let result = take.await.expect("no panic");
+        let result = result.map(|outcome| (outcome.is_granted(), outcome.retry_after().is_some()));
+        let expected = match call % 10 {
+            8 => Ok((false, true)),
+            9 => Err(Some(ErrorCode::InvalidRequest)),
+            _ => Ok((true, false)),
+        };
+        assert_eq!(
+            result.map_err(|error| error.code()),
+            expected,
+            "call {call}"
+        );
+    }
+    // A receipt for each take would need 15,000 bytes.
+    let memory = client.memory().await.expect("the memory in use");
+    assert!(memory.receipt_bytes < 5_000, "{memory:?}");
 }

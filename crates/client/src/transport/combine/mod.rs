@@ -8,6 +8,7 @@
 
 pub(crate) mod alignment;
 pub(super) mod encoding;
+mod take_lists;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -23,6 +24,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::debug;
 
 use self::alignment::Alignment;
+use self::take_lists::TakeLists;
 use super::attempt::retryable_error;
 use super::request::{ApiRequest, RequestClass};
 use super::support::Support;
@@ -43,6 +45,7 @@ pub(super) struct Combiner {
     support: Support,
     alignment: Alignment,
     lanes: Mutex<Lanes>,
+    take_lists: TakeLists,
 }
 
 #[derive(Default)]
@@ -110,6 +113,7 @@ impl Combiner {
             support: Support::new(is_enabled),
             alignment: Alignment::new(),
             lanes: Mutex::default(),
+            take_lists: TakeLists::default(),
         }
     }
 
@@ -140,7 +144,8 @@ impl Lane {
     /// Takes the oldest attempts that fit one batch.
     fn take_batch(&mut self) -> Vec<Queued> {
         let (mut batch, mut bytes, now) = (Vec::new(), 0, Instant::now());
-        while batch.len() < REQUESTS_MAX
+        let mut items = 0;
+        while items < REQUESTS_MAX
             && let Some(first) = self.queue.first_entry()
             && bytes + first.get().bytes <= BATCH_BYTES_MAX
         {
@@ -150,6 +155,7 @@ impl Lane {
                 continue;
             }
             bytes += queued.bytes;
+            items += queued.call.weight;
             batch.push(queued);
         }
         batch
@@ -179,6 +185,13 @@ impl Client {
             None => None,
         };
         self.lone_attempt(call, ends).await
+    }
+
+    fn runtime_shut_down(&self) -> Cause {
+        Cause::Broken {
+            url: self.shared.nodes.target(),
+            source: "the runtime shut down".into(),
+        }
     }
 
     /// Returns `None` if the attempt cannot be part of a batch.
@@ -245,10 +258,7 @@ impl Ticket<'_> {
         let waited = timeout_at(ends, &mut self.outcome).await;
         let cause = match waited {
             Ok(Ok(outcome)) => return outcome,
-            Ok(Err(_)) => Cause::Broken {
-                url: self.client.shared.nodes.target(),
-                source: "the runtime shut down".into(),
-            },
+            Ok(Err(_)) => self.client.runtime_shut_down(),
             Err(_) if self.withdraw() => return Some(Err(AttemptError::BUSY)),
             // A sender may have just found it expired.
             Err(_) => match self.outcome.try_recv() {

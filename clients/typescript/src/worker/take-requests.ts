@@ -1,0 +1,165 @@
+// Sends takes that do not wait as a few requests, and gives each take its outcome.
+import { pick } from "../json";
+import { encodeError, type Outcomes, type RateLeft, TAKE_LISTS_FORMAT } from "../protocol";
+import { now } from "../time";
+import { type Answer, isSuccess, rejection } from "./answer";
+import type { PostOptions } from "./batcher";
+import type { Cluster } from "./cluster";
+import type { Signal } from "./signal";
+import { keyed } from "./take";
+
+/** The most identical takes that the cluster accepts as one. */
+const COUNT_MAX = 1000;
+/** Short enough for a burst to keep the client and the cluster busy at the same time. */
+const LIST_TAKES_MAX = 128;
+/** A counted take costs the cluster about as much as this many takes of a list. */
+const COUNT_MIN = 8;
+
+export interface Take {
+  tenant: string | undefined;
+  /** Has this take's amounts from `offset` on. */
+  amounts: number[];
+  offset: number;
+}
+
+/** What the takes have in common. */
+interface Shared {
+  path: string;
+  priority: number | undefined;
+  units: string[];
+}
+
+interface ListResults {
+  failures: { index: number; status: number; body: unknown }[];
+  rates: {
+    unit: (string | null)[];
+    limit: number[];
+    remaining: number[];
+    resets_in_ms: (number | null)[];
+  };
+}
+
+/** `isShared` says that other takes get the same object. */
+type Report<T> = (take: T, outcome: Outcomes["tryTake"], isShared: boolean) => void;
+
+export class TakeRequests<T extends Take> {
+  readonly #options: PostOptions;
+
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly shared: Shared,
+    signal: Signal,
+    private readonly report: Report<T>,
+  ) {
+    this.#options = { began: now(), signal };
+  }
+
+  send(takes: T[], hasLists = this.cluster.format >= TAKE_LISTS_FORMAT): void {
+    const groups = this.#identical(takes, hasLists ? takes.length / COUNT_MIN : Infinity);
+    if (!groups) for (const list of chunks(takes, LIST_TAKES_MAX)) this.#sendList(list);
+    for (const group of groups ?? []) {
+      for (const counted of chunks(group, COUNT_MAX)) this.#sendCounted(counted);
+    }
+  }
+
+  /** Groups identical takes, unless there are several kinds, and more than `kindsMax`. */
+  #identical(takes: T[], kindsMax: number): Iterable<T[]> | undefined {
+    const groups = new Map<string, T[]>();
+    for (const take of takes) {
+      let key = take.tenant == null ? "" : `:${take.tenant}`;
+      for (let at = 0; at < this.shared.units.length; at++) key = `${amountOf(take, at)} ${key}`;
+      const group = groups.get(key);
+      if (group) group.push(take);
+      else if (groups.set(key, [take]).size > Math.max(kindsMax, 1)) return undefined;
+    }
+    return groups.values();
+  }
+
+  #sendList(takes: T[]): void {
+    const costs = this.#byUnit((at) => takes.map((take) => amountOf(take, at)));
+    const body = {
+      tenants: takes.map((take) => take.tenant),
+      costs,
+      priority: this.shared.priority,
+    };
+    this.#post(takes, body, takes.length, (answer) => {
+      const { failures, rates } = (answer.body ?? {}) as Partial<ListResults>;
+      if (!Array.isArray(failures) || !rates) {
+        // One unreadable take, or a proxy's size limit, must not fail the others.
+        if (answer.status === 400 || answer.status === 413) return this.send(takes, false);
+        return this.#reportAll(takes, [rejection(answer.status, answer.body)]);
+      }
+      let failed = 0;
+      takes.forEach((take, at) => {
+        const failure = failures[failed]?.index === at ? failures[failed++] : undefined;
+        const unit = rates.unit[at];
+        const rate: RateLeft | undefined = unit
+          ? [unit, rates.limit[at]!, rates.remaining[at]!, rates.resets_in_ms[at] ?? undefined]
+          : undefined;
+        this.report(take, [failure && rejection(failure.status, failure.body), rate], false);
+      });
+    });
+  }
+
+  /** Sends identical takes, of which a part may be granted. */
+  #sendCounted(takes: T[], isRest = false): void {
+    const first = takes[0]!;
+    const count = takes.length > 1 ? takes.length : undefined;
+    const cost = this.#byUnit((at) => amountOf(first, at));
+    this.#post(
+      takes,
+      { count, cost, tenant: first.tenant, priority: this.shared.priority },
+      1,
+      (answer) => {
+        const granted = grantedOf(answer, takes.length);
+        const rate = rateOf(answer);
+        if (granted === 0)
+          return this.#reportAll(takes, [rejection(answer.status, answer.body), rate]);
+        this.#reportAll(takes.slice(0, granted), [undefined, rate]);
+        // The others ask again, to get their denial. Against a rate that keeps refilling, a group
+        // would in effect wait, so the third round is one of single takes.
+        for (const rest of chunks(takes.slice(granted), isRest ? 1 : COUNT_MAX))
+          this.#sendCounted(rest, true);
+      },
+    );
+  }
+
+  #byUnit<V>(valueAt: (at: number) => V): Record<string, V> | undefined {
+    const { units } = this.shared;
+    return units.length > 0
+      ? Object.fromEntries(units.map((unit, at) => [unit, valueAt(at)]))
+      : undefined;
+  }
+
+  #post(takes: T[], body: object, weight: number, onAnswer: (answer: Answer) => void): void {
+    const post = keyed(this.shared.path, JSON.stringify(body));
+    post.weight = weight;
+    this.cluster.calls.add(post, this.#options, onAnswer, (error) => {
+      this.cluster.outage?.callFailed(error);
+      this.#reportAll(takes, [encodeError(error)]);
+    });
+  }
+
+  #reportAll(takes: T[], outcome: Outcomes["tryTake"]): void {
+    for (const take of takes) this.report(take, outcome, true);
+  }
+}
+
+const amountOf = ({ amounts, offset }: Take, unit: number) => amounts[offset + unit]!;
+
+function chunks<T>(items: T[], size: number): T[][] {
+  const parts = [];
+  for (let at = 0; at < items.length; at += size) parts.push(items.slice(at, at + size));
+  return parts;
+}
+
+function rateOf({ rate }: Answer): RateLeft | undefined {
+  return rate && [rate.unit, rate.limit, rate.remaining, rate.resets_in_ms];
+}
+
+/** Returns 0 for an error, and for a response that makes no sense. */
+function grantedOf(answer: Answer, count: number): number {
+  if (!isSuccess(answer)) return 0;
+  const granted = count === 1 ? 1 : (pick(answer.body, "granted") as number);
+  return Number.isInteger(granted) && granted > 0 && granted <= count ? granted : 0;
+}
