@@ -12,13 +12,20 @@ Workloads for fermata (http://HOST:PORT):
   submit       submit(), into a queue
   take         tryTake() from a fixed window
   take-tenants the same from the windows of 1,009 tenants, with varying costs
+  take-family  the same with sliding rates, under a parent with a monthly budget
   permit       acquire(), then release()
+  permit-contended
+               the same with 20 slots, each held for 50 ms
 Workloads for Redis (redis://HOST:PORT):
   add          BullMQ's add(), or addBulk() with --batch
   consume      rate-limiter-flexible's consume() from a fixed window
   consume-tenants
                the same with the keys and costs of take-tenants
+  consume-family
+               the same, and at the same time from one shared window
   semaphore    redis-semaphore's acquire(), then release()
+  semaphore-contended
+               the same with 20 slots, each held for 50 ms
   cycle        BullMQ's add(), until a worker in this process has completed the job
 
 Options:
@@ -83,8 +90,8 @@ function parseOptions() {
 }
 
 // The same loop as in ../python/load.py.
-async function run({ call, count, items = 1 }, { clients, rate, warmUpMs, measureMs }) {
-  const result = { succeeded: 0, errors: 0 };
+async function run({ call, count, items = 1, workMs = 0 }, { clients, rate, warmUpMs, measureMs }) {
+  const result = { succeeded: 0, errors: 0, longest_wait_ms: 0 };
   const latencies = [];
   const countBefore = await count();
   const began = performance.now();
@@ -117,6 +124,7 @@ async function run({ call, count, items = 1 }, { clients, rate, warmUpMs, measur
       }
       const end = performance.now();
       result.succeeded += items;
+      result.longest_wait_ms = Math.max(result.longest_wait_ms, end - start - workMs);
       if (end >= from && end < until) measured += items;
       if (start >= from) latencies.push(end - start);
     }

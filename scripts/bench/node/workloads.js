@@ -4,6 +4,7 @@
 import { randomUUID } from 'node:crypto';
 import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
 // A run's own event, quota, queue or key.
@@ -16,6 +17,7 @@ const WORKER_CONCURRENCY = 256;
 // Primes, so that a tenant rarely repeats a cost.
 const TENANTS = 1009;
 const COST_MAX = 997;
+const CONTENDED = { slots: 20, workMs: 50 };
 
 // Each side loads only its own libraries.
 const require = createRequire(import.meta.url);
@@ -54,9 +56,9 @@ function connectRedis(options) {
   return new Redis(redisOptions(options));
 }
 
-function connectLimiter(options, points) {
+function connectLimiter(options, points, storeClient = connectRedis(options)) {
   const { RateLimiterRedis } = require('rate-limiter-flexible');
-  return new RateLimiterRedis({ storeClient: connectRedis(options), points, duration: 3600 });
+  return new RateLimiterRedis({ storeClient, points, duration: 3600 });
 }
 
 const tenantOf = (call) => `tenant-${call % TENANTS}`;
@@ -90,9 +92,15 @@ export const workloads = {
     };
   },
 
-  async 'take-tenants'({ url }) {
-    const perTenant = { rate: `tokens=${TOKENS_PER_HOUR}/1h,style=fixed` };
-    const quota = await connectFermata(url).defineQuota(NAME, { perTenant });
+  async 'take-family'(options) {
+    const parent = `${NAME}-parent`;
+    await connectFermata(options.url).defineQuota(parent, { rate: `tokens=${TOKENS_PER_HOUR}/month` });
+    return this['take-tenants'](options, '1m', parent);
+  },
+
+  async 'take-tenants'({ url }, window = '1h,style=fixed', parents) {
+    const perTenant = { rate: `tokens=${TOKENS_PER_HOUR}/${window}` };
+    const quota = await connectFermata(url).defineQuota(NAME, { perTenant, parents });
     let calls = 0;
     return {
       async call() {
@@ -103,11 +111,17 @@ export const workloads = {
     };
   },
 
-  async permit({ url }) {
-    const quota = await connectFermata(url).defineQuota(NAME, { max: JOBS_MAX });
+  'permit-contended'(options) {
+    return this.permit(options, CONTENDED);
+  },
+
+  async permit({ url }, { slots = JOBS_MAX, workMs } = {}) {
+    const quota = await connectFermata(url).defineQuota(NAME, { max: slots });
     return {
+      workMs,
       async call() {
         const permit = await quota.acquire();
+        if (workMs) await delay(workMs);
         await permit.release();
       },
       count: async () => (await stats(url)).succeeded,
@@ -125,8 +139,8 @@ export const workloads = {
     };
   },
 
-  async 'consume-tenants'(options) {
-    const limiter = connectLimiter(options, TOKENS_PER_HOUR);
+  async 'consume-tenants'(options, storeClient) {
+    const limiter = connectLimiter(options, TOKENS_PER_HOUR, storeClient);
     const keyOf = (call) => `${NAME}-${tenantOf(call)}`;
     let calls = 0;
     return {
@@ -142,13 +156,27 @@ export const workloads = {
     };
   },
 
-  async semaphore(options) {
+  async 'consume-family'(options) {
+    const storeClient = connectRedis(options);
+    const { call, count } = await this['consume-tenants'](options, storeClient);
+    const budget = connectLimiter(options, TOKENS_PER_HOUR, storeClient);
+    let calls = 0;
+    return { call: () => Promise.all([call(), budget.consume(NAME, costOf(calls++))]), count };
+  },
+
+  'semaphore-contended'(options) {
+    return this.semaphore(options, CONTENDED);
+  },
+
+  async semaphore(options, { slots = JOBS_MAX, workMs } = {}) {
     const { Semaphore } = require('redis-semaphore');
     const redis = connectRedis(options);
     return {
+      workMs,
       async call() {
-        const semaphore = new Semaphore(redis, NAME, JOBS_MAX);
+        const semaphore = new Semaphore(redis, NAME, slots);
         await semaphore.acquire();
+        if (workMs) await delay(workMs);
         await semaphore.release();
       },
       // Each release is one ZREM.

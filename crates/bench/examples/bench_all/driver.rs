@@ -20,6 +20,8 @@ use crate::sample::Sample;
 pub(crate) const LATENCY_METRICS: &[&str] =
     &["p50 ms", "p99 ms", "lone call p50 ms", "lone call p99 ms"];
 
+pub(crate) const CONTENTION_METRICS: &[&str] = &["per second", "longest wait ms"];
+
 const NODE_DIRECTORY: &str = "scripts/bench/node";
 const PYTHON_DIRECTORY: &str = "scripts/bench/python";
 /// Under full load, Node's compiler competes with the servers for the CPUs.
@@ -32,13 +34,17 @@ pub(crate) enum Call {
     NodeSubmit,
     NodeTake,
     NodeTenantTake,
+    NodeFamilyTake,
     NodePermit,
+    NodeContended,
     PythonTake,
     BullmqAdd,
     BullmqCycle,
     FlexibleConsume,
     FlexibleTenants,
+    FlexibleFamily,
     Semaphore,
+    SemaphoreContended,
     LimitsHit,
 }
 
@@ -46,6 +52,10 @@ pub(crate) enum Call {
 pub(crate) enum Mode {
     /// Yields items per second. Only [`Call::BullmqAdd`] has batches.
     Throughput { clients: usize, batch: u64 },
+    /// Yields calls per second, with one node of fermata instead of three.
+    OneNode,
+    /// Yields [`CONTENTION_METRICS`].
+    Contention,
     /// Yields [`LATENCY_METRICS`]: at this rate, and then with one call at a time.
     Latency { per_second: u32 },
 }
@@ -56,6 +66,8 @@ struct Output {
     per_second: f64,
     p50_ms: Option<f64>,
     p99_ms: Option<f64>,
+    /// Only Node.js reports it.
+    longest_wait_ms: Option<f64>,
     succeeded: u64,
     server_count: u64,
     errors: u64,
@@ -68,11 +80,15 @@ impl Call {
             Self::NodeSubmit
             | Self::NodeTake
             | Self::NodeTenantTake
+            | Self::NodeFamilyTake
+            | Self::NodeContended
             | Self::NodePermit
             | Self::PythonTake => "fermata",
             Self::BullmqAdd | Self::BullmqCycle => "BullMQ",
-            Self::Semaphore => "redis-semaphore",
-            Self::FlexibleConsume | Self::FlexibleTenants => "rate-limiter-flexible",
+            Self::Semaphore | Self::SemaphoreContended => "redis-semaphore",
+            Self::FlexibleConsume | Self::FlexibleTenants | Self::FlexibleFamily => {
+                "rate-limiter-flexible"
+            }
             Self::LimitsHit => "limits",
         }
     }
@@ -83,12 +99,16 @@ impl Call {
             Self::NodeTake => node("take"),
             Self::NodeTenantTake => node("take-tenants"),
             Self::NodePermit => node("permit"),
+            Self::NodeFamilyTake => node("take-family"),
+            Self::NodeContended => node("permit-contended"),
             Self::PythonTake => python("take"),
             Self::BullmqAdd => node("add"),
             Self::BullmqCycle => node("cycle"),
             Self::FlexibleConsume => node("consume"),
             Self::FlexibleTenants => node("consume-tenants"),
             Self::Semaphore => node("semaphore"),
+            Self::FlexibleFamily => node("consume-family"),
+            Self::SemaphoreContended => node("semaphore-contended"),
             Self::LimitsHit => python("hit"),
         }
     }
@@ -96,7 +116,10 @@ impl Call {
     /// Starts fresh servers, takes one sample and stops them.
     pub(crate) async fn measure(self, mode: Mode, duration: Duration) -> Sample {
         if self.system() == "fermata" {
-            let fermata = Fermata::start(&binary(), Pools::One).await;
+            let fermata = match mode {
+                Mode::OneNode => Fermata::start_one_node().await,
+                _ => Fermata::start(&binary(), Pools::One).await,
+            };
             let url = format!("http://{}", fermata.leader_address().await);
             let sample = self.sample(&url, mode, duration).await;
             return fermata.finish(sample).await;
@@ -135,6 +158,15 @@ impl Call {
                 }
                 let output = run(command, THROUGHPUT_WARM_UP, duration, &mut sample).await;
                 sample.values.push(output.per_second);
+            }
+            Mode::OneNode | Mode::Contention => {
+                let output = run(command(CLIENTS), THROUGHPUT_WARM_UP, duration, &mut sample).await;
+                sample.values.push(output.per_second);
+                sample.values.extend(
+                    output
+                        .longest_wait_ms
+                        .filter(|_| matches!(mode, Mode::Contention)),
+                );
             }
             Mode::Latency { per_second } => {
                 let mut at_rate = command(CLIENTS);

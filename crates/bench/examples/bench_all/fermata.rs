@@ -164,7 +164,7 @@ impl Client for Launcher {
     }
 }
 
-/// Three nodes with room for any backlog that a benchmark builds.
+/// A cluster with room for any backlog that a benchmark builds.
 pub(crate) struct Fermata {
     pub(crate) cluster: Cluster,
     /// The term after the setup.
@@ -176,6 +176,19 @@ impl Fermata {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let cluster = Cluster::start_binary(binary, directory, cluster_options()).await;
         Self::set_up(cluster, pools).await
+    }
+
+    pub(crate) async fn start_one_node() -> Self {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let options = ClusterOptions {
+            nodes: 1,
+            ..cluster_options()
+        };
+        Self::set_up(
+            Cluster::start_binary(&binary(), directory, options).await,
+            Pools::One,
+        )
+        .await
     }
 
     async fn set_up(cluster: Cluster, pools: Pools) -> Self {

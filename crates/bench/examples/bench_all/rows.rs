@@ -30,7 +30,10 @@ const PER_SECOND: &[&str] = &["per second"];
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Row {
     NodeTenantTake,
+    NodeFamilyTake,
     NodePermit,
+    NodeContended,
+    OneNode,
     NodeLoneTake,
     NodeTake,
     NodeSubmit,
@@ -111,6 +114,12 @@ const NODE_TENANT_TAKE: Pair = Pair {
     calls: [Call::NodeTenantTake, Call::FlexibleTenants],
     ..NODE_TAKE
 };
+const NODE_FAMILY_TAKE: Pair = Pair {
+    title: "Node.js `tryTake`, sliding rates under a parent with a budget",
+    calls: [Call::NodeFamilyTake, Call::FlexibleFamily],
+    targets: &[],
+    ..NODE_TAKE
+};
 const PYTHON_TAKE: Pair = Pair {
     title: "Python asyncio `try_take`",
     calls: [Call::PythonTake, Call::LimitsHit],
@@ -129,6 +138,18 @@ impl Pair {
         let workloads = self.calls.map(|call| library(call, CLIENTS, 1));
         let title = format!("{}, {CLIENTS} in flight", self.title);
         compare(&title, PER_SECOND, workloads, self.targets)
+    }
+
+    fn on_one_node(&self) -> Comparison {
+        let workloads = self
+            .calls
+            .map(|call| Workload::Library(call, Mode::OneNode));
+        compare(
+            &format!("{}, one node", self.title),
+            PER_SECOND,
+            workloads,
+            &[],
+        )
     }
 
     fn one_at_a_time(&self, targets: &'static [Target]) -> Comparison {
@@ -211,6 +232,15 @@ impl Row {
             Row::NodeLoneTake => NODE_TENANT_TAKE.one_at_a_time(&[AtLeast(0.33)]),
             Row::PythonTake => PYTHON_TAKE.throughput(),
             Row::NodePermit => NODE_PERMIT.throughput(),
+            Row::NodeFamilyTake => NODE_FAMILY_TAKE.throughput(),
+            Row::NodeContended => compare(
+                "Node.js permits, 20 slots, 256 callers and 50 ms of work",
+                driver::CONTENTION_METRICS,
+                [Call::NodeContended, Call::SemaphoreContended]
+                    .map(|call| Workload::Library(call, Mode::Contention)),
+                &[],
+            ),
+            Row::OneNode => return vec![NODE_TENANT_TAKE.on_one_node(), NODE_PERMIT.on_one_node()],
             Row::Single => {
                 against_etcd("Single launches, 256 connections", single, &[AtLeast(2.2)])
             }
