@@ -59,9 +59,7 @@ class TakeLists:
     def _join(self, lane: _Lane, body: Json) -> asyncio.Future[Result | None]:
         result: asyncio.Future[Result | None] = loop().create_future()
         lane.open.append((body, result))
-        if len(lane.open) == LIST_TAKES_MAX:
-            self._flush(lane)
-        elif not lane.timer:
+        if not lane.timer:
             self._lanes[lane.key] = lane
             delay = 0 if lane.in_flight < LISTS_IN_FLIGHT_MAX else LINGER_S
             lane.timer = loop().call_later(delay, self._flush, lane)
@@ -72,14 +70,14 @@ class TakeLists:
             lane.timer.cancel()
         takes = [take for take in lane.open if not take[1].done()]
         lane.open, lane.timer = [], None
-        if not takes:
-            if lane.in_flight == 0:
-                del self._lanes[lane.key]
-            return
-        lane.in_flight += 1
-        task = spawn(self._send(lane, takes))
-        task.add_done_callback(lambda _: self._finish(lane))
-        _cancel_when_abandoned(task, takes.copy())
+        for start in range(0, len(takes), LIST_TAKES_MAX):
+            part = takes[start : start + LIST_TAKES_MAX]
+            lane.in_flight += 1
+            task = spawn(self._send(lane, part))
+            task.add_done_callback(lambda _: self._finish(lane))
+            _cancel_when_abandoned(task, part.copy())
+        if lane.in_flight == 0:
+            del self._lanes[lane.key]
 
     def _finish(self, lane: _Lane) -> None:
         lane.in_flight -= 1

@@ -92,7 +92,7 @@ impl Pool {
         match result {
             Ok(PendingOutcome::Plain(outcome)) => outcomes.push(outcome),
             Ok(PendingOutcome::Job(number, repeated)) => {
-                outcomes.push(self.outcome_of(number, repeated))
+                outcomes.push(self.outcome_of(number, repeated));
             }
             Ok(PendingOutcome::Items(all)) => outcomes.extend(all),
             Err(refusal) => outcomes.resize(outcomes.len() + items, Outcome::Refused(refusal)),
@@ -267,24 +267,20 @@ impl Pool {
         attributes: &[Attribute],
         context: &mut ApplyContext,
     ) -> Result<Outcome, Refusal> {
+        let (definitions, header) = (&mut self.definitions, &mut self.header);
         match command {
             Command::PutEvent { event, if_revision } => {
-                self.definitions
-                    .put_event(event, *if_revision, attributes, &self.header)
+                definitions.put_event(event, *if_revision, attributes, header)
             }
             Command::DeleteEvent { event, if_revision } => self.delete_event(event, *if_revision),
             Command::PutCategory {
                 category,
                 if_revision,
-            } => self
-                .definitions
-                .put_category(category, *if_revision, &self.header),
+            } => definitions.put_category(category, *if_revision, header),
             Command::DeleteCategory {
                 category,
                 if_revision,
-            } => self
-                .definitions
-                .delete_category(category, *if_revision, &mut self.header),
+            } => definitions.delete_category(category, *if_revision, header),
             Command::PutQuota {
                 quota,
                 if_revision,

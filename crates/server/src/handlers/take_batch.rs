@@ -26,6 +26,9 @@ use crate::convert::to_api;
 use crate::protocol::response::{ApiError, extended_problem, json};
 use crate::state::AppState;
 
+const DENIED_EARLIER: &str =
+    "take denied when its request was first applied; it may pass under a new idempotency key";
+
 /// Lists of equal length.
 pub(super) struct TakeLists {
     pub(super) tenants: Vec<Option<String>>,
@@ -209,7 +212,11 @@ impl Runner<'_> {
                         self.app.denials.add(&take, 1);
                     }
                     let shared = self.share(&take);
-                    (*self.denial(&shared)).clone().into()
+                    let mut denial = (*self.denial(&shared)).clone();
+                    if takes.is_repeat && !shared.is_ruled_out {
+                        denial.detail = DENIED_EARLIER.into();
+                    }
+                    denial.into()
                 }
                 refusal => self.rejection_of_use(refusal),
             };

@@ -109,7 +109,7 @@ async fn grants(client: &Client, batches: &[Command]) -> Vec<bool> {
                 grants.extend(outcomes.iter().map(|outcome| match outcome {
                     Outcome::Job(job) => matches!(job.standing, JobStatus::Active { .. }),
                     outcome => *outcome == Outcome::Done,
-                }))
+                }));
             }
             other => client.violate(format!("{batch:?} returned {other:?}")),
         }

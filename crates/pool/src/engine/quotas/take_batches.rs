@@ -32,10 +32,8 @@ impl Pool {
         if self.repeat_of(&keyed)?.is_some() {
             return Ok(self.repeated_outcomes(batch, &keyed));
         }
-        if shared
-            .id
-            .as_ref()
-            .is_some_and(|id| self.holder_of_id(id).is_some())
+        if let Some(id) = &shared.id
+            && self.jobs.holder_of_id(id, &self.header).is_some()
         {
             return Err(Refusal::IdConflict);
         }

@@ -67,7 +67,7 @@ fn takes(id: &str, priority: i8, work: &[(&str, u64)]) -> (Command, Vec<Command>
 /// Every row but the receipts and the header, which has their digest.
 fn state(cluster: &mut Cluster) -> Vec<String> {
     let mut rows = vec![format!("{:?}", cluster.pool.stats())];
-    cluster.pool.begin_walk().unwrap();
+    cluster.pool.begin_walk().expect("no other walk");
     while cluster.pool.walk(100, &mut |row| {
         if !matches!(
             row,

@@ -37,7 +37,7 @@ fn outcomes_of_a_batch_are_restored() {
         Command::Takeover,
         Command::RaiseFormat { to: 5 },
         put("llm", |quota| {
-            quota.rates = vec![QuotaRate::new("tokens", 10, length)]
+            quota.rates = vec![QuotaRate::new("tokens", 10, length)];
         }),
     ];
     commands.extend(["a", "b"].map(|id| {

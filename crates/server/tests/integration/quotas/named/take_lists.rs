@@ -123,3 +123,17 @@ async fn malformed_list_names_its_field() {
     );
     assert_eq!(used(&node).await, json!([0, 0]));
 }
+
+#[tokio::test]
+async fn repeat_explains_a_denial_whose_cause_is_gone() {
+    let node = node_with(llm()).await;
+    let items = [keyed_item(TAKE, "k", list(&[None; 2], &[600, 600]))];
+    send(&node, items.clone()).await;
+    ok(node.put(QUOTA, json!({"units": ["tokens"]})).await);
+    let body = &send(&node, items).await[0]["body"];
+    assert_eq!(failures(body), json!([[1, 429, null]]));
+    assert!(
+        body["failures"].to_string().contains("new idempotency key"),
+        "{body}"
+    );
+}
