@@ -85,8 +85,16 @@ class Takes {
     if (!this.#last || !fits(this.#last.list, priority, units))
       this.#last = this.#group(priority, units);
     const { list, waiters } = this.#last;
-    list[2].push(tenant);
-    for (const unit of units) list[3].push(cost![unit]!);
+    const { 2: tenants, 3: amounts, 4: counts } = list;
+    const last = counts.length - 1;
+    const isSameAmount = (unit: string, at: number) =>
+      cost![unit] === amounts[last * units.length + at];
+    if (last >= 0 && tenants[last] === tenant && units.every(isSameAmount)) counts[last]!++;
+    else {
+      tenants.push(tenant);
+      counts.push(1);
+      for (const unit of units) amounts.push(cost![unit]!);
+    }
     return new Promise((resolve) => waiters.push(resolve));
   }
 
@@ -94,7 +102,7 @@ class Takes {
     const key = JSON.stringify([priority, units]);
     let group = this.#groups.get(key);
     if (!group) {
-      this.#groups.set(key, (group = { list: [priority, units, [], []], waiters: [] }));
+      this.#groups.set(key, (group = { list: [priority, units, [], [], []], waiters: [] }));
       this.#lists.push(group.list);
     }
     return group;

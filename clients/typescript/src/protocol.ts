@@ -111,6 +111,8 @@ export type TakeList = [
   tenants: (string | undefined)[],
   /** Take by take, in the order of `units`. */
   amounts: number[],
+  /** How many consecutive identical calls each take stands for. */
+  counts: number[],
 ];
 
 export interface PermitDemand extends Demand {

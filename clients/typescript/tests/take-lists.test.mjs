@@ -96,3 +96,12 @@ test("aborted take leaves an open list, and does not end one that was sent", asy
   isDown = false;
   assert.deepEqual(await Promise.all(takes), [true, true, "AbortError", "AbortError", true]);
 });
+
+test("identical neighbours in a list get their own results", async (t) => {
+  const [, quota] = await connect(t);
+  const takes = await Promise.all([..."aabbbc"].map((tenant) => quota.tryTake({ tenant })));
+  assert.deepEqual(
+    takes.map(({ remaining }) => remaining),
+    [0, 1, 2, 3, 4, 5],
+  );
+});

@@ -54,12 +54,14 @@ const heldCounter = (cluster: Cluster) => (quota: string) =>
   leases.values().filter((lease) => lease.covers(cluster, quota)).length;
 
 /** Neighbouring calls with the same outcome share a message. */
-const settler = (id: number) => (call: number, outcome: unknown) => {
-  const last = outbox.at(-1);
-  if (last?.[0] === "settled" && last[1] === id && last[3] === call && last[4] === outcome)
-    last[3]++;
-  else post(["settled", id, call, call + 1, outcome]);
-};
+const settler =
+  (id: number) =>
+  (call: number, outcome: unknown, count = 1) => {
+    const last = outbox.at(-1);
+    if (last?.[0] === "settled" && last[1] === id && last[3] === call && last[4] === outcome)
+      last[3] += count;
+    else post(["settled", id, call, call + count, outcome]);
+  };
 
 const granter = (id: number) => (call: number, rate: RateLeft | undefined) => {
   let last = outbox.at(-1);

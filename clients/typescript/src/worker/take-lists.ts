@@ -9,7 +9,7 @@ const LISTS_IN_FLIGHT_MAX = 2;
 const LINGER_MS = 5;
 
 export interface Reporter {
-  settle(call: number, outcome: Outcomes["tryTake"]): void;
+  settle(call: number, outcome: Outcomes["tryTake"], count: number): void;
   /** Like `settle`, and cheaper if no neighbour has the same outcome. */
   grant(call: number, rate: RateLeft | undefined): void;
 }
@@ -33,7 +33,6 @@ interface Part {
 
 interface Call extends Take {
   part: Part;
-  number: number;
 }
 
 /** The takes of one quota with the same priority and units. */
@@ -62,20 +61,24 @@ export class TakeLists {
         reject(reason);
       });
       let number = 0;
-      for (const [priority, units, tenants, amounts] of lists) {
+      for (const [priority, units, tenants, amounts, counts] of lists) {
         const key = JSON.stringify([path, priority, units]);
         const lane = this.#lanes.get(key) ?? { key, path, priority, units, open: [], inFlight: 0 };
         this.#lanes.set(key, lane);
-        const part = { operation, left: tenants.length, onFinished: undefined };
+        const part = { operation, left: 0, onFinished: undefined };
         parts.push(part);
         for (let at = 0; at < tenants.length; at++) {
+          const count = counts[at]!;
           lane.open.push({
             tenant: tenants[at],
             amounts,
             offset: at * units.length,
+            count,
+            number,
             part,
-            number: number++,
           });
+          part.left += count;
+          number += count;
         }
         if (lane.inFlight < LISTS_IN_FLIGHT_MAX) this.#flush(lane);
         else lane.timer ??= setTimeout(() => this.#flush(lane), LINGER_MS);
@@ -110,12 +113,16 @@ export class TakeLists {
   }
 }
 
-function report({ part, number }: Call, outcome: Outcomes["tryTake"], isShared: boolean): void {
+function report(
+  { part, number, count }: Call,
+  outcome: Outcomes["tryTake"],
+  isShared: boolean,
+): void {
   const { operation } = part;
   if (operation.signal.reason) return;
-  if (isShared || outcome[0]) operation.reporter.settle(number, outcome);
+  if (isShared || outcome[0]) operation.reporter.settle(number, outcome, count);
   else operation.reporter.grant(number, outcome[1]);
-  if (--part.left > 0) return;
+  if ((part.left -= count) > 0) return;
   if (--operation.parts === 0) operation.resolve();
   part.onFinished?.();
 }

@@ -15,7 +15,11 @@ const LIST_TAKES_MAX = 128;
 /** A counted take costs the cluster about as much as this many takes of a list. */
 const COUNT_MIN = 8;
 
+/** A take, or several identical ones. */
 export interface Take {
+  count: number;
+  /** The number of the first one's call. The others follow it. */
+  number: number;
   tenant: string | undefined;
   /** Has this take's amounts from `offset` on. */
   amounts: number[];
@@ -55,10 +59,11 @@ export class TakeRequests<T extends Take> {
   }
 
   send(takes: T[], hasLists = this.cluster.format >= TAKE_LISTS_FORMAT): void {
-    const groups = this.#identical(takes, hasLists ? takes.length / COUNT_MIN : Infinity);
-    if (!groups) for (const list of chunks(takes, LIST_TAKES_MAX)) this.#sendList(list);
+    const groups = this.#identical(takes, hasLists ? countOf(takes) / COUNT_MIN : Infinity);
+    if (!groups) for (const list of chunks(singles(takes), LIST_TAKES_MAX)) this.#sendList(list);
     for (const group of groups ?? []) {
-      for (const counted of chunks(group, COUNT_MAX)) this.#sendCounted(counted);
+      if (countOf(group) <= COUNT_MAX) this.#sendCounted(group);
+      else for (const counted of chunks(singles(group), COUNT_MAX)) this.#sendCounted(counted);
     }
   }
 
@@ -104,24 +109,26 @@ export class TakeRequests<T extends Take> {
   /** Sends identical takes, of which a part may be granted. */
   #sendCounted(takes: T[], isRest = false): void {
     const first = takes[0]!;
-    const count = takes.length > 1 ? takes.length : undefined;
+    const count = countOf(takes);
     const cost = this.#byUnit((at) => amountOf(first, at));
-    this.#post(
-      takes,
-      { count, cost, tenant: first.tenant, priority: this.shared.priority },
-      1,
-      (answer) => {
-        const granted = grantedOf(answer, takes.length);
-        const rate = rateOf(answer);
-        if (granted === 0)
-          return this.#reportAll(takes, [rejection(answer.status, answer.body), rate]);
-        this.#reportAll(takes.slice(0, granted), [undefined, rate]);
-        // The others ask again, to get their denial. Against a rate that keeps refilling, a group
-        // would in effect wait, so the third round is one of single takes.
-        for (const rest of chunks(takes.slice(granted), isRest ? 1 : COUNT_MAX))
-          this.#sendCounted(rest, true);
-      },
-    );
+    const body = {
+      count: count > 1 ? count : undefined,
+      cost,
+      tenant: first.tenant,
+      priority: this.shared.priority,
+    };
+    this.#post(takes, body, 1, (answer) => {
+      const granted = grantedOf(answer, count);
+      const rate = rateOf(answer);
+      if (granted === count) return this.#reportAll(takes, [undefined, rate]);
+      if (granted === 0)
+        return this.#reportAll(takes, [rejection(answer.status, answer.body), rate]);
+      const rest = singles(takes);
+      this.#reportAll(rest.splice(0, granted), [undefined, rate]);
+      // The others ask again, to get their denial. Against a rate that keeps refilling, a group
+      // would in effect wait, so the third round is one of single takes.
+      for (const group of chunks(rest, isRest ? 1 : COUNT_MAX)) this.#sendCounted(group, true);
+    });
   }
 
   #byUnit<V>(valueAt: (at: number) => V): Record<string, V> | undefined {
@@ -146,6 +153,19 @@ export class TakeRequests<T extends Take> {
 }
 
 const amountOf = ({ amounts, offset }: Take, unit: number) => amounts[offset + unit]!;
+
+const countOf = (takes: Take[]) => takes.reduce((sum, { count }) => sum + count, 0);
+
+function singles<T extends Take>(takes: T[]): T[] {
+  const all = [];
+  for (const take of takes) {
+    if (take.count === 1) all.push(take);
+    else
+      for (let at = 0; at < take.count; at++)
+        all.push({ ...take, count: 1, number: take.number + at });
+  }
+  return all;
+}
 
 function chunks<T>(items: T[], size: number): T[][] {
   const parts = [];
