@@ -112,7 +112,8 @@ fn exec_and_a_worker_run_against_a_newer_server() {
 
 #[test]
 fn violated_invariant_warns_without_failing_health() {
-    let cluster = Cluster::start();
+    // Storing the event waits for the first election, which `health` does not.
+    let cluster = cluster_with_event();
     let url = proxy(&cluster, |body| {
         let with_violations = r#""invariant_violations":
             {"count": 1, "first_location": "a.rs:7", "detail": "at a.rs:7"}, "nodes":"#;

@@ -194,6 +194,10 @@ impl Caller {
         match client.draw(0..30) {
             0 => report.push(throttle),
             1..=3 if has_tenant => report.extend([throttle, Attribute::TenantOnly]),
+            // A run must see a tenant of this quota back off, and has few such permits.
+            10..=15 if has_tenant && permit.starts_with(CHAT) => {
+                report.extend([throttle, Attribute::TenantOnly]);
+            }
             4..=8 => {
                 let mut reading = VendorReading::default();
                 (reading.unit, reading.limit) = (REQUESTS.into(), client.draw(20..50));
