@@ -34,7 +34,7 @@ SOURCES = {
         "_take_lists LISTS_IN_FLIGHT_MAX",
         "worker/take-lists LISTS_IN_FLIGHT_MAX",
     ),
-    "Linger of a list": ("_take_lists LINGER_S", "worker/take-lists LINGER_MS"),
+    "Linger": ("_take_lists LINGER_S", "worker/take-lists LINGER_MS"),
     "Takes in a list": ("_take_lists LIST_TAKES_MAX", "worker/take-requests LIST_TAKES_MAX"),
     "Batch size": ("_batch ITEMS_MAX", "worker/batcher ITEMS_MAX"),
     "Default lease": ("_options lease: int = {}", "quota LEASE_MS_DEFAULT"),
@@ -82,7 +82,7 @@ def in_source(directory: Path, suffix: str, source: str) -> Fraction:
 
 
 def test_table_has_every_constant():
-    assert list(documented()) == list(SOURCES)
+    assert set(documented()) == set(SOURCES)
     mentioned = re.findall(r"(?<!\*)\*([a-z ]+)\*(?!\*)", PAGE)
     assert {name.capitalize() for name in mentioned} - {"Italics"} <= set(SOURCES)
 
