@@ -90,6 +90,7 @@ mod compat;
 mod description;
 mod endpoints;
 mod error;
+mod formats;
 mod notify;
 pub mod permit;
 mod response;

@@ -6,9 +6,8 @@ use fermata_api::routes;
 
 use super::quota_use::keyed;
 use crate::error::ClientError;
+use crate::formats::LEDGER;
 use crate::transport::Client;
-
-const FORMAT: u32 = 5;
 
 /// A credit, from [`Client::credit_quota`].
 ///
@@ -55,7 +54,7 @@ impl Client {
     ) -> Result<CreditView, ClientError> {
         let target = routes::path(routes::QUOTA_CREDITS_CLEAR, name);
         let response = self.post(target, request).await;
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(LEDGER, response).await
     }
 }
 
@@ -93,6 +92,6 @@ impl CreditBuilder {
     pub async fn send(self) -> Result<CreditView, ClientError> {
         let call = keyed(routes::QUOTA_CREDITS, &self.quota, &self.request, self.key)?;
         let response = self.client.send(&call).await?.value();
-        self.client.explain_old_nodes(FORMAT, response).await
+        self.client.explain_old_nodes(LEDGER, response).await
     }
 }

@@ -9,12 +9,9 @@ use http::{HeaderValue, Method};
 
 use super::quota_controls::tenant_path;
 use crate::error::ClientError;
+use crate::formats::{LEDGER, NAMED_QUOTAS};
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
-
-/// The first format with named quotas.
-pub(super) const FORMAT: u32 = 3;
-const UNITS_FORMAT: u32 = 5;
 
 /// Named quotas. Below format 3, these requests fail with `membership_conflict`.
 impl Client {
@@ -28,9 +25,9 @@ impl Client {
         self.check_replace::<Quota>(&target, quota.revision).await?;
         let response = self.put(target, quota).await;
         let format = if quota.units.is_empty() {
-            FORMAT
+            NAMED_QUOTAS
         } else {
-            UNITS_FORMAT
+            LEDGER
         };
         self.explain_old_nodes(format, response).await
     }
@@ -41,7 +38,7 @@ impl Client {
     /// Codes include `unknown_pool`.
     pub async fn get_quota(&self, name: &str) -> Result<Quota, ClientError> {
         let response = self.get(routes::path(routes::QUOTA, name)).await;
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(NAMED_QUOTAS, response).await
     }
 
     /// Returns a page of quotas and their usage, by name.
@@ -50,7 +47,7 @@ impl Client {
     /// See [`ClientError`].
     pub async fn list_quotas(&self, query: &PageQuery) -> Result<Page<Quota>, ClientError> {
         let response = self.page(routes::QUOTAS, query).await;
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(NAMED_QUOTAS, response).await
     }
 
     /// Deletes a quota.
@@ -59,7 +56,7 @@ impl Client {
     /// Codes include `unknown_pool`, and `in_use` while events or unfinished jobs use it.
     pub async fn delete_quota(&self, name: &str) -> Result<(), ClientError> {
         let response = self.delete(routes::path(routes::QUOTA, name)).await;
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(NAMED_QUOTAS, response).await
     }
 
     /// Deletes a quota if it has this revision.
@@ -72,7 +69,7 @@ impl Client {
         let mut call = ApiRequest::new(Method::DELETE, routes::path(routes::QUOTA, name));
         call.header = Some(("if-match", tag));
         let response = self.send(&call).await?.accepted();
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(NAMED_QUOTAS, response).await
     }
 
     /// Returns a page of the tenants with queued jobs or takes, the largest backlog first.
@@ -86,7 +83,7 @@ impl Client {
     ) -> Result<Page<TenantUsage>, ClientError> {
         let route = routes::path(routes::QUOTA_TENANTS, name);
         let query = TenantsQuery::new(TenantSort::Backlog, query.clone());
-        self.explain_old_nodes(FORMAT, self.page(&route, &query).await)
+        self.explain_old_nodes(NAMED_QUOTAS, self.page(&route, &query).await)
             .await
     }
 
@@ -101,7 +98,7 @@ impl Client {
     ) -> Result<Page<TenantUsage>, ClientError> {
         let route = routes::path(routes::QUOTA_TENANTS, name);
         let response = self.page(&route, query).await;
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(NAMED_QUOTAS, response).await
     }
 
     /// Returns a tenant's plan, limits, condition and spending. It charges nothing, and needs nodes of 0.5.0.

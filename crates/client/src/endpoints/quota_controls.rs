@@ -10,12 +10,9 @@ use fermata_api::routes;
 use http::Method;
 
 use crate::error::ClientError;
+use crate::formats::{LEDGER, LIMIT_OVERRIDES, QUOTA_CONTROLS};
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
-
-const FORMAT: u32 = 4;
-const CLEAR_LIMITS_FORMAT: u32 = 5;
-const BILLING_DAY_FORMAT: u32 = 5;
 
 /// Operating a quota. Below format 4, these requests fail with `membership_conflict`.
 impl Client {
@@ -25,7 +22,7 @@ impl Client {
     /// Codes include `unknown_pool`.
     pub async fn quota_overrides(&self, name: &str) -> Result<QuotaOverrides, ClientError> {
         let response = self.get(routes::path(routes::QUOTA_OVERRIDES, name)).await;
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(QUOTA_CONTROLS, response).await
     }
 
     /// Overrides the named limits, and returns all overrides of that tenant, or the quota's own.
@@ -39,7 +36,7 @@ impl Client {
     ) -> Result<QuotaOverrides, ClientError> {
         let call = ApiRequest::new(Method::POST, routes::path(routes::QUOTA_OVERRIDES, name));
         let response = self.send(&call.json(request)?).await?.value();
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(QUOTA_CONTROLS, response).await
     }
 
     /// Clears the overrides of a tenant, or else the quota's own.
@@ -67,7 +64,7 @@ impl Client {
     ) -> Result<QuotaOverrides, ClientError> {
         let target = routes::path(routes::QUOTA_OVERRIDES_CLEAR, name);
         let response = self.post(target, request).await;
-        self.explain_old_nodes(CLEAR_LIMITS_FORMAT, response).await
+        self.explain_old_nodes(LIMIT_OVERRIDES, response).await
     }
 
     /// Stops the starts of a tenant, or else of the whole quota, for at least `for_s` seconds.
@@ -85,7 +82,7 @@ impl Client {
         let response = self
             .post(routes::path(routes::QUOTA_BACKOFF, name), &request)
             .await;
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(QUOTA_CONTROLS, response).await
     }
 
     /// Ends the backoff of a tenant, or else the quota's own.
@@ -121,7 +118,7 @@ impl Client {
             }
             None => self.delete(target).await,
         };
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(QUOTA_CONTROLS, response).await
     }
 
     /// Sets a tenant's plan, its billing day or both; a field that is unset keeps its value. The
@@ -135,7 +132,7 @@ impl Client {
         tenant: &str,
         assignment: &PlanAssignment,
     ) -> Result<TenantUsage, ClientError> {
-        let format = assignment.starts_on.map_or(FORMAT, |_| BILLING_DAY_FORMAT);
+        let format = assignment.starts_on.map_or(QUOTA_CONTROLS, |_| LEDGER);
         let response = self.put(tenant_path(name, tenant), assignment).await;
         self.explain_old_nodes(format, response).await
     }
@@ -145,7 +142,7 @@ impl Client {
             target = format!("{target}?tenant={}", routes::encode(tenant));
         }
         let response = self.delete(target).await;
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(QUOTA_CONTROLS, response).await
     }
 
     /// Discards what the selected rates have counted, or predicts the result.
@@ -166,7 +163,7 @@ impl Client {
             call.once_only()
         };
         let response = self.send(&call).await?.value();
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(QUOTA_CONTROLS, response).await
     }
 }
 

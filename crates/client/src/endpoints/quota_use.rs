@@ -18,8 +18,8 @@ use tokio::runtime::Handle;
 use tracing::debug;
 use uuid::Uuid;
 
-use super::named_quotas::FORMAT;
 use crate::error::ClientError;
+use crate::formats::NAMED_QUOTAS;
 use crate::transport::Client;
 use crate::transport::request::{ApiRequest, seconds_rounded_up};
 
@@ -98,7 +98,7 @@ impl Client {
 
     async fn use_quota(&self, call: &ApiRequest) -> Result<QuotaReceipt, ClientError> {
         let response = self.send(call).await?.value();
-        self.explain_old_nodes(FORMAT, response).await
+        self.explain_old_nodes(NAMED_QUOTAS, response).await
     }
 }
 

@@ -4,13 +4,11 @@ use fermata_api::routes;
 use fermata_api::usage::{Spending, SpendingQuery, UsageFormat, UsageHistory, UsageQuery};
 use http::Method;
 
-use super::named_quotas::FORMAT;
 use super::query_string;
 use crate::error::ClientError;
+use crate::formats::{LEDGER, NAMED_QUOTAS};
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
-
-const BILLING_MONTHS_FORMAT: u32 = 5;
 
 impl Client {
     /// Returns what each quota under this one has spent. The query's `format` is ignored; use [`Spending::to_csv`].
@@ -27,8 +25,7 @@ impl Client {
         let response = self
             .get(routes::path(routes::QUOTA_SPENDING, name) + &query_string(&query)?)
             .await;
-        self.explain_old_nodes(BILLING_MONTHS_FORMAT, response)
-            .await
+        self.explain_old_nodes(LEDGER, response).await
     }
 
     /// Returns the history of `cap:KEY`, `event:ID` or `rate:KEY`. That of a quota is `cap:NAME`.
@@ -65,5 +62,5 @@ fn target(
 
 /// The cluster format that the query needs.
 fn format_for(query: &UsageQuery) -> u32 {
-    query.month.map_or(FORMAT, |_| BILLING_MONTHS_FORMAT)
+    query.month.map_or(NAMED_QUOTAS, |_| LEDGER)
 }

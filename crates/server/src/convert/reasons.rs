@@ -1,4 +1,4 @@
-//! Grades and words the pool's reasons, after hiding what the reader may not see (S113, S163).
+//! Classifies and describes the pool's reasons, after hiding what the reader may not see (S113, S163).
 
 use fermata_api::condition::{self, ConditionState as State, Severity};
 use fermata_api::flow::PoolStatus;
@@ -16,7 +16,7 @@ use super::to_api::time;
 use super::visibility::Visibility;
 
 /// The reason's code, state, severity and released status.
-fn grade(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity, PoolStatus) {
+fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity, PoolStatus) {
     use PoolStatus::{
         AtLimit, BackingOff, Blocked, Failing, NoServer, Paused, Saturated, Throttled,
     };
@@ -68,7 +68,7 @@ pub(crate) fn convert(
         WindowLabel::of(pool, &reason.scope),
         pool.quota_rate_of(&reason.scope),
     );
-    let (code, state, severity, status) = grade(reason, label.period.is_some());
+    let (code, state, severity, status) = classify(reason, label.period.is_some());
     let mut shown = condition::Reason::default();
     (shown.code, shown.state, shown.severity) = (code.to_owned(), state, severity);
     if let Cause::Failing(count) | Cause::FailedPermits(count) | Cause::Denials(count) =
@@ -77,15 +77,19 @@ pub(crate) fn convert(
         shown.count = Some(count);
     }
     if !visibility.sees_scope(pool, &reason.scope) {
-        "the next job waits for a limit of another owner".clone_into(&mut shown.message);
+        "the next job waits for a limit that this key may not read".clone_into(&mut shown.message);
         return (status, shown);
     }
-    shown.limit = match (&reason.cause, code) {
-        (_, "slots") => Some("max".to_owned()),
-        (Cause::Stalled(Stall::Rate { .. }), _)
-        | (_, "rate" | "spent" | "too_costly" | "running_out" | "used_up" | "reserved") => {
-            rate.map(QuotaRate::name)
-        }
+    shown.limit = match &reason.cause {
+        Cause::Stalled(Stall::Slots { .. }) => Some("max".to_owned()),
+        Cause::Stalled(Stall::Rate { .. })
+        | Cause::Short(_)
+        | Cause::Paced(_)
+        | Cause::Spent(..)
+        | Cause::TooCostly(..)
+        | Cause::RunningOut(_)
+        | Cause::UsedUp
+        | Cause::Reserved(_) => rate.map(QuotaRate::name),
         _ => None,
     };
     (shown.quota, shown.tenant, shown.at) = (label.quota, label.tenant, reason.at.map(time));
@@ -145,10 +149,10 @@ pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
         Cause::TenantMemory(percent) => {
             format!("tenants use {percent}% of their memory; raise the memory budget")
         }
-        Cause::Short(short) => shortfall(pool, short, rate),
+        Cause::Short(short) => insufficient_message(pool, short, rate),
         Cause::Reserved(_) => limit() + " is reserved for another job",
         Cause::Paced(Some(count)) => {
-            format!("{} follows its vendor, and spreads {count} evenly", limit())
+            format!("{} is paced at {count}, which its vendor allows", limit())
         }
         _ => limit() + " spreads its starts evenly while tenants compete for it",
     }
@@ -200,7 +204,7 @@ fn stalled(pool: &Pool, id: &str, stall: &Stall) -> String {
     }
 }
 
-fn shortfall(pool: &Pool, short: &JobRate, defined: Option<&QuotaRate>) -> String {
+fn insufficient_message(pool: &Pool, short: &JobRate, defined: Option<&QuotaRate>) -> String {
     let (name, rate, unit) = (
         names::owner(pool, &short.window),
         short.rate,

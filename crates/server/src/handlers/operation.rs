@@ -25,7 +25,7 @@ use super::launch::single::SingleLaunch;
 use super::ownership::Confirmation;
 use super::quota_use::{QuotaRequest, SharedUse};
 use super::take::RateResult;
-use super::take_batch::Takes;
+use super::take_batch::BatchedTakes;
 use crate::convert::rejections;
 use crate::convert::visibility::Visibility;
 use crate::protocol::deadline::Deadline;
@@ -58,7 +58,7 @@ pub(super) enum Step {
 /// A request with an id that the state denies, unless an earlier proposal has that id.
 pub(super) enum Unverified {
     Take(QuotaRequest, Arc<SharedUse>),
-    Batch(Box<Takes>),
+    Batch(Box<BatchedTakes>),
 }
 
 /// What is needed to finish an operation whose command was proposed.
@@ -68,7 +68,7 @@ pub(super) enum Pending {
     /// Has the count of a counted take.
     UseQuota(Arc<SharedUse>, Option<u32>),
     Withdrawal(Arc<SharedUse>, Arc<str>),
-    TakeBatch(Box<Takes>),
+    TakeBatch(Box<BatchedTakes>),
     TakeRate(Take),
     /// A cancellation of this job, or the completion of this attempt.
     End(Box<str>, Option<u32>),
@@ -86,7 +86,7 @@ pub(super) enum Reply {
     /// The id of a take that waits its turn.
     Waiting(Arc<str>),
     Rate(Take, RateResult),
-    Takes(Box<Takes>),
+    Takes(Box<BatchedTakes>),
 }
 
 /// Runs operations of one sender, which share their quorum confirmations and their proposal.

@@ -28,7 +28,7 @@ use fermata_pool::time::Instant;
 use http::HeaderMap;
 
 use super::operation::{Operation, Pending, Reply, Runner, Step, Unverified};
-use super::take_batch::TakeLists;
+use super::take_batch::TakeColumns;
 use crate::convert::from_api::invalid;
 use crate::convert::{named_quotas, to_api};
 use crate::idempotency::job_id::{self, IdSeed};
@@ -82,7 +82,7 @@ pub(super) struct QuotaRequest {
     /// How many identical takes it stands for (S114).
     count: Option<u32>,
     /// The tenants and costs of a batch of takes, for which `request` has the rest.
-    lists: Option<TakeLists>,
+    lists: Option<TakeColumns>,
     /// Whether the id comes from an idempotency key.
     pub(super) is_derived: bool,
     /// Whether that id belongs to the sender's owner (S111).
@@ -101,7 +101,7 @@ impl QuotaRequest {
         key: Option<&str>,
         timeout_s: u64,
     ) -> Result<Self, ProblemDetails> {
-        let lists = TakeLists::extract(&mut body, timeout_s).map_err(invalid)?;
+        let lists = TakeColumns::extract(&mut body, timeout_s).map_err(invalid)?;
         let mut request = named_quotas::quota_use(name, body.cost, body.tenant);
         let default = principal.restrictions().cap_priority(0);
         request.priority = body.priority.map_or(default, Priority::get);
@@ -273,8 +273,8 @@ impl Runner<'_> {
         shared
     }
 
-    /// Whose id the request has.
-    pub(super) fn sender_of_use(&self, request: &QuotaRequest) -> Vec<Attribute> {
+    /// The attributes that scope the request's id to its owner.
+    pub(super) fn id_attributes(&self, request: &QuotaRequest) -> Vec<Attribute> {
         let derived = request.is_scoped.then_some(Attribute::DerivedId);
         Vec::from_iter(self.owner.clone().into_iter().chain(derived))
     }
@@ -289,7 +289,7 @@ impl Runner<'_> {
     }
 
     fn propose_use(&self, it: QuotaRequest, shared: Arc<SharedUse>) -> Step {
-        let mut attributes = self.sender_of_use(&it);
+        let mut attributes = self.id_attributes(&it);
         attributes.extend(it.count.map(Attribute::Takes));
         attributes.extend(it.usage_id.map(|id| Attribute::UsageId(id.into())));
         attributes.extend(it.if_known.then_some(Attribute::IfKnown));

@@ -29,14 +29,14 @@ use crate::state::AppState;
 const DENIED_EARLIER: &str =
     "take denied when its request was first applied; it may pass under a new idempotency key";
 
-/// Lists of equal length.
-pub(super) struct TakeLists {
+/// The `tenants` and `costs` of a request, with one row for each take.
+pub(super) struct TakeColumns {
     pub(super) tenants: Vec<Option<String>>,
     /// In the order of the request's costs. Empty if all takes have the same.
     amounts: Vec<Vec<u64>>,
 }
 
-impl TakeLists {
+impl TakeColumns {
     /// Takes the lists out of a body, and leaves their names in its `cost`.
     pub(super) fn extract(
         body: &mut QuotaTake,
@@ -79,7 +79,7 @@ impl TakeLists {
 }
 
 /// A batch on its way from the request to the response.
-pub(super) struct Takes {
+pub(super) struct BatchedTakes {
     request: QuotaRequest,
     count: usize,
     /// The takes that are valid and authorized, and their positions in the request.
@@ -109,7 +109,7 @@ impl Runner<'_> {
     pub(super) async fn prepare_batch(
         &mut self,
         request: QuotaRequest,
-        lists: TakeLists,
+        lists: TakeColumns,
     ) -> Result<Step, ApiError> {
         self.require_format(BATCHES).await?;
         let mut takes = self.check_takes(request, lists).await?;
@@ -133,10 +133,10 @@ impl Runner<'_> {
     async fn check_takes(
         &mut self,
         request: QuotaRequest,
-        lists: TakeLists,
-    ) -> Result<Box<Takes>, ApiError> {
+        lists: TakeColumns,
+    ) -> Result<Box<BatchedTakes>, ApiError> {
         let (mut take, principal) = (request.request.clone(), self.principal);
-        let mut takes = Box::new(Takes {
+        let mut takes = Box::new(BatchedTakes {
             count: lists.tenants.len(),
             batch: TakeBatch::new(take.clone()),
             positions: Vec::with_capacity(lists.tenants.len()),
@@ -172,16 +172,19 @@ impl Runner<'_> {
         Ok(takes)
     }
 
-    fn propose_batch(&self, takes: Box<Takes>) -> Step {
+    fn propose_batch(&self, takes: Box<BatchedTakes>) -> Step {
         let command = Command::TakeBatch(Box::new(takes.batch.clone()));
         Step::Propose(
-            command.with(self.sender_of_use(&takes.request)),
+            command.with(self.id_attributes(&takes.request)),
             Pending::TakeBatch(takes),
         )
     }
 
     /// Denies a batch of which the state ruled out every take, unless an earlier proposal had its id.
-    pub(super) fn finish_denied_batch(&mut self, mut takes: Box<Takes>) -> Result<Step, ApiError> {
+    pub(super) fn finish_denied_batch(
+        &mut self,
+        mut takes: Box<BatchedTakes>,
+    ) -> Result<Step, ApiError> {
         takes.is_repeat = self.is_repeat(&takes.request.request);
         if takes.is_repeat {
             return Ok(self.propose_batch(takes));
@@ -192,7 +195,7 @@ impl Runner<'_> {
     /// Consumes one outcome for each take of the command.
     pub(super) fn finish_batch(
         &mut self,
-        mut takes: Box<Takes>,
+        mut takes: Box<BatchedTakes>,
         outcomes: &mut impl Iterator<Item = Outcome>,
     ) -> Result<Step, ApiError> {
         let refusals =
@@ -227,7 +230,7 @@ impl Runner<'_> {
     }
 }
 
-impl Takes {
+impl BatchedTakes {
     fn valid(&self) -> impl Iterator<Item = QuotaUse> {
         (0..).map_while(|item| self.batch.take(item))
     }

@@ -1,5 +1,6 @@
 //! Listing, finding and reading the tenants of a quota.
 
+use std::iter::once_with;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -126,15 +127,14 @@ async fn search(
         Arc::from(query.after.as_deref().unwrap_or_default()),
     );
     'scan: for _ in 0..STEPS_MAX {
-        let all = app
-            .replica
-            .read(|pool| pool.known_tenants(quota, &after, NAMES_PER_STEP));
-        let names = Vec::from_iter(select(
-            visibility.tenants(),
-            &after,
-            all.into_iter(),
-            |it| Some(it.into()),
-        ));
+        // Lazy, because a key with its own list of tenants needs no scan.
+        let all = once_with(|| {
+            app.replica
+                .read(|pool| pool.known_tenants(quota, &after, NAMES_PER_STEP))
+        });
+        let names = Vec::from_iter(select(visibility.tenants(), &after, all.flatten(), |it| {
+            Some(it.into())
+        }));
         if names.is_empty() {
             return Page { items, after: None };
         }

@@ -17,11 +17,10 @@ use tokio::time::timeout;
 
 use super::LONE_MAX;
 use crate::error::ClientError;
+use crate::formats::BATCHES;
 use crate::transport::request::ApiRequest;
 use crate::transport::{ApiResponse, Client, final_error};
 
-/// The first format whose takes may have `tenants` and `costs`.
-const FORMAT: u32 = 5;
 /// A list stays open until another request of its lane ends, or for this long.
 const LINGER: Duration = Duration::from_millis(5);
 /// Short enough for a burst to keep the client and the cluster busy at the same time.
@@ -64,10 +63,10 @@ struct Waiter {
 }
 
 /// Counts a request in its lane until it is dropped.
-struct Turn(Client, LaneKey);
+struct LaneGuard(Client, LaneKey);
 
 enum Admission {
-    Alone(Turn),
+    Alone(LaneGuard),
     Listed(oneshot::Receiver<Option<TakeResult>>),
 }
 
@@ -92,8 +91,8 @@ impl Client {
         alone: impl Future<Output = TakeResult>,
     ) -> TakeResult {
         let has_lists =
-            self.last_seen_format() >= Some(FORMAT) && self.shared.combiner.support.is_likely();
-        let _turn = match has_lists.then(|| self.admit_take(call, take)) {
+            self.last_seen_format() >= Some(BATCHES) && self.shared.combiner.support.is_likely();
+        let _guard = match has_lists.then(|| self.admit_take(call, take)) {
             Some(Admission::Listed(result)) => match result.await {
                 Ok(Some(result)) => return result,
                 Ok(None) => None,
@@ -106,7 +105,7 @@ impl Client {
                     ));
                 }
             },
-            Some(Admission::Alone(turn)) => Some(turn),
+            Some(Admission::Alone(guard)) => Some(guard),
             None => None,
         };
         alone.await
@@ -129,7 +128,7 @@ impl Client {
         let is_new = lane.open.is_none();
         lane.requests += usize::from(is_new);
         if is_new && lane.requests <= LONE_MAX {
-            return Admission::Alone(Turn(self.clone(), key));
+            return Admission::Alone(LaneGuard(self.clone(), key));
         }
         let (list, (reply, result)) = (
             Arc::clone(lane.open.get_or_insert_default()),
@@ -139,16 +138,16 @@ impl Client {
         if lock(&list.waiters).len() == LIST_TAKES_MAX {
             lane.close_list();
         }
-        // A runtime that is shutting down drops the turn at once, which takes the lock.
+        // A runtime that is shutting down drops the guard at once, which takes the lock.
         drop(lanes);
         if is_new {
-            tokio::spawn(Turn(self.clone(), key).send_list(list, call.clone()));
+            tokio::spawn(LaneGuard(self.clone(), key).send_list(list, call.clone()));
         }
         Admission::Listed(result)
     }
 }
 
-impl Turn {
+impl LaneGuard {
     /// The list takes the route and the idempotency key of `call`, the request of its first take.
     async fn send_list(self, list: Arc<List>, call: ApiRequest) {
         let Self(client, key) = &self;
@@ -185,7 +184,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for LaneGuard {
     fn drop(&mut self) {
         let mut lanes = self.0.take_lanes();
         if let Some(lane) = lanes.get_mut(&self.1) {
