@@ -38,7 +38,8 @@ def test_tutorial(terminal):
 
     terminal.run(set_budget)
     assert terminal.run(ask).startswith(TEXT)
-    assert terminal.used("openai") == [INPUT_TOKENS + OUTPUT_TOKENS] * 2
+    used = INPUT_TOKENS + OUTPUT_TOKENS
+    assert terminal.used("openai") == [200, used], "the minute counts the maximum output"
 
     (state,) = terminal.directory.glob("fermata-dev-*")
     node.send_signal(signal.SIGINT)
