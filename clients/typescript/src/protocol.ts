@@ -26,7 +26,7 @@ export interface PresetCost {
   unpriced?: string;
   /** The warning if the quota counts any of the units. */
   unmetered?: string;
-  /** If so, only a cluster without usage IDs needs that warning. */
+  /** A batch is charged when its result is read, if the cluster supports usage IDs. */
   isBatch?: boolean;
   /** The most that the request may cost. 0 means that it cannot spend the unit. */
   worst?: Cost;
@@ -104,12 +104,12 @@ export interface Demand {
   deadline: number;
 }
 
-/** Takes that differ only in their tenants and amounts. It is a tuple, because every tick has some. */
+/** Takes with the same priority and units, stored by column to make them cheap to clone. */
 export type TakeList = [
   priority: number | undefined,
   units: string[],
   tenants: (string | undefined)[],
-  /** Take by take, in the order of `units`. */
+  /** One amount for each unit of the first take, then of the second, and so on. */
   amounts: number[],
   /** How many consecutive identical calls each take stands for. */
   counts: number[],
@@ -179,7 +179,7 @@ export interface Operations {
 
 /** The operations that carry many calls, and what each of those calls gets. */
 export interface Outcomes {
-  /** Only the state, if the launch says all the rest. */
+  /** Only the state, if the caller can derive the other fields from its request. */
   submit: JobState | JobView | Failed;
   tryTake: [error?: ErrorData, rate?: RateLeft];
 }

@@ -2,7 +2,7 @@ import { runInNewContext } from "node:vm";
 import { shown } from "./errors";
 
 /** Timers overflow shortly after this. */
-export const DURATION_MS_MAX = 24 * 86_400_000;
+const DURATION_MS_MAX = 24 * 86_400_000;
 
 // Fake timers replace `hrtime` and `performance`, even before this module loads, but not `uptime`.
 const uptime = process.uptime.bind(process);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-test("worker has no import cycle, even of types", () => {
+test("package has no import cycle, even of types", () => {
   const checked = new Set();
   const visit = (file, importers) => {
     const chain = [...importers, file.href];
@@ -14,6 +14,8 @@ test("worker has no import cycle, even of types", () => {
       visit(new URL(`${path}.ts`, file), chain);
     }
   };
-  visit(new URL("../src/worker/main.ts", import.meta.url), []);
-  assert.ok(checked.size > 1);
+  for (const entry of ["index", "worker/main"]) {
+    visit(new URL(`../src/${entry}.ts`, import.meta.url), []);
+  }
+  assert.ok(checked.size > 2);
 });

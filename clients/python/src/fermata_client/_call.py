@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 from ._errors import ApiError, FermataError, QueueFull, QuotaTimeout
+from ._runtime import loop
 
 Json = dict[str, Any]
 # A final status and its body.
@@ -80,6 +81,11 @@ class Call:
         if isinstance(self.body, dict):
             return _encode(self.body).encode() if self.body else b"{}"
         return self.body or b""
+
+
+def keyed_call(quota: str, url: str, body: Json) -> Call:
+    """A take or charge, with a new idempotency key so that its retries are charged once."""
+    return Call("POST", url, body, loop().new_id(), is_batched=True, fail_open_quota=quota)
 
 
 class Failure(Exception):

@@ -41,7 +41,7 @@ class PresetCost:
     unmetered: str | None = None
     """The warning if the quota counts any of the units."""
     is_batch: bool = False
-    """If so, only a cluster without usage IDs needs that warning."""
+    """A batch is charged when its result is read, if the cluster supports usage IDs."""
     worst: Amounts = field(default_factory=dict)
     """The most that the request may cost. 0 means that it cannot spend the unit."""
     stated_worst: Amounts = field(default_factory=dict)

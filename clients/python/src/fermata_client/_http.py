@@ -38,15 +38,15 @@ class Http:
         self._checks: dict[str, asyncio.Task[int | None]] = {}
         self._probes: dict[str, asyncio.Task[None]] = {}
         self._exchanges: dict[asyncio.Task[RawResponse], str] = {}
-        self._question: asyncio.Task[None] | None = None
+        self._leader_lookup: asyncio.Task[None] | None = None
         self._witness = 0
 
     def close(self) -> None:
         for task in (*self._checks.values(), *self._probes.values(), *self._exchanges):
             task.cancel()
         self._checks.clear()
-        if self._question:
-            self._question.cancel()
+        if self._leader_lookup:
+            self._leader_lookup.cancel()
         self._connections.close()
 
     def patience(self, call: Call) -> float:
@@ -187,14 +187,16 @@ class Http:
         return int(view.get("leader", {}).get("term", 0))
 
     def _ask_while_slow(self, exchange: asyncio.Task[RawResponse]) -> None:
-        """All slow requests share one question at a time."""
+        """All slow requests share one leader lookup at a time."""
         if exchange.done() or exchange not in self._exchanges:
             return
         if not (others := self.nodes.others(self._exchanges[exchange])):
             return
-        if self._question is None or self._question.done():
-            self._question = spawn(self._ask(others[self._witness % len(others)], self._exchanges[exchange]))
-        self._question.add_done_callback(
+        if self._leader_lookup is None or self._leader_lookup.done():
+            self._leader_lookup = spawn(
+                self._ask(others[self._witness % len(others)], self._exchanges[exchange])
+            )
+        self._leader_lookup.add_done_callback(
             lambda it: None if it.cancelled() else self._ask_while_slow(exchange)
         )
 
@@ -210,7 +212,7 @@ class Http:
                 for exchange, url in self._exchanges.items():
                     if url == slow:
                         exchange.cancel()
-        # A node without news may be the one that is cut off.
+        # A node that knows no later term may be the one that is cut off.
         self._witness += self.nodes.term == term
         await asyncio.sleep(began + ASK_INTERVAL_S - now())
 

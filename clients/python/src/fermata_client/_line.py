@@ -1,7 +1,8 @@
 """Limits how many of a client's waiters are in one quota's queue. The rest wait in this process.
 
 All clients share that queue, so one must not fill it. A group is a tenant and priority. Its first waiter
-has a limit of its own, so that one group's backlog cannot keep the others out of the queue.
+has a limit of its own, so that one group's backlog cannot keep the others out of the queue. Like a
+congestion window, the number admitted (the width) halves when the queue is full and grows with each grant.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from ._runtime import loop, resolve
 # Half of the default queue.
 GROUPS_MAX = 5000
 FURTHER_WAITERS_MAX = 256
-# What a grant adds to a narrowed line. It is small, so that the queue has room most of the time.
+# What a grant adds to the width. It is small, so that the queue has room most of the time.
 WIDENING = 1 / 8
 # How often one group that a full queue keeps out tries again. The admitted ones may be blocked for hours.
 RETRY_S = 1.0
@@ -48,7 +49,7 @@ class Line:
         # How many may be admitted since the quota's queue, or a tenant's, was full.
         self._width = math.inf
         self._group_widths: dict[Hashable, float] = {}
-        # The groups with a ticket to admit in the order of their turns, by whether any is admitted.
+        # Round-robin queues of the waiting groups without, and with, a waiter in the cluster's queue.
         self._absent: OrderedDict[Hashable, None] = OrderedDict()
         self._present: OrderedDict[Hashable, None] = OrderedDict()
         # The groups with none admitted whose tenant's queue is full.

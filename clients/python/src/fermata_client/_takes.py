@@ -5,11 +5,11 @@ import functools
 import math
 from dataclasses import dataclass, field
 
-from ._call import Call, Json, error_of, path, retry_after
+from ._call import Call, Json, error_of, keyed_call, path, retry_after
 from ._cluster import Cluster
 from ._errors import ApiError, Unavailable
 from ._options import Options
-from ._runtime import loop, now, wait_until
+from ._runtime import now, wait_until
 from ._strict import strict
 
 # The longest that a take can keep its place.
@@ -52,8 +52,7 @@ def _body(action: str, options: Options) -> Json:
 
 
 def _call(action: str, options: Options) -> Call:
-    url, body = _path("quotas", options.quota, action), _body(action, options)
-    return Call("POST", url, body, loop().new_id(), is_batched=True, fail_open_quota=options.quota)
+    return keyed_call(options.quota, _path("quotas", options.quota, action), _body(action, options))
 
 
 async def charge(cluster: Cluster, options: Options) -> None:

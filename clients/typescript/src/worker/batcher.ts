@@ -194,7 +194,7 @@ export class Batcher {
     const responses = pick(answer.body, "responses") as (Answer | null)[];
     if (!Array.isArray(responses) || responses.length !== items.length) {
       if (answer.status === 400 || answer.status === 413) return this.#isolate(items);
-      // A success without the items' responses is none.
+      // A 2xx without the items' responses counts as a failure.
       const whole = answer.status < 300 ? { ...answer, body: undefined } : answer;
       return items.forEach((item) => item.resolve(whole));
     }

@@ -22,7 +22,7 @@ export class Cluster extends Sender {
     return batcher;
   }
 
-  /** The line in front of a quota's queue. */
+  /** The calls that wait in this process for a place in a quota's queue. */
   line(quota: string): Line {
     let line = this.#lines.get(quota);
     if (!line) this.#lines.set(quota, (line = new Line(() => this.#lines.delete(quota))));

@@ -9,7 +9,7 @@ import {
   quotaPath,
   type Report,
 } from "../protocol";
-import { type Answer, bodyOf } from "./answer";
+import { bodyOf } from "./answer";
 import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { hasEnded } from "./renewal";
@@ -25,7 +25,6 @@ export class Completion {
 
   constructor(
     private readonly cluster: Cluster,
-    /** A UUID, which needs no escaping. */
     private readonly id: string,
     private readonly quota: string,
     private readonly leaseS: number,
@@ -50,25 +49,10 @@ export class Completion {
       limits?.length && !tenantOnly && (await this.cluster.definitions.followsVendor(this.quota));
     const vendor = isFollowed ? limits : undefined;
     const usage_id = this.cluster.format >= BILLING_FORMAT ? actualCost?.usageId : undefined;
-    const send = (cost?: Cost) => {
-      const { attempt } = job;
-      const isPlain = !(code || cost || throttled || vendor || refused || usage_id);
-      // Most completions are plain, and `JSON.stringify` is slow even for absent fields.
-      const body = isPlain
-        ? `{"attempt":${attempt},"code":0}`
-        : JSON.stringify({
-            attempt,
-            code,
-            description,
-            cost,
-            throttled,
-            vendor,
-            refused,
-            usage_id,
-          });
-      return this.#send(`/v1/jobs/${this.id}/completed`, body).then(
-        (answer) => !bodyOf<JobView>(answer).ended_at,
-      );
+    const { attempt } = job;
+    const send = async (cost?: Cost) => {
+      const body = { attempt, code, description, cost, throttled, vendor, refused, usage_id };
+      return !(await this.#post(`${jobPath(this.id)}/completed`, body)).ended_at;
     };
     try {
       // A confirmed start is not refunded, but it can be settled at 0.
@@ -125,13 +109,8 @@ export class Completion {
   }
 
   async #post(path: string, body?: object): Promise<JobView> {
-    return bodyOf(await this.#send(path, JSON.stringify(body)));
-  }
-
-  #send(path: string, body: string | undefined): Promise<Answer> {
-    return this.cluster.releases.send(
-      { path, body },
-      { persistMs: this.leaseS * 1000, follows: this.launch },
-    );
+    const post = { path, body: JSON.stringify(body) };
+    const options = { persistMs: this.leaseS * 1000, follows: this.launch };
+    return bodyOf(await this.cluster.releases.send(post, options));
   }
 }

@@ -214,7 +214,7 @@ export class Lease {
       try {
         job = await this.#poll(launch, signal, began, onQueued);
       } catch (error) {
-        // The line may try again, which takes a new job.
+        // `Line.run` may retry, which needs a new job.
         if (error instanceof (mayQueue ? QueueFull : QuotaTimeout)) this.#forget();
         if (this.#reservation?.lower(error)) {
           this.#forget();

@@ -1,4 +1,6 @@
 // Decides which waiters of a quota are in the cluster's queue, which other processes need too.
+// The rest wait in this process. Like a congestion window, the number that may be sent (`width`)
+// halves when the queue is full and grows with each grant.
 import { QueueFull, QuotaTimeout } from "../errors";
 import type { Demand } from "../protocol";
 import type { Signal } from "./signal";
@@ -8,7 +10,7 @@ import { until } from "./tasks";
 const FIRST_MAX = 5000;
 /** The waiters in the cluster besides the first of each group. */
 const FURTHER_MAX = 256;
-/** Below 1, so that a narrowed line leaves the queue room most of the time. */
+/** What a grant adds to `width`. It is small, so that the cluster's queue usually has room. */
 const WIDENING_PER_GRANT = 1 / 8;
 /** Groups with no waiter in the cluster try again in turn, since the others may wait for long. */
 const RETRY_INTERVAL_MS = 1000;
@@ -144,7 +146,7 @@ export class Line {
     this.#file(group);
   }
 
-  /** Keeps half of the other waiters that were sent. The last refusal of a burst decides. */
+  /** Limits the waiters in the cluster to half of those that its queue has accepted. */
   #narrow(group: Group, { isTenantLimit }: QueueFull): void {
     if (isTenantLimit) group.width = Math.floor(group.sent / 2);
     else this.#width = Math.max(1, Math.floor(this.#sent / 2));
@@ -212,7 +214,7 @@ export class Line {
     }
   }
 
-  /** Puts a group where its state says, or forgets it. */
+  /** Moves a group to the set that matches its state, or removes it if it is empty. */
   #file(group: Group): void {
     const { sent, width, isTrying, hasWaiters } = group;
     const isReady = hasWaiters && !isTrying;

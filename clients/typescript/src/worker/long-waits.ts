@@ -72,7 +72,7 @@ export class LongWaits {
     const { id, quota, began } = oldest;
     this.#mutedUntil.set(quota, Infinity);
     const waits = this.#waits.values().filter((wait) => wait.quota === quota);
-    // A call in the process's own line has no job, and waits for the calls that have one.
+    // A call that waits in this process has no job, and is behind the calls that have one.
     const jobs = waits.flatMap((wait) => wait.job ?? []);
     const cause = jobs[0]
       ? await this.#explain(jobs[0], quota)

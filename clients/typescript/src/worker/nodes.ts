@@ -43,7 +43,7 @@ export class Nodes {
     for (const url of seeds) this.#failedAt.set(url, -Infinity);
   }
 
-  /** Records a response of another cluster, which replaces ours if that stays away. */
+  /** Records a response of another cluster, which replaces ours if ours stays silent. */
   adopt(url: string, named: string | undefined, limitMs: number): void {
     if (!named || named === this.clusterId || !this.seeds.includes(url)) return;
     this.#foreignSince = Math.min(this.#foreignSince, now());

@@ -219,7 +219,7 @@ export class Renewal {
     this.#isRenewing = false;
   }
 
-  /** Whether the job ended for want of heartbeats, and no one cancelled it. */
+  /** Whether the job ended because its lease expired, and no one cancelled it. */
   async #hasOnlyExpired(): Promise<boolean> {
     const request = { method: "GET", path: jobPath(this.#id) } as const;
     try {

@@ -141,7 +141,7 @@ export class Sender {
     return unavailable(cause);
   }
 
-  /** Starts the count for a call. One that spent the outage in a line does not wait for it again. */
+  /** Starts a call's retry timeout, which includes any outage while it waited in this process. */
   begin(began: number, persistMs = 0, countedAt: number): Retry {
     const limitMs = Math.max(persistMs, this.#connection.unavailableTimeoutMs);
     const outage = this.#failure;

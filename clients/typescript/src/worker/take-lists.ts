@@ -4,17 +4,17 @@ import type { Cluster } from "./cluster";
 import { ABORTED, Signal } from "./signal";
 import { type Take, TakeRequests } from "./take-requests";
 
-/** Beyond this many in flight, a list stays open until one has its response, or for `LINGER_MS`. */
+/** Beyond this many in flight, takes are buffered until a response arrives, or for `LINGER_MS`. */
 const LISTS_IN_FLIGHT_MAX = 2;
 const LINGER_MS = 5;
 
 export interface Reporter {
   settle(call: number, outcome: Outcomes["tryTake"], count: number): void;
-  /** Like `settle`, and cheaper if no neighbour has the same outcome. */
+  /** Like `settle`, but cheaper when each take has a different outcome. */
   grant(call: number, rate: RateLeft | undefined): void;
 }
 
-/** The takes of one tick. */
+/** The takes that the application started in one turn of its event loop. */
 interface Operation {
   signal: Signal;
   reporter: Reporter;
@@ -23,7 +23,7 @@ interface Operation {
   parts: number;
 }
 
-/** An operation's takes in one lane. It finishes when each has its outcome, or at an abort. */
+/** An operation's takes in one buffer. It finishes when each has its outcome, or at an abort. */
 interface Part {
   operation: Operation;
   left: number;
@@ -35,19 +35,19 @@ interface Call extends Take {
   part: Part;
 }
 
-/** The takes of one quota with the same priority and units. */
-interface Lane {
+/** Collects the takes of one quota with the same priority and units. */
+interface TakeBuffer {
   key: string;
   path: string;
   priority: number | undefined;
   units: string[];
-  open: Call[];
+  pending: Call[];
   inFlight: number;
   timer?: NodeJS.Timeout;
 }
 
 export class TakeLists {
-  readonly #lanes = new Map<string, Lane>();
+  readonly #buffers = new Map<string, TakeBuffer>();
 
   constructor(private readonly cluster: Cluster) {}
 
@@ -63,13 +63,20 @@ export class TakeLists {
       let number = 0;
       for (const [priority, units, tenants, amounts, counts] of lists) {
         const key = JSON.stringify([path, priority, units]);
-        const lane = this.#lanes.get(key) ?? { key, path, priority, units, open: [], inFlight: 0 };
-        this.#lanes.set(key, lane);
+        const buffer = this.#buffers.get(key) ?? {
+          key,
+          path,
+          priority,
+          units,
+          pending: [],
+          inFlight: 0,
+        };
+        this.#buffers.set(key, buffer);
         const part = { operation, left: 0, onFinished: undefined };
         parts.push(part);
         for (let at = 0; at < tenants.length; at++) {
           const count = counts[at]!;
-          lane.open.push({
+          buffer.pending.push({
             tenant: tenants[at],
             amounts,
             offset: at * units.length,
@@ -80,36 +87,36 @@ export class TakeLists {
           part.left += count;
           number += count;
         }
-        if (lane.inFlight < LISTS_IN_FLIGHT_MAX) this.#flush(lane);
-        else lane.timer ??= setTimeout(() => this.#flush(lane), LINGER_MS);
+        if (buffer.inFlight < LISTS_IN_FLIGHT_MAX) this.#flush(buffer);
+        else buffer.timer ??= setTimeout(() => this.#flush(buffer), LINGER_MS);
       }
     });
   }
 
-  #flush(lane: Lane): void {
-    clearTimeout(lane.timer);
-    lane.timer = undefined;
-    const calls = lane.open.splice(0).filter((call) => !call.part.operation.signal.reason);
-    if (calls.length > 0) this.#send(lane, calls);
-    else if (lane.inFlight === 0) this.#lanes.delete(lane.key);
+  #flush(buffer: TakeBuffer): void {
+    clearTimeout(buffer.timer);
+    buffer.timer = undefined;
+    const calls = buffer.pending.splice(0).filter((call) => !call.part.operation.signal.reason);
+    if (calls.length > 0) this.#send(buffer, calls);
+    else if (buffer.inFlight === 0) this.#buffers.delete(buffer.key);
   }
 
-  #send(lane: Lane, calls: Call[]): void {
-    lane.inFlight++;
+  #send(buffer: TakeBuffer, calls: Call[]): void {
+    buffer.inFlight++;
     const signal = new Signal();
     // The requests are repeated for as long as a caller waits.
     let parts = 0;
     const onFinished = () => {
       if (--parts > 0) return;
       signal.abort(ABORTED);
-      lane.inFlight--;
-      this.#flush(lane);
+      buffer.inFlight--;
+      this.#flush(buffer);
     };
     for (const { part } of calls) {
       if (!part.onFinished) parts++;
       part.onFinished = onFinished;
     }
-    new TakeRequests(this.cluster, lane, signal, report).send(calls);
+    new TakeRequests(this.cluster, buffer, signal, report).send(calls);
   }
 }
 

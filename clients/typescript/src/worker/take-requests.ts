@@ -12,13 +12,13 @@ import { keyed } from "./take";
 const COUNT_MAX = 1000;
 /** Short enough for a burst to keep the client and the cluster busy at the same time. */
 const LIST_TAKES_MAX = 128;
-/** A counted take costs the cluster about as much as this many takes of a list. */
-const COUNT_MIN = 8;
+/** One request with `count` costs the cluster about as much as this many takes of a list. */
+const GROUP_SIZE_MIN = 8;
 
 /** A take, or several identical ones. */
 export interface Take {
   count: number;
-  /** The number of the first one's call. The others follow it. */
+  /** The index of the first call in its operation. The identical calls have the next indices. */
   number: number;
   tenant: string | undefined;
   /** Has this take's amounts from `offset` on. */
@@ -59,7 +59,10 @@ export class TakeRequests<T extends Take> {
   }
 
   send(takes: T[], hasLists = this.cluster.format >= TAKE_LISTS_FORMAT): void {
-    const groups = this.#identical(takes, hasLists ? countOf(takes) / COUNT_MIN : Infinity);
+    const groups = this.#groupIdentical(
+      takes,
+      hasLists ? countOf(takes) / GROUP_SIZE_MIN : Infinity,
+    );
     if (!groups) for (const list of chunks(singles(takes), LIST_TAKES_MAX)) this.#sendList(list);
     for (const group of groups ?? []) {
       if (countOf(group) <= COUNT_MAX) this.#sendCounted(group);
@@ -67,15 +70,15 @@ export class TakeRequests<T extends Take> {
     }
   }
 
-  /** Groups identical takes, unless there are several kinds, and more than `kindsMax`. */
-  #identical(takes: T[], kindsMax: number): Iterable<T[]> | undefined {
+  /** Returns undefined if there are several groups and more than `groupsMax`: a list is cheaper. */
+  #groupIdentical(takes: T[], groupsMax: number): Iterable<T[]> | undefined {
     const groups = new Map<string, T[]>();
     for (const take of takes) {
       let key = take.tenant == null ? "" : `:${take.tenant}`;
       for (let at = 0; at < this.shared.units.length; at++) key = `${amountOf(take, at)} ${key}`;
       const group = groups.get(key);
       if (group) group.push(take);
-      else if (groups.set(key, [take]).size > Math.max(kindsMax, 1)) return undefined;
+      else if (groups.set(key, [take]).size > Math.max(groupsMax, 1)) return undefined;
     }
     return groups.values();
   }

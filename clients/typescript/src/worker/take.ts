@@ -51,7 +51,7 @@ export async function take(
       const path = onQueued ? `${post.path}?timeout_s=${timeoutS}` : post.path;
       const answer = await cluster.calls.send({ ...post, path }, { signal, began, delivery });
       if (answer.status === 429 && (!onQueued || pick(answer.body, "code") === "queue_full")) {
-        // It returns to the line with nothing to withdraw.
+        // It waits in this process again, with nothing to withdraw.
         post = keyed(post.path, post.body);
         delivery.wasSent = false;
         delivery.epoch = undefined;

@@ -113,10 +113,7 @@ export class Definitions {
 }
 
 /** The quota and its ancestors, all of which a start must pass. */
-export const lineage = (definition: Definition) => [
-  definition,
-  ...(definition.ancestorDefinitions ?? []),
-];
+const lineage = (definition: Definition) => [definition, ...(definition.ancestorDefinitions ?? [])];
 
 const tenantRates = ({ per_tenant, plans = {} }: Definition) =>
   [per_tenant, ...Object.values(plans)].flatMap((plan) => plan?.rates ?? []);

@@ -145,7 +145,7 @@ export class Watch {
     return changes;
   }
 
-  /** Returns whether the response had no news. */
+  /** Returns whether the response reported no job. */
   #receive(answer: Answer, isNew: boolean): boolean {
     const { jobs = [], unknown = [], expired, retry_after_ms: delays } = bodyOf<Reports>(answer);
     if (expired) {
