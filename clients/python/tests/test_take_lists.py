@@ -61,7 +61,7 @@ def test_list_is_repeated_only_while_one_of_its_takes_waits(node, quota, cancell
         if cancelled == 1:
             node.intercept = lambda *_: None
             assert await tasks[0]
-        await until(lambda: not quota._cluster.take_lists._lanes)
+        await until(lambda: not quota._cluster.take_lists._buffers)
 
     node.intercept = lambda *_: httpx2.Response(503, json={})
     asyncio.run(main())
