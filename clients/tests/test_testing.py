@@ -416,6 +416,20 @@ for (const round of [1, 2, 3]) {
   }, 60_000);
 }
 
+test("a failed attempt is released before its node stops", async () => {
+  const node = await startNode();
+  const warn = runner.fn();
+  const quota = new Fermata({ logger: { warn } }).quota("single", { max: 1 });
+  const send = quota.fetch("default", { fetch: async () => new Response(null, { status: 500 }) });
+  const attempt = (count) =>
+    send("http://vendor.invalid", { headers: { "x-stainless-retry-count": count } });
+  await attempt("0");
+  await node.stop();
+  // The retry would otherwise release it now, and warn that the node is gone.
+  await attempt("1").catch(() => {});
+  expect(warn).not.toHaveBeenCalled();
+}, 60_000);
+
 test("explicit URLs are kept, and the newest node wins", async () => {
   const [first, second] = [await startNode(), await startNode()];
   await new Fermata(process.env.OWN_URL).defineQuota("own", { max: 1 });
@@ -443,7 +457,7 @@ import { expect, test, vi as runner } from "vitest";
 
 def test_jest(project):
     project.write({f"{name}.test.js": JEST_HEADER + SUITE for name in "ab"})
-    assert "8 passed" in project.run(project.jest("--maxWorkers=2"))
+    assert "10 passed" in project.run(project.jest("--maxWorkers=2"))
     assert project.requests == ["Bearer secret"] * 2
 
 
@@ -451,7 +465,7 @@ def test_vitest_and_typescript_page(project):
     project.write_examples("typescript.md")
     forgetful = 'test("forgets stop", () => startNode(), 60_000);'
     project.write({"a.test.mjs": VITEST_HEADER + SUITE, "b.test.mjs": VITEST_HEADER + forgetful})
-    assert "7 passed" in project.run(project.vitest("--maxWorkers=2"))
+    assert "8 passed" in project.run(project.vitest("--maxWorkers=2"))
     assert project.requests == ["Bearer secret"]
 
 

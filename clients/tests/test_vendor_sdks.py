@@ -113,6 +113,24 @@ def test_hopeless_call_raises_the_sdks_rate_limit_error(each: Each, cluster, ven
         assert "backoff_until" not in cluster.usage(quota)["rates"][0]
 
 
+def test_only_a_call_that_finally_fails_is_a_failure(each: Each, cluster, vendor, drivers, request):
+    if request.config.getoption("--released"):
+        pytest.skip("releases up to 0.4.0 do not recognize an SDK's retries")
+
+    @each
+    def _(case: Case):
+        driver, quota = drivers[case.kind], case.quota(max=1)
+        for sdk in SDKS:
+            account = vendor.account(refusals=[("server_error", 0)])
+            assert driver.call("chat", **chat(vendor, account, sdk, quota)) == {"text": TEXT}
+        cluster.wait_for_usage(quota, running=0)
+        assert not cluster.usage(quota).get("recent_failures")
+        account = vendor.account(refusals=[("server_error", 0)] * 3)
+        driver.fails("InternalServerError", "chat", **chat(vendor, account, "openai", quota))
+        cluster.wait_for_usage(quota, running=0)
+        assert cluster.usage(quota)["recent_failures"] == 1
+
+
 def test_spent_budget_fails_long_before_the_timeout(each: Each, cluster, vendor, drivers, request):
     if request.config.getoption("--released") == "0.3.0":
         pytest.skip("0.3.0 waits for its timeout")

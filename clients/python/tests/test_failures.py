@@ -1,6 +1,7 @@
 """The code and description with which a permit ends."""
 
 import asyncio
+import contextlib
 import io
 
 import httpx
@@ -9,7 +10,8 @@ import requests
 import urllib3
 from conftest import wait_for
 
-from fermata_client import LeaseLost
+from fermata_client import Fermata, LeaseLost
+from fermata_client._vendors import RULES
 
 
 def outcomes(node):
@@ -63,3 +65,46 @@ def test_requests_adapter_fails_a_broken_body_but_not_a_closed_one(node, quota, 
     with pytest.raises(requests.RequestException):
         session.get("http://vendor.invalid")
     assert outcomes(node) == [(0, None), (1, "urllib3.exceptions.ProtocolError")]
+
+
+def send_as_sdk(quota, status, retry_count, body="a", **options):
+    """A status of 0 stands for a broken connection."""
+
+    def respond(_):
+        if not status:
+            raise httpx.ReadError("reset")
+        return httpx.Response(status)
+
+    client = httpx.Client(transport=quota.transport(inner=httpx.MockTransport(respond), **options))
+    with contextlib.suppress(httpx.ReadError):
+        client.post(
+            "http://vendor.invalid", content=body, headers={"x-stainless-retry-count": str(retry_count)}
+        )
+
+
+@pytest.mark.parametrize("status", [500, 503, 0])
+def test_only_the_sdks_last_attempt_fails(node, quota, status):
+    for count, each in enumerate([status, status, 502]):
+        send_as_sdk(quota, each, count)
+    assert outcomes(node) == [(1, "withdrawn"), (1, "withdrawn"), (1, "HTTP 502")]
+
+
+def test_higher_retry_limit_is_learned(node, quota):
+    for status, count in [(200, 3), (500, 2), (200, 3)]:
+        send_as_sdk(quota, status, count)
+    assert outcomes(node) == [(0, None), (1, "withdrawn"), (0, None)]
+
+
+def test_attempt_fails_once_its_retry_is_overdue(node, quota, monkeypatch):
+    monkeypatch.setitem(RULES["sdk_retries"], "margin_s", 0)
+    send_as_sdk(quota, 500, 0)
+    send_as_sdk(quota, 200, 1, body="another call")
+    wait_for(lambda: (1, "HTTP 500") in outcomes(node))
+
+
+def test_short_timeout_and_closing_wait_for_no_retry(node):
+    with Fermata() as fermata:
+        send_as_sdk(fermata.quota("q"), 500, 0, timeout=0)
+        assert outcomes(node) == [(1, "HTTP 500")]
+        send_as_sdk(fermata.quota("q"), 500, 0)
+    assert outcomes(node) == [(1, "HTTP 500")] * 2

@@ -42,7 +42,7 @@ class Account:
     key: str = field(default_factory=lambda: f"sk-test-{secrets.token_hex(8)}")
     calls: list[Call] = field(default_factory=list)
     running: int = 0
-    # The next calls are refused, each with one error code and `Retry-After`.
+    # The next calls each get one error code and `Retry-After`. `server_error` is a 500.
     refusals: list[tuple[str, int]] = field(default_factory=list)
     # A response waits for this before its last part.
     may_finish: threading.Event = field(default_factory=threading.Event)
@@ -115,6 +115,8 @@ class Vendor:
             account.calls.append(Call(now, str(headers), prompt, tokens, refusal and refusal[0]))
             account.running += not refusal
             limits = account.limit_headers(now)
+        if refusal and refusal[0] == "server_error":
+            return exchange.respond(500, error("api_error", "server_error"))
         if refusal:
             delay = {"retry-after": str(refusal[1])}
             return exchange.respond(429, error("rate_limit_error", refusal[0]), delay | limits)

@@ -15,6 +15,7 @@ import type { Prices } from "./prices";
 import type { PresetCost, Cost } from "./protocol";
 import { isLong } from "./refusals";
 import { RetryState } from "./retry-state";
+import { sdkAttempt, SdkRetries } from "./sdk-retries";
 import { checkMs, now } from "./time";
 import { usageReader } from "./usage-reader";
 
@@ -62,14 +63,8 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
   const tenantOnly = checkBoolean("tenantAccounts", options.tenantAccounts);
   if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
   checkMs("maxHoldMs", maxHoldMs, 1);
-  if (
-    maxRetries !== undefined &&
-    (!Number.isInteger(maxRetries) || maxRetries < 0 || maxRetries > RETRIES_MAX)
-  ) {
-    throw new RangeError(
-      `invalid maxRetries: got ${shown(maxRetries)}, expected 0 to ${RETRIES_MAX}`,
-    );
-  }
+  if (maxRetries !== undefined) checkRetries(maxRetries);
+  const sdkRetries = new SdkRetries();
   return async (input: Input, init?: RequestInit): Promise<Response> => {
     const { request, signal, isReplayable, sent } = await prepare(input, init);
     // The vendors' SDKs fetch such a URL to detect features.
@@ -81,6 +76,14 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
     } catch (error) {
       return ownRefusal(error, signal);
     }
+    const fromSdk = sdkAttempt(request, sent.body);
+    if (fromSdk?.retryCount) await sdkRetries.releasePrevious(fromSdk);
+    const expectSdkRetry = (permit: Permit, headers = new Headers()) => {
+      const waitMs = fromSdk && sdkRetries.retryWaitMs(fromSdk, headers);
+      // The wrapper's next call must not time out waiting for this slot.
+      if (!waitMs || waitMs >= timeoutMs) return;
+      permit.delayFailure = (release) => sdkRetries.hold(fromSdk, waitMs, release);
+    };
     let meter = plan.newMeter();
     let next = acquire(plan.quota, meter.estimate, timeoutMs, signal);
     const retryState = new RetryState(request, deadline, { maxRetries, tenantOnly });
@@ -100,6 +103,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         const attempt = new Attempt({ limiter, model: plan.model, retryState, tenantOnly }, permit);
         const refusal = await attempt.read({ status, headers, url: request.url, json });
         if (!refusal) {
+          if (status >= 500) expectSdkRetry(permit, headers);
           hold.settleAtEnd(meter, response, () => attempt.refuse(meter.refusal));
           const filter = plan.usageOption?.filter(headers);
           const stream = body.stream(usageReader(headers, meter), hold.end, filter);
@@ -115,10 +119,11 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         // Without the cluster there is no backoff to wait for.
         if (!resends || !isReplayable || !permit.fencingToken) {
           if (isLasting || status >= 500) permit.noteFailedStatus(status);
-          // The backoff must not wait for the caller to read the body.
-          await permit.end("failed");
           // After a 503 the SDK decides, which knows whether the request is safe.
           const isFinal = kind !== "unavailable";
+          if (!isFinal) expectSdkRetry(permit, headers);
+          // The backoff must not wait for the caller to read the body.
+          await permit.end("failed");
           const keepsStatus = isLasting || !isFinal || kind === "overload";
           const final = { status: keepsStatus ? status : 429, isFinal };
           return await relay(response, body.stream(undefined, hold.end), hold, final);
@@ -131,11 +136,17 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         const wasSent = !UNSENT.test(String(pick(error, "cause", "code")));
         const cost = wasSent ? meter.unanswered?.(now() - sentAt) : refund(meter, false);
         if (cost) permit.settleActual(cost);
+        expectSdkRetry(permit);
         await hold.fail(error);
         throw error;
       }
     }
   };
+}
+
+function checkRetries(count: number): void {
+  if (Number.isInteger(count) && count >= 0 && count <= RETRIES_MAX) return;
+  throw new RangeError(`invalid maxRetries: got ${shown(count)}, expected 0 to ${RETRIES_MAX}`);
 }
 
 /** One attempt's use of a permit. The attempt is aborted if the permit is lost or held too long. */

@@ -17,6 +17,7 @@ import {
   type SharedTime,
 } from "./protocol";
 import { readLimits, type ResponseHeaders } from "./readings";
+import type { Release } from "./sdk-retries";
 import type { Session } from "./session";
 import { holders, nextId } from "./thread";
 import { now } from "./time";
@@ -55,6 +56,11 @@ export class Permit {
    * @internal
    */
   declare beforeExit: (() => void) | undefined;
+  /**
+   * Takes over the release of a failed attempt that the SDK may retry.
+   * @internal
+   */
+  declare delayFailure: ((release: Release) => void) | undefined;
   readonly #origin: Origin;
   readonly #validUntil: SharedTime | undefined;
   readonly #clusterFormat: number;
@@ -225,6 +231,14 @@ export class Permit {
   end(outcome: Report["outcome"]): Promise<void> {
     if (this.#released) return this.#released;
     this.#report.outcome = outcome;
+    // The cluster must learn of a backoff at once.
+    if (this.delayFailure && this.#report.failure && this.#report.throttledMs === undefined) {
+      this.delayFailure((isRetried) => {
+        if (isRetried) Object.assign(this.#report, { outcome: "failed", failure: undefined });
+        return this.#free();
+      });
+      return (this.#released = Promise.resolve());
+    }
     this.#lender?.close();
     if (!this.#lender?.isLent) return (this.#released = this.#free());
     // The caller does not wait, because it may be the one to end the borrower, as by reading a body.

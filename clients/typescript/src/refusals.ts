@@ -134,7 +134,7 @@ function delayMs(headers: Headers, body: string): number | undefined {
   return delays.length > 0 ? Math.max(...delays) : undefined;
 }
 
-function retryAfterMs(headers: Headers): number | undefined {
+export function retryAfterMs(headers: Headers): number | undefined {
   const text = headers.get("retry-after") ?? "";
   const date = untilMs(httpDate(text), headers.get("date"));
   return scaled(headers.get("retry-after-ms"), 1) ?? scaled(text, 1000) ?? date;

@@ -16,6 +16,8 @@ export interface Routing {
   definitions: Map<string, QuotaDefinition>;
   /** The developer's variables, while they are hidden from child processes. */
   hidden: Record<string, string | undefined>;
+  /** Delayed releases, which must reach their node before it stops. */
+  cleanups?: (() => Promise<void>)[];
 }
 
 // Global, because a test runner can load this package several times, as `jest.resetModules()` does.
@@ -31,4 +33,10 @@ export const routing = () => shared[KEY];
 /** @internal */
 export function enableRouting(): Routing {
   return (shared[KEY] ??= { routes: [], definitions: new Map(), hidden: {} });
+}
+
+/** @internal */
+export function beforeTestNodeStops(cleanup: () => Promise<void>): void {
+  const tests = routing();
+  if (tests?.routes.length) (tests.cleanups ??= []).push(cleanup);
 }

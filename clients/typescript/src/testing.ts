@@ -43,8 +43,10 @@ export async function startNode(options?: unknown): Promise<TestNode> {
   addRoute(routing, route);
   let stopped: Promise<void> | undefined;
   const stop = () => {
-    if (!stopped) removeRoute(routing, route);
-    return (stopped ??= end());
+    if (stopped) return stopped;
+    removeRoute(routing, route);
+    const cleanups = routing.cleanups?.splice(0) ?? [];
+    return (stopped = Promise.allSettled(cleanups.map((cleanup) => cleanup())).then(end));
   };
   try {
     const client = new Fermata(url);

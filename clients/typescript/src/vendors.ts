@@ -38,6 +38,13 @@ interface Rules {
     opaque_keys: string[];
     token_id_keys: string[];
   };
+  /** How OpenAI's and Anthropic's SDKs retry, and how late a retry may be. */
+  sdk_retries: {
+    default_count: number;
+    backoff_s_first: number;
+    backoff_s_max: number;
+    margin_s: number;
+  };
   refusals: {
     delay_s_max: number;
     pause_s_max: number;

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { Fermata } from "fermata-client";
 import { eventually, node, serve } from "./stand-in.mjs";
 
-async function setUp(t) {
-  const cluster = await node(t);
+async function setUp(t, headers) {
+  const cluster = await node(t, undefined, headers);
   const outcomes = () =>
     cluster.bodies("/completed").map((it) => `${it.code} ${it.description ?? "-"}`);
   return { quota: new Fermata({ url: cluster.url }).quota("q"), outcomes };
@@ -69,4 +69,45 @@ test("broken body fails, and a cancelled or aborted one is withdrawn", async (t)
   await assert.rejects(broken.text());
   await eventually(() => outcomes().length === 3);
   assert.deepEqual(outcomes(), ["1 withdrawn", "1 withdrawn", "1 TypeError"]);
+});
+
+/** Sends attempts as an SDK does. A status of 0 stands for a broken connection. */
+async function sendAsSdk(quota, attempts, options) {
+  const fetch = async (_, { status }) =>
+    status ? new Response("", { status }) : Promise.reject(new TypeError("reset"));
+  const send = quota.fetch("default", { fetch, ...options });
+  for (const [retryCount, status, body = "a"] of attempts) {
+    const headers = { "x-stainless-retry-count": retryCount };
+    const sent = send("http://vendor.invalid", { method: "POST", headers, body, status });
+    await (status ? (await sent).text() : assert.rejects(sent));
+  }
+}
+
+for (const status of [500, 503, 0]) {
+  test(`only the SDK's last attempt fails: ${status}`, async (t) => {
+    const { quota, outcomes } = await setUp(t, { "fermata-format": "5", "fermata-members": "" });
+    await sendAsSdk(quota, [status, status, 502].entries());
+    assert.deepEqual(outcomes(), ["1 withdrawn", "1 withdrawn", "1 HTTP 502"]);
+  });
+}
+
+test("higher retry limit is learned", async (t) => {
+  const { quota, outcomes } = await setUp(t);
+  await sendAsSdk(quota, [
+    [3, 200],
+    [2, 500],
+    [3, 200],
+  ]);
+  assert.deepEqual(outcomes(), ["0 -", "1 withdrawn", "0 -"]);
+});
+
+test("attempt fails once its retry is overdue, or at once with a short timeout", async (t) => {
+  const { quota, outcomes } = await setUp(t);
+  await sendAsSdk(quota, [[0, 502]], { timeoutMs: 0 });
+  assert.deepEqual(outcomes(), ["1 HTTP 502"]);
+  await sendAsSdk(quota, [
+    [0, 500],
+    [1, 200, "another call"],
+  ]);
+  await eventually(() => outcomes().includes("1 HTTP 500"));
 });

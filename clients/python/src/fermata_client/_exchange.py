@@ -11,14 +11,15 @@ from urllib.parse import urlsplit
 
 from ._costs import BILLING_FORMAT
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
-from ._lease import Lease
 from ._limiter import Limiter
 from ._messages import Request, Response
 from ._outcome import WITHDRAWN, describe
 from ._readings import read_limits
-from ._refusals import Verdict, classify, github_refusal, without_slowdowns
+from ._refusals import Verdict, classify, github_refusal, retry_after, without_slowdowns
+from ._request_lease import RequestLease
 from ._retry_state import RetryDecision, RetryState
 from ._runtime import log, now
+from ._sdk_retries import sdk_attempt
 from ._usage import Framing, UsageReader
 from ._usage_option import UsageEventFilter
 
@@ -58,7 +59,7 @@ class Exchange:
         self._new_meter, self._usage_option = plan.new_meter, plan.usage_option
         self._filter: UsageEventFilter | None = None
         self._meter = self._new_meter()
-        self.lease = Lease(limiter.cluster, plan.options, self._meter.estimate)
+        self.lease = RequestLease(limiter.cluster, plan.options, self._meter.estimate, sdk_attempt(request))
         self._model = plan.model
         self._retry_state = RetryState(
             request, self.lease.deadline, retries=limiter.retries, tenant_accounts=limiter.tenant_accounts
@@ -96,6 +97,7 @@ class Exchange:
         self._sent_at = now()
 
     def note_no_response(self, was_sent: bool) -> None:
+        self.lease.expect_sdk_retry()
         if not was_sent:
             self.lease.actual_cost = self._meter.refund(was_sent=False)
         elif self._sent_at is not None:
@@ -157,6 +159,8 @@ class Exchange:
     def begin_body(self, status: int, headers: Headers) -> None:
         """The response goes to the caller."""
         self.lease.limit_hold(self._limiter.max_hold)
+        if status >= 500 and (self.added_headers or headers).get("x-should-retry") != "false":
+            self.lease.expect_sdk_retry(retry_after(Response(headers, b"", status)) or 0)
         self._is_sse = _media_type(headers) == "text/event-stream"
         if self._meter.reads_body and self.reads(status, headers):
             framing: Framing = "events" if self._is_sse else "document"

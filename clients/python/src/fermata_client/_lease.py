@@ -66,7 +66,6 @@ class Lease:
         self._early_timeout: EarlyTimeout | None = None
         self._as_borrower = Borrower(options.borrow)
         self._as_lender: Lender | None = None
-        self._hold_timer: asyncio.TimerHandle | None = None
         self._pid = os.getpid()
         self._loss: str | None = None
         self._usable_until = math.inf
@@ -223,27 +222,11 @@ class Lease:
             await self._withdraw(self._launch, self.cluster.config.unavailable_timeout)
             self._launch = None
 
-    def limit_hold(self, seconds: float) -> None:
-        """Releases the permit of a response that stays open."""
-
-        def start() -> None:
-            if self._attempt and not self._closing:
-                self._hold_timer = loop().call_later(seconds, self._end_hold, seconds)
-
-        loop().post(start)
-
-    def _end_hold(self, seconds: float) -> None:
-        self._loss = f"its response was left open for {seconds:g} s, which is max_hold"
-        log.warning("releasing permit %s: %s", self.id, self._loss)
-        self._close()
-
     def _stop(self) -> None:
         _long_waits.held.pop(self, None)
         self._stop_renewing()
         if self._acquiring:
             self._acquiring.cancel()
-        if self._hold_timer:
-            self._hold_timer.cancel()
 
     async def _requeue(self, delay: float) -> None:
         job = await self._complete(self.cluster.config.unavailable_timeout) if self._attempt else None

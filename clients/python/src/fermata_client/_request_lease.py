@@ -1,0 +1,72 @@
+"""The permit of a limited HTTP request, whose release can also be caused or delayed by a timer."""
+
+import asyncio
+
+from ._cluster import Cluster
+from ._costs import PresetCost
+from ._lease import RELEASE_WAIT_S, Lease
+from ._options import Options
+from ._outcome import WITHDRAWN
+from ._runtime import log, loop
+from ._sdk_retries import SdkAttempt
+
+
+class RequestLease(Lease):
+    def __init__(
+        self, cluster: Cluster, options: Options, estimate: PresetCost, sdk_attempt: SdkAttempt | None
+    ) -> None:
+        super().__init__(cluster, options, estimate)
+        self._sdk_attempt = sdk_attempt
+        self._retry_wait: float | None = None
+        self._hold_timer: asyncio.TimerHandle | None = None
+
+    def expect_sdk_retry(self, retry_after: float = 0) -> None:
+        """Delays the release of a failed attempt until it is known whether the SDK retries it."""
+        # The cluster must learn of a backoff at once.
+        if not self._sdk_attempt or (self.retry_after is not None and self.shares_backoff):
+            return
+        wait = self.cluster.sdk_retries.retry_wait(self._sdk_attempt, retry_after)
+        # The wrapper's next call must not time out waiting for this slot.
+        if wait and (self.options.timeout is None or wait < self.options.timeout):
+            self._retry_wait = wait
+
+    def start_release(self, failure: str | None = None) -> bool:
+        if not self._retry_wait or failure == WITHDRAWN or self.is_released or self.is_inherited():
+            return super().start_release(failure)
+        self.outcome.fail(failure)
+        self.is_released = True
+        loop().post(self.cluster.sdk_retries.hold, self._sdk_attempt, self._retry_wait, self._close_failed)
+        return False
+
+    def _close_failed(self, is_retried: bool) -> asyncio.Task[None]:
+        if is_retried:
+            self.outcome.failed_status, self.outcome.failure = None, WITHDRAWN
+        return self._close()
+
+    async def _acquire(self) -> None:
+        is_first_turn = not self.id
+        if self._sdk_attempt and is_first_turn:
+            release = self.cluster.sdk_retries.release_previous(self._sdk_attempt)
+            if release and not self._is_failing_open():
+                await asyncio.wait([release], timeout=RELEASE_WAIT_S)
+        await super()._acquire()
+
+    def limit_hold(self, seconds: float) -> None:
+        """Releases the permit of a response that stays open."""
+
+        def start() -> None:
+            if self._attempt and not self._closing:
+                self._hold_timer = loop().call_later(seconds, self._end_hold, seconds)
+
+        loop().post(start)
+
+    def _end_hold(self, seconds: float) -> None:
+        if not self.is_released:
+            self._loss = f"its response was left open for {seconds:g} s, which is max_hold"
+            log.warning("releasing permit %s: %s", self.id, self._loss)
+        self._close()
+
+    def _stop(self) -> None:
+        super()._stop()
+        if self._hold_timer:
+            self._hold_timer.cancel()
