@@ -140,6 +140,20 @@ def test_tenant_tolerates_unknown_fields_and_values(each: Each):
         assert budget(status, "acme")["kind"] == "new"
 
 
+def test_credit_and_unassign_warn_of_a_spent_budget(each: Each, cluster):
+    @each
+    def _(case: Case):
+        admin, org, _ = family(case)
+        acme = {"quota": org, "tenant": "acme"}
+        (warning,) = admin.call("credit", **acme, rate="0.10usd/month")["warnings"]
+        assert warning["message"] in admin.log()
+        cluster.cli("quota", "set", org, "--tenant-rate", f"0.20usd/{MONTH}")
+        before = admin.log()
+        admin.call("assignment", **acme)
+        (reason,) = admin.call("tenant", **acme)["reasons"]
+        assert reason["message"] in admin.log().removeprefix(before)
+
+
 def test_warnings_are_logged(each: Each, cluster):
     @each
     def _(case: Case):

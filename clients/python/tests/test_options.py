@@ -81,3 +81,8 @@ def test_stored_definition_can_be_defined_again(node):
 
 def test_asynchronous_methods_stay_coroutine_functions():
     assert inspect.iscoroutinefunction(fermata_client.AsyncQuota.take)
+
+
+def test_try_take_warns_once_of_a_timeout(quota, caplog):
+    assert quota.try_take(timeout=5) and quota.try_take(timeout=5)
+    assert caplog.text.count("never waits") == 1

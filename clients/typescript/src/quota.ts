@@ -141,6 +141,9 @@ export class Quota {
    * `if (await quota.tryTake())` is always true.
    */
   async tryTake(options: Omit<TakeOptions, "timeoutMs"> = {}): Promise<TakeResult> {
+    if ((options as TakeOptions | null)?.timeoutMs) {
+      this.#session.warnRarely("tryTake() never waits, and ignores timeoutMs; use take() to wait");
+    }
     // Destructuring as an array would run its iterator, which is slow in an async function.
     const { 0: error, 1: rate } = await this.#takeNow(
       this.#demand(options, TRY_OPTIONS),
@@ -183,7 +186,9 @@ export class Quota {
 
   /** Adds to a budget for this period, such as `"5usd/month"`. Needs a billing or admin key. */
   async credit(rate: string | readonly string[], options: CreditOptions = {}): Promise<Credits> {
-    return toView(await this.#request(creditRequest(this.name, rate, options)));
+    return this.#withWarnings<Credits>(
+      await this.#request(creditRequest(this.name, rate, options)),
+    );
   }
 
   /** Withdraws this period's credits of a budget, such as `"microusd/month"`. */
@@ -191,7 +196,9 @@ export class Quota {
     rate: string | readonly string[],
     options: { tenant?: string } = {},
   ): Promise<Credits> {
-    return toView(await this.#send("POST", "/credits/clear", clearCreditsBody(rate, options)));
+    return this.#withWarnings<Credits>(
+      await this.#send("POST", "/credits/clear", clearCreditsBody(rate, options)),
+    );
   }
 
   /** Reads a billing month. The report has `incomplete` unless it is exact. */
@@ -208,7 +215,7 @@ export class Quota {
   unassign(tenant: string): Promise<void>;
   async unassign(tenant: string, options?: unknown): Promise<void> {
     checkNoOptions(options);
-    await this.#send("DELETE", tenantPath(tenant));
+    await this.#unassign(tenant);
   }
 
   /** Gives a tenant one of the quota's plans. Needs a billing or admin key. */
@@ -222,7 +229,7 @@ export class Quota {
   unassignPlan(tenant: string): Promise<void>;
   async unassignPlan(tenant: string, options?: unknown): Promise<void> {
     checkNoOptions(options);
-    await this.#send("DELETE", tenantPath(tenant));
+    await this.#unassign(tenant);
   }
 
   /** Returns a `fetch` that holds a permit for each request, until the response's body ends. */
@@ -251,11 +258,27 @@ export class Quota {
 
   async #assign(tenant: string, body: object): Promise<Assignment> {
     const stored = await this.#send("PUT", tenantPath(tenant), body);
-    const assignment = toView<Assignment>({ overrides: [], warnings: [], ...stored });
-    for (const { message } of assignment.warnings) {
-      this.#session.warn(`quota "${this.name}", tenant "${tenant}": ${message}`);
+    return this.#withWarnings<Assignment>({ overrides: [], ...stored });
+  }
+
+  async #unassign(tenant: string): Promise<void> {
+    await this.#send("DELETE", tenantPath(tenant));
+    // That response has no body, and so no warnings. The change is stored, so a failed read is ignored.
+    const status = await this.tenant(tenant).catch(() => undefined);
+    for (const reason of status?.reasons ?? []) {
+      if (reason.code === "spent" && reason.tenant) this.#warn(tenant, reason.message);
     }
-    return assignment;
+  }
+
+  /** Converts the response to an edit, and logs its warnings. */
+  #withWarnings<T extends Assignment | Credits>(response: object): T {
+    const view = toView<T>({ warnings: [], ...response });
+    for (const { message } of view.warnings) this.#warn(view.tenant, message);
+    return view;
+  }
+
+  #warn(tenant: string | undefined, message: string): void {
+    this.#session.warn(`quota "${this.name}"${tenant ? `, tenant "${tenant}"` : ""}: ${message}`);
   }
 
   #send(method: ApiRequest["method"], suffix: string, body?: object) {

@@ -17,6 +17,8 @@ export interface Credits {
   tenant?: string;
   /** The budgets that the call named, as they are afterwards. */
   rates: RateUsage[];
+  /** These are also logged. */
+  warnings: Warning[];
 }
 
 export interface LimitOverride {

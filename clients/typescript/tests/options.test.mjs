@@ -96,8 +96,10 @@ test("release warns of an option, and still frees the slot", async (t) => {
 test("undocumented options that 0.3.0 accepted still work", async (t) => {
   const cluster = await node(t);
   const fermata = new Fermata(cluster.url);
+  const warn = t.mock.method(console, "warn", () => {});
   const shared = { priority: 1, timeoutMs: 5 };
   await fermata.quota("q").tryTake(shared);
+  assert.match(warn.mock.calls[0].arguments[0], /never waits/);
   await fermata.quota("q").charge(shared);
   await fermata.submit("e", { targets: ["gpu"] });
   await fermata.defineQuota("q", { revision: 3 });

@@ -106,6 +106,13 @@ class Failure(Exception):
         return f"cannot reach the cluster; {self.url}: {self}"
 
 
+class CallerTimeout(Failure):
+    """The call's own timeout ended its first attempt, so the cluster may only be slow."""
+
+    def as_outage(self) -> str:
+        return f"the call's timeout ended before {self.url} responded; slow disks need a longer one"
+
+
 def is_transient(status: int, body: Json) -> bool:
     return status >= 500 and body.get("code") not in ("no_server", "cluster_full")
 

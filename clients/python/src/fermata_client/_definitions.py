@@ -98,6 +98,10 @@ def _check_units(cluster: Cluster, quota: str, estimate: PresetCost) -> None:
     is_metered_later = estimate.is_batch and cluster.sender.cluster_format >= _costs.BILLING_FORMAT
     if estimate.unmetered and not is_metered_later and not units.isdisjoint(estimate.units):
         cluster.warn_once(f"quota {quota!r}: {estimate.unmetered}")
+    if is_metered_later and not (_costs.budget_units(definition) - {"requests"}).isdisjoint(estimate.units):
+        cluster.warn_once(
+            f"quota {quota!r}: a batch is charged only when its result is read, so it can overspend a budget"
+        )
     if unfilled := sorted(units - estimate.units.keys()):
         cluster.warn_once(
             f"quota {quota!r} counts {unfilled}, but the preset estimates {sorted(estimate.units)}, so each "

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import math
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
@@ -11,6 +12,7 @@ import httpx2
 from . import _budgets, _declared, _options, _sdk_clients, _takes, _tenants
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
+from ._errors import FermataError
 from ._limiter import Limiter
 from ._options import HttpOptions, Options, PermitOptions, TakeOptions, TryTakeOptions
 from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
@@ -61,12 +63,28 @@ class _Quota:
         call = Call("GET", _budgets.tenant_path(self.name, tenant))
         return _tenants.read(lambda: self._request(call))
 
-    async def _assign(self, call: Call) -> Json:
-        assignment: Json = {"overrides": [], "warnings": []} | await self._request(call)
+    def _warn(self, tenant: str | None, message: str) -> None:
         # Not `warn_once`, whose memory the tenants of one billing run could fill.
-        for warning in assignment["warnings"]:
-            log.warning("quota %r, tenant %r: %s", self.name, assignment["tenant"], warning["message"])
-        return assignment
+        log.warning("quota %r%s: %s", self.name, f", tenant {tenant!r}" if tenant else "", message)
+
+    async def _edit(self, call: Call) -> Json:
+        result: Json = {"warnings": []} | await self._request(call)
+        for warning in result["warnings"]:
+            self._warn(result.get("tenant"), warning["message"])
+        return result
+
+    async def _assign(self, call: Call) -> Json:
+        return {"overrides": []} | await self._edit(call)
+
+    async def _unassign(self, tenant: str) -> None:
+        url = _budgets.tenant_path(self.name, tenant)
+        await self._request(Call("DELETE", url))
+        # That response has no body, and so no warnings. The change is stored, so a failed read is ignored.
+        with contextlib.suppress(FermataError):
+            status = await self._request(Call("GET", url))
+            for reason in status.get("condition", {}).get("reasons", []):
+                if reason["code"] == "spent" and reason.get("tenant"):
+                    self._warn(tenant, reason["message"])
 
     def _backoff(self, seconds: float, tenant: str | None) -> Coroutine[Any, Any, Json]:
         if not 0 < _options.seconds("backoff", seconds) < math.inf:
@@ -124,13 +142,11 @@ class Quota(_Quota):
 
         A repeat with the same `idempotency_key` adds nothing. The result has the budgets in `rates`.
         """
-        return self._cluster.run(
-            self._request(_budgets.credit(self.name, rate, tenant, note, idempotency_key))
-        )
+        return self._cluster.run(self._edit(_budgets.credit(self.name, rate, tenant, note, idempotency_key)))
 
     def clear_credits(self, rate: str | Sequence[str], *, tenant: str | None = None) -> dict[str, Any]:
         """Withdraws this period's credits of a budget, such as `"microusd/month"`."""
-        return self._cluster.run(self._request(_budgets.clear_credits(self.name, rate, tenant)))
+        return self._cluster.run(self._edit(_budgets.clear_credits(self.name, rate, tenant)))
 
     def usage(self, *, month: str, by: Literal["tenant"] | None = None) -> dict[str, Any]:
         """Reads the billing month that begins in `month`, such as `"2026-11"`.
@@ -153,7 +169,7 @@ class Quota(_Quota):
 
     def unassign(self, tenant: str) -> None:
         """Removes a tenant's plan and billing day. Needs a billing or admin key."""
-        self._cluster.run(self._request(Call("DELETE", _budgets.tenant_path(self.name, tenant))))
+        self._cluster.run(self._unassign(tenant))
 
     def assign_plan(self, tenant: str, plan: str) -> None:
         """Gives a tenant one of the quota's plans. Needs a billing or admin key."""
@@ -161,7 +177,7 @@ class Quota(_Quota):
 
     def unassign_plan(self, tenant: str) -> None:
         """The same as `unassign`."""
-        self._cluster.run(self._request(Call("DELETE", _budgets.tenant_path(self.name, tenant))))
+        self._cluster.run(self._unassign(tenant))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
@@ -236,12 +252,12 @@ class AsyncQuota(_Quota):
         A repeat with the same `idempotency_key` adds nothing. The result has the budgets in `rates`.
         """
         return await self._cluster.arun(
-            self._request(_budgets.credit(self.name, rate, tenant, note, idempotency_key))
+            self._edit(_budgets.credit(self.name, rate, tenant, note, idempotency_key))
         )
 
     async def clear_credits(self, rate: str | Sequence[str], *, tenant: str | None = None) -> dict[str, Any]:
         """Withdraws this period's credits of a budget, such as `"microusd/month"`."""
-        return await self._cluster.arun(self._request(_budgets.clear_credits(self.name, rate, tenant)))
+        return await self._cluster.arun(self._edit(_budgets.clear_credits(self.name, rate, tenant)))
 
     async def usage(self, *, month: str, by: Literal["tenant"] | None = None) -> dict[str, Any]:
         """Reads the billing month that begins in `month`, such as `"2026-11"`.
@@ -264,7 +280,7 @@ class AsyncQuota(_Quota):
 
     async def unassign(self, tenant: str) -> None:
         """Removes a tenant's plan and billing day. Needs a billing or admin key."""
-        await self._cluster.arun(self._request(Call("DELETE", _budgets.tenant_path(self.name, tenant))))
+        await self._cluster.arun(self._unassign(tenant))
 
     async def assign_plan(self, tenant: str, plan: str) -> None:
         """Gives a tenant one of the quota's plans. Needs a billing or admin key."""
@@ -274,7 +290,7 @@ class AsyncQuota(_Quota):
 
     async def unassign_plan(self, tenant: str) -> None:
         """The same as `unassign`."""
-        await self._cluster.arun(self._request(Call("DELETE", _budgets.tenant_path(self.name, tenant))))
+        await self._cluster.arun(self._unassign(tenant))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]

@@ -5,7 +5,7 @@ import math
 from collections import defaultdict
 
 from ._batch import Batcher, Outcome
-from ._call import Call, Failure, Json, Response, error_of, path
+from ._call import Call, CallerTimeout, Failure, Json, Response, error_of, path
 from ._config import Config
 from ._errors import FermataError, Unavailable
 from ._http import Http
@@ -82,7 +82,8 @@ class Sender:
         """The batch goes on for its other calls if this one's time ends first."""
         outcome = self._batchers[call.is_renewal, call.response_timeout].add(call)
         if ends < math.inf and not call.is_renewal:
-            failure = Failure(self._http.nodes.current, cause or "no response within the timeout")
+            url = self._http.nodes.current
+            failure = Failure(url, cause) if cause else CallerTimeout(url, "no response within the timeout")
             failure.waited = math.inf
             timer = loop().call_later(ends - now(), resolve, outcome, failure)
             outcome.add_done_callback(lambda _: timer.cancel())

@@ -63,6 +63,8 @@ async def charge(cluster: Cluster, options: Options) -> None:
 
 
 async def try_take(cluster: Cluster, options: Options) -> TakeResult:
+    if options.timeout:
+        cluster.warn_once("try_take() never waits, and ignores timeout; use take() to wait")
     url = _path("quotas", options.quota, "take")
     try:
         status, body, rate = await cluster.take_lists.take(options.quota, url, _body("take", options))

@@ -21,7 +21,7 @@ import { Reservation } from "./reservation";
 import { FAILOVER_MS } from "./retry";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until, WITHDRAWAL_WAIT_MS } from "./tasks";
-import { checkUnits, counted, fit, isCostError } from "./units";
+import { budgetUnits, checkUnits, counted, fit, isCostError } from "./units";
 
 /** A timeout may be this much late if the cluster, which counts whole seconds, then explains it. */
 const ROUNDING_MS_MAX = 250;
@@ -30,6 +30,7 @@ const EXPLANATION_MS = 1000;
 const RELAUNCH_PAUSE_MS = 250;
 /** How long a caller waits for its release, which then goes on in the background. */
 const RELEASE_WAIT_MS = 3000;
+const RELEASE_PENDING = "the cluster has not responded yet; retrying";
 const UNEXPLAINED_REASONS = ["cancelled", "lease_expired"];
 /** What the launches of all permits share, as JSON without the braces. */
 const PERMIT_FIELDS = JSON.stringify({
@@ -146,7 +147,10 @@ export class Lease {
       }
     };
     const waitMs = this.#cluster.outage?.isConfirmed ? 0 : RELEASE_WAIT_MS;
-    return briefly(end(), "the cluster has not responded yet; retrying", waitMs);
+    return briefly<string | undefined>(end(), RELEASE_PENDING, waitMs).then((warning) =>
+      // A commit that is only slow still frees the slot.
+      warning === RELEASE_PENDING && !this.#cluster.isFailing ? undefined : warning,
+    );
   }
 
   async #fitted(report: Report): Promise<Report> {
@@ -296,6 +300,12 @@ export class Lease {
     }
     const metered = estimate.isBatch ? { ...estimate, unmetered: undefined } : estimate;
     const warnings = [...checkUnits(quota, metered, definition), ...this.#reservation.warnings];
+    const isBudgeted = (unit: string) => unit !== "requests" && unit in estimate.units;
+    if (estimate.isBatch && budgetUnits(definition).some(isBudgeted)) {
+      warnings.push(
+        `quota "${quota}": a batch is charged only when its result is read, so it can overspend a budget`,
+      );
+    }
     return { cost, costMax: this.#reservation.choose(cost, definition), warnings };
   }
 

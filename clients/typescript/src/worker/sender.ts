@@ -1,7 +1,7 @@
 // Sends requests to the leader, and repeats them until one gets a final response.
 import { setTimeout as sleep } from "node:timers/promises";
 import { readKey } from "../config";
-import { FermataError, messageOf, QuotaTimeout, type Unavailable } from "../errors";
+import { FermataError, messageOf, QuotaTimeout, Unavailable } from "../errors";
 import { pick } from "../json";
 import type { ApiRequest, Connection } from "../protocol";
 import { Table } from "../table";
@@ -29,6 +29,8 @@ const ASK_TIMEOUT_MS = 500;
 const HEDGED_MS_MAX = 3_600_000;
 /** The connections for requests that cannot be batched. */
 const LONE_REQUESTS_MAX = 64;
+const TIMEOUT_FIRST =
+  "the call's timeout ended before the cluster responded; slow disks need a longer one";
 
 interface AttemptOptions {
   signal?: Signal;
@@ -93,6 +95,11 @@ export class Sender {
     return this.#nodes.format;
   }
 
+  /** Whether a request has failed since a node last responded. */
+  get isFailing(): boolean {
+    return this.#failure !== undefined;
+  }
+
   isReplaced(epoch: number | undefined): boolean {
     return epoch !== undefined && epoch !== this.#nodes.epoch;
   }
@@ -133,7 +140,8 @@ export class Sender {
   /** The error for a wait that ran out. `isAnswered` is whether the withdrawal got a response. */
   timeoutError(quota: string, isAnswered: boolean, wasQueued = true): FermataError {
     const isSilent = !isAnswered && (!wasQueued || this.#respondedAt < now() - RESPONSE_MS);
-    if (this.#failure || isSilent) return this.unavailable();
+    if (this.#failure) return this.unavailable();
+    if (isSilent) return new Unavailable(TIMEOUT_FIRST);
     return new QuotaTimeout(`quota "${quota}" had no room before the timeout`);
   }
 
