@@ -204,15 +204,7 @@ impl Pool {
             });
         }
         self.drop_rate_overrides(pool, &old.quota);
-        // Rows follow the edits of their plan, which a new quota of this name would not make.
-        if self
-            .definitions
-            .assigned_after(pool, &Arc::default())
-            .next()
-            .is_some()
-        {
-            self.windows.reset_tenants(name);
-        }
+        self.discard_tenants(pool, name);
         for scope in old.scopes(pool) {
             self.windows.remove_pace(scope);
             self.change_credit(scope, None);
@@ -232,6 +224,27 @@ impl Pool {
         self.move_windows(Some(&old.quota), &Quota::new(name));
         self.drop_old_quota(pool, &old);
         Ok(Outcome::Done)
+    }
+
+    /// Frees the tenants' windows of a quota that is being deleted. The ledger keeps what their budgets counted.
+    fn discard_tenants(&mut self, pool: ScopeNumber, name: &str) {
+        let discards_all = self.features().deletes_tenants_with_quota();
+        // Rows follow the edits of their plan, which a new quota of this name would not make.
+        let has_assignments = self
+            .definitions
+            .assigned_after(pool, &Arc::default())
+            .next()
+            .is_some();
+        if discards_all || has_assignments {
+            self.windows.reset_tenants(name);
+        }
+        if discards_all {
+            for scope in self.quota_buckets(pool) {
+                if self.gates().tenant_at(scope).is_some() {
+                    self.reset_scope(scope);
+                }
+            }
+        }
     }
 
     /// Drops what only a replaced or deleted version of a quota needed.

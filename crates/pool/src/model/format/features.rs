@@ -300,6 +300,11 @@ impl Features {
         self.format >= PARENT_LIMITS
     }
 
+    /// Deleting a quota frees the windows of its tenants (S120).
+    pub(crate) fn deletes_tenants_with_quota(self) -> bool {
+        self.format >= LEDGER
+    }
+
     /// An edit visits only the heads that it concerns, and can be prepared in steps (S147).
     pub(crate) fn bounds_edits(self) -> bool {
         self.format >= PARENT_LIMITS

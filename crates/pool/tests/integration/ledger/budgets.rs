@@ -278,3 +278,33 @@ fn one_plan_serves_every_billing_day() {
         }
     }
 }
+
+#[test]
+fn deletion_frees_the_tenants_but_keeps_their_spending() {
+    let mut cluster = cluster();
+    let mut llm = quota("llm", &[], &[]);
+    let month = monthly(1_000);
+    llm.per_tenant.rates = vec![month.clone(), per_minute(&month.unit, 900)];
+    cluster.store(&llm);
+    for tenant in ["idle", "paused"] {
+        cluster.succeed(charge("llm", Some(tenant), 900));
+    }
+    // A tenant with a backoff has buckets instead of a row.
+    let scope = llm.window_id(&month, Some("paused")).into();
+    cluster.succeed(Command::BackOff { scope, for_s: 1 });
+    assert_eq!(cluster.pool.tenant_memory("llm").unwrap().tenants, 1);
+    cluster.succeed(Command::DeleteQuota {
+        quota: "llm".into(),
+        if_revision: None,
+    });
+    cluster.advance_to(cluster.now.plus_s(2));
+    assert_eq!(cluster.pool.tenant_memory("llm").unwrap().used_bytes, 0);
+    assert_eq!(cluster.pool.windows("", cluster.now).count(), 0);
+
+    cluster.store(&llm);
+    for tenant in [Some("idle"), Some("paused")] {
+        assert_eq!(cluster.spent("llm", tenant), 900);
+        assert!(!cluster.admits("llm", tenant, 101));
+        assert!(cluster.admits("llm", tenant, 100));
+    }
+}

@@ -224,6 +224,9 @@ impl Model {
                 Some((quota, _)) => {
                     let quota = &quota.clone();
                     self.drop_rate_overrides(quota);
+                    if self.has_format(5) {
+                        self.reset(|scope| tenant_of(&quota.name, scope).is_some());
+                    }
                     let earlier = self.earlier_rates(quota, None);
                     let empty = Quota::new(&quota.name);
                     self.configure(command);
