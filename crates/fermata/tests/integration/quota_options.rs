@@ -135,6 +135,35 @@ fn assignments_survive_export_and_apply() {
 }
 
 #[test]
+fn one_apply_moves_the_tenants_and_removes_their_plan() {
+    let cluster = cluster();
+    ok(&cluster, "quota assign big acme globex --plan gold", "");
+    ok(&cluster, "quota take big --tenant acme", "");
+    let file = |plans: &str, assignments: &str| {
+        let text = format!(
+            "quotas: [{{name: big, plans: {{{plans}}}}}]\nassignments: {{big: {{{assignments}}}}}"
+        );
+        cluster.file("plans.yaml", &text)
+    };
+    let apply = |file: &str, flags: &[&str]| cluster.run(&[&["apply", "-f", file], flags].concat());
+    let (pro, moved) = ("pro: {rates: [2/1h]}", "acme: pro, globex: null");
+    let before = cluster.json(&["export"]);
+    apply(&file(pro, "acme: pro"), &[]).assert_exit(4, "such as \"globex\"");
+    let many = String::from_iter((1..16).map(|plan| format!("p{plan}: {{}}, "))) + pro;
+    apply(&file(&many, moved), &[]).assert_exit(4, "would have 17 plans");
+    let file = file(pro, moved);
+    apply(&file, &["--dry-run"]).assert_exit(0, "would be updated");
+    assert_eq!(cluster.json(&["export"]), before);
+
+    apply(&file, &[]).assert_exit(0, "quota big updated");
+    apply(&file, &["--check"]).assert_exit(0, "quota big unchanged");
+    ok(&cluster, "quota take big --tenant acme", "");
+    cluster
+        .run_line("quota take big --tenant acme")
+        .assert_exit(4, "used all 2");
+}
+
+#[test]
 fn invalid_assignments_change_nothing() {
     let cluster = cluster();
     ok(&cluster, "quota assign big acme --plan gold", "");

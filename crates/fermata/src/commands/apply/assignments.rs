@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fermata_api::excerpt::excerpt;
+use fermata_api::named_quotas::{Plan, Quota};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
 
 use crate::commands::export::{AssignedByTenant, assignments_of, has_billing_days};
 use crate::config::definitions::{Assignment, Definition, Entry};
+
+const PLANS_MAX: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Assignments {
@@ -15,6 +18,8 @@ pub(super) struct Assignments {
     plans: BTreeMap<String, BTreeSet<String>>,
     /// The cluster's assignments, for the quotas where the files depend on them.
     stored: BTreeMap<String, AssignedByTenant>,
+    /// The tenants that the files assign, by quota.
+    listed: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Assignments {
@@ -37,6 +42,12 @@ impl Assignments {
         let has_billing_days = has_billing_days(client).await?;
         for entry in entries {
             let name = entry.definition.name().id.unwrap_or_default();
+            if let Definition::Assignment(assignment) = &entry.definition {
+                self.listed
+                    .entry(name.clone())
+                    .or_default()
+                    .insert(assignment.tenant.clone());
+            }
             let Some(plans) = self.plans.get(&name) else {
                 continue;
             };
@@ -72,6 +83,33 @@ impl Assignments {
         })
     }
 
+    /// The stored assignments to plans that this definition removes, as tenant and plan.
+    fn orphaned_by<'a>(
+        &'a self,
+        quota: &'a Quota,
+    ) -> impl Iterator<Item = (&'a String, &'a String)> {
+        let stored = quota.name.as_ref().and_then(|name| self.stored.get(name));
+        stored
+            .into_iter()
+            .flatten()
+            .filter_map(|(tenant, assigned)| Some((tenant, assigned.plan.as_ref()?)))
+            .filter(|(_, plan)| !quota.plans.contains_key(*plan))
+    }
+
+    /// The removed plans that must stay until their tenants have been reassigned.
+    pub(super) fn outgoing_plans(
+        &self,
+        old: Option<&Definition>,
+        new: &Definition,
+    ) -> BTreeMap<String, Plan> {
+        let (Some(Definition::Quota(old)), Definition::Quota(new)) = (old, new) else {
+            return BTreeMap::new();
+        };
+        let mut plans = old.plans.clone();
+        plans.retain(|name, _| self.orphaned_by(new).any(|(_, plan)| plan == name));
+        plans
+    }
+
     pub(super) fn check(&self, definition: &Definition) -> Result<(), ProblemDetails> {
         self.find_error(definition)
             .map_or(Ok(()), |(field, detail)| {
@@ -81,17 +119,7 @@ impl Assignments {
 
     fn find_error(&self, definition: &Definition) -> Option<(&'static str, String)> {
         match definition {
-            Definition::Quota(quota) => {
-                let tenants = self.stored.get(quota.name.as_ref()?)?.iter();
-                let mut assigned =
-                    tenants.filter_map(|(tenant, it)| Some((tenant, it.plan.as_ref()?)));
-                let (tenant, plan) = assigned.find(|(_, plan)| !quota.plans.contains_key(*plan))?;
-                let detail = format!(
-                    "plan {plan:?} still has tenants, such as {tenant:?}; move them first, and \
-                     remove the plan in a later run"
-                );
-                Some(("plans", detail))
-            }
+            Definition::Quota(quota) => Some(("plans", self.plan_removal_error(quota)?)),
             Definition::Assignment(Assignment { quota, plan, .. }) => {
                 let Some(plans) = self.plans.get(quota) else {
                     let detail =
@@ -105,5 +133,26 @@ impl Assignments {
             }
             _ => None,
         }
+    }
+
+    fn plan_removal_error(&self, quota: &Quota) -> Option<String> {
+        let listed = self.listed.get(quota.name.as_ref()?);
+        let mut outgoing = BTreeSet::new();
+        for (tenant, plan) in self.orphaned_by(quota) {
+            if !listed.is_some_and(|tenants| tenants.contains(tenant)) {
+                return Some(format!(
+                    "plan {plan:?} still has tenants, such as {tenant:?}; give them another plan \
+                     or null in `assignments`"
+                ));
+            }
+            outgoing.insert(plan);
+        }
+        let plans = quota.plans.len() + outgoing.len();
+        (plans > PLANS_MAX).then(|| {
+            format!(
+                "the quota would have {plans} plans while its tenants move, expected at most \
+             {PLANS_MAX}; replace fewer plans at once"
+            )
+        })
     }
 }

@@ -156,21 +156,17 @@ async fn check_quotas(
 ) -> Result<(), CommandError> {
     let mut earlier = BTreeMap::new();
     for change in changes.iter().filter(|it| it.outcome != Outcome::Unchanged) {
-        let Definition::Quota(quota) = &change.new else {
+        let Definition::Quota(quota) = change.with_outgoing_plans() else {
             continue;
         };
-        let name = quota.name.as_deref().unwrap_or_default();
-        let ancestors = change
-            .ancestors
-            .iter()
-            .filter_map(|name| earlier.get(name.as_str()));
-        let found =
-            warnings::predict(client, (**quota).clone(), ancestors.cloned().collect()).await;
+        let name = quota.name.clone().unwrap_or_default();
+        let ancestors = change.ancestors.iter().filter_map(|name| earlier.get(name));
+        let found = warnings::predict(client, (*quota).clone(), ancestors.cloned().collect()).await;
         warnings::print(
-            &found.map_err(|error| CommandError::for_item("quota", name, error))?,
+            &found.map_err(|error| CommandError::for_item("quota", &name, error))?,
             printer.format,
         );
-        earlier.insert(name, (**quota).clone());
+        earlier.insert(name, *quota);
     }
     Ok(())
 }

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fermata_api::events::EventDefinition;
+use fermata_api::events::{EventDefinition, EventType};
+use fermata_api::named_quotas::Plan;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
 use fermata_server::normalize::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, large_count};
 use serde::Serialize;
 
 use super::stored::Stored;
-use super::write::stage;
 use crate::commands::export::LEDGER_FORMAT;
-use crate::config::definitions::{Definition, Entry, all_valid};
+use crate::config::definitions::{Definition, Entry, Kind, all_valid};
 use crate::error::CommandError;
 use crate::output::printer::Format;
 
@@ -33,6 +33,19 @@ pub(super) struct Change {
     pub(super) fields: Vec<String>,
     /// The ancestors that a quota will have.
     pub(super) ancestors: Vec<String>,
+    /// The plans that a quota loses only after the assignments have moved their tenants.
+    pub(super) outgoing_plans: BTreeMap<String, Plan>,
+}
+
+impl Change {
+    /// The definition that is stored before the assignments.
+    pub(super) fn with_outgoing_plans(&self) -> Definition {
+        let mut definition = self.new.clone();
+        if let Definition::Quota(quota) = &mut definition {
+            quota.plans.extend(self.outgoing_plans.clone());
+        }
+        definition
+    }
 }
 
 /// Returns the changes in the order in which they can be written.
@@ -99,11 +112,21 @@ pub(super) async fn plan(
                 .into_iter()
                 .cloned()
                 .collect(),
+            outgoing_plans: stored
+                .assignments
+                .outgoing_plans(change.old.as_ref(), &change.new),
             ..change
         });
         change.map_err(|problem| origin.rejected(problem))
     });
     all_valid(changes, format)
+}
+
+/// A definition relies only on those of earlier stages.
+pub(super) fn stage(definition: &Definition) -> (Kind, bool) {
+    let is_workflow =
+        matches!(definition, Definition::Event(event) if event.r#type == EventType::Workflow);
+    (definition.name().kind, is_workflow)
 }
 
 fn reject_duplicates(entries: &[Entry]) -> Result<(), CommandError> {
@@ -156,6 +179,7 @@ fn compare(mut old: Option<Definition>, mut new: Definition) -> Result<Change, P
         outcome,
         fields,
         ancestors: Vec::new(),
+        outgoing_plans: BTreeMap::new(),
     })
 }
 

@@ -3,13 +3,12 @@
 use std::cell::Cell;
 use std::future::ready;
 
-use fermata_api::events::EventType;
 use fermata_client::{Client, ClientError};
 use futures_util::{StreamExt, stream};
 
-use super::plan::{Change, Outcome};
+use super::plan::{Change, Outcome, stage};
 use crate::commands::quota::{assign, warnings};
-use crate::config::definitions::{Definition, ERRORS_MAX, Kind};
+use crate::config::definitions::{Definition, ERRORS_MAX};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 
@@ -22,13 +21,6 @@ pub(crate) fn progress(done: usize, all: usize, printer: Printer) {
     if done.is_multiple_of(PROGRESS_INTERVAL) {
         printer.aside(&format!("{done} of {all} definitions done\n"));
     }
-}
-
-/// A definition relies only on those of earlier stages.
-pub(super) fn stage(definition: &Definition) -> (Kind, bool) {
-    let is_workflow =
-        matches!(definition, Definition::Event(event) if event.r#type == EventType::Workflow);
-    (definition.name().kind, is_workflow)
 }
 
 /// Such a quota waits for all earlier writes, which include its parents.
@@ -76,14 +68,39 @@ pub(super) async fn write_all(
     for error in errors.iter().take(ERRORS_MAX - 1) {
         error.print(printer.format);
     }
-    last.map_or(Ok(()), Err)
+    last.map_or(Ok(()), Err)?;
+    for change in changes
+        .iter()
+        .filter(|change| !change.outgoing_plans.is_empty())
+    {
+        let name = change.new.name().id.unwrap_or_default();
+        let removed = remove_outgoing_plans(client, &name, change).await;
+        removed.map_err(|error| {
+            CommandError::for_item("cannot remove the old plans of quota", &name, error)
+        })?;
+    }
+    Ok(())
+}
+
+/// Reads the quota again, so that an edit during the assignments is kept.
+async fn remove_outgoing_plans(
+    client: &Client,
+    name: &str,
+    change: &Change,
+) -> Result<(), ClientError> {
+    let mut quota = client.get_quota(name).await?;
+    quota.usage = None;
+    quota
+        .plans
+        .retain(|plan, _| !change.outgoing_plans.contains_key(plan));
+    client.put_quota(name, &quota).await.map(drop)
 }
 
 async fn write(client: &Client, change: &Change, printer: Printer) -> Result<(), ClientError> {
     if change.outcome == Outcome::Unchanged {
         return Ok(());
     }
-    let mut new = change.new.clone();
+    let mut new = change.with_outgoing_plans();
     new.replace_revision(change.if_revision);
     let id = new.name().id.unwrap_or_default();
     match &new {
