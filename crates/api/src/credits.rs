@@ -51,4 +51,7 @@ pub struct CreditView {
     /// Why the credit may not help.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<EditWarning>,
+    /// Whether the credit had already been granted under this idempotency key when the request arrived.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeated: bool,
 }

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 /// The request header that carries the caller's trace context. An invalid value is ignored.
 pub const TRACEPARENT: &str = "traceparent";
 
-/// Further fields of a [`PollAnswer`](crate::servers::PollAnswer), in the same JSON object.
+/// Further fields of a `PollAnswer`, in the same JSON object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct PollTraces {

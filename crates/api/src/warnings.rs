@@ -11,7 +11,8 @@ use crate::named_quotas::Quota;
 #[non_exhaustive]
 pub struct EditWarning {
     /// `below_usage`, `tiny_amount`, `similar_unit`, `plan_drops_limit`, `unprotected_budget`, `overridden`,
-    /// `oversized_job`, `calendar`, `still_held`, `targets` or `unknown_name`. More may follow.
+    /// `override_ends`, `leaves_parent`, `parent_queue`, `oversized_job`, `calendar`, `still_held`, `targets` or
+    /// `unknown_name`. More may follow.
     pub code: String,
     /// For humans. The wording may change.
     pub message: String,

@@ -134,13 +134,14 @@ data in {data}{kept}; worker `{SERVER}`, group `main`; press Ctrl-C to stop
 dashboard: {url}/
 
 In another terminal:
-  fermata job submit --params '{{\"hello\": \"world\"}}' --wait end{with_url}
-  fermata job list{with_url}
-  fermata event apply -f event.json{with_url}     {more}
+  fermata quota set api --max 5 --rate 100/1m{with_url}
+  fermata quota take api{with_url}
+  fermata job submit --quota api --params '{{\"hello\": \"world\"}}' --wait end{with_url}
+  fermata quota show api{with_url}     {more}
 
 ",
         title = strong("fermata dev is listening on"),
         data = data.display(),
-        more = printer.paint(Tone::Faint, "see `fermata event apply --help`"),
+        more = printer.paint(Tone::Faint, "# see `fermata quota --help`"),
     )
 }

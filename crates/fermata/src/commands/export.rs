@@ -63,6 +63,35 @@ struct Export {
     events: Vec<EventDefinition>,
 }
 
+impl Export {
+    fn warnings(&self) -> Vec<&'static str> {
+        let actions = self
+            .events
+            .iter()
+            .filter_map(|event| event.on_start.as_ref());
+        let secrets = Vec::from_iter(actions.flat_map(|action| {
+            action
+                .headers
+                .values()
+                .chain(action.url.contains('?').then_some(&action.url))
+        }));
+        let mut warnings = Vec::new();
+        if secrets.iter().any(|value| value.ends_with(REDACTED)) {
+            warnings
+                .push("start action secrets are redacted; export with an admin key to get them");
+        } else if !secrets.is_empty() {
+            warnings.push("the export has the URL queries and header values of start actions, which may be secrets");
+        }
+        if !self.assignments.is_empty() {
+            warnings.push(
+                "the export has the tenants' plans, so applying it undoes later changes to them; \
+                 --no-assignments leaves them out",
+            );
+        }
+        warnings
+    }
+}
+
 pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandError> {
     let client = args.remote.client()?;
     block_on(async {
@@ -95,10 +124,7 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
         for event in &mut export.events {
             event.revision = None;
         }
-        let actions = export.events.iter().filter_map(|it| it.on_start.as_ref());
-        let mut secrets = actions.flat_map(|action| action.headers.values().chain([&action.url]));
-        if secrets.any(|value| value.ends_with(REDACTED)) {
-            let message = "start action secrets are redacted; export with an admin key to get them";
+        for message in export.warnings() {
             warn(printer.format, message);
         }
         let text = args.format.render(&export)?;

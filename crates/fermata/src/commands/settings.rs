@@ -14,6 +14,7 @@ use super::export::retention;
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
+use crate::output::logging::warn;
 use crate::output::printer::{Format, Printer};
 use crate::output::table::json_fields;
 use crate::process::runtime::block_on;
@@ -103,6 +104,20 @@ pub(crate) fn run(args: &SettingsArgs, printer: Printer) -> Result<(), CommandEr
         };
         change(&client, changes).await
     })?;
+    let Settings {
+        start_timeout_s,
+        server_timeout_s,
+        ..
+    } = settings.settings;
+    if matches!(args.action, Some(SettingsAction::Set { .. }))
+        && start_timeout_s <= server_timeout_s / 3
+    {
+        warn(
+            printer.format,
+            "start_timeout_s is at most a third of server_timeout_s, so starts can time \
+             out before their workers notice a frozen leader",
+        );
+    }
     // Scripts send this JSON back to `PUT /v1/settings`, which does not take the field.
     if printer.format == Format::Json {
         let is_default = |it: &mut Retention| it.failed_retention_s == FAILED_RETENTION_S_DEFAULT;

@@ -13,6 +13,12 @@ use super::printer::{Format, Printer, Tone, stderr_is_writable};
 use crate::error::CommandError;
 use crate::text::{error_chain, error_lines, indented, job_status, printable, printable_json};
 
+fn is_supervised() -> bool {
+    ["FERMATA_PERMIT", "FERMATA_JOB"]
+        .iter()
+        .any(|name| std::env::var_os(name).is_some())
+}
+
 impl CommandError {
     /// Prints the error to stderr.
     pub(crate) fn print(&self, format: Format) {
@@ -61,6 +67,10 @@ impl CommandError {
     /// The `reason` for JSON output and a hint, if the key or a certificate was rejected.
     fn access_failure(&self) -> Option<(&'static str, &'static str)> {
         match self.client_error()? {
+            ClientError::Unauthenticated { .. } if is_supervised() => Some((
+                "unauthenticated",
+                "`fermata exec` and `fermata worker` do not pass on their key; pass a valid one with --api-key-file",
+            )),
             ClientError::Unauthenticated { .. } => Some((
                 "unauthenticated",
                 "set FERMATA_API_KEY to a valid key, or pass --api-key-file, which overrides it",

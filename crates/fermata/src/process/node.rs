@@ -172,6 +172,7 @@ impl Node {
             Start::Bootstrap | Start::Restart => opening.await,
         };
         let replica = opened.map_err(CommandError::replica)?;
+        settings.warn_about_second_cluster(replica.members().len());
         let (close_http, closing) = oneshot::channel();
         let serving =
             fermata_server::serve_with(listener, replica.clone(), config, options, async {

@@ -47,5 +47,6 @@ mod terminal;
 mod timers;
 mod traces;
 mod usage;
+mod warnings;
 mod why;
 mod workers;

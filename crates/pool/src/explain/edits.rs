@@ -1,6 +1,7 @@
 //! Predicts what an edit or a reset of a quota would do.
 
 use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::backlog::SCANNED_MAX;
@@ -31,22 +32,39 @@ impl Pool {
         Ok(())
     }
 
-    /// What a shared budget would have counted and been credited by now, even if the quota lacks it yet.
+    /// What a budget would have counted and been credited by now, even if the quota lacks it yet.
     #[must_use]
-    pub fn budget_use(&self, quota: &str, rate: &QuotaRate, at: Instant) -> Option<(u64, u64)> {
+    pub fn budget_use(
+        &self,
+        (quota, tenant): (&str, Option<&Arc<str>>),
+        rate: &QuotaRate,
+        at: Instant,
+    ) -> Option<(u64, u64)> {
         let old = self
-            .rate_limits((self.quota(quota)?.definition, None), at)
+            .rate_limits(
+                (self.quota(quota)?.definition, tenant.map(|name| &**name)),
+                at,
+            )
             .find(|limit| match limit.measure {
                 Measure::Rate(old) => old.unit == rate.unit && old.length == rate.length,
                 _ => false,
             });
         let period = match (rate.period()?, old) {
             (_, Some(old)) => return Some((old.usage.used, old.usage.credit)),
-            ((name, Period::Month), _) => self.definitions.month_at(split_calendar_name(name), at),
+            ((name, Period::Month), _) => {
+                let (pool, (zone, starts_on)) = (
+                    self.definitions.pool_of_quota(quota)?,
+                    split_calendar_name(name),
+                );
+                let billing_day =
+                    tenant.and_then(|tenant| self.definitions.billing_day(pool, tenant));
+                self.definitions
+                    .month_at((zone, billing_day.unwrap_or(starts_on)), at)
+            }
             // The cluster may not know this zone's weeks yet, and today is part of the current one.
             ((zone, _), _) => self.definitions.day_at(zone, at),
         };
-        let budget = Budget::new((quota, None), rate, period.start)?;
+        let budget = Budget::new((quota, tenant), rate, period.start)?;
         Some((self.ledger.count(budget), self.ledger.credit(budget)))
     }
 

@@ -8,6 +8,7 @@ use core::ops::Range;
 use crate::engine::Pool;
 use crate::model::ledger::{DAYS_KEPT_US, Gap, Holder, MONTHS_KEPT_US};
 use crate::model::named_quota::pool_of;
+use crate::model::queue::queues_of;
 use crate::model::series::Counts;
 use crate::model::time::Instant;
 
@@ -86,6 +87,28 @@ impl Pool {
             spending.incomplete.insert(Gap::Expired);
         }
         Spending { range, ..spending }
+    }
+
+    /// Whether a tenant has spending, queued work or a plan in a quota or its descendants.
+    #[must_use]
+    pub fn knows_tenant(&self, quota: &str, tenant: &str) -> bool {
+        let (pools, tenant) = (
+            self.definitions.pool_of_quota(quota).into_iter(),
+            Arc::from(tenant),
+        );
+        pools
+            .flat_map(|pool| self.definitions.subtree(pool))
+            .any(|pool| {
+                let name = self
+                    .definitions
+                    .quota_at(pool)
+                    .map_or("", |stored| &stored.quota.name);
+                self.ledger.has_account(name, &tenant)
+                    || self.tenant_plan(name, &tenant).is_some()
+                    || queues_of(pool, Some(&tenant))
+                        .into_iter()
+                        .any(|queue| self.waiters.jobs_in(&queue).is_some())
+            })
     }
 
     /// Up to `most` of [`Pool::quota_tenants`] and of the tenants that have only spending, in name order.

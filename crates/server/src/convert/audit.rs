@@ -141,7 +141,10 @@ pub(crate) fn description(pool: &Pool, action: Action, values: &AuditValues) -> 
         ..
     }) = values.fields.first()
     else {
-        return summary(action, values, IN_DOLLARS);
+        return match action {
+            Action::PutQuota => Some(edit_summary(action, values, rate_changes)),
+            _ => summary(action, values, IN_DOLLARS),
+        };
     };
     let mut filter: serde_json::Value = serde_json::from_slice(filter).ok()?;
     let id = filter.as_object_mut()?.remove("pool")?;
@@ -169,7 +172,7 @@ fn summary(action: Action, values: &AuditValues, words: Words) -> Option<String>
             | Action::PutSettings
             | Action::PutQuota,
             _,
-        ) => edit_summary(action, values),
+        ) => edit_summary(action, values, |_| None),
         (Action::CreateKey, Some((_, Value::Role(role)))) => {
             format!("key created: {}", keys::role(*role))
         }
@@ -206,13 +209,40 @@ fn summary(action: Action, values: &AuditValues, words: Words) -> Option<String>
     })
 }
 
-fn edit_summary(action: Action, values: &AuditValues) -> String {
+/// The counts that differ between two lists of rates.
+fn rate_changes(change: &FieldChange) -> Option<String> {
+    let mut counts = BTreeMap::<String, [Option<u64>; 2]>::new();
+    for (side, value) in [&change.before, &change.after].into_iter().enumerate() {
+        let Value::Rates(rates) = value else {
+            return None;
+        };
+        for rate in rates {
+            counts.entry(rate.name()).or_default()[side] = Some(rate.count);
+        }
+    }
+    counts.retain(|_, [old, new]| old != new);
+    let changes = Vec::from_iter(counts.iter().map(|(rate, counts)| {
+        let [old, new] =
+            counts.map(|count| count.map_or("none".to_owned(), |count| IN_DOLLARS(rate, count).0));
+        format!(
+            "{} from {old} to {new}",
+            names::of_money(rate).as_ref().unwrap_or(rate)
+        )
+    }));
+    (!changes.is_empty()).then(|| format!("{} ({})", name(change.field), changes.join(", ")))
+}
+
+fn edit_summary(
+    action: Action,
+    values: &AuditValues,
+    detail: fn(&FieldChange) -> Option<String>,
+) -> String {
     let describe = |change: &FieldChange| match (action, &change.before, &change.after) {
         (Action::PutSettings | Action::PutQuota, Value::Unsigned(old), Value::Unsigned(new)) => {
             format!("{} from {old} to {new}", name(change.field))
         }
         (Action::PutServer, _, Value::Bool(false)) => "disabled".to_owned(),
-        _ => name(change.field).to_owned(),
+        _ => detail(change).unwrap_or_else(|| name(change.field).to_owned()),
     };
     if !values.has_before {
         return "new".to_owned();

@@ -81,7 +81,9 @@ pub(crate) fn convert(
         return (status, shown);
     }
     shown.limit = match &reason.cause {
-        Cause::Stalled(Stall::Slots { .. }) => Some("max".to_owned()),
+        Cause::Stalled(Stall::Slot | Stall::TenantSlot | Stall::ParentSlot { .. }) => {
+            Some("max".to_owned())
+        }
         Cause::Stalled(Stall::Rate { .. })
         | Cause::Short(_)
         | Cause::Paced(_)

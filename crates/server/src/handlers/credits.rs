@@ -54,6 +54,9 @@ async fn commit(
     deadline: Deadline,
     request: QuotaCredit,
 ) -> Result<Response, ApiError> {
+    let repeated = app
+        .replica
+        .read(|pool| pool.repeats_credit(&request).is_some());
     let command = Command::CreditQuota(Box::new(request.clone()));
     let committed = app.propose_by(actor, deadline, command).await;
     committed.map_err(|mut error| {
@@ -70,5 +73,7 @@ async fn commit(
     if !request.clears {
         view.warnings = app.replica.read(|pool| of_credit(pool, &request, at));
     }
+
+    view.repeated = repeated;
     Ok(json(StatusCode::OK, &view))
 }

@@ -21,7 +21,7 @@ use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, Query, Tenant};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
-use crate::warnings::limits::{of_budgets, overridden};
+use crate::warnings::limits::{of_budgets, rate_overridden};
 
 pub(crate) async fn assign(
     State(app): State<AppState>,
@@ -49,7 +49,7 @@ pub(crate) async fn assign(
             usage
                 .rates
                 .iter()
-                .flat_map(|rate| overridden(pool, &rate.window)),
+                .filter_map(|rate| rate_overridden(pool, &rate.window)),
         );
         Some(usage)
     });

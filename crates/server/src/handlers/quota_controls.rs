@@ -23,7 +23,7 @@ use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, OptionalJson, Query};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
-use crate::warnings::limits::of_budgets;
+use crate::warnings::limits::{of_budgets, unknown_tenant};
 
 pub(crate) async fn list_overrides(
     State(app): State<AppState>,
@@ -79,6 +79,11 @@ async fn change_overrides(
     view.warnings = app
         .replica
         .read(|pool| of_budgets(pool, name, tenant.as_deref(), at));
+    let overridden = tenant.as_deref().filter(|_| !view.items.is_empty());
+    view.warnings.extend(
+        app.replica
+            .read(|pool| unknown_tenant(pool, name, overridden)),
+    );
     Ok(json(StatusCode::OK, &view))
 }
 

@@ -193,10 +193,32 @@ fn to_json(schema: &RefOr<Schema>) -> Value {
     schema
 }
 
-/// Removes rustdoc's link brackets, and defaults that client generators reject.
+/// Turns rustdoc's links into plain code, or into the value of the constant that they name.
+fn without_links(text: &str) -> String {
+    let mut text = text.replace("[`crate::", "[`").replace("[`bounds::", "[`");
+    for (name, value) in [
+        ("[`BATCH_JOBS_MAX`]", bounds::BATCH_JOBS_MAX.to_string()),
+        (
+            "[`DESCRIPTION_BYTES_MAX`]",
+            bounds::DESCRIPTION_BYTES_MAX.to_string(),
+        ),
+        ("[`GROUPS_MAX`]", bounds::GROUPS_MAX.to_string()),
+        ("[`LIMITS_MAX`]", bounds::LIMITS_MAX.to_string()),
+        ("[`NODES_MAX`]", bounds::NODES_MAX.to_string()),
+        ("[`PAGE_ITEMS_MAX`]", bounds::PAGE_ITEMS_MAX.to_string()),
+        ("[`QUOTA_RATES_MAX`]", bounds::QUOTA_RATES_MAX.to_string()),
+        ("[`TARGETS_MAX`]", bounds::TARGETS_MAX.to_string()),
+        ("[`WAIT_S_MAX`]", bounds::WAIT_S_MAX.to_string()),
+    ] {
+        text = text.replace(name, &value);
+    }
+    text.replace("[`", "`").replace("`]", "`")
+}
+
+/// Removes rustdoc's links, and defaults that client generators reject.
 fn simplify(value: &mut Value) {
     match value {
-        Value::String(text) => *text = text.replace("[`", "`").replace("`]", "`"),
+        Value::String(text) if text.contains("[`") => *text = without_links(text),
         Value::Array(items) => items.iter_mut().for_each(simplify),
         Value::Object(fields) => {
             fields.retain(|name, value| name != "default" || value.is_number());

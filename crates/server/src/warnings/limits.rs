@@ -4,6 +4,7 @@ use fermata_api::warnings::EditWarning;
 use fermata_ids::amount::{MONEY, number, with_unit};
 use fermata_pool::Pool;
 use fermata_pool::condition::{Cause, Measure};
+use fermata_pool::format::LEDGER;
 use fermata_pool::ledger::QuotaCredit;
 use fermata_pool::named_quota::{QuotaRate, pool_of};
 use fermata_pool::outlook::Stall;
@@ -12,6 +13,8 @@ use fermata_pool::time::Instant;
 use crate::convert::to_api::time;
 use crate::convert::{names, reasons};
 
+/// How many overrides, tenants and queued jobs the warnings of an edit name, of each kind.
+pub(super) const NAMED_MAX: usize = 10;
 /// Ten cents. A smaller budget was probably meant in dollars.
 const BUDGET_MICROUSD_MIN: u64 = 100_000;
 
@@ -43,32 +46,29 @@ pub(super) fn below_usage(
     Some(EditWarning::new("below_usage", message))
 }
 
-/// One warning for each limit that an override of this pool or window replaces.
-pub(crate) fn overridden(pool: &Pool, id: &str) -> impl Iterator<Item = EditWarning> {
-    let max = pool.override_of_max(id).and_then(|it| {
-        Some((
-            it,
-            format!("the max of {} is {}", names::owner(pool, id), it.amount?),
-        ))
+pub(super) fn max_overridden(pool: &Pool, id: &str) -> Option<EditWarning> {
+    let set = pool.override_of_max(id)?;
+    let limit = format!("the max of {} is {}", names::owner(pool, id), set.amount?);
+    Some(overridden(&limit, set.expires_at))
+}
+
+pub(crate) fn rate_overridden(pool: &Pool, id: &str) -> Option<EditWarning> {
+    let (set, rate) = pool.override_of_rate(id).zip(pool.quota_rate_of(id))?;
+    let count = number(&rate.unit, pool.override_count(id).unwrap_or(rate.count));
+    Some(overridden(
+        &format!("{} is {count}", names::limit(pool, id)),
+        set.expires_at,
+    ))
+}
+
+fn overridden(limit: &str, expires_at: Option<Instant>) -> EditWarning {
+    let end = expires_at.map_or("the override is cleared".to_owned(), |at| {
+        time(at).to_string()
     });
-    let rate = pool
-        .override_of_rate(id)
-        .zip(pool.quota_rate_of(id))
-        .map(|(it, rate)| {
-            let count = number(&rate.unit, pool.override_count(id).unwrap_or(rate.count));
-            (it, format!("{} is {count}", names::limit(pool, id)))
-        });
-    max.into_iter().chain(rate).map(|(it, limit)| {
-        let end = it
-            .expires_at
-            .map_or("the override is cleared".to_owned(), |at| {
-                time(at).to_string()
-            });
-        EditWarning::new(
-            "overridden",
-            format!("an override takes precedence: {limit} until {end}"),
-        )
-    })
+    EditWarning::new(
+        "overridden",
+        format!("an override takes precedence: {limit} until {end}"),
+    )
 }
 
 /// Checks the budgets that a quota or tenant has after an assignment or override.
@@ -94,6 +94,20 @@ pub(crate) fn of_budgets(
     warnings
 }
 
+/// A tenant needs no registration, so a credit or override for a misspelt one succeeds.
+pub(crate) fn unknown_tenant(
+    pool: &Pool,
+    quota: &str,
+    tenant: Option<&str>,
+) -> Option<EditWarning> {
+    let tenant =
+        tenant.filter(|tenant| pool.format() >= LEDGER && !pool.knows_tenant(quota, tenant))?;
+    let message = format!(
+        "tenant \"{tenant}\" has not used quota \"{quota}\" and has no plan; check its spelling"
+    );
+    Some(EditWarning::new("unknown_name", message))
+}
+
 /// Says why a credit may not help.
 pub(crate) fn of_credit(pool: &Pool, credit: &QuotaCredit, at: Instant) -> Vec<EditWarning> {
     let tiny = credit
@@ -113,5 +127,11 @@ pub(crate) fn of_credit(pool: &Pool, credit: &QuotaCredit, at: Instant) -> Vec<E
             format!("still held: {}", reasons::message(pool, it)),
         )
     });
-    tiny.chain(held).collect()
+    tiny.chain(held)
+        .chain(unknown_tenant(
+            pool,
+            &credit.quota,
+            credit.tenant.as_deref(),
+        ))
+        .collect()
 }

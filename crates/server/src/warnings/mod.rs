@@ -1,6 +1,7 @@
 //! Why an edit may not do what its author expects (S166). Responses carry these, so that the CLI, `apply` and
 //! the dashboard say the same.
 
+mod changes;
 pub(crate) mod keys;
 pub(crate) mod limits;
 pub(crate) mod overrides;

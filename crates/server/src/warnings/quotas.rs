@@ -5,15 +5,13 @@ use std::collections::BTreeSet;
 use fermata_api::warnings::EditWarning;
 use fermata_ids::amount::{MONEY, with_unit};
 use fermata_pool::Pool;
-use fermata_pool::named_quota::{Period, Quota, QuotaRate, split_calendar_name};
+use fermata_pool::named_quota::{Period, QUEUE_DEFAULT, Quota, QuotaRate, split_calendar_name};
 use fermata_pool::time::Instant;
 
+use super::changes;
 use super::keys::{isolated_uses, unprotected_budgets};
-use super::limits::{below_usage, overridden, tiny_amount};
+use super::limits::{NAMED_MAX, below_usage, tiny_amount};
 use crate::convert::names;
-
-/// How many overrides, and how many queued jobs, are named.
-const NAMED_MAX: usize = 10;
 
 /// The stored quotas, with some of them replaced.
 #[derive(Clone, Copy)]
@@ -37,8 +35,7 @@ pub(crate) fn warnings(
             warnings.push(warning);
         }
     }
-    let overrides = pool.quota_overrides(&quota.name).take(NAMED_MAX);
-    warnings.extend(overrides.flat_map(|(id, _)| overridden(pool, id)));
+    warnings.extend(changes::warnings(pool, quota, at));
     for (job, rate, cost) in pool.oversized_under(quota).into_iter().take(NAMED_MAX) {
         let cost = with_unit(&rate.unit, cost);
         let message = format!(
@@ -77,7 +74,10 @@ impl<'a> Draft<'a> {
         for rate in &quota.rates {
             let limit = format!("{} of quota \"{name}\"", names::rate(rate));
             warnings.extend(tiny_amount(&limit, rate, rate.count));
-            let (used, credit) = self.pool.budget_use(name, rate, at).unwrap_or_default();
+            let (used, credit) = self
+                .pool
+                .budget_use((name, None), rate, at)
+                .unwrap_or_default();
             warnings.extend(below_usage(
                 &limit,
                 rate,
@@ -89,8 +89,11 @@ impl<'a> Draft<'a> {
         let is_new = |it: &&&Quota| self.pool.quota_lineage(name).all(|old| old.name != it.name);
         for ancestor in lineage[1..].iter().filter(is_new) {
             for rate in &ancestor.rates {
-                let [(own, _), (used, credit)] = [name, &ancestor.name]
-                    .map(|it| self.pool.budget_use(it, rate, at).unwrap_or_default());
+                let [(own, _), (used, credit)] = [name, &ancestor.name].map(|it| {
+                    self.pool
+                        .budget_use((it, None), rate, at)
+                        .unwrap_or_default()
+                });
                 let limit = format!("{} of quota \"{}\"", names::rate(rate), ancestor.name);
                 warnings.extend(below_usage(
                     &limit,
@@ -110,7 +113,11 @@ impl<'a> Draft<'a> {
             .filter_map(|child| self.quota(child));
         for relative in lineage.iter().copied().chain(children) {
             warnings.extend(similar_units(quota, relative));
+            warnings.extend(
+                shortened_queue(quota, relative).or_else(|| shortened_queue(relative, quota)),
+            );
         }
+        warnings.extend(dollar_unit(quota));
         warnings.extend(dropped_limits(quota));
         warnings.extend(other_months(quota));
         let uses = self
@@ -141,9 +148,7 @@ fn similar_units(quota: &Quota, relative: &Quota) -> Vec<EditWarning> {
     // Short names, and names that differ in a number, are usually meant to differ.
     let letters = |unit: &str| unit.replace(|c: char| c.is_ascii_digit(), "");
     let is_similar = |one: &str, other: &str| {
-        let is_typo = one.len().min(other.len()) > 3
-            && strsim::osa_distance(&letters(one), &letters(other)) == 1;
-        is_typo || matches!((one, other), ("usd", MONEY) | (MONEY, "usd"))
+        one.len().min(other.len()) > 3 && strsim::osa_distance(&letters(one), &letters(other)) == 1
     };
     let mut warnings = Vec::new();
     for own in units(quota) {
@@ -165,6 +170,31 @@ fn similar_units(quota: &Quota, relative: &Quota) -> Vec<EditWarning> {
         }
     }
     warnings
+}
+
+/// Prices are charged in `microusd`, so `usd=500/month` would count calls instead of dollars.
+fn dollar_unit(quota: &Quota) -> Option<EditWarning> {
+    units(quota).get("usd")?;
+    let message = format!(
+        "quota \"{}\" counts a unit named usd, but prices are charged in {MONEY}; write a budget \
+         in dollars as 500usd/month",
+        quota.name
+    );
+    Some(EditWarning::new("similar_unit", message))
+}
+
+/// Unlike the default, a queue that is set also limits the children.
+fn shortened_queue(parent: &Quota, child: &Quota) -> Option<EditWarning> {
+    let are_set = parent.queue != QUEUE_DEFAULT && child.queue != QUEUE_DEFAULT;
+    (are_set && parent.queue < child.queue && child.options.parents.contains(&parent.name)).then(
+        || {
+            let message = format!(
+                "quota \"{}\" has a queue of {}, but its parent \"{}\" lets only {} wait in all",
+                child.name, child.queue, parent.name, parent.queue
+            );
+            EditWarning::new("parent_queue", message)
+        },
+    )
 }
 
 /// A plan replaces all per-tenant limits, so one that it omits is lifted, even a monthly budget.

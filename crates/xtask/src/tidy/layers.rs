@@ -70,6 +70,7 @@ const CRATES: &[Crate] = &[
         layers: &[
             "notify",
             "description",
+            "formats",
             "size",
             "error",
             "batches",

@@ -200,6 +200,7 @@ pub(crate) fn run(args: &ExecArgs) -> Result<ExitCode, CommandError> {
         enclosing.stop_lending();
     }
     let launch = args.launch(&enclosing).map_err(CommandError::for_exec)?;
+    nesting::warn_inside_job(launch.quota.as_deref());
     check_executable(&args.command).map_err(|error| CommandError::from(error).for_exec())?;
     let ran = check_available()
         .and_then(|()| args.remote.client().map(with_inherited_trace))

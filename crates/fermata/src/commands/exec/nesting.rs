@@ -6,7 +6,9 @@
 use fermata_api::jobs::Job;
 use fermata_api::problem::ErrorCode;
 use fermata_client::AcquireError;
+use fermata_ids as ids;
 use serde::{Deserialize, Serialize};
+use tracing::warn;
 
 pub(super) const VARIABLE: &str = "FERMATA_ENCLOSING";
 
@@ -72,4 +74,17 @@ pub(super) fn rejects_lender(error: &AcquireError) -> bool {
     };
     problem.field.as_deref() == Some("borrows")
         || [ErrorCode::UnknownField, ErrorCode::MembershipConflict].contains(&problem.code)
+}
+
+/// A worker's job lends no slot, so jobs that hold every slot and each ask for another never end.
+pub(super) fn warn_inside_job(quota: Option<&str>) {
+    if let Some(quota) = quota
+        && std::env::var("FERMATA_POOL") == Ok(ids::join(ids::CAPACITY, quota))
+    {
+        warn!(
+            quota,
+            "this job already runs under the quota, and waits forever if such jobs hold all its slots; \
+             use `fermata quota take`, which needs no slot"
+        );
+    }
 }

@@ -21,6 +21,7 @@ use crate::config::duration::seconds;
 use crate::config::launch::LaunchArgs;
 use crate::error::CommandError;
 use crate::error::exit_code::refusal_exit_code;
+use crate::output::logging::warn;
 use crate::output::printer::{Format, Printer, Tone};
 use crate::text::printable;
 
@@ -116,11 +117,18 @@ async fn launch_one(
     args: &SubmitArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
+    let tenant = launch.tenant.clone();
     let mut job = client
         .submit_launch(launch)
         .send()
         .await
         .map_err(not_launched)?;
+    if job.deduplicated && tenant.is_some() && job.tenant != tenant {
+        warn(
+            printer.format,
+            "the waiting job with this --dedup-key has another tenant; put the tenant in the key to keep their jobs apart",
+        );
+    }
     let show = |job: &Job| printer.show(job, |printer| view::line(job, printer));
     let Some(until) = args.wait else {
         return show(&job);

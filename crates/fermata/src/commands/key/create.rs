@@ -3,13 +3,14 @@
 use fermata_api::auth::{KeyRequest, ReadScope, Role};
 use fermata_api::bounds::{JOBS_KEPT_MAX, LONG_BACKOFF_S_MAX};
 use fermata_api::jobs::Priority;
-use fermata_client::Client;
+use fermata_client::{Client, ClientError};
 
 use crate::commands::quota::warnings;
 use crate::config::arguments;
 use crate::config::duration::seconds;
 use crate::config::time::ExpiryArgs;
 use crate::error::CommandError;
+use crate::output::logging::warn;
 use crate::output::printer::Printer;
 
 /// With the largest parameters, an owner's jobs take 3% of the default memory budget.
@@ -134,7 +135,11 @@ pub(super) async fn create(
         isolate(&mut request).map_err(|message| CommandError::Usage(message.to_owned()))?;
     }
     args.restrictions.apply(&mut request);
-    let created = client.create_key(request).await?;
+    let created = client.create_key(request).await.inspect_err(|error| {
+ if matches!(error, ClientError::Unknown { .. }) {
+   let message = format!("the key may exist, but its secret is lost; run `fermata key revoke {}` and create it again", args.id);
+   warn(printer.format, &message);
+ }})?;
     let (id, role) = (&args.id, created.key.role);
     printer.aside(&format!(
         "Created {role} key {id}. Its secret is shown only once.\n"

@@ -9,12 +9,14 @@ use fermata_ids as ids;
 use fermata_ids::amount::with_unit;
 
 use super::batch::for_each;
-use super::impact::{Impact, count};
+use super::export::all_pages;
+use super::impact::{Impact, count, unless_refused};
 use super::pagination::ListArgs;
 use super::quota::reset as quota_reset;
 use crate::config::arguments::{as_pool_id, name_or_id};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
+use crate::output::logging::warn;
 use crate::output::printer::Printer;
 use crate::process::runtime::block_on;
 
@@ -72,7 +74,7 @@ enum PoolAction {
         /// Pool or rate bucket ids. A quota's name acts as in `fermata quota reset`
         #[arg(value_parser = name_or_id)]
         id: Vec<String>,
-        /// Reset every window and bucket
+        /// Reset every window and bucket, including every quota's daily, weekly and monthly budgets
         #[arg(long)]
         all: bool,
     },
@@ -109,17 +111,7 @@ pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError>
             PoolAction::Tenants { id, sort, list } => {
                 view::show_tenants(&client, id, *sort, list, printer).await
             }
-            PoolAction::Reset { all: true, .. } => {
-                let queued = client.stats().await?.jobs.queued;
-                client.reset_windows().await?;
-                let response = serde_json::json!({ "reset": "all", "queued": queued });
-                printer.show_next(&response, |_| {
-                    format!(
-                        "all windows reset; affects up to {}\n",
-                        count(queued, "queued job")
-                    )
-                })
-            }
+            PoolAction::Reset { all: true, .. } => reset_all(&client, printer).await,
             PoolAction::Reset { id, .. } => {
                 for_each(id, printer.format, async |id| {
                     reset(&client, id, printer).await
@@ -127,6 +119,34 @@ pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError>
                 .await
             }
         }
+    })
+}
+
+async fn reset_all(client: &Client, printer: Printer) -> Result<(), CommandError> {
+    let queued = client.stats().await?.jobs.queued;
+    let quotas = unless_refused(all_pages(async |page| client.list_quotas(&page).await).await)?;
+    client.reset_windows().await?;
+    for quota in quotas.iter().flatten() {
+        if quota
+            .rates
+            .iter()
+            .chain(quota.tenant_rates())
+            .any(|rate| rate.period.is_some())
+        {
+            let message = format!(
+                "the budgets of quota {} were reset too: discarded {}; `fermata quota reset` keeps budgets",
+                quota.name.as_deref().unwrap_or_default(),
+                quota_reset::all_usage(quota)
+            );
+            warn(printer.format, &message);
+        }
+    }
+    let response = serde_json::json!({ "reset": "all", "queued": queued });
+    printer.show_next(&response, |_| {
+        format!(
+            "all windows reset; affects up to {}\n",
+            count(queued, "queued job")
+        )
     })
 }
 

@@ -7,7 +7,7 @@ use fermata_api::warnings::EditWarning;
 use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
-use super::overrides::subject;
+use super::overrides::{describe, subject};
 use super::warnings;
 use crate::commands::batch::for_each;
 use crate::commands::export::has_billing_days;
@@ -117,6 +117,17 @@ pub(crate) async fn replace(
         usage.warnings = spent
             .map(|it| EditWarning::new("below_usage", it.message))
             .collect();
+        let own = after
+            .limits
+            .into_iter()
+            .filter(|limit| limit.quota == quota && limit.tenant.is_some());
+        usage.overrides = own.filter_map(|limit| limit.r#override).collect();
+        usage.warnings.extend(usage.overrides.iter().map(|limit| {
+            EditWarning::new(
+                "overridden",
+                format!("an override takes precedence: {}", describe(limit)),
+            )
+        }));
         return Ok(usage);
     }
     let mut request = request(wanted);

@@ -91,7 +91,14 @@ pub(super) async fn run(
         let view = clear(client, args, &budgets, printer.format).await?;
         (view, "credits cleared")
     } else {
-        (add(client, args, &budgets).await?, "credited")
+        let view = add(client, args, &budgets).await?;
+        // Without --id, only this command's own retry can be a repeat.
+        let result = if view.repeated && args.id.is_some() {
+            "was already credited under this --id"
+        } else {
+            "credited"
+        };
+        (view, result)
     };
     warnings::print(&view.warnings, printer.format);
     printer.show(&view, |_| {

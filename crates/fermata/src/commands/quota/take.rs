@@ -14,6 +14,7 @@ use crate::config::arguments::{id, key, priority};
 use crate::config::cost::actual_cost;
 use crate::config::duration::seconds;
 use crate::error::CommandError;
+use crate::output::logging::warn;
 use crate::output::printer::Printer;
 
 #[derive(Debug, clap::Args)]
@@ -119,7 +120,22 @@ pub(super) async fn charge(
     if let Some(id) = &args.id {
         charge = charge.idempotency_key(id);
     }
-    show("charged", &charge.send().await?, printer)
+    let receipt = charge.send().await?;
+    for rate in receipt
+        .usage
+        .rates
+        .iter()
+        .filter(|rate| rate.used > rate.limit)
+    {
+        let message = format!(
+            "a rate of quota {} is now at {}, so other work waits; if this usage is from the past, \
+             `fermata quota reset` empties the rates that are shorter than a day",
+            args.name,
+            part(&rate.unit, rate.used, rate.limit)
+        );
+        warn(printer.format, &message);
+    }
+    show("charged", &receipt, printer)
 }
 
 fn show(verb: &str, receipt: &QuotaReceipt, printer: Printer) -> Result<(), CommandError> {

@@ -146,6 +146,21 @@ impl Settings {
         }
     }
 
+    /// Warns if some of the cluster's nodes could found another cluster after losing their disks.
+    pub(crate) fn warn_about_second_cluster(&self, members: usize) {
+        if self.bootstrap && members > 1 {
+            tracing::warn!(
+                "replace --bootstrap with --join: on an empty disk, this node would create a second cluster"
+            );
+        } else if self.bootstrap_expect.is_some() && self.join.len() < members {
+            tracing::warn!(
+                members,
+                "extend --join and --bootstrap-expect to all members: on empty disks, the listed \
+                 nodes would create a second cluster"
+            );
+        }
+    }
+
     pub(crate) fn start(&self) -> Start {
         if self.bootstrap {
             Start::Bootstrap

@@ -25,7 +25,8 @@ impl QuotaCredit {
 
 impl Pool {
     /// Whether a credit with this id was granted, and if so whether it was this one.
-    pub(crate) fn repeats_credit(&self, request: &QuotaCredit) -> Option<bool> {
+    #[must_use]
+    pub fn repeats_credit(&self, request: &QuotaCredit) -> Option<bool> {
         let (id, content) = request.identity()?;
         Some(self.ledger.credit_request(id)? == content)
     }

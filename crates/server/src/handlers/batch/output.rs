@@ -171,10 +171,6 @@ impl<'a> Output<'a> {
         self.write(status, &body)
     }
 
-    fn write_problem(&mut self, problem: &ProblemDetails) -> u16 {
-        self.write(problem.code.status(), problem)
-    }
-
     fn write_use<T: Serialize>(
         &mut self,
         status: impl Into<u16>,

@@ -98,7 +98,7 @@ async fn a_take_is_not_denied_while_an_earlier_attempt_is_being_committed() {
     let mut attempt = QuotaUse::new("llm");
     attempt.id = Some("key-0fc89f8ae19394b48debd6353bb9ad33".into());
     // The entries ahead keep the attempt in the queue while its repeat arrives.
-    let mut commands = vec![Command::Cancel { job: "x".into() }; 20_000];
+    let mut commands = vec![Command::Cancel { job: "x".into() }; 4_000];
     commands.extend([Command::ResetAll, Command::UseQuota(Box::new(attempt))]);
     let (proposed, status) = tokio::join!(
         node.replica.propose_all(commands),

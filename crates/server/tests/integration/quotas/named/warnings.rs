@@ -63,3 +63,61 @@ async fn assignments_and_overrides_warn_below_what_was_used() {
         assert_eq!(codes(&overridden.json()["warnings"]), expected, "{count}");
     }
 }
+
+async fn edit(node: &Node, name: &str, quota: Value) -> Value {
+    let response = node.put(&format!("/v1/quotas/{name}"), quota).await;
+    assert_eq!(response.status, 200, "{response:?}");
+    response.json()["usage"]["warnings"].take()
+}
+
+#[tokio::test]
+async fn lower_tenant_budget_names_the_tenants_that_it_stops() {
+    let node = family().await;
+    ok(node
+        .put("/v1/quotas/org/tenants/rich", json!({"plan": "gold"}))
+        .await);
+    for (tenant, spent) in [("low", 2), ("high", 8), ("rich", 50)] {
+        spend(&node, "big", Some(tenant), spent).await;
+    }
+    for (usual, gold, stopped) in [(5, 100, Some("high")), (5, 40, Some("rich")), (6, 40, None)] {
+        let quota = json!({"per_tenant": {"rates": dollars(usual)}, "plans": {"gold": {"rates": dollars(gold)}}});
+        let warnings = edit(&node, "org", quota).await;
+        assert_eq!(codes(&warnings), stopped.map(|_| "below_usage").as_slice());
+        assert!(stopped.is_none_or(|tenant| warnings.to_string().contains(tenant)));
+    }
+    // A new budget starts with what was spent.
+    let quota = json!({"parents": ["org"], "per_tenant": {"rates": dollars(5)}});
+    assert_eq!(codes(&edit(&node, "big", quota).await), ["below_usage"; 2]);
+}
+
+#[tokio::test]
+async fn edits_warn_about_limits_that_end_or_are_hidden() {
+    let node = family().await;
+    let rates =
+        |count, per_seconds| json!({"rates": [{"count": count, "per_seconds": per_seconds}]});
+    edit(&node, "api", rates(5, 60)).await;
+    ok(node.post("/v1/quotas/api/overrides", rates(0, 60)).await);
+    for (name, quota, expected) in [
+        ("api", rates(9, 60), &["overridden"][..]),
+        ("api", rates(9, 30), &["override_ends"]),
+        ("api", json!({"units": ["usd"]}), &["similar_unit"]),
+        ("small", json!({"parents": ["big"], "queue": 500}), &[]),
+        (
+            "big",
+            json!({"parents": ["org"], "queue": 499}),
+            &["parent_queue"],
+        ),
+        (
+            "small",
+            json!({"parents": ["big"], "queue": 600}),
+            &["parent_queue"],
+        ),
+        ("small", json!({}), &["leaves_parent"]),
+    ] {
+        assert_eq!(
+            codes(&edit(&node, name, quota.clone()).await),
+            expected,
+            "{quota}"
+        );
+    }
+}

@@ -1,0 +1,154 @@
+//! Commands that succeed, but say what their user may not expect.
+
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use crate::harness::{Cluster, Node, capture, wait_for, words};
+use crate::quota_controls::ok;
+
+fn cluster() -> Cluster {
+    let cluster = Cluster::start();
+    ok(
+        &cluster,
+        "quota set org --rate 10/1h --rate 500usd/month --tenant-rate 10usd/month",
+        "",
+    );
+    ok(&cluster, "quota take org --tenant acme --cost 3usd", "");
+    cluster
+}
+
+#[track_caller]
+fn silent(cluster: &Cluster, line: &str) {
+    let stderr = cluster.run_line(line).assert_exit(0, "").stderr;
+    assert!(!stderr.contains("warning"), "{stderr}");
+}
+
+#[test]
+fn credits_and_overrides_notice_a_misspelt_tenant() {
+    let cluster = cluster();
+    for command in ["quota credit", "override set"] {
+        let line = format!("{command} org --rate 20usd/month --tenant");
+        silent(&cluster, &format!("{line} acme"));
+        ok(&cluster, &format!("{line} acne"), "check its spelling");
+    }
+    ok(
+        &cluster,
+        "quota assign org acme --no-plan",
+        "override clear org --tenant acme",
+    );
+}
+
+#[test]
+fn repeated_credit_says_that_it_adds_nothing() {
+    let cluster = cluster();
+    let line = "quota credit org --rate 5usd/month --id order-1";
+    ok(&cluster, line, "quota org credited");
+    ok(&cluster, line, "was already credited");
+}
+
+#[test]
+fn charges_resets_and_edits_name_their_amounts() {
+    let cluster = cluster();
+    silent(&cluster, "quota charge org --cost requests=9 --cost 0usd");
+    ok(
+        &cluster,
+        "quota charge org --cost 0usd",
+        "so other work waits",
+    );
+    ok(
+        &cluster,
+        "pool reset --all",
+        "were reset too: discarded 11 of requests/1h, $3 of",
+    );
+    ok(&cluster, "quota set org --rate 800usd/month", "");
+    cluster
+        .run_line("audit")
+        .assert_exit(0, "rates (the monthly budget from $500 to $800)");
+}
+
+#[test]
+fn export_warns_about_assignments_and_secrets() {
+    let cluster = cluster();
+    ok(&cluster, "quota assign org acme --starts-on 5", "");
+    ok(&cluster, "export", "--no-assignments leaves them out");
+    silent(&cluster, "export --no-assignments");
+    let event = cluster.file(
+        "event.json",
+        r#"{"id": "e", "on_start": {"url": "http://localhost/?token=a"}}"#,
+    );
+    cluster.run(&["apply", "-f", &event]).assert_exit(0, "");
+    ok(&cluster, "export", "may be secrets");
+}
+
+#[test]
+fn duplicate_of_another_tenant_is_reported() {
+    let cluster = cluster();
+    let event = cluster.file("event.json", r#"{"id": "e", "quota": "org"}"#);
+    cluster.run(&["apply", "-f", &event]).assert_exit(0, "");
+    let line = |tenant| format!("job submit e --delay 1h --dedup-key k --tenant {tenant}");
+    silent(&cluster, &line("a"));
+    silent(&cluster, &line("a"));
+    cluster
+        .run_line(&line("b"))
+        .assert_exit(0, "has another tenant");
+}
+
+#[test]
+fn short_start_timeout_is_reported() {
+    let cluster = Cluster::start();
+    silent(
+        &cluster,
+        "settings set start_timeout_s=21 server_timeout_s=60",
+    );
+    ok(
+        &cluster,
+        "settings set start_timeout_s=20",
+        "a frozen leader",
+    );
+}
+
+#[test]
+fn exec_warns_inside_a_job_of_the_same_quota() {
+    let cluster = cluster();
+    for (pool, warns) in [("cap:org", true), ("cap:other", false)] {
+        let outcome = capture(
+            cluster
+                .client()
+                .env("FERMATA_POOL", pool)
+                .args(words("exec --quota org -- true")),
+        );
+        assert_eq!(
+            outcome.assert_exit(0, "").stderr.contains("waits forever"),
+            warns
+        );
+    }
+}
+
+#[test]
+fn new_cluster_warns_about_a_held_format() {
+    let directory = TempDir::new().unwrap();
+    let node = Node::start(directory.path(), 1, &["--bootstrap", "--hold-format"]);
+    node.process
+        .wait_for_log("keeps this new cluster on format 1");
+}
+
+#[test]
+fn member_of_a_larger_cluster_warns_about_bootstrap() {
+    let mut cluster = Cluster::start();
+    let _second = Node::start(cluster.directory.path(), 2, &["--join", &cluster.node.peer]);
+    wait_for("the second member", || {
+        cluster.json(&["cluster", "status"])["nodes"]
+            .get(1)
+            .cloned()
+    });
+    assert!(!cluster.node.process.log().contains("second cluster"));
+    // The membership is on disk once a later write is.
+    ok(&cluster, "quota set q", "");
+    cluster.node.process.signal(Signal::KILL);
+    cluster.node.process.wait();
+    cluster.node = Node::start(cluster.directory.path(), 1, &["--bootstrap"]);
+    cluster
+        .node
+        .process
+        .wait_for_log("replace --bootstrap with --join");
+}
