@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-use crate::load::{Client, Tally, WARM_UP, run_for};
+use crate::client::{Client, Tally, WARM_UP, run_for};
 use crate::sample::Sample;
 
 pub(crate) async fn run(clients: Vec<impl Client>, duration: Duration) -> Sample {

@@ -9,14 +9,11 @@ use fermata_client::worker::{Ending, WorkerOptions};
 use fermata_e2e::binary;
 use tokio::sync::Semaphore;
 
+use crate::client::{Client, Outcome, WARM_UP, run_for};
 use crate::closed_loop;
-use crate::fermata::{Fermata, Launcher, Launches, Pools};
-use crate::load::{Client, Outcome, WARM_UP, run_for};
+use crate::fermata::{CONCURRENCY, Fermata, Launcher, Launches, Pools, SERVER};
 use crate::sample::Sample;
 
-pub(crate) const SERVER: &str = "bench";
-/// Jobs that the worker runs at once.
-pub(crate) const CONCURRENCY: u64 = 256;
 /// Launched jobs that have not reached the handler. Without a bound, the producers would take the
 /// CPU from the worker.
 pub(crate) const BACKLOG_MAX: usize = 2_000;

@@ -11,10 +11,9 @@ use tokio::net::TcpStream;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::failover::contender::params;
+use crate::client::{CLIENTS, WARM_UP};
+use crate::contenders::contender::params;
 use crate::fermata::{Fermata, Pools};
-use crate::load::WARM_UP;
-use crate::rows::CLIENTS;
 use crate::sample::Sample;
 
 pub(crate) const LATENCY_METRICS: &[&str] =

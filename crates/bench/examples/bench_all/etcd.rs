@@ -4,8 +4,9 @@ use std::io;
 
 use fermata_bench::{Etcd, EtcdClient};
 
-use crate::failover::contender::PAYLOAD_BYTES;
-use crate::load::{Client, Load, Outcome};
+use crate::client::{Client, Outcome};
+use crate::contenders::contender::PAYLOAD_BYTES;
+use crate::load::Load;
 use crate::sample::Sample;
 
 struct Writer {

@@ -1,19 +1,9 @@
 //! Measures failover with the clusters and clients of `bench_failover`.
 
-#[path = "../bench_failover/contender.rs"]
-pub(crate) mod contender;
-#[path = "../bench_failover/etcd.rs"]
-mod etcd;
-#[path = "../bench_failover/fermata.rs"]
-pub(crate) mod fermata;
-#[path = "../bench_failover/load.rs"]
-mod load;
-#[path = "../bench_failover/switching.rs"]
-pub(crate) mod switching;
-
-use self::contender::Contender;
-use self::fermata::Fermata;
-use self::load::Load;
+use crate::contenders::contender::Contender;
+use crate::contenders::etcd;
+use crate::contenders::fermata::Fermata;
+use crate::contenders::load::Load;
 use crate::frozen::{Freeze, Frozen};
 use crate::sample::{Sample, Spread};
 

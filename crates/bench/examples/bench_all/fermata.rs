@@ -14,13 +14,16 @@ use http::StatusCode;
 use memchr::memmem::{self, Finder};
 use serde_json::{Value, json};
 
+use crate::client::{CLIENTS, Client, Outcome};
 use crate::connection::{Connection, encode_post};
-use crate::cycle;
-use crate::failover::contender::params;
-use crate::load::{Client, Load, Outcome};
-use crate::rows::CLIENTS;
+use crate::contenders::contender::params;
+use crate::load::Load;
 use crate::sample::Sample;
 
+/// The worker of [`Pools::Served`].
+pub(crate) const SERVER: &str = "bench";
+/// Jobs that the worker runs at once.
+pub(crate) const CONCURRENCY: u64 = 256;
 const EVENT: &str = "bench";
 const MANY_POOLS: usize = 1_000;
 const STARTS_PER_SECOND: u64 = 1_000;
@@ -62,8 +65,8 @@ impl Pools {
                 "rate": STARTS_PER_SECOND, "window": 1, "style": "sliding",
             }]}),
             Pools::Served => json!({
-                "targets": [cycle::SERVER],
-                "limits": [{"type": "job", "amount": cycle::CONCURRENCY}, queue],
+                "targets": [SERVER],
+                "limits": [{"type": "job", "amount": CONCURRENCY}, queue],
             }),
         }
     }

@@ -8,10 +8,9 @@ use fermata_e2e::binary;
 use memchr::memmem;
 use serde_json::json;
 
+use crate::client::{CLIENTS, Client, Outcome};
 use crate::connection::{Connection, encode_post};
 use crate::fermata::{Fermata, Launches};
-use crate::load::{Client, Outcome};
-use crate::rows::CLIENTS;
 use crate::sample::Sample;
 use crate::{closed_loop, open_loop};
 

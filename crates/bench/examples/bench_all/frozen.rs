@@ -8,9 +8,9 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::connection::{Connection, encode_post};
-use crate::failover::contender::{Contender, Launcher, params};
-use crate::failover::fermata::{EVENT, Fermata};
-use crate::failover::switching::{ATTEMPT_TIMEOUT, Endpoint, Switching};
+use crate::contenders::contender::{Contender, Launcher, params};
+use crate::contenders::fermata::{EVENT, Fermata};
+use crate::contenders::switching::{ATTEMPT_TIMEOUT, Endpoint, Switching};
 
 /// A cluster whose members can be frozen.
 pub(crate) trait Freeze: Contender {

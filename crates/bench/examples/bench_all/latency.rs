@@ -1,11 +1,11 @@
 //! Measures the latency of single launches and etcd puts at rising rates.
 
+use crate::client::CLIENTS;
 use crate::fermata::Launches;
 use crate::load::Load;
-use crate::report::Report;
-use crate::rows::CLIENTS;
+use crate::options::Options;
 use crate::sample::{Sample, Spread};
-use crate::{Options, etcd, fermata};
+use crate::{etcd, fermata};
 
 /// Offered requests per second.
 const RATES: [u32; 12] = [
@@ -49,7 +49,7 @@ pub(crate) struct Point {
     pub(crate) p99_ms: f64,
 }
 
-pub(crate) async fn sweep(options: &Options, report: &mut Report) -> [Curve; 2] {
+pub(crate) async fn sweep(options: &Options, mut add_note: impl FnMut(String)) -> [Curve; 2] {
     let mut curves = [System::Fermata, System::Etcd].map(|system| Curve {
         system,
         points: Vec::new(),
@@ -71,7 +71,7 @@ pub(crate) async fn sweep(options: &Options, report: &mut Report) -> [Curve; 2] 
                 );
                 eprintln!("{context}: {sample}");
                 for note in &sample.notes {
-                    report.add_note(format!("{context}: {note}"));
+                    add_note(format!("{context}: {note}"));
                 }
                 samples[index].push(sample);
             }

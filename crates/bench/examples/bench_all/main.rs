@@ -7,8 +7,10 @@
     reason = "a benchmark that cannot continue panics"
 )]
 
+mod client;
 mod closed_loop;
 mod connection;
+mod contenders;
 mod cycle;
 mod driver;
 mod etcd;
@@ -19,6 +21,7 @@ mod frozen;
 mod latency;
 mod load;
 mod open_loop;
+mod options;
 mod plot;
 mod report;
 mod restart;
@@ -28,38 +31,14 @@ mod sample;
 use std::fs::File;
 use std::io::{Write, stderr, stdout};
 use std::os::fd::AsFd;
-use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Parser;
 use tokio::task::LocalSet;
 
+use crate::options::{Options, Row};
 use crate::report::Report;
-use crate::rows::{Comparison, Row};
+use crate::rows::Comparison;
 use crate::sample::Sample;
-
-/// The arguments of `scripts/bench/all`, with its defaults filled in.
-#[derive(Parser)]
-struct Options {
-    #[arg(long)]
-    rounds: usize,
-    #[arg(long)]
-    seconds: u64,
-    #[arg(long)]
-    jobs: u64,
-    #[arg(long)]
-    kills: usize,
-    #[arg(long)]
-    plot: Option<PathBuf>,
-    #[arg(required = true)]
-    rows: Vec<Row>,
-}
-
-impl Options {
-    fn duration(&self) -> Duration {
-        Duration::from_secs(self.seconds)
-    }
-}
 
 // One thread leaves the servers as much CPU as possible.
 #[tokio::main(flavor = "current_thread")]
@@ -88,7 +67,7 @@ async fn run(options: &Options) -> Report {
             report.add_comparison(&comparison, &samples);
         }
         if row == Row::Latency {
-            let curves = latency::sweep(options, &mut report).await;
+            let curves = latency::sweep(options, |note| report.add_note(note)).await;
             report.add_latencies(&curves);
             if let Some(path) = &options.plot
                 && let Err(error) = plot::write(path, &curves)

@@ -17,7 +17,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::load::{Client, Tally, WARM_UP, run_for};
+use crate::client::{Client, Tally, WARM_UP, run_for};
 use crate::sample::Sample;
 
 /// At high rates, one tick releases several requests, to limit the CPU spent on wake-ups.

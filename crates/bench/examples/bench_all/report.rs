@@ -3,9 +3,9 @@
 use std::fmt;
 use std::process::Command;
 
-use crate::Options;
 use crate::driver::{node_package_version, python_interpreter, python_package_version};
 use crate::latency::Curve;
+use crate::options::Options;
 use crate::rows::{Comparison, Target};
 use crate::sample::{Sample, Spread};
 

@@ -8,8 +8,8 @@ use fermata_e2e::{Cluster, DEADLINE, wait_for};
 use http::Method;
 use rustix::param::{clock_ticks_per_second, page_size};
 
+use crate::client::Tally;
 use crate::fermata::{Fermata, Launches, Pools};
-use crate::load::Tally;
 use crate::sample::Sample;
 
 pub(crate) const METRICS: &[&str] = &[

@@ -3,18 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::ValueEnum;
-
 use self::Target::{AtLeast, AtMost};
+use crate::client::CLIENTS;
 use crate::driver::{self, Call, Mode};
 use crate::failover::Fault;
 use crate::fermata::{Launches, Pools};
 use crate::load::Load;
+use crate::options::{Options, Row};
 use crate::sample::Sample;
-use crate::{Options, cycle, etcd, failover, fermata, flood, restart};
+use crate::{cycle, etcd, failover, fermata, flood, restart};
 
-/// Concurrent single requests.
-pub(crate) const CLIENTS: usize = 256;
 /// Concurrent batch requests: enough to saturate both systems, with short response times.
 const BATCH_CLIENTS: usize = 16;
 const BATCH_JOBS: u64 = 100;
@@ -26,34 +24,6 @@ const DISTANT_BATCH_CLIENTS: usize = 64;
 const BULLMQ_CYCLES: Workload = library(Call::BullmqCycle, cycle::BACKLOG_MAX, 1);
 
 const PER_SECOND: &[&str] = &["per second"];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub(crate) enum Row {
-    NodeTenantTake,
-    NodeFamilyTake,
-    NodePermit,
-    NodeContended,
-    OneNode,
-    NodeLoneTake,
-    NodeTake,
-    NodeSubmit,
-    PythonTake,
-    Single,
-    SingleMinimal,
-    Batch,
-    BatchMinimal,
-    BatchDistant,
-    OneConnection,
-    HotPool,
-    ManyPools,
-    Cycle,
-    Failover,
-    Frozen,
-    ClientLatency,
-    Flood,
-    Restart,
-    Latency,
-}
 
 /// A workload of fermata and the workload that it is compared with.
 pub(crate) struct Comparison {
