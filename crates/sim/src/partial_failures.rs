@@ -1,4 +1,4 @@
-//! Checks liveness and health while nodes are half dead.
+//! Checks liveness and health while nodes keep running with a faulty disk, network or clock.
 //!
 //! Under each fault here, a majority can sync and connect, so writes must succeed. Every node must call
 //! the cluster healthy only if any one node could be lost, which a crash then puts to the test.
@@ -116,7 +116,7 @@ fn write() -> Request {
     })
 }
 
-/// None is retried.
+/// Checks that the leader commits two writes, without retries.
 fn expect_writes(run: &mut Run<'_>, leader: u64, during: &str) -> turmoil::Result {
     let responses = ask(run, vec![(leader, write()); 2])?;
     if responses

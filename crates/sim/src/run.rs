@@ -194,7 +194,8 @@ impl<'a> Run<'a> {
         }
         if self.scenario.has_quotas() {
             let user = self.user("tenants".to_owned(), faults_end);
-            // Even seeds cross a format change instead. Planted faults depend on one of them.
+            // Even seeds test a format upgrade instead. Patches in `tests/faults` rely on one of
+            // those seeds.
             let has_reruns = self.scenario == Scenario::Quotas && !self.seed.is_multiple_of(2);
             self.sim.client("tenants", quotas::run(user, has_reruns));
         }

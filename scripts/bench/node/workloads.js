@@ -28,7 +28,7 @@ function connectFermata(url) {
   return new Fermata(url);
 }
 
-// For what the client has no method for.
+// Sends a raw request, for routes that the client has no method for.
 async function request(url, method, path, body) {
   const headers = { 'content-type': 'application/json' };
   const response = await fetch(new URL(path, url), { method, headers, body: JSON.stringify(body) });
@@ -145,7 +145,7 @@ export const workloads = {
     let calls = 0;
     return {
       call: () => limiter.consume(keyOf(calls), costOf(calls++)),
-      // Redis has only the points, so count the calls that they pay for.
+      // Redis stores only the points consumed, so derive the number of calls from their costs.
       async count() {
         const rows = await Promise.all(Array.from({ length: TENANTS }, (_, at) => limiter.get(keyOf(at))));
         let points = rows.reduce((sum, row) => sum + (row?.consumedPoints ?? 0), 0);

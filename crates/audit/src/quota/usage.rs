@@ -129,7 +129,8 @@ fn room(quota: &Quota, admission: &Charge, charges: &[Charge]) -> i128 {
     i128::from(quota.count) - used.map(i128::from).sum::<i128>()
 }
 
-/// A bucket was at most full at every earlier instant. Returns the lowest net change since any.
+/// Returns the lowest net change in tokens from any earlier instant to `admission`. The bucket was
+/// at most full at that instant, so this bounds what it holds.
 ///
 /// Returned units count separately from their charge: they can follow a refill, and then
 /// legitimately allow more than one burst.

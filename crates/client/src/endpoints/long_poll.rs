@@ -136,7 +136,8 @@ impl Client {
         }
     }
 
-    /// Outlasts the same outages as a launch that is sent as a slice.
+    /// Launches the job without a long poll. The deadline is as long as with one, so that both ways
+    /// survive the same outages.
     async fn launch_without_waiting(
         &self,
         call: ApiRequest,
@@ -152,7 +153,8 @@ impl Client {
         }
     }
 
-    /// Stands in for the wait of a launch's first slice, whose rejection has a retry delay.
+    /// Waits for a launched job in the shared watch. A rejection gets its retry delay, as it would
+    /// from the launch's own long poll.
     async fn watch_launched(
         &self,
         job: &Job,

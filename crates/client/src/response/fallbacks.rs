@@ -66,7 +66,8 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
             object.optional::<PoolStatus>("status")?;
         }
         "QuotaUsage" => object.optional::<PoolStatus>("status")?,
-        // Omitting the reason would make the report look exact. This one doubts even the total.
+        // Omitting an unknown reason would make the report look exact. `Expired` is the cautious
+        // choice, since it marks even the total as incomplete.
         "UsageHistory" | "Spending" => object.replace_in_set("incomplete", UsageGap::Expired)?,
         "Flow" => object.optional::<Drain>("drain")?,
         "PoolView" => {

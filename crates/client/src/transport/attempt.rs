@@ -46,7 +46,8 @@ impl Client {
         slots.acquire().await.ok()
     }
 
-    /// Waits for the response `until` then. `term` was the latest when `url` was chosen.
+    /// Sends the request to `url`, and waits for the response up to the deadline `until`. `term` is
+    /// the latest Raft term that was known when `url` was chosen.
     pub(super) async fn send_to(
         &self,
         url: &str,

@@ -78,7 +78,8 @@ impl Client {
             let term = shared.leader_watch.term();
             url = shared.nodes.after(&url);
             let until = Instant::now() + shared.options.answer_timeout;
-            // The node gets all the time, because a rejection extends the wait.
+            // The copy gets the full deadline, because it is awaited beyond `until` if the first
+            // request is rejected.
             let mut copy = Box::pin(self.send_to(&url, term, call, ends, ends.all));
             tokio::select! {
                 biased;
@@ -127,7 +128,7 @@ impl Client {
         }
     }
 
-    /// Lets the other open request decide whatever `outcome` rejects.
+    /// If `outcome` has a rejection, waits for the other open request, which may still succeed.
     async fn settle(
         &self,
         call: &ApiRequest,

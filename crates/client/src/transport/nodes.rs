@@ -285,7 +285,7 @@ impl Nodes {
         next.map_or(url, |node| &node.url).to_owned()
     }
 
-    /// Whether the node is proven, or the only one.
+    /// Whether the node responded to its last request or probe, or is the only usable one.
     pub(crate) fn is_best_known(&self, url: &str) -> bool {
         let mut selection = self.lock();
         selection.of(url).is_some_and(|node| node.is_proven) || selection.usable().count() == 1
@@ -378,7 +378,8 @@ impl Nodes {
         probe
     }
 
-    /// Moves to a new leader, or until that is proven to the node that reported it.
+    /// Sends further requests to a new leader. If its URL is not known to respond, they go to
+    /// `witness`, the node that reported the election.
     pub(crate) fn elected(&self, leader: &str, witness: &str) {
         let mut selection = self.lock();
         let leader = selection.advertised(leader);

@@ -46,7 +46,8 @@ pub(crate) async fn seek(
     peers: &[String],
     format_max: u32,
 ) -> Result<u128, ReplicaError> {
-    // A restored peer waits for empty nodes. Without a list, no founder counts on this one.
+    // A restored peer starts only once the other nodes report that they are empty. The address list
+    // is left empty, so that no peer counts this node toward founding a new cluster.
     let answer = Answer::Waiting {
         process: 0,
         addresses: Vec::new(),

@@ -13,8 +13,8 @@ use fermata_pool::time::Instant;
 pub(crate) struct Zones(Mutex<BTreeMap<Box<str>, Zone>>);
 
 impl Zones {
-    /// A calendar for the time `now`. It reaches back as far as the ledger keeps days apart, and so to the
-    /// start of any current period.
+    /// The period boundaries around `now`. They reach back as far as the ledger keeps daily totals,
+    /// which includes the start of any current period.
     pub(crate) fn calendar(
         &self,
         (name, period): (&str, Period),
@@ -29,7 +29,7 @@ impl Zones {
                 Period::Month => zone.day_of_month_after(at.us(), starts_on),
                 _ => return None,
             });
-            // Instants saturate.
+            // Stop at the largest instant, where boundaries no longer advance.
             (next > *at).then_some(next)
         };
         let from = now.plus_us(-DAYS_KEPT_US);

@@ -84,7 +84,7 @@ pub(crate) struct Core {
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Why the cluster rejected or removed this node, if it did.
     pub(crate) kept_out: OnceLock<String>,
-    /// The current claim's leases; `None` unless this node is leader.
+    /// The current term's leases; `None` unless this node is leader.
     leases: Mutex<Option<Leases>>,
     /// Notified when the next lease deadline may have changed.
     pub(crate) leases_changed: Notify,

@@ -1,6 +1,6 @@
 //! The openraft type configuration.
 //!
-//! With `leader_id_std` a term has at most one leader, so the term serves as its claim (S39). The
+//! With `leader_id_std` a term has at most one leader, so the term identifies it (S39). The
 //! log holds [`Proposal`]s, which are encoded once and shared by the log and the follower
 //! connections. Applying one yields a [`Response`].
 //!

@@ -1,18 +1,18 @@
 //! The leader's main loop: takeover, command batching and deadline ticks.
 //!
-//! A new leader's first entry is a takeover under its term's claim (S39). After that, commands that
-//! arrive while an entry is in flight are batched into the next one, timestamped (S36) and proposed
-//! for this term only. A pool deadline or a [`sweep`] also triggers an entry, empty if necessary.
-//! Otherwise an idle cluster writes nothing.
+//! A new leader's first entry is a *takeover*, which records its term in the pool (S39). After
+//! that, commands that arrive while an entry is in flight are batched into the next one,
+//! timestamped (S36) and proposed for this term only. A pool deadline or a [`sweep`] also triggers
+//! an entry, empty if necessary. Otherwise an idle cluster writes nothing.
 //!
 //! When leadership ends, all waiters fail at once: queued commands were not applied, and in-flight
-//! commands have an unknown outcome. Losing the quorum does the same, but the claim resumes if the
+//! commands have an unknown outcome. Losing the quorum does the same, but the leader resumes if the
 //! quorum returns.
 //!
 //! Invariants: entries are proposed and completed in queue order ([`Pipeline`]). Timestamps never
 //! decrease. Nothing is proposed before the takeover is applied.
 //!
-//! `state == Leader` can be stale. The pool's claim check decides whether an entry takes effect.
+//! `state == Leader` can be stale. The pool's term check decides whether an entry takes effect.
 
 use super::lease_expiry::{self, Renewals};
 use super::pipeline::{InFlight, NextEntry, Pipeline, Written};
@@ -147,7 +147,7 @@ impl Driver {
         }
     }
 
-    /// Runs one term, from the takeover until the claim is lost.
+    /// Runs one term, from the takeover until leadership is lost.
     async fn lead(&mut self, term: u64) {
         let (claim, elected_at) = (Claim(term), Instant::now());
         let mut newest = self.core.newest_leader.subscribe();
@@ -419,7 +419,7 @@ impl Driver {
     }
 }
 
-/// The driver's state under one claim.
+/// The driver's state in one term.
 struct TermState {
     claim: Claim,
     pipeline: Pipeline,

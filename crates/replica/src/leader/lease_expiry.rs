@@ -69,7 +69,7 @@ pub(super) fn load_leases(core: &Core, at: Instant) {
 /// lease, and a finished job loses it.
 ///
 /// Outcomes do not distinguish launches from other changes, so the pool tells whether the caller
-/// was seen under this claim. If not, its next renewal must be committed, or the next takeover
+/// was seen in this term. If not, its next renewal must be committed, or the next takeover
 /// would not extend the lease. The pool may already be a few entries ahead; their own updates follow.
 pub(super) fn update_caller_leases(core: &Core, outcomes: &[Outcome], moves: &[Move]) {
     let now_us = core.time.monotonic_us();
@@ -101,7 +101,7 @@ pub(super) fn update_caller_leases(core: &Core, outcomes: &[Outcome], moves: &[M
     }
 }
 
-/// The renewals in an in-flight entry: first renewals under a claim, and start confirmations.
+/// The renewals in an in-flight entry: first renewals in a term, and start confirmations.
 ///
 /// The driver records them on apply, because the requester may be gone by then. A lease that is in
 /// the pool but not in the leader's table would never expire.
@@ -235,7 +235,8 @@ fn ended_already(pool: &Pool, due: &Due) -> Option<ExpiryResult> {
     match due {
         Due::Offline(holder) => match server(holder) {
             Some(row) if row.online => None,
-            // A missed start takes a server offline without requeueing its other starts (S55).
+            // A start timeout takes a server offline without requeueing its other unconfirmed jobs
+            // (S55), so the expiry still has work to do.
             Some(_) if has_starting_jobs(holder) => None,
             Some(_) => Some(ExpiryResult::Committed),
             None => Some(ExpiryResult::Refused),

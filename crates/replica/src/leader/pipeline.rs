@@ -22,7 +22,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 const ENTRIES_IN_FLIGHT_MAX: u32 = 4;
-/// That wait is a tenth of a sync, and is skipped if clients could not react within it.
+/// On slow disks, the pause between entries is the sync time divided by this. A pause below
+/// [`GAP_MIN`] is skipped, because clients could not react within it.
 const GAPS_PER_SYNC: u32 = 10;
 const GAP_MIN: Duration = Duration::from_millis(10);
 

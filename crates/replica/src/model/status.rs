@@ -19,7 +19,7 @@ pub enum Leadership {
     },
     /// This node is the leader, and its takeover is applied (S39).
     Leader {
-        /// The claim attached to every entry that it proposes.
+        /// The term attached to every entry that it proposes.
         claim: Claim,
     },
 }

@@ -73,7 +73,8 @@ impl Replica {
         self.inner.core.optional_auth_s.send_replace(Some(seconds));
     }
 
-    /// The members that report so, among those that responded to a recent [`Replica::survey`].
+    /// The members that accept requests without an API key, among those that responded to a recent
+    /// [`Replica::survey`].
     pub async fn nodes_with_optional_auth(&self) -> Vec<(NodeId, u64)> {
         let core = Arc::clone(&self.inner.core);
         let asking = async move { optional_auth::nodes(&core).await };

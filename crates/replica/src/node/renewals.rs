@@ -27,7 +27,7 @@ pub struct Arrival {
     /// The longest lease that the worker may rely on. Exceeds `lease` until the worker acknowledges
     /// shortened settings ([`Replica::server_told`]).
     pub longest: Duration,
-    /// Whether this incarnation is online with a renewal committed under this claim, so that at
+    /// Whether this incarnation is online with a renewal committed in this term, so that at
     /// most a quorum confirmation is needed.
     pub is_known: bool,
 }
@@ -83,7 +83,7 @@ impl Replica {
     }
 
     /// Completes a worker's renewal (S41, S42). A quorum must have confirmed the leader since the
-    /// arrival, and a new incarnation or first renewal under this claim must be committed. Usually
+    /// arrival, and a new incarnation or first renewal in this term must be committed. Usually
     /// both already hold, and no round trip is needed.
     ///
     /// # Errors

@@ -57,8 +57,9 @@ fn needs_snapshot(growth: Growth, shrinkage: Shrinkage) -> bool {
         || shrinkage.freed_bytes > FREED_BYTES_MIN.max(half).max(shrinkage.used_bytes)
 }
 
-/// openraft retains a number of entries behind the snapshot, whatever their size. They are not
-/// worth keeping if the snapshot is less to send. The current file cannot be deleted anyway.
+/// openraft retains a fixed number of entries behind the snapshot, whatever their size. They are
+/// not worth keeping once they are larger than the snapshot. The current log file cannot be
+/// deleted.
 fn retains_too_much(growth: Growth, log_bytes: u64) -> bool {
     log_bytes.saturating_sub(growth.log_bytes) > growth.snapshot_bytes + CHUNK_BYTES as u64
 }

@@ -50,7 +50,7 @@ pub(crate) fn status(
             };
             shown.severity = Severity::Info;
         }
-        // The released status is that of the first thing that holds up work.
+        // The older `status` field has room for one reason, and gets the first that holds up work.
         if status >= PoolStatus::Failing {
             status = status.min(released);
         }

@@ -51,7 +51,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
     shown
 }
 
-/// What the last move of an admitted job says about it, for when it is no longer retained.
+/// Summarizes an admitted job that is no longer retained, from its final status.
 pub(crate) fn removed_job(id: &str, attempt: u32, end: &JobStatus, at: Instant) -> JobSummary {
     let mut shown = JobSummary::default();
     (shown.id, shown.state, shown.attempt) = (id.to_owned(), standing(end), attempt);

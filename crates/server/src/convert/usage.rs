@@ -41,7 +41,8 @@ pub(crate) fn range(
         Some(UsageStep::Minute) => Resolution::Minute,
         Some(UsageStep::Day) => Resolution::Day,
         None if query.month.is_some() => Resolution::Day,
-        // The extra minute keeps a request for exactly three hours on this side.
+        // The extra minute lets a request for the last three hours still get minutes when it
+        // arrives a little later.
         None if now.since_us(since) <= 3 * HOUR_US + 60 * SECOND_US => Resolution::Minute,
         _ => Resolution::Hour,
     };

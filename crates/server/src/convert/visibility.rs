@@ -202,7 +202,8 @@ impl Visibility {
 }
 
 impl Own {
-    /// A key for permits does not get its quota's events, which may be those of a team without keys.
+    /// Whether the key sees only the events that it lists. A key that is limited to permits must
+    /// not see its quota's events, which may belong to a team that has no keys.
     fn needs_events_listed(&self) -> bool {
         let targets = self.restrictions.targets.as_ref();
         !self.key.events.is_empty() || targets.is_some_and(Vec::is_empty)

@@ -144,7 +144,7 @@ fn explain(
         let cause = pool
             .denial(&subject.rates, whose, seen.0, seen.1)
             .filter(|_| is_held);
-        // It names only the job's own limits, as the gates do.
+        // The cause names only the job's own limits, so it needs no redaction.
         shown.cause = cause.map(|reason| reasons::convert(pool, &reason, &Visibility::ALL).1);
     }
     shown
@@ -186,7 +186,7 @@ fn add_rate(pool: &Pool, subject: &Subject<'_>, at: Instant, shown: &mut GateSta
         shown.reserved_by = rate.reserved_by.as_deref().map(Into::into);
         shown.paced_until = rate.paced_until.map(time);
         shown.reserve = Some(rate.reserve).filter(|reserve| *reserve > 0);
-        // A capacity of 0 is a hold, which blocks every cost alike.
+        // A capacity of 0 is a deliberate pause, and does not make the job oversized.
         shown.oversized = *max > 0 && cost + rate.reserve > *max;
         shown.awaits_settlement = !shown.open
             && shown.backoff_until.is_none()

@@ -303,7 +303,7 @@ impl AppState {
         heartbeats.iter().map(result).collect()
     }
 
-    /// Returns `None` if the confirmation can be proposed under this claim.
+    /// Returns `None` if the confirmation can be proposed in this term.
     pub(crate) fn not_ready(
         &self,
         pool: &Pool,

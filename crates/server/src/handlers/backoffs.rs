@@ -108,7 +108,8 @@ async fn back_off(
     Ok(json(StatusCode::OK, &view))
 }
 
-/// Such a key needs no `limits` right, because a throttle report would cause the same (S106).
+/// Whether the key lists this pool and has a maximum backoff. Such a key needs no `limits` right,
+/// because it could cause the same backoff by reporting a throttle (S106).
 fn is_capped_on(principal: &Principal, pool: &str) -> bool {
     let mut listed = principal.key.iter().flat_map(|key| &key.capacity_keys);
     principal.restrictions().backoff_max_s.is_some() && listed.any(|name| pool_of(name) == pool)

@@ -1,7 +1,7 @@
 //! When the billing months of a quota and its tenants begin (S153).
 //!
-//! A month ends by the calendar that was in effect then, and the next one begins there. A change of
-//! calendar thus leaves earlier months as they were invoiced, and no day out.
+//! A month ends by the time zone and billing day that were in effect at the time, and the next
+//! month begins at that instant. Changing them therefore alters no invoiced month and skips no day.
 
 use std::ops::Range;
 use std::sync::Arc;

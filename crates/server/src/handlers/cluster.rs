@@ -174,7 +174,7 @@ impl AppState {
             hold_warnings(self),
             self.certificates()
         );
-        // After the survey, which shares its connection to the leader.
+        // This runs after the status poll, because both use the same connection to the leader.
         let has_quorum = self.replica.health().await.has_quorum();
         let cluster = ClusterView {
             cluster_id: status.cluster.clone(),

@@ -84,7 +84,7 @@ impl AppState {
             added += u64::from(is_new && !found.standing.is_final());
             rehearsal.submit(&job);
             earlier.insert(view.id.clone());
-            // The rehearsal's copy of the state has no owners.
+            // The dry run's copy of the state has no owners, so redaction reads the real state.
             let redact = |pool: &Pool| visibility.redact_why_except(pool, view, &earlier);
             Ok(self.replica.read(redact))
         });

@@ -55,7 +55,8 @@ pub(super) enum Step {
     Done(Reply),
 }
 
-/// A request with an id that the state denies, unless an earlier proposal has that id.
+/// A request with an id that the current state would deny. It may repeat an earlier proposal, so
+/// the denial waits until all earlier proposals are applied.
 pub(super) enum Unverified {
     Take(QuotaRequest, Arc<SharedUse>),
     Batch(Box<BatchedTakes>),

@@ -24,7 +24,7 @@ use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 
 const POOLS_PER_STEP: usize = 250;
-/// At most this many steps are ranked of each kind of pool.
+/// Ranking reads at most this many steps for each kind of pool.
 const STEPS_MAX: usize = 200;
 /// The pools of single jobs can be as numerous as jobs, so they follow all others unranked.
 const UNRANKED: u64 = 99;

@@ -300,8 +300,9 @@ impl Runner<'_> {
         Step::Propose(command, Pending::UseQuota(shared, it.count))
     }
 
-    /// Requires that earlier proposals are applied. The state is not asked again, so that of two
-    /// concurrent attempts that it ruled out, neither is charged.
+    /// Denies the take unless it is a repeat. Earlier proposals must have been applied. The limits
+    /// are not checked again, because one of two concurrent copies could then be denied while the
+    /// other is charged.
     pub(super) fn finish_denial(&self, take: QuotaRequest, shared: Arc<SharedUse>) -> Step {
         match self.is_repeat(&take.request) {
             true => self.propose_use(take, shared),
@@ -333,7 +334,8 @@ impl Runner<'_> {
             Outcome::Refused(Refusal::RateLimited) => self.deny_unstored(shared, count),
             Outcome::Refused(refusal) => return Err(self.rejection_of_use(refusal)),
             Outcome::Job(it) if count.is_some() => {
-                // Only some passed. If the row is evicted already, at least one did.
+                // Only some takes were granted. If the receipt is already evicted, report the
+                // minimum of one.
                 let granted = self
                     .app
                     .replica

@@ -159,7 +159,7 @@ impl Runner<'_> {
             {
                 takes.fail(position, &ApiError::forbidden_field(key, fault));
             } else {
-                // What else a key may do is the same for all takes.
+                // The remaining permission checks are the same for all takes, so they run once.
                 if takes.positions.is_empty() {
                     self.app
                         .authorize_use(principal, &mut self.confirmation, &take)

@@ -18,8 +18,8 @@ use crate::protocol::response::{self, json};
 use crate::state::AppState;
 
 impl AppState {
-    /// The response to a take that waited and has ended. One whose time is up is withdrawn by
-    /// cancelling it, so only an early cancellation is somebody else's.
+    /// The response to a take that waited and has ended. The node itself cancels a take that times
+    /// out, so only a cancellation before the timeout (`is_early`) is reported as one.
     pub(crate) fn ended_take_response(
         &self,
         job: Job,

@@ -124,7 +124,8 @@ fn options(
     options
 }
 
-/// Finishes a read in steps. With a `month`, a tenant's sums cover its own if that is not the quota's range.
+/// Finishes a scan in short steps. With a `month`, a tenant that has its own billing day is summed
+/// over its own billing month.
 async fn read_tenants(
     app: &AppState,
     mut scan: UsageScan,

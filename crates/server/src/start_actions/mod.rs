@@ -135,7 +135,7 @@ impl Runner {
         }
     }
 
-    /// Resets all progress when the claim changes.
+    /// Resets all progress when the term changes.
     fn set_claim(&mut self, claim: Option<Claim>) {
         if self.claim == claim {
             return;

@@ -140,7 +140,8 @@ impl AppState {
         is_verified.then_some(()).ok_or_else(unverifiable)
     }
 
-    /// A wait ends with this check, so that work which a revocation withdrew reports the cause.
+    /// Fails if the sender's key was revoked. Revocation cancels waiting work, so a long poll
+    /// checks this at its end in order to report the real cause.
     pub(crate) fn check_revocation(&self, principal: &Principal) -> Result<(), ApiError> {
         let is_revoked = |key: &ApiKey| {
             self.replica

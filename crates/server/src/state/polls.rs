@@ -28,7 +28,7 @@ pub(crate) struct Polls {
     servers: Mutex<HashMap<Box<str>, History>>,
 }
 
-/// One server's poll history, valid for one claim and incarnation.
+/// One server's poll history, valid for one term and incarnation.
 struct History {
     claim: Claim,
     incarnation: u64,
@@ -80,7 +80,7 @@ pub(crate) struct PollWait {
     pub(crate) deadline: Deadline,
 }
 
-/// Whether a poll is the first of its incarnation under this claim.
+/// Whether a poll is the first of its incarnation in this term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Registration {
     First,
@@ -184,7 +184,7 @@ impl Polls {
             sent_at: HashMap::new(),
         };
         if polls.len() == polls.capacity() && !polls.contains_key(&poll.server) {
-            // Evict deleted servers and earlier claims only when the map would grow, because all
+            // Evict deleted servers and earlier terms only when the map would grow, because all
             // servers register at once after a takeover.
             polls.retain(|server, history| {
                 history.claim == poll.claim && pool.server(server).is_some()
@@ -250,7 +250,7 @@ impl Polls {
         });
     }
 
-    /// Accesses the server's history. Returns the default if the claim or incarnation has changed.
+    /// Accesses the server's history. Returns the default if the term or incarnation has changed.
     fn with_history<R: Default>(&self, poll: &Poll, access: impl FnOnce(&mut History) -> R) -> R {
         match self.lock().get_mut(&poll.server) {
             Some(history)

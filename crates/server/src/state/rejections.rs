@@ -9,11 +9,12 @@ use crate::convert::rejections;
 use crate::convert::visibility::Visibility;
 use crate::state::AppState;
 
-/// How many of the first names are compared, and how many of those with the same first character.
+/// Bounds the search for a similar quota name. It compares this many names from the start of the
+/// list, and as many with the same first character.
 const CANDIDATES_MAX: usize = 500;
 
 impl AppState {
-    /// Builds the problem. That of an unknown quota has the closest visible name.
+    /// Builds the error response. For an unknown quota, it suggests the closest visible name.
     pub(crate) fn rejection(&self, refusal: Refusal, visibility: &Visibility) -> ProblemDetails {
         let closest = match &refusal {
             Refusal::UnknownQuota { quota } => self.closest_quota(quota, visibility),

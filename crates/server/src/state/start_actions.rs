@@ -8,11 +8,11 @@ use fermata_pool::job::State;
 use fermata_pool::query::JobView;
 use tokio::task::AbortHandle;
 
-/// The progress of start actions under the current claim.
+/// The progress of start actions in the current term.
 #[derive(Default)]
 pub(crate) struct StartActions(Mutex<Tracked>);
 
-/// Attempts in `starting` that have an action, under one claim.
+/// Attempts in `starting` that have an action, in one term.
 #[derive(Default)]
 pub(crate) struct Tracked {
     pub(crate) claim: Option<Claim>,

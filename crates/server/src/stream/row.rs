@@ -58,7 +58,8 @@ pub(super) struct Row {
     mismatches: Vec<String>,
     /// Assumes that servers have room, and that queued jobs are like the head. Outside quotas, each costs 1.
     pub(super) starts_after_reset: u64,
-    /// What it adds to the starts after a reset of all windows. A quota counts for its descendants.
+    /// This row's part of the jobs that would start if all windows were reset. A quota's number
+    /// includes its descendants.
     #[serde(skip)]
     pub(super) starts_after_reset_all: u64,
     /// The starts allowed by a new window of the rate that blocks the head.

@@ -76,7 +76,8 @@ pub(super) fn isolated_uses<'a>(
     })
 }
 
-/// The shared rates of a day or more from which neither a tenant's rate nor a smaller one keeps a key.
+/// Warns of shared rates of a day or more that one key could use up, because neither a per-tenant
+/// rate nor a smaller rate of a descendant limits it.
 pub(super) fn unprotected_budgets(
     pool: &Pool,
     lineage: &[&Quota],

@@ -20,7 +20,8 @@ struct Draft<'a> {
     edits: &'a [Quota],
 }
 
-/// The mistakes that storing `edits` would add to one of them, and what overrides or exceeds its limits.
+/// Returns the warnings for `quota`, which is one of `edits`: the likely mistakes that storing them
+/// would introduce, and whatever overrides or exceeds its limits.
 pub(crate) fn warnings(
     pool: &Pool,
     quota: &Quota,
@@ -143,7 +144,8 @@ fn units(quota: &Quota) -> BTreeSet<&str> {
     limited.chain(&quota.units).map(|unit| &**unit).collect()
 }
 
-/// Callers send one of two such units, and the rate of the other then counts 1 for each call.
+/// Warns of two units that look like spellings of the same one. Callers would send only one of
+/// them, and the rate of the other would count 1 for each call.
 fn similar_units(quota: &Quota, relative: &Quota) -> Vec<EditWarning> {
     // Short names, and names that differ in a number, are usually meant to differ.
     let letters = |unit: &str| unit.replace(|c: char| c.is_ascii_digit(), "");
@@ -232,7 +234,8 @@ fn monthly_calendar(rate: &QuotaRate) -> Option<&str> {
     )
 }
 
-/// Reports follow one calendar, so a tenant's budget with another ends inside the month of its invoice.
+/// Warns of tenant budgets whose time zone or billing day differs from that of the quota's reports.
+/// Such a budget would reset in the middle of an invoiced month.
 fn other_months(quota: &Quota) -> Vec<EditWarning> {
     let shared = quota.rates.iter().filter_map(monthly_calendar).min();
     let governing = shared.or_else(|| quota.tenant_rates().filter_map(monthly_calendar).min());

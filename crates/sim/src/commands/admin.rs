@@ -83,7 +83,7 @@ async fn change_settings(client: &Client) {
     }
 }
 
-/// Gives a guest a restricted key and a quota, lets it use them, and takes both away (S106, S112).
+/// Creates a restricted key and a quota, uses them, and deletes both (S106, S112).
 async fn lend_quota(client: &Client) {
     let name = client.new_id();
     let mut restrictions = Restrictions::default();
@@ -109,7 +109,8 @@ async fn lend_quota(client: &Client) {
             if_revision: None,
         },
     ] {
-        // The format may rise between two of these, so that one lacks what it refers to.
+        // A command may be rejected because the format was still too old for an earlier one that it
+        // needs.
         client.try_commit(client.audited(command)).await;
     }
 }

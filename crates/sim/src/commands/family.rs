@@ -18,8 +18,8 @@ pub(super) const PLAN: &str = "gold";
 pub(super) const ZONE: &str = "UTC";
 pub(super) const WINDOW_S: u64 = 2;
 
-/// Ends the id of a nested permit that may share a slot in ways that the invariants cannot tell: it was
-/// sent on format 4, or does not name the permit that encloses it.
+/// An id suffix that exempts a nested permit from the slot check. The check cannot tell whose slot
+/// it shares if it was sent on format 4, or does not name the permit that encloses it.
 pub(crate) const UNCHECKED_BORROWER: &str = "-unchecked";
 
 pub(crate) fn is_under(quota: &str, ancestor: &str) -> bool {

@@ -23,8 +23,9 @@ pub(super) async fn run(client: Client) {
     for action in (client.draw(0..ACTIONS)..).take_while(|_| client.continues()) {
         client.pause(100..500).await;
         let tenant = client.pick(&TENANTS);
-        // The server prepares only for long lines, but the command acts on short ones too. If no edit of
-        // that quota follows, as after a failover, its heads must wake by themselves (S147).
+        // The server sends `PrepareEdit` only for large backlogs, but it acts on small ones too. If
+        // no edit follows, as after a failover, the queues that it suspended must resume by
+        // themselves (S147).
         if client.one_in(4) {
             let quota = client.pick(&[PARENT, PARENT, CHAT]).into();
             client.commit(Command::PrepareEdit { quota }).await;

@@ -104,7 +104,8 @@ impl Caller {
     /// Names the outermost permit instead of the innermost, as clients of 0.4.0 do.
     async fn nest_in_holder(&self, holder: &str) {
         let quota = self.client.pick(&CHILDREN);
-        // The pool may take this for a sibling of the permit that awaits it, and so miss a deadlock.
+        // The pool cannot tell which permit waits for this one, and may miss a deadlock. The
+        // timeout ends it.
         let nesting = vec![
             Attribute::Borrows(holder.into()),
             Attribute::NamesHolder,

@@ -9,7 +9,8 @@ use fermata_pool::format::FAIR_SCHEDULING;
 pub(super) fn observe(observed: &mut Observations, node: u64, format: u32, format_max: u32) {
     observed.format = observed.format.max(format);
     if format >= FAIR_SCHEDULING {
-        // A node reports its format before its timestamp, so this one is from an older format.
+        // A node reports its format before its timestamp, so the last recorded timestamp precedes
+        // the upgrade.
         let last = observed.timestamps.last_key_value();
         let last_us = last.map_or(i64::MIN, |(_, (at_us, _))| *at_us);
         observed.backfills_since_us.get_or_insert(last_us);

@@ -1,4 +1,5 @@
-//! No head starves.
+//! No request starves at the head of its queue. A *gate* is a concurrency or rate limit that it
+//! must pass.
 //!
 //! > S97: Once a managed head that fits its limits ranks first, it starts within 3 times the sum of
 //! > its gates' longest waits. Only finitely many jobs go first.
@@ -12,8 +13,9 @@ use crate::coverage::Counter;
 use crate::quotas::fair::{COUNT_MAX, Head, QuotaState, Timeline, WINDOW_US};
 
 const WAITS_PER_GATE_MAX: u64 = 3;
-/// The most that a tenant of equal priority is charged ahead of a head (S95): one window each for
-/// its account's lag behind the clock, for the tag that its own head had, and for the head's share.
+/// The most units that another tenant of equal priority may get while a head waits. Fair queueing
+/// (S95) allows one window's worth each for that tenant's lag behind virtual time, for the finish
+/// tag of its own head, and for the cost of the waiting head.
 const LEAD_MAX: u64 = 3 * COUNT_MAX;
 
 pub(super) fn check(observed: &mut Observations, timeline: &Timeline) {

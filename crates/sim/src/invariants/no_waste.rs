@@ -1,11 +1,11 @@
-//! No quota goes unused while a head could use it.
+//! No quota goes unused while the request at the head of a queue could use it.
 //!
 //! > S97: After each command, a head whose gates are all open waits only if its start would use what
 //! > an earlier waiting head needs: its last slot, or units without which one of its rates would open
 //! > later.
 //!
-//! Tags are not visible, so any head of the same priority may be the earlier one. Each state is judged
-//! by the limits in effect in it, so edits and failovers excuse nothing.
+//! The scheduler's order among tenants is not visible, so any head of the same priority may be the
+//! earlier one. Each state is checked against its own limits, also during edits and failovers.
 
 use super::Observations;
 use crate::coverage::Counter;

@@ -27,7 +27,8 @@ pub(super) fn check(observed: &mut Observations) {
 fn starts(observed: &Observations) -> Vec<Start> {
     let mut starts = BTreeMap::new();
     for (&index, (_, applied)) in &observed.entries {
-        // Positions among the moves are in the same order as the ordinals of starts.
+        // An entry lists its status changes in start order, so their positions can serve as
+        // ordinals.
         let moves = (0..).zip(&applied.moves);
         for (ordinal, moved) in moves.filter(|(_, moved)| is_metered(&moved.job)) {
             match moved.standing {

@@ -34,7 +34,8 @@ pub(super) async fn back_off(user: User) {
             };
             user.observer.quotas(|it| it.backoffs.push(backoff));
         }
-        // A clear with an unknown outcome excuses all later backoffs, so only one window gets any.
+        // After a clear with an unknown outcome, the window's backoffs can no longer be checked.
+        // Only one window is therefore ever cleared.
         if scope == REQUESTS.id && random.random_bool(0.5) {
             clear(&user, scope).await;
         }

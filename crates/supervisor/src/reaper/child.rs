@@ -361,7 +361,7 @@ impl Supervised {
     /// Signals the other descendants. Nested reapers are signalled by their own parents.
     fn signal_descendants(&self, PendingSignal { signal, tick, .. }: PendingSignal) {
         if self.guarded.is_some() {
-            // They cannot be found.
+            // Without a subreaper, descendants outside the process group cannot be found.
             return;
         }
         let is_signalled = |process: &procfs::Process| match self.process_group {

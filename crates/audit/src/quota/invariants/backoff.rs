@@ -4,7 +4,8 @@
 //! > it. S67: After a throttle the named window backs off; by default all the job's windows do, or
 //! > else its pool.
 //!
-//! A backoff is certainly in effect from its latest timestamp until its length after its earliest.
+//! A backoff began somewhere in `earliest..=latest`, so it is certainly in effect only from
+//! `latest` until `earliest + length`.
 
 use crate::quota::attempts::{Attempt, Attempts};
 use crate::quota::history::{Disposition, History, Job, Span, Throttle, seconds_to_us};

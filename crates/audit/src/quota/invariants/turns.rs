@@ -67,8 +67,8 @@ fn waiting_tenants<'a>(first: &Attempt<'_>, later: &[Attempt<'a>]) -> BTreeMap<&
         .collect()
 }
 
-/// Whether the head of the queue in which `waiting` was may have cost more than `passing`. It was that
-/// job, or an unfinished one that precedes it.
+/// Whether the first job in the queue of `waiting` may have cost more than `passing`. That job is
+/// `waiting` itself, or an unfinished one ahead of it.
 fn head_may_cost_more(history: &History, waiting: &Job, passing: &Attempt<'_>) -> bool {
     let at_us = passing.start.at_us;
     let order = |job: &Job| (Reverse(job.priority), job.launched.map(|it| it.number));

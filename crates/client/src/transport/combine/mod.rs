@@ -35,8 +35,8 @@ use crate::error::Cause;
 const LONE_MAX: usize = 4;
 /// Maximum batches of a lane in flight. Several let the client, the leader and the disks overlap.
 const BATCHES_MAX: usize = 3;
-/// A batch stops counting after this share of the response timeout, so that a queued call has time
-/// for a slow commit of its own.
+/// A batch stops counting toward [`BATCHES_MAX`] after the response timeout divided by this, so
+/// that a queued call has time for a slow commit of its own.
 const SLOW_SHARE: u32 = 3;
 /// Stays below 1 MiB, the default body limit of common proxies.
 const BATCH_BYTES_MAX: usize = 1_000_000;
@@ -329,7 +329,8 @@ impl Client {
                         nodes.failed(&response.url);
                         self.shared.leader_watch.probe(nodes.due_probes());
                     }
-                    // The response is for a take that already waits. Only its route withdraws it.
+                    // The take is already queued. A batch cannot withdraw it, so the caller resends
+                    // it alone.
                     let is_waiting = response.status == StatusCode::ACCEPTED;
                     queued.resolve((!is_waiting).then(|| failure.map_or(Ok(response), Err)));
                 }

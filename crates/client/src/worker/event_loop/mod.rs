@@ -107,7 +107,7 @@ where
     ) -> Self {
         Self {
             answer_timeout: client.options().answer_timeout,
-            // Its jobs and reports belong to this cluster.
+            // The worker's jobs belong to this cluster, so it must not follow a replacement.
             client: client.pinned(),
             options,
             recovery,

@@ -21,7 +21,8 @@ impl Parents {
         }
     }
 
-    /// A quota has more of them than any of its parents has.
+    /// A quota has more ancestors than any of its parents, so sorting by their number puts parents
+    /// first.
     pub(super) fn ancestors<'a>(&'a self, definition: &'a Definition) -> BTreeSet<&'a String> {
         let Definition::Quota(quota) = definition else {
             return BTreeSet::new();

@@ -111,7 +111,8 @@ async fn retry_matching(
         may_time_out: 0,
         next_report: Instant::now(),
     };
-    // The preview also fixes the last job, so that no step reaches a rerun.
+    // The preview also records the newest job, so that later passes skip the reruns that they
+    // create.
     let mut total = bulk.pass(None).await?;
     if !args.dry_run && total.retried > 0 {
         (bulk.planned, bulk.request.dry_run) = (total.retried, false);

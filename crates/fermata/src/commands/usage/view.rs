@@ -168,7 +168,7 @@ fn tenants(history: &UsageHistory, columns: &Columns, printer: Printer) -> Strin
         row
     };
     let rows = named().map(|it| {
-        // Quotes keep a tenant apart from the row of the rest.
+        // Quotes distinguish a tenant named `(other)` from the row with that label.
         let name = if it.tenant.starts_with(['(', '"']) {
             format!("{:?}", it.tenant)
         } else {
@@ -234,7 +234,8 @@ fn local_date(history: &UsageHistory, start: Timestamp) -> Option<Cell> {
         .time_zone
         .as_ref()
         .filter(|_| history.step == UsageStep::Day)?;
-    // A day begins with the hour that its midnight is in.
+    // History is kept in UTC hours, so a day can start before local midnight, as in India. The end
+    // of its first hour always has the right date.
     let hour_end = jiff::Timestamp::from_millisecond(start.unix_ms() + 3_599_999).ok()?;
     Some(cell(hour_end.in_tz(zone).ok()?.date()))
 }

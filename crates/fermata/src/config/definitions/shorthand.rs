@@ -43,7 +43,7 @@ fn expand_rate(rate: &mut Tree, path: &str) -> Result<(), ProblemDetails> {
             continue;
         };
         let Some(text) = value.string() else { continue };
-        // Only the count decides on a missing unit.
+        // A rate without a unit counts money only if its `count` is in dollars.
         let amount = money(&text, 1).filter(|_| is_money || (unit.is_none() && field == "count"));
         is_money |= amount.is_some();
         let number = amount.unwrap_or_else(|| count(&text, 1));

@@ -113,7 +113,7 @@ impl Security {
             Some(TlsSetting::Required) => None,
             Some(_) => Some("--peer-tls required"),
         };
-        // Off is a lasting choice, for a proxy that terminates TLS.
+        // Only the roll-out modes are unsafe. `off` is accepted, because a proxy may terminate TLS.
         let clients = matches!(mode(self.client_tls), TlsMode::Allowed | TlsMode::Preferred)
             .then_some("--client-tls required");
         let missing: Vec<_> = [keys, peers, clients].into_iter().flatten().collect();

@@ -50,7 +50,7 @@ pub(super) struct Settings {
     pub(super) collector: Collector,
     pub(super) sampler: Sampler,
     pub(super) batch: BatchConfig,
-    /// Of the resource. Later ones replace earlier ones.
+    /// The OpenTelemetry resource attributes. Later ones replace earlier ones.
     pub(super) attributes: Vec<KeyValue>,
 }
 

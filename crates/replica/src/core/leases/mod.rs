@@ -1,7 +1,7 @@
 //! The leader's in-memory lease table (S41, S42, S46).
 //!
 //! Renewals are too frequent for the log. It records only what must survive a failover: a holder's
-//! first renewal under a claim, new incarnations and expiries. [`Leases`] tracks the rest in
+//! first renewal in a term, new incarnations and expiries. [`Leases`] tracks the rest in
 //! monotonic time, with one row per server and per unfinished caller job.
 //!
 //! The table does no IO. Its owner proposes what [`Leases::due`] returns and reports the result.
@@ -85,7 +85,7 @@ struct ServerRow {
     is_heard: bool,
     offline_us: i64,
     lost_us: i64,
-    /// Whether a renewal was committed under this claim, with no expiry proposed since.
+    /// Whether a renewal was committed in this term, with no expiry proposed since.
     seen: bool,
     phase: Phase,
 }
@@ -120,7 +120,7 @@ struct CallerRow {
     ending: bool,
 }
 
-/// The leases of one claim.
+/// The leases of one term.
 #[derive(Debug, Default)]
 pub(crate) struct Leases {
     /// The timeouts for new renewals.
@@ -234,7 +234,7 @@ impl Leases {
         self.put_server(worker.server.clone(), row);
     }
 
-    /// Monotonic time of a server's last renewal under this claim. Kept until its jobs are lost.
+    /// Monotonic time of a server's last renewal in this term. Kept until its jobs are lost.
     pub(crate) fn server_heard_us(&self, server: &str) -> Option<i64> {
         let row = self.servers.get(server).filter(|row| row.is_heard)?;
         Some(row.heard_us)
@@ -285,7 +285,7 @@ impl Leases {
         }
     }
 
-    /// Starts a caller's lease at `heard_us`. `seen`: the pool has a renewal under this claim.
+    /// Starts a caller's lease at `heard_us`. `seen`: the pool has a renewal in this term.
     pub(crate) fn put_caller(&mut self, job: &str, lease_s: u32, heard_us: i64, seen: bool) {
         let lease_us = i64::from(lease_s) * 1_000_000;
         let mut deadline_us = heard_us.saturating_add(lease_us);

@@ -200,7 +200,7 @@ fn a_callers_lease_has_its_own_length() {
     assert_eq!(next_s(&leases), Some(60));
 }
 
-/// S41. An expiry with an unknown outcome could still commit after an in-memory renewal.
+/// An expiry with an unknown outcome could still commit after an in-memory renewal (S41).
 #[test]
 fn renewal_after_failed_expiry_is_committed() {
     let mut leases = leases();
@@ -211,7 +211,7 @@ fn renewal_after_failed_expiry_is_committed() {
     assert_eq!(leases.renew_caller("j", 11 * SECOND), Renewal::Commit);
 }
 
-/// S46. Cancelling a dead caller's job must not hold its slot for another lease.
+/// Cancelling a dead caller's job must not hold its slot for another lease (S46).
 #[test]
 fn job_changes_do_not_renew_lease() {
     let mut leases = leases();

@@ -18,7 +18,7 @@ pub(super) async fn write(
     owner: Owner,
     index: u64,
 ) -> Result<(), ReplicaError> {
-    // The term carries on, because a takeover must exceed the claim in the state (S39).
+    // The term continues, because the state accepts only a leader with a higher one (S39).
     let last = LogId {
         term: source.last.term,
         index,

@@ -130,7 +130,7 @@ impl AppState {
                 job.deduplicated = has_joined;
                 Ok(job)
             }
-            // The problem of an aborted job has all of it.
+            // The error for an aborted job includes the full job, even in a minimal response.
             None => self.launched_job(launched, visibility).map(Into::into),
         }
     }

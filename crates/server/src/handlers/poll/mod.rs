@@ -8,7 +8,7 @@
 //! Offers are not committed. A `starting` attempt is offered until it is confirmed, so a lost
 //! response is harmless and the worker discards duplicates.
 //!
-//! The leader keeps a poll history (`state::polls`) for the duration of its claim. It decides only
+//! The leader keeps a poll history (`state::polls`) for the duration of its term. It decides only
 //! when to respond and when an attempt is missing, that is, unlisted in two consecutive polls.
 //!
 //! Delayed polls can arrive out of order and do not list attempts confirmed since, so they must not

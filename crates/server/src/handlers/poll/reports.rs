@@ -146,7 +146,7 @@ impl AppState {
     /// Commits the reports and renews the lease (S41). Confirmations that are not ready get an
     /// error and stay out of the log.
     async fn commit_reports(&self, poll: &Poll, reports: Reports) -> Result<Renewal, ApiError> {
-        // Every offered attempt started before or under this claim.
+        // Every offered attempt started in this term or an earlier one.
         let not_ready: Vec<Option<NotReady>> = self.replica.read(|pool| {
             let confirmed = reports.started.iter().map(|(attempt, _)| attempt);
             let not_ready = confirmed

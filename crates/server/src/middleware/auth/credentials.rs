@@ -1,4 +1,4 @@
-//! Identifies the sender by a bearer token, a session cookie or the word of a forwarding peer.
+//! Identifies the sender by a bearer token, a session cookie or a header from a forwarding peer.
 
 use std::sync::Arc;
 

@@ -66,7 +66,8 @@ pub(crate) async fn login(
     let key = principal.key.clone().ok_or_else(ApiError::missing_key)?;
     let duration_s = duration_s(login.duration_s, keys::role_of(&key))?;
     let now = app.replica.now();
-    // The end identifies the session, and the clock can stand still.
+    // A session is identified by its expiry. Jitter keeps two logins at the same cluster time
+    // apart.
     let jitter_us = i64::from(rand::random::<u16>());
     let generation = app.replica.read(|pool| pool.session_generation(&key.id));
     let session = Session::new(now.plus_s(duration_s).plus_us(-jitter_us), generation);

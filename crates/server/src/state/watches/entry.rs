@@ -1,7 +1,8 @@
 //! One watched job, and when to report it.
 //!
-//! The state decides, as long as it has the job. A job can be removed as soon as it ends (S47), and
-//! a take that is reported as unknown would be charged again, so its last move is kept as well.
+//! A report normally comes from the replicated state. A job can be removed as soon as it ends
+//! (S47), and a take that is reported as unknown would be charged again, so the entry also keeps
+//! the job's final status.
 
 use std::sync::Arc;
 
@@ -28,14 +29,14 @@ pub(super) struct Entry {
 
 /// A job that was unfinished at its last check.
 struct Tracked {
-    /// Differs from the watched id if that launch joined this job (S101).
+    /// Differs from the watched id if that launch was deduplicated into this job (S101).
     id: Arc<str>,
-    /// Tells it from a later job with the same id, which may be another owner's.
+    /// Distinguishes the job from a later one with the same id, which may be another owner's.
     number: JobNumber,
     attempt: u32,
     is_leased_take: bool,
-    /// The log index of the check. `None` if moves were missed since, so that the next one may be
-    /// a later job's.
+    /// The log index of the check. `None` if status changes were missed since, so that the next one
+    /// may belong to a later job with the same id.
     checked_at: Option<u64>,
     end: Option<(JobStatus, Instant)>,
 }
@@ -65,7 +66,7 @@ impl Entry {
         }
     }
 
-    /// The id under which the job's moves arrive.
+    /// The id under which the job's status changes arrive.
     pub(super) fn job(&self) -> Option<&Arc<str>> {
         self.tracked.as_ref().map(|it| &it.id)
     }
@@ -138,7 +139,7 @@ impl Tracked {
                 let job = summary::removed_job(&self.id, self.attempt, end, *at);
                 Some(Report::Summary(Box::new(job)))
             }
-            // Its last move is on the way.
+            // The job was removed, but the notification with its final status has yet to arrive.
             (None, Some(_)) => None,
             (None, None) => Some(Report::Unknown),
         }

@@ -1,7 +1,7 @@
 //! The leader's watches: lists of jobs for which one long poll waits. They are not replicated.
 //!
-//! An applied move only marks the entries of its job as pending. The watch's request then checks
-//! those against the state, so a stale or repeated mark is harmless.
+//! A job's status change only marks its entries as pending. The watch's request then checks those
+//! against the state, so a stale or repeated mark is harmless.
 //!
 //! The table is locked before the replica, so that applying entries never waits for the table.
 
@@ -134,7 +134,7 @@ impl Watches {
         }
     }
 
-    /// Has every job checked again, because moves were missed.
+    /// Marks every job as pending, because status changes were missed.
     pub(super) fn wake_all(&self) {
         self.lock().watches.values_mut().for_each(Watch::recheck);
     }

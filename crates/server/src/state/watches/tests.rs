@@ -1,4 +1,4 @@
-//! Orders of moves and checks that a running node produces only by chance.
+//! Tests interleavings of status changes and checks that a running node produces only by chance.
 
 use fermata_api::jobs::JobState;
 use fermata_api::watches::WatchResponse;
@@ -11,7 +11,7 @@ use super::*;
 
 const CLAIM: Claim = Claim(1);
 
-/// A state whose moves the test delivers, or not.
+/// A state machine whose status changes the test can deliver or withhold.
 struct Leader {
     pool: Pool,
     index: u64,

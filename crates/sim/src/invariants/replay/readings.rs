@@ -112,7 +112,8 @@ pub(super) fn results<'a>(
     })
 }
 
-/// Lists the exceptions, so that a new command excuses an entry instead of failing it.
+/// Lists the harmless commands, so that a newly added command relaxes the checks instead of
+/// causing a false violation.
 fn may_change_limits(command: &Command) -> bool {
     !matches!(
         command,
