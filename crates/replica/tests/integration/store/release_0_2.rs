@@ -1,21 +1,19 @@
 //! A data directory written by release 0.2.0 opens with the same state and encodes to the same
 //! bytes. `tests/fixtures/release-0.2.0/README.md` describes the fixture.
 
-use super::released_data::{
-    apply_and_restart, assert_inspection, copy_release, open_release, reencode_log,
-    reencode_snapshot, variants,
-};
-use super::snapshots::start;
+use super::released_data::{Release, variants};
 use fermata_pool::Pool;
-use fermata_pool::command::Command;
 use fermata_pool::outcome::Standing;
 use fermata_pool::trace::TraceContext;
 use std::ops::Range;
 
-const VERSION: &str = "0.2.0";
-// From `inspect.json`, the released binary's report.
-const RELEASED_DIGEST: u64 = 0xb5c4_73cd_a1cf_23a4;
-const RELEASED_APPLIED: u64 = 51;
+const RELEASE: Release = Release {
+    version: "0.2.0",
+    format: 2,
+    digest: 0xb5c4_73cd_a1cf_23a4,
+    applied: 51,
+    assert_scenario,
+};
 
 // The variant indexes that format 2 adds.
 const ROW_KINDS: Range<u32> = 11..28;
@@ -27,7 +25,6 @@ const TRACE: TraceContext = TraceContext {
     flags: 1,
 };
 
-/// Checks what one run of the generator's scenario left in the state.
 fn assert_scenario(pool: &Pool, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
     let number = |name| pool.job(&id(name)).unwrap().number;
@@ -67,15 +64,13 @@ fn assert_scenario(pool: &Pool, prefix: &str) {
 
 #[test]
 fn snapshot_has_every_format_2_row_and_encodes_to_the_same_bytes() {
-    let directory = copy_release(VERSION);
-    let rows = reencode_snapshot(&mut open_release(directory.path()));
+    let rows = RELEASE.reencode_snapshot();
     assert!(rows.is_superset(&ROW_KINDS.collect()), "{rows:?}");
 }
 
 #[test]
 fn log_has_every_format_2_command_and_encodes_to_the_same_bytes() {
-    let directory = copy_release(VERSION);
-    let commands = variants(reencode_log(&mut open_release(directory.path())));
+    let commands = variants(RELEASE.reencode_log());
     assert!(
         commands.is_superset(&COMMAND_KINDS.collect()),
         "{commands:?}"
@@ -84,36 +79,16 @@ fn log_has_every_format_2_command_and_encodes_to_the_same_bytes() {
 
 #[test]
 fn replay_reaches_the_released_state_and_digest() {
-    let directory = copy_release(VERSION);
-    let mut store = open_release(directory.path());
-    let state = store.machine.shared();
-    state.read(|pool| {
-        assert_scenario(pool, "snapshot");
-        assert_eq!(pool.memory().budget_bytes, Some(1_000_000_000));
-    });
-    start(&mut store);
-    state.read(|pool| {
-        assert_scenario(pool, "snapshot");
-        assert_scenario(pool, "log");
-        assert_eq!(pool.memory().budget_bytes, Some(2_000_000_000));
-        assert_eq!((pool.format(), pool.digest()), (2, RELEASED_DIGEST));
-    });
+    let budgets = RELEASE.assert_replay(|pool| pool.memory().budget_bytes);
+    assert_eq!(budgets, [Some(1_000_000_000), Some(2_000_000_000)]);
 }
 
 #[test]
 fn inspection_agrees_with_the_released_binary() {
-    let directory = copy_release(VERSION);
-    assert_inspection(directory.path(), RELEASED_APPLIED, RELEASED_DIGEST);
+    RELEASE.assert_inspection();
 }
 
 #[test]
 fn state_survives_a_rise_to_format_3_a_snapshot_and_a_restart() {
-    let directory = copy_release(VERSION);
-    let raise = vec![Command::RaiseFormat { to: 3 }];
-    let store = apply_and_restart(directory.path(), RELEASED_APPLIED, raise);
-    store.machine.shared().read(|pool| {
-        assert_eq!(pool.format(), 3);
-        assert_scenario(pool, "snapshot");
-        assert_scenario(pool, "log");
-    });
+    RELEASE.assert_upgrade(3);
 }

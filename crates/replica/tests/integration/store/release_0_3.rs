@@ -1,23 +1,21 @@
 //! A data directory written by release 0.3.0 opens with the same state and encodes to the same
 //! bytes. `tests/fixtures/release-0.3.0/README.md` describes the fixture.
 
-use super::released_data::{
-    apply_and_restart, assert_inspection, copy_release, open_release, reencode_log,
-    reencode_snapshot, variants,
-};
-use super::snapshots::start;
+use super::released_data::{Release, variants};
 use fermata_pool::Pool;
 use fermata_pool::attribute::{Attribute, find_attribute};
-use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::outcome::Standing;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-const VERSION: &str = "0.3.0";
-// From `inspect.json`, the released binary's report.
-const RELEASED_DIGEST: u64 = 0x9fac_57df_9b3b_2aff;
-const RELEASED_APPLIED: u64 = 101;
+const RELEASE: Release = Release {
+    version: "0.3.0",
+    format: 3,
+    digest: 0x9fac_57df_9b3b_2aff,
+    applied: 101,
+    assert_scenario,
+};
 
 // The variant indexes that format 3 adds.
 const ROW_KINDS: Range<u32> = 28..47;
@@ -25,7 +23,6 @@ const COMMAND_KINDS: Range<u32> = 43..51;
 /// No request causes this command, so only a hex fixture has it.
 const SET_CALENDAR: u32 = 46;
 
-/// Checks what one run of the generator's scenario left in the state.
 fn assert_scenario(pool: &Pool, prefix: &str) {
     assert_quotas(pool, prefix);
     assert_jobs(pool, prefix);
@@ -115,51 +112,29 @@ fn assert_keys(pool: &Pool, prefix: &str) {
 
 #[test]
 fn snapshot_has_every_format_3_row_and_encodes_to_the_same_bytes() {
-    let directory = copy_release(VERSION);
-    let rows = reencode_snapshot(&mut open_release(directory.path()));
+    let rows = RELEASE.reencode_snapshot();
     assert!(rows.is_superset(&ROW_KINDS.collect()), "{rows:?}");
 }
 
 #[test]
 fn log_has_the_format_3_commands_and_encodes_to_the_same_bytes() {
-    let directory = copy_release(VERSION);
-    let commands = variants(reencode_log(&mut open_release(directory.path())));
+    let commands = variants(RELEASE.reencode_log());
     let expected: BTreeSet<u32> = COMMAND_KINDS.filter(|kind| *kind != SET_CALENDAR).collect();
     assert!(commands.is_superset(&expected), "{commands:?}");
 }
 
 #[test]
 fn replay_reaches_the_released_state_and_digest() {
-    let directory = copy_release(VERSION);
-    let mut store = open_release(directory.path());
-    let state = store.machine.shared();
-    state.read(|pool| {
-        assert_scenario(pool, "snapshot");
-        assert_eq!(pool.failed_retention_s(), Some(100_000));
-    });
-    start(&mut store);
-    state.read(|pool| {
-        assert_scenario(pool, "snapshot");
-        assert_scenario(pool, "log");
-        assert_eq!(pool.failed_retention_s(), Some(200_000));
-        assert_eq!((pool.format(), pool.digest()), (3, RELEASED_DIGEST));
-    });
+    let retentions = RELEASE.assert_replay(Pool::failed_retention_s);
+    assert_eq!(retentions, [Some(100_000), Some(200_000)]);
 }
 
 #[test]
 fn inspection_agrees_with_the_released_binary() {
-    let directory = copy_release(VERSION);
-    assert_inspection(directory.path(), RELEASED_APPLIED, RELEASED_DIGEST);
+    RELEASE.assert_inspection();
 }
 
 #[test]
 fn state_survives_a_rise_to_the_latest_format_a_snapshot_and_a_restart() {
-    let directory = copy_release(VERSION);
-    let raise = vec![Command::RaiseFormat { to: FORMAT_LATEST }];
-    let store = apply_and_restart(directory.path(), RELEASED_APPLIED, raise);
-    store.machine.shared().read(|pool| {
-        assert_eq!(pool.format(), FORMAT_LATEST);
-        assert_scenario(pool, "snapshot");
-        assert_scenario(pool, "log");
-    });
+    RELEASE.assert_upgrade(FORMAT_LATEST);
 }

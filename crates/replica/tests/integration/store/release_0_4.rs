@@ -1,11 +1,7 @@
 //! A data directory written by release 0.4.0 opens with the same state and encodes to the same
 //! bytes. `tests/fixtures/release-0.4.0/README.md` describes the fixture.
 
-use super::released_data::{
-    apply_and_restart, assert_inspection, copy_release, open_release, reencode_log,
-    reencode_snapshot, variants,
-};
-use super::snapshots::start;
+use super::released_data::{Release, variants};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
@@ -14,10 +10,13 @@ use fermata_pool::outcome::Standing;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-const VERSION: &str = "0.4.0";
-// From `inspect.json`, the released binary's report.
-const RELEASED_DIGEST: u64 = 0xdd8b_5062_3ed0_e093;
-const RELEASED_APPLIED: u64 = 80;
+const RELEASE: Release = Release {
+    version: "0.4.0",
+    format: 4,
+    digest: 0xdd8b_5062_3ed0_e093,
+    applied: 80,
+    assert_scenario,
+};
 
 // The variant indexes that format 4 adds.
 const ROW_KINDS: Range<u32> = 47..59;
@@ -28,7 +27,6 @@ const TENANT_MIGRATION: u32 = 50;
 /// Only stored jobs have this attribute.
 const DISMISSED: u32 = 23;
 
-/// Checks what one run of the generator's scenario left in the state.
 fn assert_scenario(pool: &Pool, prefix: &str) {
     assert_quotas(pool, prefix);
     assert_jobs(pool, prefix);
@@ -92,16 +90,14 @@ fn assert_jobs(pool: &Pool, prefix: &str) {
 
 #[test]
 fn snapshot_has_the_format_4_rows_and_encodes_to_the_same_bytes() {
-    let directory = copy_release(VERSION);
-    let rows = reencode_snapshot(&mut open_release(directory.path()));
+    let rows = RELEASE.reencode_snapshot();
     let expected: BTreeSet<u32> = ROW_KINDS.filter(|kind| *kind != TENANT_MIGRATION).collect();
     assert!(rows.is_superset(&expected), "{rows:?}");
 }
 
 #[test]
 fn log_has_the_format_4_commands_and_attributes_and_encodes_to_the_same_bytes() {
-    let directory = copy_release(VERSION);
-    let commands = reencode_log(&mut open_release(directory.path()));
+    let commands = RELEASE.reencode_log();
     let kinds = variants(&commands);
     assert!(kinds.is_superset(&COMMAND_KINDS.collect()), "{kinds:?}");
 
@@ -117,32 +113,15 @@ fn log_has_the_format_4_commands_and_attributes_and_encodes_to_the_same_bytes() 
 
 #[test]
 fn replay_reaches_the_released_state_and_digest() {
-    let directory = copy_release(VERSION);
-    let mut store = open_release(directory.path());
-    let state = store.machine.shared();
-    state.read(|pool| assert_scenario(pool, "snapshot"));
-    start(&mut store);
-    state.read(|pool| {
-        assert_scenario(pool, "snapshot");
-        assert_scenario(pool, "log");
-        assert_eq!((pool.format(), pool.digest()), (4, RELEASED_DIGEST));
-    });
+    RELEASE.assert_replay(|_| ());
 }
 
 #[test]
 fn inspection_agrees_with_the_released_binary() {
-    let directory = copy_release(VERSION);
-    assert_inspection(directory.path(), RELEASED_APPLIED, RELEASED_DIGEST);
+    RELEASE.assert_inspection();
 }
 
 #[test]
 fn state_survives_a_rise_to_the_latest_format_a_snapshot_and_a_restart() {
-    let directory = copy_release(VERSION);
-    let raise = vec![Command::RaiseFormat { to: FORMAT_LATEST }];
-    let store = apply_and_restart(directory.path(), RELEASED_APPLIED, raise);
-    store.machine.shared().read(|pool| {
-        assert_eq!(pool.format(), FORMAT_LATEST);
-        assert_scenario(pool, "snapshot");
-        assert_scenario(pool, "log");
-    });
+    RELEASE.assert_upgrade(FORMAT_LATEST);
 }

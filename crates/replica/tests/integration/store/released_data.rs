@@ -2,6 +2,7 @@
 
 use super::snapshots::{apply, build, digest, start};
 use super::{append, copy_directory, entries, id, run};
+use fermata_pool::Pool;
 use fermata_pool::command::{Command, Entry};
 use fermata_pool::snapshot::Row;
 use fermata_replica::format::encode_entry;
@@ -14,6 +15,72 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use tempfile::TempDir;
 
+/// A fixture whose generator ran one scenario twice: before the snapshot with the prefix
+/// `snapshot`, and after it with the prefix `log`.
+pub(super) struct Release {
+    pub(super) version: &'static str,
+    pub(super) format: u32,
+    /// From `inspect.json`, the released binary's report.
+    pub(super) digest: u64,
+    /// The last log index, from the same report.
+    pub(super) applied: u64,
+    /// Checks what the run with the given prefix left in the state.
+    pub(super) assert_scenario: fn(&Pool, &str),
+}
+
+impl Release {
+    pub(super) fn reencode_snapshot(&self) -> BTreeSet<u32> {
+        let directory = copy_release(self.version);
+        let mut store = open_release(directory.path());
+        reencode_snapshot(&mut store)
+    }
+
+    pub(super) fn reencode_log(&self) -> Vec<Command> {
+        let directory = copy_release(self.version);
+        let mut store = open_release(directory.path());
+        reencode_log(&mut store)
+    }
+
+    /// Asserts that the log replays to the released state. Returns what `read` finds before and
+    /// after the replay, for values that the second run overwrites.
+    pub(super) fn assert_replay<T>(&self, read: impl Fn(&Pool) -> T) -> [T; 2] {
+        let directory = copy_release(self.version);
+        let mut store = open_release(directory.path());
+        let state = store.machine.shared();
+        let before = state.read(|pool| {
+            (self.assert_scenario)(pool, "snapshot");
+            read(pool)
+        });
+        start(&mut store);
+        state.read(|pool| {
+            self.assert_both_runs(pool);
+            assert_eq!((pool.format(), pool.digest()), (self.format, self.digest));
+            [before, read(pool)]
+        })
+    }
+
+    pub(super) fn assert_inspection(&self) {
+        let directory = copy_release(self.version);
+        assert_inspection(directory.path(), self.applied, self.digest);
+    }
+
+    /// Asserts that the state survives an upgrade to format `to`, a snapshot and a restart.
+    pub(super) fn assert_upgrade(&self, to: u32) {
+        let directory = copy_release(self.version);
+        let raise = vec![Command::RaiseFormat { to }];
+        let store = apply_and_restart(directory.path(), self.applied, raise);
+        store.machine.shared().read(|pool| {
+            assert_eq!(pool.format(), to);
+            self.assert_both_runs(pool);
+        });
+    }
+
+    fn assert_both_runs(&self, pool: &Pool) {
+        (self.assert_scenario)(pool, "snapshot");
+        (self.assert_scenario)(pool, "log");
+    }
+}
+
 /// Copies a release's data directory, because opening it writes to it.
 pub(super) fn copy_release(version: &str) -> TempDir {
     let fixture = format!("tests/fixtures/release-{version}/data");
@@ -24,7 +91,7 @@ pub(super) fn copy_release(version: &str) -> TempDir {
 }
 
 /// Opens a copy under its own identity, since a released binary chooses the cluster id at random.
-pub(super) fn open_release(directory: &Path) -> Store {
+fn open_release(directory: &Path) -> Store {
     let identity = Store::identity(directory).unwrap().unwrap();
     let (cluster, node) = (identity.cluster, identity.node);
     Store::open(directory, Owner { cluster, node }).unwrap()
