@@ -1,6 +1,6 @@
 // What the home page and a quota's page show.
 import assert from "node:assert/strict";
-import { button, card, cells, field, link, row, see, visit } from "./harness/browser.js";
+import { button, card, cells, field, link, row, see, tile, visit } from "./harness/browser.js";
 import { cluster, hasTexts, pageTest } from "./harness/fixture.js";
 import { charge, define, monthly, permit, showsNoIds, tokens } from "./harness/quotas.js";
 
@@ -25,6 +25,28 @@ pageTest("the home page has one row per quota, with trouble first", {}, async (p
   await visit(page, "?search=llm&sort=id");
   await see(page, "Rate limit pools");
 });
+
+pageTest(
+  "a backlog's jobs and actions are within reach on a small screen",
+  {},
+  async (page, open) => {
+    await define("narrow", { rates: [tokens(1000)] });
+    await charge("narrow", "acme", 900);
+    await permit("narrow", { id: "narrow-waiter", cost: { tokens: 500 } });
+    await open("pools?search=narrow");
+    for (const width of [800, 1200]) {
+      await page.setViewportSize({ width, height: 900 });
+      const action = await button(page, "Override").first().boundingBox();
+      const table = await page.locator(".scroll").boundingBox();
+      assert(action.x + action.width <= table.x + table.width, `clipped at ${width} px`);
+    }
+    await visit(page, "quotas/narrow");
+    await link(page, "All jobs").waitFor();
+    await link(tile(page, "Queued"), "1").click();
+    await page.waitForURL(/#\/jobs\?quota=narrow&state=queued$/);
+    await row(page, "narrow-waiter").waitFor();
+  },
+);
 
 pageTest("tenants rank by the scarcest rate, on the first screen", {}, async (page, open) => {
   await define("ranked", { rates: [REQUESTS, tokens(90_000), monthly(5e7)] });

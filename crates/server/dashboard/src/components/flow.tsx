@@ -1,8 +1,10 @@
+import type { ComponentChildren } from "preact";
+import { withQuery } from "../api/http";
 import type { Flow } from "../api/types";
 import { number, paces } from "../format";
 import { failuresHref, type JobScope } from "../state/route";
 import { Tile } from "./layout";
-import { Countdown, Time } from "./values";
+import { Countdown, Ratio, Time } from "./values";
 
 const rates = (flow?: Flow | null) => paces(flow?.arrivals_per_s ?? 0, flow?.starts_per_s ?? 0);
 
@@ -38,6 +40,25 @@ export function DrainTile({ flow }: { flow?: Flow | null }) {
       ) : (
         "nothing is queued"
       )}
+    </Tile>
+  );
+}
+
+/** Links to the queued jobs of `scope`. A bucket has none, because its jobs wait in other pools. */
+export function QueuedTile(props: {
+  scope?: JobScope;
+  queued?: number;
+  max?: number | null;
+  children: ComponentChildren;
+}) {
+  const { scope, queued, max, children } = props;
+  const href = scope && queued ? withQuery("#/jobs", { ...scope, state: "queued" }) : undefined;
+  return (
+    <Tile
+      label="Queued"
+      value={queued == null ? undefined : <Ratio value={queued} max={max} href={href} />}
+    >
+      {children}
     </Tile>
   );
 }

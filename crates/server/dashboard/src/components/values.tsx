@@ -104,12 +104,12 @@ export function Costs({ cost, quota }: { cost: Cost; quota?: string | null }) {
   );
 }
 
-export function Ratio({ value, max, unit }: { value: number; max?: number | null; unit?: string }) {
+export function Ratio(props: { value: number; max?: number | null; unit?: string; href?: string }) {
+  const { value, max, unit, href } = props;
+  const count = <Count value={value} unit={unit} />;
   return (
     <span class="nowrap">
-      <b>
-        <Count value={value} unit={unit} />
-      </b>
+      <b>{href ? <a href={href}>{count}</a> : count}</b>
       {max != null && (
         <span class="muted">
           {" "}

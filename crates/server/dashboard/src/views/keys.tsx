@@ -48,7 +48,7 @@ const COLUMNS: Column<ApiKey>[] = [
     cell: ({ role, events = [], capacity_keys = [], server }) =>
       list(
         ...events.map((id) => `event ${id}`),
-        ...capacity_keys.map((key) => `${role === "billing" ? "quota" : "key"} ${key}`),
+        ...capacity_keys.map((key) => `${role === "billing" ? "quota" : "quota or key"} ${key}`),
         server && `server ${server}`,
       ) || "–",
   },

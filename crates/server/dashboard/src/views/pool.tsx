@@ -2,7 +2,7 @@ import { resource, withQuery } from "../api/http";
 import type { Pool, Topics } from "../api/stream-types";
 import type { Impact, Job, StoredQuota } from "../api/types";
 import { DialogButton } from "../components/dialog";
-import { FlowTiles } from "../components/flow";
+import { FlowTiles, QueuedTile } from "../components/flow";
 import { History } from "../components/history";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { PoolStatus } from "../components/pool-status";
@@ -63,9 +63,13 @@ function Summary({ pool, blocker }: { pool: Pool; blocker?: Pool | null }) {
           isBucket(pool.id) ? undefined : <Ratio value={pool.running} max={pool.limits.amount} />
         }
       />
-      <Tile label="Queued" value={<Ratio value={pool.queued} max={pool.limits.queue} />}>
+      <QueuedTile
+        scope={isBucket(pool.id) ? undefined : scopeOf(pool)}
+        queued={pool.queued}
+        max={pool.limits.queue}
+      >
         {number(pool.delayed)} delayed
-      </Tile>
+      </QueuedTile>
       <FlowTiles scope={scopeOf(pool)} flow={pool.flow} failures={pool.recent_failures} />
     </div>
   );

@@ -2,7 +2,7 @@ import type { Pool, Topics } from "../api/stream-types";
 import type { Stats } from "../api/types";
 import { DialogButton } from "../components/dialog";
 import { Filter } from "../components/filter";
-import { FlowLines } from "../components/flow";
+import { FlowLines, QueuedTile } from "../components/flow";
 import { Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { FailuresNotice, PoolStatus } from "../components/pool-status";
 import { byId, type Column, PAGE_SIZE, Pager, Table } from "../components/table";
@@ -153,9 +153,9 @@ function Totals({ pools, stats }: { pools?: Topics["pools"]; stats?: Stats }) {
       <Tile label="Running" value={stats && stats.jobs.active + stats.jobs.starting}>
         {number(stats?.jobs.starting)} starting
       </Tile>
-      <Tile label="Queued" value={stats?.jobs.queued}>
+      <QueuedTile scope={{}} queued={stats?.jobs.queued}>
         {number(stats?.jobs.delayed)} delayed
-      </Tile>
+      </QueuedTile>
       <Tile label="Started" value={stats?.started}>
         {number(stats?.rates.throttled)} throttled · {number(stats?.rates.skipped)} skipped
       </Tile>

@@ -4,7 +4,7 @@ import type { Quota, StoredQuota } from "../api/types";
 import { Confirm } from "../components/dialog";
 import { DocumentForm } from "../components/document-form";
 import { FailureGroups } from "../components/failures";
-import { DrainTile, FailedTile } from "../components/flow";
+import { DrainTile, FailedTile, QueuedTile } from "../components/flow";
 import { History } from "../components/history";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { OverrideText } from "../components/limit-override";
@@ -77,9 +77,9 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
             </>
           )}
         </Tile>
-        <Tile label="Queued" value={<Ratio value={usage.queued} max={quota.queue} />}>
+        <QueuedTile scope={{ quota: name }} queued={usage.queued} max={quota.queue}>
           {arrivals} arriving
-        </Tile>
+        </QueuedTile>
         <DrainTile flow={usage.flow} />
         <FailedTile scope={{ quota: name }} failures={usage.recent_failures} />
       </div>

@@ -1,6 +1,7 @@
 import { get, resource, withQuery } from "../api/http";
 import type { StoredQuota, TenantUsage } from "../api/types";
 import { DialogButton } from "../components/dialog";
+import { QueuedTile } from "../components/flow";
 import { Card, LoadState, PageHeader, Tile } from "../components/layout";
 import { LimitTable } from "../components/limit-table";
 import { QuotaControls } from "../components/quota-controls";
@@ -53,7 +54,7 @@ function Actions({ quota, usage }: { quota: StoredQuota; usage: TenantUsage }) {
 function Summary({ name, usage }: { name: string; usage: TenantUsage }) {
   const { tenant, plan, plan_quota, starts_on, running, queued, spending, limits } = usage;
   const unit = spendingUnit(limits, spending);
-  const jobs = (state?: string) => withQuery("#/jobs", { quota: name, tenant, state });
+  const scope = { quota: name, tenant };
   return (
     <div class="tiles compact">
       <Tile label="Plan" value={plan ?? "None"}>
@@ -71,9 +72,9 @@ function Summary({ name, usage }: { name: string; usage: TenantUsage }) {
       <Tile label="Denials" value={spending && (spending.total.denials ?? 0)}>
         this month
       </Tile>
-      <Tile label="Queued" value={queued ? <a href={jobs("queued")}>{number(queued)}</a> : 0}>
-        {number(running)} running · <a href={jobs()}>All jobs</a>
-      </Tile>
+      <QueuedTile scope={scope} queued={queued}>
+        {number(running)} running · <a href={withQuery("#/jobs", scope)}>All jobs</a>
+      </QueuedTile>
     </div>
   );
 }
