@@ -130,7 +130,14 @@ pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandErr
 fn health(report: &ClusterStatus, strict: bool, printer: Printer) -> Result<(), CommandError> {
     let (view, certificates) = (&report.cluster, &report.certificates);
     let problem = |node: &NodeView| {
+        let has_its_address = |other: &NodeView| {
+            other.peer_address == node.peer_address && other.role != Role::Unreachable
+        };
         let what = match node.role {
+            Role::Unreachable if view.nodes.iter().any(has_its_address) => &format!(
+                "is unreachable, and another node has its address; run `fermata cluster remove {}`",
+                node.id
+            ),
             Role::Unreachable => "is unreachable",
             _ if !node.voter => "is not yet a voter",
             _ if node.lag > Some(LAG_ENTRIES_MAX) => "is far behind the leader",

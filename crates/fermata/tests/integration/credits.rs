@@ -49,9 +49,12 @@ fn tenant_credit_admits_takes_until_it_is_cleared() {
 fn credits_add_up_unless_they_repeat_an_id() {
     let cluster = cluster();
     let credit = |flags| cluster.run_line(&format!("quota credit org --rate {flags}"));
-    for flags in ["5kusd/month --id a", "7usd/month"] {
+    for (flags, repeat) in [
+        ("5kusd/month --id a", "was already credited"),
+        ("7usd/month", "quota org credited"),
+    ] {
         credit(flags).assert_exit(0, "quota org credited");
-        credit(flags).assert_exit(0, "quota org credited");
+        credit(flags).assert_exit(0, repeat);
     }
     credit("6kusd/month --id a").assert_exit(4, "id_conflict");
     assert_eq!(shared_budget(&cluster)["credit"], 5_014_000_000_u64);

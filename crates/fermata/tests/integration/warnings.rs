@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::harness::{Cluster, Node, capture, wait_for, words};
+use crate::harness::{Cluster, Node, Process, capture, fermata, wait_for, words};
 use crate::quota_controls::ok;
 
 fn cluster() -> Cluster {
@@ -36,14 +36,6 @@ fn credits_and_overrides_notice_a_misspelt_tenant() {
         "quota assign org acme --no-plan",
         "override clear org --tenant acme",
     );
-}
-
-#[test]
-fn repeated_credit_says_that_it_adds_nothing() {
-    let cluster = cluster();
-    let line = "quota credit org --rate 5usd/month --id order-1";
-    ok(&cluster, line, "quota org credited");
-    ok(&cluster, line, "was already credited");
 }
 
 #[test]
@@ -151,4 +143,36 @@ fn member_of_a_larger_cluster_warns_about_bootstrap() {
         .node
         .process
         .wait_for_log("replace --bootstrap with --join");
+}
+
+#[test]
+fn health_names_the_member_that_a_new_node_has_displaced() {
+    let cluster = Cluster::start();
+    let join = ["--join", &cluster.node.peer];
+    let [_second, mut third] = [2, 3].map(|id| Node::start(cluster.directory.path(), id, &join));
+    let wait_for_health = |text| {
+        wait_for(text, || {
+            cluster
+                .run_line("cluster health")
+                .stdout
+                .contains(text)
+                .then_some(())
+        })
+    };
+    wait_for_health("3 of 3 voters");
+    third.process.signal(Signal::KILL);
+    third.process.wait();
+    let line = format!(
+        "serve --id 4 --listen 127.0.0.1:0 --peer-listen {} --data",
+        third.peer
+    );
+    let fourth = Process::start(
+        fermata()
+            .args(words(&line))
+            .arg(cluster.path("node-4"))
+            .args(join),
+        cluster.path("node-4.log"),
+    );
+    wait_for_health("run `fermata cluster remove 3`");
+    fourth.wait_for_log("this is node 4, not 3");
 }

@@ -9,7 +9,7 @@ pub(crate) mod join;
 pub(crate) mod membership;
 pub(crate) mod optional_auth;
 pub(crate) mod peer_status;
-mod probe;
+pub(crate) mod probe;
 pub(crate) mod problems;
 pub(crate) mod progress;
 mod replacement;

@@ -134,13 +134,13 @@ async fn respond_once(node: NodeId, stream: Stream, answer: &Answer) -> Result<(
     writer.send(&answer, &[]).await
 }
 
-/// Limits how often a node logs why it waits.
+/// Limits how often a node logs the same reason.
 #[derive(Default)]
-pub(super) struct LoggedReason(Option<(String, Instant)>);
+pub(crate) struct LoggedReason(Option<(String, Instant)>);
 
 impl LoggedReason {
     /// Whether to log `reason`, because it changed or was last logged long ago.
-    pub(super) fn is_due(&mut self, reason: &str) -> bool {
+    pub(crate) fn is_due(&mut self, reason: &str) -> bool {
         let last = self.0.as_ref();
         let is_due = last.is_none_or(|(last, at)| last != reason || at.elapsed() >= LOG_INTERVAL);
         if is_due {

@@ -93,9 +93,11 @@ impl Status {
                 }
             }
             let ahead_ms = report.clock_ahead_us / 1_000;
-            if ahead_ms.abs() > CLOCK_SKEW_MS_MAX {
+            let skew_ms = ahead_ms.abs();
+            if skew_ms > CLOCK_SKEW_MS_MAX {
+                let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
                 let detail = format!(
-                    "the clock of node {node} is {ahead_ms} ms ahead of node {}'s; expected at \
+                    "the clock of node {node} is {skew_ms} ms {direction} node {}'s; expected at \
                      most {CLOCK_SKEW_MS_MAX} ms of skew",
                     self.node
                 );

@@ -4,6 +4,7 @@
 
 use super::snapshot::receive_snapshots;
 use super::{forward, raft, rollback};
+use crate::cluster::probe::LoggedReason;
 use crate::cluster::{
     divergence, health, join, optional_auth, peer_status, progress, upgrade, vitals,
 };
@@ -14,7 +15,7 @@ use crate::platform::environment::{Accept, Stream};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 
 /// Several per peer, with room for dead connections that are not detected yet.
@@ -28,6 +29,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 pub(crate) async fn listen(core: Arc<Core>, listener: Box<dyn Accept>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut connections = JoinSet::new();
+    // A rejected peer reconnects with every heartbeat.
+    let rejections = Arc::<Mutex<LoggedReason>>::default();
     loop {
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
             return;
@@ -44,8 +47,9 @@ pub(crate) async fn listen(core: Arc<Core>, listener: Box<dyn Accept>) {
             Some(_) = connections.join_next() => continue,
         };
         let (tasks, core) = (&core.tasks, Arc::clone(&core));
+        let rejections = Arc::clone(&rejections);
         connections.spawn(tasks.run(async move {
-            if let Err(error) = serve(&core, stream).await {
+            if let Err(error) = serve(&core, stream, &rejections).await {
                 match error {
                     PeerError::Broken(_) => tracing::debug!(%error, "peer disconnected"),
                     _ => tracing::warn!(%error, "closed peer connection"),
@@ -56,7 +60,11 @@ pub(crate) async fn listen(core: Arc<Core>, listener: Box<dyn Accept>) {
     }
 }
 
-async fn serve(core: &Arc<Core>, stream: Stream) -> Result<(), PeerError> {
+async fn serve(
+    core: &Arc<Core>,
+    stream: Stream,
+    rejections: &Mutex<LoggedReason>,
+) -> Result<(), PeerError> {
     let mut connection = Connection::over(stream, Purpose::Votes);
     let hello = connection.reader.next::<Hello>();
     let (hello, _) = tokio::time::timeout(HELLO_TIMEOUT, hello)
@@ -67,7 +75,7 @@ async fn serve(core: &Arc<Core>, stream: Stream) -> Result<(), PeerError> {
         let is_own_announcement = hello.from == core.node
             && hello.cluster == Some(core.cluster)
             && hello.purpose == Purpose::Membership;
-        if !is_own_announcement {
+        if !is_own_announcement && rejections.lock().await.is_due(&why) {
             tracing::warn!(peer = hello.from, why, "rejected peer connection");
         }
         return connection

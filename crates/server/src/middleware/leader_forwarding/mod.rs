@@ -267,6 +267,12 @@ impl<H: LeaderHandler> RoutedRequest<'_, H> {
                 Err(ForwardError::Unanswered)
             }
         };
+        // A leader that stops during the request sends an empty response.
+        let answer = answer.and_then(|bytes| {
+            (!bytes.is_empty())
+                .then_some(bytes)
+                .ok_or(ForwardError::Unanswered)
+        });
         let response = match answer {
             Ok(bytes) => match ForwardedResponse::decode(&bytes.into()) {
                 Ok(answer) if answer.is_no_leader => return Attempt::Retry(relay(answer, leader)),
