@@ -106,12 +106,8 @@ impl Pool {
     fn copy_unloaded_budgets(&self, copy: &mut Pool, quota: &str, tenant: &Arc<str>) -> Option<()> {
         let (pool, stored) = self.definitions.quota_named(quota).ok()?;
         for rate in self.definitions.rates_of(&stored.quota, Some(tenant)) {
-            if self.stored_count((pool, Some(tenant)), rate).is_none()
-                && let Some(window) = self
-                    .gates()
-                    .unloaded_window((pool, tenant), rate, self.now())
-            {
-                copy.charge_budget((pool, Some(tenant)), rate, window.used(self.now()));
+            if let Some(count) = self.unloaded_count(pool, tenant, rate) {
+                copy.charge_budget((pool, Some(tenant)), rate, count);
             }
         }
         Some(())

@@ -11,7 +11,7 @@ use crate::model::batch::TakeBatch;
 use crate::model::id::QuotaWindow;
 use crate::model::named_quota::{QuotaUse, pool_of};
 use crate::model::time::{Calendar, Instant};
-use crate::parts::gates::{Applicant, Need};
+use crate::parts::gates::Applicant;
 use crate::query::JobRate;
 
 /// What is left of one rate.
@@ -29,9 +29,8 @@ pub struct RateLeft {
 }
 
 /// A quota's rates have different units, so they compare by how often the request could be repeated.
-fn requests_left(rate: &JobRate) -> u64 {
-    let cost = rate.unit.as_ref().map_or(1, |_| rate.cost);
-    let units = rate.available().saturating_sub(rate.reserve);
+fn requests_left(available: u64, reserve: u64, cost: u64) -> u64 {
+    let units = available.saturating_sub(reserve);
     units.checked_div(cost).unwrap_or(u64::MAX)
 }
 
@@ -58,7 +57,11 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> Option<JobRate> {
         let recovery = |rate: &JobRate| self.recovers_in_s(rate, at, calendar);
-        scarcest_by(rates, requests_left, recovery)
+        let left = |rate: &JobRate| {
+            let cost = rate.unit.as_ref().map_or(1, |_| rate.cost);
+            requests_left(rate.available(), rate.reserve, cost)
+        };
+        scarcest_by(rates, left, recovery)
     }
 
     /// The [scarcest](Pool::scarcest) rate of a take. `None` if the take is invalid or has no rate.
@@ -97,29 +100,19 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> Option<RateLeft> {
         let at = at.max(self.now());
-        let rates = self
-            .gates()
-            .needs_of(take)
-            .map(|need| (self.counts_of(&need, at), need));
-        let recovery = |(rate, need): &(JobRate, Need<'_>)| {
-            let window = need.window().into_owned();
-            self.recovers_in_s(
-                &JobRate {
-                    window,
-                    ..rate.clone()
-                },
-                at,
-                calendar,
-            )
-        };
-        let (rate, need) = scarcest_by(rates, |(rate, _)| requests_left(rate), recovery)?;
-        let full_at = rate
+        let needs = self.gates().needs_of(take);
+        let (state, need) = scarcest_by(
+            needs.map(|need| (self.rate_state(&need, at), need)),
+            |(state, need)| requests_left(state.available(), state.reserve, need.cost),
+            |(state, need)| self.recovers_in_s(&state.job_rate(need), at, calendar),
+        )?;
+        let full_at = state
             .replenished_at
             .or_else(|| self.rate_resets_at(&need.window(), at, calendar));
         Some(RateLeft {
-            limit: rate.capacity,
-            remaining: rate.available(),
-            full_at: full_at.max(rate.backoff_until),
+            limit: state.rate.capacity(),
+            remaining: state.available(),
+            full_at: full_at.max(state.backoff_until),
             unit: need.rate.unit.clone(),
         })
     }

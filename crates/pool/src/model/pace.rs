@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::rate::Rate;
+use super::rate::{Rate, supply_us};
 use super::time::Instant;
 use super::vendor::Vendor;
 
@@ -34,16 +34,15 @@ impl Pace {
     }
 
     /// The units that one window earns.
-    fn count(&self, rate: &Rate) -> u128 {
+    fn count(&self, rate: &Rate) -> u64 {
         self.vendor
             .limit()
             .map_or(rate.count, |limit| limit.count.min(rate.count))
             .max(1)
-            .into()
     }
 
     fn earning_us(&self, rate: &Rate, units: u64) -> i64 {
-        let time_us = (u128::from(units) * rate.length_us() as u128).div_ceil(self.count(rate));
+        let time_us = supply_us(units, self.count(rate), rate.length_us());
         i64::try_from(time_us).unwrap_or(i64::MAX)
     }
 
@@ -59,8 +58,8 @@ impl Pace {
 
     /// The largest cost that it allows at this time. `None` means any.
     pub(crate) fn credit(&self, rate: &Rate, at: Instant) -> Option<u64> {
-        let units =
-            at.since_us(self.spent_until) as u128 * self.count(rate) / rate.length_us() as u128;
+        let units = at.since_us(self.spent_until) as u128 * u128::from(self.count(rate))
+            / rate.length_us() as u128;
         (at < self.until()).then(|| u64::try_from(units).unwrap_or(u64::MAX))
     }
 

@@ -7,7 +7,6 @@ use core::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::calendar::Period;
 use crate::model::id::{check_key, quoted};
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, QuotaRate};
@@ -77,7 +76,7 @@ impl QuotaReset {
     #[must_use]
     pub fn covers(&self, rate: &QuotaRate) -> bool {
         if self.rates.is_empty() {
-            return rate.settings().window_s < Period::Day.nominal_s();
+            return rate.settings().is_short();
         }
         self.rates.iter().any(|named| named.has_window_of(rate))
     }

@@ -1,5 +1,6 @@
 //! Rate settings in 64 bits, and the effect of an override on them (S26, S33).
 
+use crate::model::calendar::Period;
 use crate::model::definitions::Override;
 use crate::model::job_spec::RateSettings;
 use crate::model::limits::{Align, JobLimit, RateLimit, SLIDING_RATE_MAX, Style};
@@ -36,6 +37,12 @@ pub(crate) struct RateOverride {
 /// Narrows a number to 32 bits, saturating.
 pub(crate) fn saturate(number: u64) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
+}
+
+/// The time in which a rate of `count` per `length_us` supplies this many units, rounded up.
+pub(crate) fn supply_us(units: u64, count: u64, length_us: i64) -> u64 {
+    let scaled = u128::from(units) * u128::from(length_us.unsigned_abs());
+    u64::try_from(scaled.div_ceil(count.max(1).into())).unwrap_or(u64::MAX)
 }
 
 impl RateOverride {
@@ -78,6 +85,12 @@ impl RateOverride {
 }
 
 impl Rate {
+    /// Whether the window is shorter than a day. Such a rate mirrors a vendor's rate limiter, and a
+    /// longer one tracks the bill.
+    pub(crate) fn is_short(&self) -> bool {
+        self.window_s < Period::Day.nominal_s()
+    }
+
     /// The rate of a `job` limit, if it has one (S2).
     pub(crate) fn of_pool(job: &JobLimit) -> Option<Rate> {
         let window_s = job.window.filter(|_| job.rate > 0)?;

@@ -50,6 +50,7 @@ impl ReceiptKey {
 
 /// One bit for each take of a batch, which is set if it passed. Stored since format 5.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Grants(#[serde(with = "serde_bytes")] Box<[u8]>);
 
 impl Grants {

@@ -268,12 +268,8 @@ impl Pool {
 
     /// A quota and then its ancestors, nearest first (S131).
     pub fn quota_lineage(&self, name: &str) -> impl Iterator<Item = &Quota> + use<'_> {
-        let pools = self
-            .definitions
-            .pool_of_quota(name)
-            .into_iter()
-            .flat_map(|pool| self.definitions.lineage(pool));
-        pools.filter_map(|pool| Some(&self.definitions.quota_at(pool)?.quota))
+        let pool = self.definitions.pool_of_quota(name).into_iter();
+        pool.flat_map(|pool| self.definitions.quotas_above(pool))
     }
 
     pub(crate) fn quota_names_under(&self, pool: ScopeNumber) -> impl Iterator<Item = &str> {

@@ -70,6 +70,38 @@ impl JobRate {
     }
 }
 
+/// The fields of a quota's [`JobRate`] that are cheap enough to compute for every take.
+pub(crate) struct RateState {
+    pub(crate) rate: Rate,
+    remaining: u64,
+    pub(crate) reserve: u64,
+    pub(crate) backoff_until: Option<Instant>,
+    pub(crate) replenished_at: Option<Instant>,
+}
+
+impl RateState {
+    pub(crate) fn available(&self) -> u64 {
+        self.backoff_until.map_or(self.remaining, |_| 0)
+    }
+
+    /// Adds the rate's names, but neither the job that has reserved it nor its pace.
+    pub(crate) fn job_rate(&self, need: &Need<'_>) -> JobRate {
+        JobRate {
+            window: need.window().into_owned(),
+            cost: need.cost,
+            rate: self.rate,
+            remaining: self.remaining,
+            backoff_until: self.backoff_until,
+            reserved_by: None,
+            unit: Some(need.rate.unit.clone()),
+            reserve: self.reserve,
+            paced_until: None,
+            capacity: self.rate.capacity(),
+            replenished_at: self.replenished_at,
+        }
+    }
+}
+
 impl Pool {
     /// The counts of the window that [`Pool::window`] returns.
     #[must_use]
@@ -176,22 +208,15 @@ impl Pool {
         }
     }
 
-    /// A quota's rate without its names, holder and pace, which are too slow to find for every take.
-    pub(crate) fn counts_of(&self, need: &Need<'_>, at: Instant) -> JobRate {
+    pub(crate) fn rate_state(&self, need: &Need<'_>, at: Instant) -> RateState {
         let (r#override, window) = (self.gates().override_of(need), self.gates().read(need, at));
         let rate = need.rate.settings().under(r#override);
         let used = window.as_ref().map_or(0, |window| window.used(at));
-        JobRate {
-            window: String::new(),
-            cost: need.cost,
+        RateState {
             rate,
             remaining: rate.capacity().saturating_sub(used),
             backoff_until: self.windows.backoff_of(need.scope.unwrap_or_default(), at),
-            reserved_by: None,
-            unit: Some(Box::default()),
             reserve: need.reserve(r#override),
-            paced_until: None,
-            capacity: rate.capacity(),
             replenished_at: window
                 .filter(|_| !r#override.is_set())
                 .and_then(|window| window.replenished_at()),
@@ -210,11 +235,9 @@ impl Pool {
             let slowed_until =
                 gates.slowed_until(need.scope.unwrap_or_default(), job.priority(), at);
             JobRate {
-                window: need.window().into_owned(),
-                unit: Some(need.rate.unit.clone()),
                 reserved_by: reserved_by(need.scope, need.cost),
                 paced_until: gates.paced_until(&need, at).max(slowed_until),
-                ..self.counts_of(&need, at)
+                ..self.rate_state(&need, at).job_rate(&need)
             }
         };
         let inline = job.inline_rates(pool).map(|(id, rate)| JobRate {

@@ -27,6 +27,7 @@ pub type TenantMonth<'a> = &'a mut dyn FnMut(&Arc<str>) -> Option<Range<Instant>
 
 /// A read in progress. Entries may be applied between its steps.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct UsageScan {
     scope: Box<str>,
     resolution: Resolution,

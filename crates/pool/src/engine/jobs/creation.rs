@@ -11,6 +11,7 @@ use crate::model::job::{Job, JobNumber, Lease, Note, ScopeNumber, SpecNumber};
 use crate::model::job_spec::JobSpec;
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::queue_order::order;
+use crate::model::quota::LaunchOptions;
 use crate::model::rate::saturate;
 use crate::model::submission::Submission;
 use crate::parts::definitions::Definitions;
@@ -29,17 +30,11 @@ impl Pool {
         owner: Option<Arc<str>>,
         context: &mut ApplyContext,
     ) -> Result<JobNumber, Refusal> {
-        let Submission {
-            launch, options, ..
-        } = submission;
+        let launch = submission.launch;
         let definition = self.check_launch(submission, None)?;
         self.check_sender_room(submission.attributes)?;
-        let borrows = find_attribute!(submission.attributes, Borrows).is_some();
-        // Checks the costs, the lender and the tenant against the limits before anything is stored.
-        let needs_check = borrows
-            || submission.has_costs()
-            || (options.tenant.is_some() && self.windows.has_tenant_rows());
-        let resolved = needs_check
+        let resolved = self
+            .needs_limit_check(submission)
             .then(|| self.resolve_unchecked(submission, &definition, context.spec.as_ref()))
             .transpose()?;
         if let Some(resolved) = &resolved
@@ -74,9 +69,32 @@ impl Pool {
                 spec
             }
         };
-        self.header.stats.launched += 1;
         let mut job = Job::new(&launch.id, spec, fingerprint, self.now());
         (job.priority, job.unresolved) = (priority, unresolved);
+        let options = resolved.and_then(|resolved| resolved.options);
+        Ok(self.insert_and_admit(submission, job, owner, options, timeout_s, context))
+    }
+
+    /// Whether a launch has a lender, costs or a tenant that its limits may reject.
+    fn needs_limit_check(&self, submission: &Submission<'_>) -> bool {
+        find_attribute!(submission.attributes, Borrows).is_some()
+            || submission.has_costs()
+            || (submission.options.tenant.is_some() && self.windows.has_tenant_rows())
+    }
+
+    /// Stores a validated job, and admits or delays it. `options` are the launch's, if already copied.
+    fn insert_and_admit(
+        &mut self,
+        submission: &Submission<'_>,
+        mut job: Job,
+        owner: Option<Arc<str>>,
+        options: Option<Arc<LaunchOptions>>,
+        timeout_s: Option<u64>,
+        context: &mut ApplyContext,
+    ) -> JobNumber {
+        let (launch, spec, priority) = (submission.launch, job.terms, job.priority);
+        let borrows = find_attribute!(submission.attributes, Borrows).is_some();
+        self.header.stats.launched += 1;
         job.parent = launch.parent.clone().map(Box::new);
         let interned = self.jobs.interned(&job);
         context.spec = job.unresolved.is_none().then(|| Arc::clone(&interned));
@@ -86,8 +104,8 @@ impl Pool {
             .is_none()
             .then(|| self.assign_pool(&mut job, &interned));
         // Only a job with options can be in a queue other than its pool's.
-        let own = || (borrows || !options.is_default()).then(|| Arc::new(options.clone()));
-        let options = resolved.and_then(|resolved| resolved.options).or_else(own);
+        let has_options = borrows || !submission.options.is_default();
+        let options = options.or_else(|| has_options.then(|| Arc::new(submission.options.clone())));
         let delay_s = launch.delay_s.unwrap_or(0);
         let attributes = self.with_timeout(submission.attributes, timeout_s, delay_s);
         let params = params_for(launch, &interned.spec, &self.definitions);
@@ -120,7 +138,7 @@ impl Pool {
                 .delay(number, self.now().plus_s(delay_s), self.now());
             self.notify(number, context);
         }
-        Ok(number)
+        number
     }
 
     /// The lease of a new job, if its caller executes it (S46).

@@ -19,9 +19,10 @@ impl Pool {
             settings,
             cost,
         };
+        let units = self.ledger_units(job);
         let mut taken = Tickets::default();
         if job.quota.is_some() {
-            self.post_start(job);
+            self.post_start(job, &units);
             for level in job.levels() {
                 let tickets = self.charge_tenant(
                     job,
@@ -43,7 +44,7 @@ impl Pool {
                     taken.push(self.charge(scope, &charge(need.rate.settings(), need.cost)));
                 }
             }
-            self.charge_slowdowns(job, None);
+            self.charge_slowdowns(job);
             self.scheduler().quota_charged(job);
         } else if let Some((rate, cost)) = job
             .interned
@@ -57,7 +58,7 @@ impl Pool {
             taken.push(self.charge(scope, &charge(rate, job.cost_of(name))));
             self.waiters.count_start(scope, job, self.now());
         }
-        self.record_charge(job);
+        self.record_charge(job, &units);
         self.header.stats.acquired += taken.as_slice().len() as u64 * u64::from(job.count);
         for ticket in taken.as_slice() {
             self.record_gate(job, ticket.scope, RateOutcome::Acquired, context);

@@ -23,7 +23,7 @@ fn named_cost(job: &Applicant, costs: &[Cost], unit: &str) -> Option<u64> {
 }
 
 /// What a start spends of each unit. A unit without a rate counts only where a cost names it.
-pub(crate) fn units_of(job: &Applicant) -> SmallVec<[(&str, i64); 4]> {
+pub(super) fn units_of(job: &Applicant) -> SmallVec<[(&str, i64); 4]> {
     let rates = job.levels().flat_map(|it| it.stored.quota.all_rates());
     let limited = rates.map(|rate| &*rate.unit).chain([UNIT_DEFAULT]);
     let limited = limited.map(|unit| (unit, Some(1)));

@@ -22,16 +22,26 @@ impl Pool {
         (pool, tenant): (ScopeNumber, &Arc<str>),
         rates: &[QuotaRate],
     ) {
-        for rate in rates.iter().filter(|rate| rate.period().is_some()) {
-            if self.stored_count((pool, Some(tenant)), rate).is_none()
-                && let Some(window) = self
-                    .gates()
-                    .unloaded_window((pool, tenant), rate, self.now())
-            {
-                let count = window.used(self.now());
+        for rate in rates {
+            if let Some(count) = self.unloaded_count(pool, tenant, rate) {
                 self.charge_budget((pool, Some(tenant)), rate, count);
             }
         }
+    }
+
+    /// What a tenant has spent of a budget, if only the ledger has that count.
+    pub(crate) fn unloaded_count(
+        &self,
+        pool: ScopeNumber,
+        tenant: &Arc<str>,
+        rate: &QuotaRate,
+    ) -> Option<u64> {
+        if rate.period().is_none() || self.stored_count((pool, Some(tenant)), rate).is_some() {
+            return None;
+        }
+        let now = self.now();
+        let window = self.gates().unloaded_window((pool, tenant), rate, now)?;
+        Some(window.used(now))
     }
 
     /// [`Pool::load_budgets`] in one quota, if the ledger has anything to load.

@@ -3,6 +3,8 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use smallvec::SmallVec;
+
 use super::amounts::{Reported, units_of};
 use crate::engine::Pool;
 use crate::model::id::check_key;
@@ -83,15 +85,24 @@ impl Pool {
         self.ledger.post(account, amounts, budget_bytes, self.now())
     }
 
+    /// What a start spends of each unit. Empty if it has no quota, or the format has no ledger.
+    pub(crate) fn ledger_units<'a>(&self, job: &'a Applicant) -> SmallVec<[(&'a str, i64); 4]> {
+        if self.features().has_ledger() && job.quota.is_some() {
+            units_of(job)
+        } else {
+            SmallVec::new()
+        }
+    }
+
     /// Records a start, take or charge. It must precede the charges to the job's windows.
-    pub(crate) fn post_start(&mut self, job: &Applicant) -> Option<()> {
+    pub(crate) fn post_start(&mut self, job: &Applicant, units: &[(&str, i64)]) -> Option<()> {
         let (book, tenant) = (self.open_book(job.pool)?, job.queue.tenant.as_ref());
         if let Some(tenant) = tenant {
             for level in job.levels() {
                 self.load_budgets((level.pool, tenant), &level.tenant_limits().rates);
             }
         }
-        let mut amounts = self.amounts_of_start(job, book, &units_of(job));
+        let mut amounts = self.amounts_of_start(job, book, units);
         amounts.common.push((column::STARTS, job.count.into()));
         let position = self.post((book, tenant), &amounts)?;
         if !job.is_take() {

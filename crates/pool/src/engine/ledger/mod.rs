@@ -15,7 +15,6 @@ mod resets;
 
 use crate::engine::Pool;
 
-pub(crate) use amounts::units_of;
 pub(crate) use charges::LedgerSettlement;
 
 impl Pool {

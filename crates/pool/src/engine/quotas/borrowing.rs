@@ -60,22 +60,22 @@ impl Pool {
             .jobs
             .interner()
             .describe(self.resolve_spec(submission, &definition).ok()?);
-        let (own, lenders) = (
-            self.windows.number(spec.pool_name.as_deref()?)?,
-            self.jobs.get(lender)?.pool?,
-        );
-        let mut shared = self
-            .definitions
-            .lineage(own)
-            .filter(|pool| self.definitions.is_under(lenders, *pool));
-        shared.next().map(|_| tenant)
+        let own = self.windows.number(spec.pool_name.as_deref()?)?;
+        self.have_common_quota(self.jobs.get(lender)?.pool?, own)
+            .then_some(tenant)
+    }
+
+    /// Whether one quota limits both pools, as their own or as an ancestor.
+    fn have_common_quota(&self, one: ScopeNumber, other: ScopeNumber) -> bool {
+        let mut lineage = self.definitions.lineage(other);
+        lineage.any(|pool| self.definitions.is_under(one, pool))
     }
 
     /// Before format 5: whether the quotas are related, and the lender's permit counts against every `max` of the borrower.
     fn covers_slots(&self, lender: ScopeNumber, borrower: ScopeNumber) -> bool {
-        let is_shared = |pool| self.definitions.lineage(lender).any(|held| held == pool);
-        let needed = || self.definitions.lineage(borrower);
-        needed().any(is_shared) && needed().all(|pool| is_shared(pool) || !self.limits_slots(pool))
+        let is_covered = |pool| self.definitions.is_under(lender, pool) || !self.limits_slots(pool);
+        self.have_common_quota(lender, borrower)
+            && self.definitions.lineage(borrower).all(is_covered)
     }
 
     fn limits_slots(&self, pool: ScopeNumber) -> bool {

@@ -120,9 +120,10 @@ impl Pool {
             now,
             cost: need.cost,
         };
-        let needs = Vec::from_iter(job.quota_needs().filter(|need| {
-            need.pool == level.pool && need.rate.settings().window_s < Period::Day.nominal_s()
-        }));
+        let needs = Vec::from_iter(
+            job.quota_needs()
+                .filter(|need| need.pool == level.pool && need.rate.settings().is_short()),
+        );
         let mut is_explained = false;
         for reading in find_attribute!(attributes, Vendor).into_iter().flatten() {
             let Some(need) = rate_of(reading, &needs) else {

@@ -126,7 +126,9 @@ impl Pool {
 
     /// Lets the heads that were put to sleep for this command wake, whether or not it succeeded.
     pub(crate) fn end_preparation(&mut self, command: &Command) {
-        if let Some((pool, _)) = self.edited_quota(command) {
+        if self.features().bounds_edits()
+            && let Some((pool, _)) = self.edited_quota(command)
+        {
             for pool in self.definitions.subtree(pool) {
                 self.waiters.wake_at(pool, self.header.now());
             }

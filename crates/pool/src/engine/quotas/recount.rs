@@ -71,7 +71,7 @@ impl Pool {
     ) {
         for rate in changed(before, quota.rates_of_plan(plan)) {
             // Only totals by day cover every tenant.
-            if rate.settings().window_s >= Period::Day.nominal_s()
+            if !rate.settings().is_short()
                 && let Some(since) = self.start_of_window(quota, rate, starts)
             {
                 self.recount_tenants((pool, quota), (plan, only), rate, since);

@@ -4,12 +4,10 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::calendar::Period;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::{QuotaRate, UNIT_DEFAULT, pool_of};
 use crate::model::quota::{Cost, LaunchOptions};
-use crate::model::rate::Rate;
-use crate::model::slowdown::{OwnRates, Policy, Slowdown, VendorRefusal, supply_us};
+use crate::model::slowdown::{OwnRates, Policy, Slowdown, VendorRefusal, start_interval_us};
 use crate::model::time::Instant;
 use crate::model::vendor::{Call, VendorLimit, VendorReading};
 use crate::parts::gates::{Applicant, Need};
@@ -19,9 +17,8 @@ const SPREAD_WINDOW_S_MAX: u32 = 60;
 
 /// The shared rates of a unit that stand for the vendor's limiter.
 fn short_needs<'a>(job: &'a Applicant, unit: &str) -> impl Iterator<Item = Need<'a>> {
-    job.quota_needs().filter(move |need| {
-        *need.rate.unit == *unit && need.rate.settings().window_s < Period::Day.nominal_s()
-    })
+    job.quota_needs()
+        .filter(move |need| *need.rate.unit == *unit && need.rate.settings().is_short())
 }
 
 fn cost_of(need: &Need<'_>, actual: &[Cost]) -> u64 {
@@ -56,7 +53,7 @@ impl Pool {
                 .settings()
                 .under(self.windows.rate_override_at(scope));
             let pool = self.definitions.pool_of_quota(&quota.name)?;
-            let is_slowed = !is_tenants && rate.window_s < Period::Day.nominal_s();
+            let is_slowed = !is_tenants && rate.is_short();
             let slowdown = self.windows.slowdown(pool).filter(|_| is_slowed)?;
             let mut refusals = slowdown.refusals;
             refusals.advance(self.refusal_policy(pool), at);
@@ -82,23 +79,17 @@ impl Pool {
     }
 
     fn follows_vendor(&self, pool: ScopeNumber) -> bool {
-        let mut quotas = self
-            .definitions
-            .lineage(pool)
-            .filter_map(|pool| self.definitions.quota_at(pool));
-        quotas.any(|stored| stored.quota.options.follow_vendor)
+        let mut quotas = self.definitions.quotas_above(pool);
+        quotas.any(|quota| quota.options.follow_vendor)
     }
 
     fn refusal_policy(&self, pool: ScopeNumber) -> Policy {
         if !self.follows_vendor(pool) {
             return Policy::DEFAULT;
         }
-        let quotas = self
-            .definitions
-            .lineage(pool)
-            .filter_map(|pool| self.definitions.quota_at(pool));
+        let quotas = self.definitions.quotas_above(pool);
         let rates = quotas
-            .flat_map(|stored| &stored.quota.rates)
+            .flat_map(|quota| &quota.rates)
             .map(QuotaRate::settings);
         Policy::following(
             rates
@@ -108,29 +99,18 @@ impl Pool {
         )
     }
 
-    fn rate_in_effect(&self, need: &Need<'_>) -> Rate {
-        need.rate.settings().under(self.gates().override_of(need))
-    }
-
     /// The time in which the rates of `pool` and its ancestors supply the job's cost.
     fn even_gap_us(&self, job: &Applicant, pool: ScopeNumber, actual: &[Cost]) -> Option<i64> {
-        let needs = job
-            .quota_needs()
-            .filter(|need| self.definitions.is_under(pool, need.pool));
-        let gaps = needs.filter_map(|need| {
-            let rate = Some(self.rate_in_effect(&need))
-                .filter(|rate| rate.window_s <= SPREAD_WINDOW_S_MAX)?;
-            Some(supply_us(
-                cost_of(&need, actual),
-                rate.count,
-                rate.length_us(),
-            ))
+        let gaps = self.gates().needs_from(job, pool).filter_map(|need| {
+            let rate = self.gates().rate_in_effect(&need);
+            (rate.window_s <= SPREAD_WINDOW_S_MAX)
+                .then(|| start_interval_us(cost_of(&need, actual), rate.count, rate.length_us()))
         });
         gaps.max()
     }
 
-    /// Counts a start in the slowdowns of the job's quotas, or with `actual` its settlement.
-    pub(crate) fn charge_slowdowns(&mut self, job: &Applicant, actual: Option<&[Cost]>) {
+    /// Counts a start in the slowdowns of the job's quotas.
+    pub(crate) fn charge_slowdowns(&mut self, job: &Applicant) {
         for pool in job.pools() {
             if self.windows.slowdown(pool).is_none() {
                 continue;
@@ -138,20 +118,33 @@ impl Pool {
             let (now, policy) = (self.now(), self.refusal_policy(pool));
             let class = self.gates().class_in(pool, job.priority());
             let estimated_us = self.even_gap_us(job, pool, &[]);
-            let actual_us = actual.and_then(|actual| self.even_gap_us(job, pool, actual));
             self.windows.change_slowdown(pool, now, |slowdown| {
                 for limit in &mut slowdown.limits {
-                    let units = limiter_cost(job, &limit.unit, actual.unwrap_or_default());
-                    let earlier = actual.map_or(0, |_| limiter_cost(job, &limit.unit, &[]));
-                    limit.charge(units, earlier, class, now);
+                    limit.charge(limiter_cost(job, &limit.unit, &[]), 0, class, now);
                 }
                 slowdown.refusals.advance(policy, now);
-                if actual.is_none() {
-                    slowdown.refusals.start(estimated_us, class, now);
-                } else if let Some((actual_us, estimated_us)) = actual_us.zip(estimated_us) {
-                    slowdown
-                        .refusals
-                        .settle(actual_us, estimated_us, class, now);
+                slowdown.refusals.start(estimated_us, class, now);
+            });
+        }
+    }
+
+    /// Replaces a start's estimates with its actual costs in the slowdowns of the job's quotas.
+    fn settle_slowdowns(&mut self, job: &Applicant, actual: &[Cost]) {
+        for pool in job.pools() {
+            if self.windows.slowdown(pool).is_none() {
+                continue;
+            }
+            let (now, policy) = (self.now(), self.refusal_policy(pool));
+            let class = self.gates().class_in(pool, job.priority());
+            let gaps = [actual, &[]].map(|costs| self.even_gap_us(job, pool, costs));
+            self.windows.change_slowdown(pool, now, |slowdown| {
+                for limit in &mut slowdown.limits {
+                    let estimate = limiter_cost(job, &limit.unit, &[]);
+                    limit.charge(limiter_cost(job, &limit.unit, actual), estimate, class, now);
+                }
+                slowdown.refusals.advance(policy, now);
+                if let [Some(actual_us), Some(estimate_us)] = gaps {
+                    slowdown.refusals.settle(actual_us, estimate_us, class, now);
                 }
             });
         }
@@ -165,18 +158,21 @@ impl Pool {
         attributes: &[Attribute],
     ) -> Option<()> {
         job.quota.as_ref()?;
-        let (throttle, refusal) = (
-            find_attribute!(attributes, Throttle),
-            find_attribute!(attributes, Refused),
-        );
+        let throttle = find_attribute!(attributes, Throttle);
+        let refusal = find_attribute!(attributes, Refused);
+        let readings = find_attribute!(attributes, Vendor);
+        let is_refused = throttle.is_some() || refusal.is_some();
         // A refused call keeps its gap, or the next would follow at once.
-        if !costs.is_empty() && throttle.is_none() && refusal.is_none() {
-            self.charge_slowdowns(job, Some(costs));
+        if !costs.is_empty() && !is_refused {
+            self.settle_slowdowns(job, costs);
+        }
+        if readings.is_none() && !is_refused {
+            return None;
         }
         let began_at = self.jobs.get(job.number())?.current()?.confirmed_at?;
         let follows =
             self.follows_vendor(job.pool) && self.may_slow_all_tenants(job.number(), attributes);
-        let readings = find_attribute!(attributes, Vendor).filter(|_| follows);
+        let readings = readings.filter(|_| follows);
         let is_explained =
             readings.is_some_and(|readings| self.read_limits(job, readings, began_at));
         let of_throttle = throttle.filter(|_| follows).map(|_| VendorRefusal {
@@ -226,7 +222,7 @@ impl Pool {
         let rates_of = |unit| {
             OwnRates(
                 short_needs(job, unit)
-                    .map(|need| self.rate_in_effect(&need))
+                    .map(|need| self.gates().rate_in_effect(&need))
                     .collect(),
             )
         };

@@ -138,13 +138,8 @@ impl Pool {
 
     pub(super) fn expand_tenant(&mut self, pool: ScopeNumber, tenant: &Arc<str>) {
         self.budgets_above(pool, Some(tenant));
-        for stored in self
-            .definitions
-            .lineage(pool)
-            .filter_map(|pool| self.definitions.quota_at(pool))
-        {
-            self.windows
-                .expand(&stored.quota.name, tenant, &mut self.header);
+        for quota in self.definitions.quotas_above(pool) {
+            self.windows.expand(&quota.name, tenant, &mut self.header);
         }
     }
 
@@ -157,12 +152,8 @@ impl Pool {
     }
 
     pub(super) fn release_tenant(&mut self, pool: ScopeNumber, tenant: &str) {
-        for stored in self
-            .definitions
-            .lineage(pool)
-            .filter_map(|pool| self.definitions.quota_at(pool))
-        {
-            self.windows.mark_for_packing(&stored.quota.name, tenant);
+        for quota in self.definitions.quotas_above(pool) {
+            self.windows.mark_for_packing(&quota.name, tenant);
         }
     }
 

@@ -69,8 +69,19 @@ impl Pool {
         checked.map_err(Refusal::Invalid)?;
         let keyed = KeyedUse::new(request, count, owner.as_deref())
             .filter(|_| self.features().keeps_receipts());
-        if let Some(outcome) = self.earlier_outcome(request, count, keyed.as_ref())? {
-            return Ok(outcome);
+        if let Some(keyed) = &keyed
+            && let Some(outcome) = self.repeat_of(keyed)?
+        {
+            return Ok(PendingOutcome::Plain(outcome));
+        }
+        let earlier = request
+            .id
+            .as_ref()
+            .and_then(|id| self.jobs.holder_of_id(id, &self.header));
+        if let Some(earlier) = earlier
+            && self.repeats_job(earlier, fingerprint(request, count))?
+        {
+            return Ok(self.outcome_of_use(PendingOutcome::repeated(earlier), count));
         }
 
         let mut job = self.describe_use(request)?;
@@ -82,16 +93,16 @@ impl Pool {
         } else if let Some(count) = count {
             job.count = self.most_that_pass(&job, count, context);
         }
-        let Some(id) = &request.id else {
+        if request.id.is_none() {
             self.charge_use(&job, request.is_charge, context);
             return Ok(PendingOutcome::Plain(Outcome::Done));
-        };
+        }
 
         let receipt = keyed.filter(|_| !waits);
         if receipt.is_none() {
             self.jobs.check_cluster_room(&self.header)?;
         }
-        if let Some(aborted) = self.jobs.holder_of_id(id, &self.header) {
+        if let Some(aborted) = earlier {
             self.jobs.evict(aborted);
         }
         if !waits {
@@ -102,7 +113,7 @@ impl Pool {
                 self.store_receipt(&keyed, job.count, None, context),
             ));
         }
-        let number = self.store_take((request, attributes), &job, owner, waits);
+        let number = self.store_take(request, attributes, &job, owner, waits);
         if waits {
             self.consider_now(&job, context);
         } else {
@@ -111,32 +122,12 @@ impl Pool {
         Ok(self.outcome_of_use(PendingOutcome::first(number), count))
     }
 
-    /// The outcome of the request that this one repeats. One that was aborted is tried again.
-    fn earlier_outcome(
-        &self,
-        request: &QuotaUse,
-        count: Option<u32>,
-        keyed: Option<&KeyedUse>,
-    ) -> Result<Option<PendingOutcome>, Refusal> {
-        if let Some(keyed) = keyed
-            && let Some(outcome) = self.repeat_of(keyed)?
-        {
-            return Ok(Some(PendingOutcome::Plain(outcome)));
-        }
-        let stored = request.id.as_ref().and_then(|id| {
-            let number = self.jobs.holder_of_id(id, &self.header)?;
-            Some((number, self.jobs.get(number)?))
-        });
-        match stored {
-            Some((_, job)) if job.fingerprint != fingerprint(request, count) => {
-                Err(Refusal::IdConflict)
-            }
-            Some((number, job)) if !matches!(&job.state, State::Ended(end) if end.result.is_err()) => {
-                Ok(Some(
-                    self.outcome_of_use(PendingOutcome::repeated(number), count),
-                ))
-            }
-            _ => Ok(None),
+    /// Whether a request gets the outcome of the earlier job with its id. An aborted take is tried again.
+    fn repeats_job(&self, earlier: JobNumber, fingerprint: u64) -> Result<bool, Refusal> {
+        match self.jobs.get(earlier) {
+            Some(job) if job.fingerprint != fingerprint => Err(Refusal::IdConflict),
+            Some(job) => Ok(!matches!(&job.state, State::Ended(end) if end.result.is_err())),
+            None => Ok(false),
         }
     }
 
@@ -180,7 +171,8 @@ impl Pool {
 
     fn store_take(
         &mut self,
-        (request, attributes): (&QuotaUse, &[Attribute]),
+        request: &QuotaUse,
+        attributes: &[Attribute],
         applicant: &Applicant,
         owner: Option<Arc<str>>,
         waits: bool,

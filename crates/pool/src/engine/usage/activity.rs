@@ -4,7 +4,6 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
-use crate::engine::ledger::units_of;
 use crate::model::command::Executor;
 use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
@@ -36,12 +35,12 @@ impl Pool {
             let queued = job.meta.iter().nth_back(1).and_then(queued_at);
             let wait_us = queued.map_or(0, |at| attempt.at.since_us(at));
             let applicant = self.gates().applicant_in(pool, number, job);
-            self.record_start(&applicant, wait_us);
+            self.record_start(&applicant, &self.ledger_units(&applicant), wait_us);
         }
     }
 
     /// Notes that a job was charged. A take or charge needs no confirmation, so it counts at once.
-    pub(crate) fn record_charge(&mut self, applicant: &Applicant) {
+    pub(crate) fn record_charge(&mut self, applicant: &Applicant, units: &[(&str, i64)]) {
         if applicant.quota.is_some() {
             self.touch_rates(applicant.pool);
         } else {
@@ -56,33 +55,31 @@ impl Pool {
             .get(applicant.number())
             .and_then(|job| job.meta.last());
         let queued = line.and_then(queued_at);
-        self.record_start(applicant, queued.map_or(0, |at| self.now().since_us(at)));
+        let wait_us = queued.map_or(0, |at| self.now().since_us(at));
+        self.record_start(applicant, units, wait_us);
     }
 
-    fn record_start(&mut self, job: &Applicant, wait_us: i64) {
+    fn record_start(&mut self, job: &Applicant, units: &[(&str, i64)], wait_us: i64) {
         let start = Activity {
             starts: job.count.into(),
             wait_us: wait_us.cast_unsigned(),
             ..Activity::default()
         };
+        let (now, amount) = (self.now(), |estimate: u64, _| estimate.cast_signed());
         if self.features().has_ledger() && job.quota.is_some() {
             // The ledger had the start when it was charged.
             if wait_us > 0 {
                 let wait = Activity { starts: 0, ..start };
                 self.post_activity(job.pool, job.queue.tenant.as_ref(), &wait);
             }
-            let (when, units) = ((self.now(), job.queue.tenant.as_ref()), &units_of(job));
+            let when = (now, job.queue.tenant.as_ref());
             for pool in job.pools() {
                 self.record(pool, when, &Activity { units, ..start });
             }
+        } else {
+            self.record_quota_costs(job, now, start, &[], &amount);
         }
-        let amount = |estimate: u64, _| estimate.cast_signed();
-        self.record_costs(
-            (job, self.features().has_ledger()),
-            (self.now(), start),
-            &[],
-            &amount,
-        );
+        self.record_inline_costs(job, now, start, &[], &amount);
     }
 
     /// Counts a take from a bucket.
@@ -112,12 +109,10 @@ impl Pool {
             let amount = |estimate: u64, actual: Option<u64>| {
                 actual.map_or(0, |actual| actual.cast_signed() - estimate.cast_signed())
             };
-            self.record_costs(
-                (applicant, is_posted),
-                (at, Activity::default()),
-                &report.costs,
-                &amount,
-            );
+            if !is_posted {
+                self.record_quota_costs(applicant, at, Activity::default(), &report.costs, &amount);
+            }
+            self.record_inline_costs(applicant, at, Activity::default(), &report.costs, &amount);
             self.touch_rates(applicant.pool);
         }
         if let Some(throttle) = &report.throttle {
@@ -230,12 +225,28 @@ impl Pool {
         }
     }
 
-    /// Adds an activity with its units to a job's pool and to each of its buckets. The caller may have
-    /// added it to the job's quotas already.
-    fn record_costs(
+    /// Adds an activity with its units to a job's quota and to each ancestor.
+    fn record_quota_costs(
         &mut self,
-        (job, skips_quotas): (&Applicant, bool),
-        (at, activity): (Instant, Activity<'_>),
+        job: &Applicant,
+        at: Instant,
+        activity: Activity<'_>,
+        actual: &[Cost],
+        amount: Amount<'_>,
+    ) {
+        for level in job.levels() {
+            let (units, count) = quota_units(job, level, self.features(), actual, amount);
+            let (when, units) = ((at, job.queue.tenant.as_ref()), &units[..count]);
+            self.record(level.pool, when, &Activity { units, ..activity });
+        }
+    }
+
+    /// Adds an activity with its units to a job's buckets, and to its pool unless that is a quota's.
+    fn record_inline_costs(
+        &mut self,
+        job: &Applicant,
+        at: Instant,
+        activity: Activity<'_>,
         actual: &[Cost],
         amount: Amount<'_>,
     ) {
@@ -247,17 +258,6 @@ impl Pool {
                 amount(job.cost_of(name), actual.map(|it| it.amount)),
             )]
         };
-        for level in job.levels().filter(|_| !skips_quotas) {
-            let (units, count) = quota_units(job, level, self.features(), actual, amount);
-            self.record(
-                level.pool,
-                when,
-                &Activity {
-                    units: &units[..count],
-                    ..activity
-                },
-            );
-        }
         if job.quota.is_none() {
             // A cost can name the pool only if the pool has a rate. Otherwise a start counts 1 (S62).
             let name = job

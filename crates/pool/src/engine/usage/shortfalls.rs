@@ -10,11 +10,7 @@ impl Pool {
     pub(crate) fn record_shortfalls(&mut self, job: &Applicant) {
         let (gates, at) = (self.gates(), self.now());
         let short = Vec::from_iter(gates.needs_of(job).filter_map(|need| {
-            let capacity = need
-                .rate
-                .settings()
-                .under(gates.override_of(&need))
-                .capacity();
+            let capacity = gates.rate_in_effect(&need).capacity();
             let (cost, used) = (need.cost, gates.read(&need, at).map_or(0, |it| it.used(at)));
             (capacity.saturating_sub(used) < cost)
                 .then(|| (need.window().into_owned(), Shortfall { cost, used, at }))

@@ -24,10 +24,11 @@ impl Pool {
         (job, attempt): (&Applicant, &Attempt),
         units: u64,
     ) {
-        let attempt = (attempt, self.refund_follows_edits(job));
+        let follows_edits = self.refund_follows_edits(job);
+        let (header, definitions) = (&self.header, &self.definitions);
         if let Some(scope) =
             self.windows
-                .refund(name, attempt, units, &self.header, &self.definitions)
+                .refund(name, attempt, units, follows_edits, header, definitions)
         {
             self.refund_pace(scope, name, units);
             self.touch_rates(scope);

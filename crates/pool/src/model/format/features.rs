@@ -285,8 +285,7 @@ impl Features {
     }
 
     /// A parent's queue limits cover its descendants (S145).
-    #[must_use]
-    pub fn limits_queues_of_descendants(self) -> bool {
+    pub(crate) fn limits_queues_of_descendants(self) -> bool {
         self.format >= PARENT_LIMITS
     }
 

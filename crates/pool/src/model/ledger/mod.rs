@@ -28,19 +28,20 @@ pub use requests::{DENIALS_PER_COMMAND_MAX, Denials, QuotaCredit};
 /// How long days stay apart. It exceeds every period of a budget.
 pub const DAYS_KEPT_US: i64 = 40 * DAY_US;
 /// How long totals are kept: the current month and the 13 before it.
-pub const MONTHS_KEPT_US: i64 = 14 * 31 * DAY_US;
+pub(crate) const MONTHS_KEPT_US: i64 = 14 * 31 * DAY_US;
 /// How many tenants of one quota are recorded in a calendar month.
 pub const TENANTS_PER_MONTH_MAX: u32 = 50_000;
 /// Maximum number of credits of the last 40 days in a cluster.
-pub const CREDITS_MAX: usize = 100_000;
+pub(crate) const CREDITS_MAX: usize = 100_000;
 /// The same for one tenant, or for the shared budgets of one quota.
-pub const CREDITS_PER_HOLDER_MAX: usize = 1_000;
+pub(crate) const CREDITS_PER_HOLDER_MAX: usize = 1_000;
 
 /// Lower sequence numbers belong to usage from before format 5, and are hours of Unix time.
 pub(crate) const FIRST_SEQUENCE: u64 = 1 << 20;
 
 /// What a quota has spent itself, without its descendants. It outlives the quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Book {
     pub(crate) quota: Arc<str>,
     /// The meaning of the columns after the fixed ones.
@@ -70,6 +71,7 @@ pub(crate) enum Column {
 
 /// A time in which a book's charges count alike for every budget: a local day, or part of one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Segment {
     /// The times of its first and last charge. It belongs to the period that contains the last.
     pub(crate) first: Instant,
@@ -118,7 +120,7 @@ impl FromIterator<u8> for BillingDays {
 
 /// Whose spending an account has. Each charge is in one of the first two, which make the total.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Holder {
+pub(crate) enum Holder {
     /// Work without a tenant, or with one that found the ledger full.
     Other,
     /// The sum of the tenants' accounts.
@@ -129,6 +131,7 @@ pub enum Holder {
 
 /// Identifies an account. The tenants of a book sort by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct AccountKey {
     pub(crate) book: u32,
     pub(crate) holder: Holder,
@@ -181,6 +184,7 @@ impl AccountKey {
 
 /// Takes earlier spending out of budgets, but not out of reports (S150).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Reset {
     /// It covers the segments that count for this quota from `since` on, and there the cells before
     /// `sequence`.
@@ -216,6 +220,7 @@ pub(crate) struct Amounts {
 
 /// What a running attempt was charged, so that a refund or settlement corrects exactly that.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct AttemptCharge {
     pub(crate) position: Position,
     pub(crate) amounts: Amounts,
@@ -225,6 +230,7 @@ pub struct AttemptCharge {
 
 /// What the ledger knows about a quota or one of its tenants, besides spending.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Annotations {
     /// Oldest first, as are the other lists.
     pub(crate) credits: Vec<Credit>,
@@ -299,6 +305,7 @@ impl RecentDenials {
 
 /// The progress of the daily pass that merges old days into months.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Compaction {
     /// When the pass began, or when the next one does.
     pub(crate) at: Instant,
@@ -308,6 +315,7 @@ pub struct Compaction {
 
 /// The progress of moving the usage history of format 4 into the ledger (S155).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Migration {
     pub(crate) raised_at: Instant,
     /// The book in progress.

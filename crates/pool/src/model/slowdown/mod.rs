@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::rate::supply_us;
 use super::time::Instant;
 use super::time_change::Rewind;
 
@@ -60,9 +61,8 @@ impl Slowdown {
     }
 }
 
-/// The time in which a rate of `count` in `length_us` supplies this many units.
-pub(crate) fn supply_us(units: u64, count: u64, length_us: i64) -> i64 {
-    let time_us = (u128::from(units) * length_us as u128).div_ceil(count.max(1).into());
-    // No start closes the quota for more than a window.
-    i64::try_from(time_us).map_or(length_us, |time_us| time_us.min(length_us))
+/// How long a start of this many units delays the next one: their supply time, but at most a window.
+pub(crate) fn start_interval_us(units: u64, count: u64, length_us: i64) -> i64 {
+    let time_us = supply_us(units, count, length_us);
+    time_us.min(length_us.unsigned_abs()).cast_signed()
 }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::schedule::{Bounds, Class, Schedule};
-use super::{Slowdown, supply_us};
+use super::{Slowdown, start_interval_us};
 use crate::model::named_quota::RATES_MAX;
 use crate::model::rate::Rate;
 use crate::model::time::{Instant, SECOND_US};
@@ -249,7 +249,7 @@ impl ReportedLimit {
         if !self.is_active(now) || units == earlier {
             return;
         }
-        let gap = |units| supply_us(units, self.count, self.window_us);
+        let gap = |units| start_interval_us(units, self.count, self.window_us);
         let gap_us = gap(units) - gap(earlier);
         let bounds = Bounds {
             credit_us: self.window_us / CREDIT_DIVISOR,

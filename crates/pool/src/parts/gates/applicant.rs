@@ -143,36 +143,32 @@ impl Gates<'_> {
             None if interned.is_take => QueueOwner::Takes(pool),
             None => QueueOwner::Pool(pool),
         };
-        let quota = self.definitions.quota_at(pool);
-        let plan = |pool, stored: &StoredQuota| {
-            self.definitions
-                .plan_position(pool, &stored.quota, tenant.as_ref())
-        };
-        let mut ancestors = Vec::new();
-        for &pool in self.definitions.ancestors_of(pool) {
-            ancestors.extend(self.definitions.quota_at(pool).map(|stored| Ancestor {
+        let ancestors = self.definitions.ancestors_of(pool).iter();
+        let ancestors = ancestors.filter_map(|&pool| {
+            Some(Ancestor {
                 pool,
-                plan: plan(pool, stored),
-                stored: Arc::clone(stored),
-            }));
-        }
-        Applicant {
-            plan: quota.and_then(|stored| plan(pool, stored)),
-            ancestors,
-
+                plan: None,
+                stored: Arc::clone(self.definitions.quota_at(pool)?),
+            })
+        });
+        let mut job = Applicant {
+            plan: None,
+            ancestors: ancestors.collect(),
             pool,
             interned,
             options,
             queue: QueueKey { owner, tenant },
             order,
             is_requeued: false,
-            quota: quota.cloned(),
+            quota: self.definitions.quota_at(pool).cloned(),
             may_wait: true,
             count: 1,
             borrowed: None,
             is_confined: false,
             costs_max: None,
-        }
+        };
+        self.look_up_plans(&mut job);
+        job
     }
 
     /// Turns a take into the next one of its batch, which saves resolving its quotas again.
@@ -187,6 +183,11 @@ impl Gates<'_> {
             cost.amount = *amount;
         }
         (options.tenant, job.queue.tenant) = (tenant.cloned(), tenant.cloned());
+        self.look_up_plans(job);
+    }
+
+    fn look_up_plans(self, job: &mut Applicant) {
+        let tenant = job.queue.tenant.as_ref();
         let plan = |pool, stored: &StoredQuota| {
             self.definitions.plan_position(pool, &stored.quota, tenant)
         };

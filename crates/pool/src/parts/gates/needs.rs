@@ -7,7 +7,6 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::levels::Level;
-use crate::model::calendar::Period;
 use crate::model::id::{QuotaWindow, is_quota_bucket};
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::limits::Mode;
@@ -98,7 +97,7 @@ pub(crate) struct JobWindow {
 impl JobWindow {
     /// Whether it is a quota's rate of a day or more, which tracks the bill and not the vendor's limiter.
     pub(crate) fn is_long(&self) -> bool {
-        self.unit.is_some() && self.rate.window_s >= Period::Day.nominal_s()
+        self.unit.is_some() && !self.rate.is_short()
     }
 }
 
@@ -198,6 +197,21 @@ impl<'a> Gates<'a> {
             });
             Need { scope, row, ..need }
         })
+    }
+
+    /// What a job needs from the shared rates of one of its quotas and of that quota's ancestors.
+    pub(crate) fn needs_from(
+        self,
+        job: &'a Applicant,
+        pool: ScopeNumber,
+    ) -> impl Iterator<Item = Need<'a>> {
+        job.quota_needs()
+            .filter(move |need| self.definitions.is_under(pool, need.pool))
+    }
+
+    /// The need's rate with its override and credits.
+    pub(crate) fn rate_in_effect(self, need: &Need<'_>) -> Rate {
+        need.rate.settings().under(self.override_of(need))
     }
 
     pub(crate) fn override_of(self, need: &Need<'_>) -> RateOverride {

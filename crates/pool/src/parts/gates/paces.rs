@@ -39,7 +39,7 @@ impl<'a> Gates<'a> {
         if need.priority >= 0 && self.windows.is_batch_pace(need.scope?) {
             pace.shared_until = Instant::EPOCH;
         }
-        Some((pace, need.rate.settings().under(self.override_of(need))))
+        Some((pace, self.rate_in_effect(need)))
     }
 
     /// When the slowdown at a scope allows the next start, if that is after `at`. Only a quota's pool has one.
@@ -57,11 +57,8 @@ impl<'a> Gates<'a> {
     }
 
     pub(crate) fn class_in(self, pool: ScopeNumber, priority: i8) -> Class {
-        let quotas = self
-            .definitions
-            .lineage(pool)
-            .filter_map(|pool| self.definitions.quota_at(pool));
-        let reserve_percent = quotas.map(|stored| stored.quota.reserve_percent).max();
+        let quotas = self.definitions.quotas_above(pool);
+        let reserve_percent = quotas.map(|quota| quota.reserve_percent).max();
         Class {
             is_batch: priority < 0,
             reserve_percent: reserve_percent.unwrap_or(0).cast_signed(),

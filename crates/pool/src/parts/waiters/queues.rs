@@ -126,7 +126,7 @@ impl Scheduler<'_> {
             Some((first, true)) => (Some(first), None),
             other => (None, other.map(|(first, _)| first)),
         };
-        if managed.is_some() || self.waiters.tables.queues.len() > 0 {
+        if managed.is_some() || self.waiters.has_managed_heads() {
             let has_turns =
                 self.waiters.has_tenant_jobs(pool) || self.definitions.has_relatives(pool);
             self.refresh_managed(&QueueKey::without_tenant(pool), managed, has_turns);

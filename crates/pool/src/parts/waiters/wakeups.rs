@@ -34,10 +34,8 @@ impl Scheduler<'_> {
     /// Wakes the heads whose time has come. Call once per entry, after windows have expired.
     pub(crate) fn advance_time(&mut self) {
         let now = self.header.now();
-        while let Some(at) = self.waiters.openings.next_deadline()
-            && at <= now
-            && let Some((_, number)) = self.waiters.openings.pop_first()
-        {
+        while let Some(number) = self.waiters.openings.first_due(now) {
+            self.waiters.openings.pop_first();
             if let Some(known) = self.waiters.scopes.get_mut(&number) {
                 known.opening = None;
             }

@@ -60,8 +60,9 @@ impl Windows {
     pub(crate) fn refund(
         &mut self,
         name: &str,
-        (attempt, follows_edits): (&Attempt, bool),
+        attempt: &Attempt,
         units: u64,
+        follows_edits: bool,
         header: &Header,
         definitions: &Definitions,
     ) -> Option<ScopeNumber> {

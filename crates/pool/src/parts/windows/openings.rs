@@ -90,13 +90,18 @@ impl Windows {
         &self.tables.history
     }
 
-    /// The effect of a scope's override and credits on its rate.
-    pub(crate) fn rate_override(&self, number: ScopeNumber, scope: &Scope) -> RateOverride {
+    /// A scope's override as an admin set it, without credits.
+    pub(super) fn stored_override(&self, number: ScopeNumber, scope: &Scope) -> RateOverride {
         let r#override = scope.sizes.as_ref();
         let large_count = r#override.and_then(|_| self.tables.large_overrides.get(&number));
-        let belongs_to_quota = r#override.is_some() && self.override_author(number).is_some();
+        RateOverride::new(r#override, large_count.copied())
+    }
+
+    /// The effect of a scope's override and credits on its rate.
+    pub(crate) fn rate_override(&self, number: ScopeNumber, scope: &Scope) -> RateOverride {
+        let belongs_to_quota = scope.sizes.is_some() && self.override_author(number).is_some();
         let credit = self.credit_at(number).map_or(0, |(amount, _)| amount);
-        let r#override = RateOverride::new(r#override, large_count.copied());
+        let r#override = self.stored_override(number, scope);
         r#override.of_quota(belongs_to_quota).with_credit(credit)
     }
 

@@ -111,9 +111,7 @@ impl Windows {
     /// The full count of a pool's or bucket's override. [`Override::count`] has only 32 bits (S68).
     pub(crate) fn override_count(&self, name: &str) -> Option<u64> {
         let number = self.number(name)?;
-        let r#override = self.scope(number)?.sizes.as_ref();
-        let large_count = r#override.and_then(|_| self.tables.large_overrides.get(&number));
-        RateOverride::new(r#override, large_count.copied()).count
+        self.stored_override(number, self.scope(number)?).count
     }
 
     /// The scopes with an override and a greater name, in name order.

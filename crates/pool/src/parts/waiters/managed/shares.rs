@@ -16,8 +16,9 @@ use crate::model::job::ScopeNumber;
 use crate::model::named_quota::QuotaRate;
 use crate::model::queue::{Rank, Tagged, Turn};
 use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::rate;
 use crate::model::share::{AccountKey, SHARE_US_MAX};
-use crate::parts::gates::{Applicant, Level, Need};
+use crate::parts::gates::{Applicant, Level};
 use crate::parts::waiters::WaitersView;
 
 /// Large enough for any weight to divide.
@@ -38,12 +39,10 @@ impl Applicant {
 
 /// The time that a rate needs to supply this many units.
 fn supply_us(rate: &QuotaRate, units: u64) -> u64 {
-    let length_us = u128::from(rate.settings().length_us().unsigned_abs());
-    let time_us = (u128::from(units) * length_us).div_ceil(rate.count.max(1).into());
-    u64::try_from(time_us).unwrap_or(u64::MAX)
+    rate::supply_us(units, rate.count, rate.settings().length_us())
 }
 
-impl<'a> WaitersView<'a> {
+impl WaitersView<'_> {
     /// The account that a head has its tag from, or that another job would use now.
     pub(super) fn account_of(self, job: &Applicant) -> AccountKey {
         let tables = &self.waiters.tables;
@@ -85,16 +84,9 @@ impl<'a> WaitersView<'a> {
             .unwrap_or(job.pool)
     }
 
-    /// What the job needs from the rates of one of its quotas, and from those of that quota's ancestors.
-    fn needs_from(self, job: &'a Applicant, pool: ScopeNumber) -> impl Iterator<Item = Need<'a>> {
-        let definitions = self.gates.definitions;
-        job.quota_needs()
-            .filter(move |need| definitions.is_under(pool, need.pool))
-    }
-
     /// The time that a quota needs to supply the job's costs, or those of `actual` where it has any.
     pub(super) fn share_us(self, job: &Applicant, pool: ScopeNumber, actual: &[Cost]) -> u64 {
-        let shares = self.needs_from(job, pool).map(|need| {
+        let shares = self.gates.needs_from(job, pool).map(|need| {
             let cost = LaunchOptions::named_cost(actual, &need.window(), &need.rate.unit);
             // What a budget reserves is not spent.
             let estimate = || job.cost_of_rate(&need.window(), &need.rate.unit);
@@ -115,7 +107,7 @@ impl<'a> WaitersView<'a> {
 
     /// How far an account may fall behind the clock: the share of one full window.
     pub(super) fn credit_us_max(self, job: &Applicant, pool: ScopeNumber) -> u64 {
-        let rates = || self.needs_from(job, pool).map(|need| need.rate);
+        let rates = || self.gates.needs_from(job, pool).map(|need| need.rate);
         let credits = rates().filter_map(|rate| {
             let same_unit = rates().filter(|other| other.unit == rate.unit);
             Some(supply_us(rate, same_unit.map(|it| it.count).min()?))
