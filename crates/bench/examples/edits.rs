@@ -5,14 +5,14 @@
 
 #![expect(clippy::expect_used, reason = "a panic fails the benchmark")]
 
+#[path = "../../pool/tests/integration/families/backlog.rs"]
+mod backlog;
 #[path = "../../pool/tests/integration/families/callers.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
 mod callers;
 #[path = "../../pool/tests/integration/quotas/harness.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
 mod harness;
-#[path = "../../pool/tests/integration/families/long_line.rs"]
-mod long_line;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -36,15 +36,15 @@ fn time(run: &mut dyn FnMut()) -> Duration {
 }
 
 fn delays(tenants: usize) -> Vec<(&'static str, Duration)> {
-    let mut cluster = long_line::waiting(tenants);
+    let mut cluster = backlog::waiting(tenants);
     let (pool, calendar) = (&cluster.pool, |at| Stamp::utc(at).boundaries);
     let preview = time(&mut || {
-        let starts = pool.dry_run_reset(&long_line::reset(), cluster.now, &calendar);
+        let starts = pool.dry_run_reset(&backlog::reset(), cluster.now, &calendar);
         starts.expect("a valid reset");
     });
     let mut delays = vec![("preview a reset", preview)];
-    for (name, edit) in long_line::edits() {
-        delays.push((name, long_line::largest_step(&mut cluster, &edit, time)));
+    for (name, edit) in backlog::edits() {
+        delays.push((name, backlog::largest_step(&mut cluster, &edit, time)));
     }
     delays
 }

@@ -73,7 +73,7 @@ impl Pool {
         for command in commands {
             context.spec = None;
             let result = self.execute(command, context);
-            self.conclude(result, command.items(), &mut outcomes, context);
+            self.finish_command(result, command.items(), &mut outcomes, context);
             #[cfg(debug_assertions)]
             self.assert_invariants_if_small(context);
         }
@@ -81,7 +81,7 @@ impl Pool {
     }
 
     /// Runs the scheduler after a command, and then adds the outcomes of its `items`.
-    fn conclude(
+    fn finish_command(
         &mut self,
         result: Result<PendingOutcome, Refusal>,
         items: usize,
@@ -108,7 +108,7 @@ impl Pool {
         let mut execute = |pool: &mut Pool| {
             batch.for_each(|command, attributes| {
                 let result = pool.dispatch(command, attributes, "", context);
-                pool.conclude(result, 1, &mut outcomes, context);
+                pool.finish_command(result, 1, &mut outcomes, context);
             })
         };
         // A completion may read or correct the totals.

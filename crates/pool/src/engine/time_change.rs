@@ -180,7 +180,7 @@ impl Pool {
             | Row::Account(..)
             | Row::Resets(..)
             | Row::AttemptCharge(..)
-            | Row::Annotations(..)
+            | Row::Metadata(..)
             | Row::Compaction(..)
             | Row::LedgerMigration(..)
             | Row::WindowCredit(..)

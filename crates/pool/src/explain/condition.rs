@@ -44,7 +44,7 @@ impl Pool {
         {
             let mut limits = self.rate_limits((quota.definition, window.tenant), at);
             let limit = limits.find(|limit| limit.usage.window == id);
-            reasons.extend(limit.and_then(|limit| self.shortage(limit, &reasons, at)));
+            reasons.extend(limit.and_then(|limit| self.rate_reason(limit, &reasons, at)));
         } else if reasons.is_empty()
             && self
                 .window_usage(id, at)
@@ -90,7 +90,7 @@ impl Pool {
             self.add_suspension(&whole.unwrap_or_else(|| pool_of(&quota.name)), at, reasons);
             for limit in self.rate_limits(owner, at) {
                 self.add_suspension(&limit.usage.window, at, reasons);
-                reasons.extend(self.shortage(limit, reasons, at));
+                reasons.extend(self.rate_reason(limit, reasons, at));
             }
         }
         match tenant {
@@ -98,7 +98,10 @@ impl Pool {
             None => reasons.extend(self.failures(id, at)),
         }
         reasons.extend((denials > 0).then(|| Cause::Denials(denials).of(id, None)));
-        reasons.extend(self.memory_shortage(quota).map(|cause| cause.of(id, None)));
+        reasons.extend(
+            self.tenant_memory_cause(quota)
+                .map(|cause| cause.of(id, None)),
+        );
     }
 
     fn add_suspension(&self, id: &str, at: Instant, reasons: &mut Vec<Reason>) {
@@ -109,7 +112,7 @@ impl Pool {
         reasons.extend(reason.filter(|reason| !reasons.contains(reason)));
     }
 
-    fn shortage(&self, limit: LimitView<'_>, known: &[Reason], at: Instant) -> Option<Reason> {
+    fn rate_reason(&self, limit: LimitView<'_>, known: &[Reason], at: Instant) -> Option<Reason> {
         let (Measure::Rate(rate), usage) = (limit.measure, limit.usage) else {
             return None;
         };
@@ -119,7 +122,7 @@ impl Pool {
             Cause::Stalled(stall) => Some(stall),
             _ => None,
         });
-        let needed = self.cost_in_demand(&usage, stall, at).unwrap_or(1);
+        let needed = self.required_cost(&usage, stall, at).unwrap_or(1);
         let (is_short, is_oversized) = (usage.remaining < needed, usage.limit < needed);
         if rate.period().is_none() {
             return (is_short && !is_oversized && stall.is_none())
@@ -143,14 +146,14 @@ impl Pool {
     }
 
     /// The cost of the job that waits for a rate, or of the request that it last refused if that still stands.
-    fn cost_in_demand(&self, usage: &RateUsage, stall: Option<&Stall>, at: Instant) -> Option<u64> {
+    fn required_cost(&self, usage: &RateUsage, stall: Option<&Stall>, at: Instant) -> Option<u64> {
         if let Some(Stall::Rate { window, cost, .. }) = stall
             && *window == usage.window
             && (1..=usage.limit).contains(cost)
         {
             return Some(*cost);
         }
-        let refused = self.usage.shortfalls.get(&usage.window)?;
+        let refused = self.usage.last_denials.get(&usage.window)?;
         let is_within = |minutes| last_minutes(minutes, at).contains(&refused.at);
         let stands = if refused.cost > usage.limit {
             // A client may lower such a cost and ask again, so it counts only while nothing else happens.
@@ -181,7 +184,7 @@ impl Pool {
         Some(cause.of(id, None))
     }
 
-    fn memory_shortage(&self, quota: &Quota) -> Option<Cause> {
+    fn tenant_memory_cause(&self, quota: &Quota) -> Option<Cause> {
         quota.tenant_rates().next()?;
         let memory = self.tenant_memory(&quota.name)?;
         if memory.is_full() {

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::engine::Pool;
-use crate::model::ledger::{DAYS_KEPT_US, Gap, Holder, MONTHS_KEPT_US};
+use crate::model::ledger::{AccountKind, DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
 use crate::model::named_quota::pool_of;
 use crate::model::queue::queues_of;
 use crate::model::series::Counts;
@@ -63,9 +63,8 @@ impl Pool {
         for reader in self.readers(quota) {
             let parts = match tenant {
                 Some(tenant) => [reader.tenant(tenant, &range), None],
-                None => {
-                    [Holder::Other, Holder::AllTenants].map(|holder| reader.total(holder, &range))
-                }
+                None => [AccountKind::Other, AccountKind::AllTenants]
+                    .map(|kind| reader.total(kind, &range)),
             };
             for counts in parts.iter().flatten() {
                 spending.total.merge(counts);

@@ -10,7 +10,7 @@ use core::ops::Range;
 use super::series::{HistoryOptions, Resolution, TenantFilter, UsageHistory};
 use crate::engine::Pool;
 use crate::model::id::ScopeId;
-use crate::model::ledger::{DAYS_KEPT_US, Gap, Holder, MONTHS_KEPT_US};
+use crate::model::ledger::{AccountKind, DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
 use crate::model::series::{Counts, Step, UNIT_UNNAMED};
 use crate::model::time::Instant;
 use crate::parts::ledger::BookReader;
@@ -44,18 +44,18 @@ pub struct UsageScan {
     tenants_max: usize,
 }
 
-fn total_of(readers: &[BookReader<'_>], holders: &[Holder], range: &Range<Instant>) -> Counts {
+fn total_of(readers: &[BookReader<'_>], kinds: &[AccountKind], range: &Range<Instant>) -> Counts {
     let mut total = Counts::default();
-    for (reader, holder) in readers
+    for (reader, kind) in readers
         .iter()
-        .flat_map(|it| holders.iter().map(move |of| (it, of)))
+        .flat_map(|it| kinds.iter().map(move |of| (it, of)))
     {
-        reader.total(*holder, range).inspect(|it| total.merge(it));
+        reader.total(*kind, range).inspect(|it| total.merge(it));
     }
     total
 }
 
-const TOTAL: [Holder; 2] = [Holder::Other, Holder::AllTenants];
+const TOTAL: [AccountKind; 2] = [AccountKind::Other, AccountKind::AllTenants];
 
 impl UsageScan {
     fn quota(&self) -> &str {
@@ -162,7 +162,7 @@ impl Pool {
         if scan.sums_total {
             let others = total_of(
                 &self.readers(scan.quota()),
-                &[Holder::Other],
+                &[AccountKind::Other],
                 &scan.whole_days,
             );
             scan.history.total.counts.replace(&others);

@@ -22,8 +22,8 @@ use crate::model::job::{
 };
 use crate::model::job_spec::JobSpec;
 use crate::model::ledger::{
-    AccountKey, Annotations, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Migration,
-    Reset, Segment,
+    AccountKey, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Metadata, Migration, Reset,
+    Segment,
 };
 use crate::model::named_quota::QuotaOptions;
 use crate::model::nesting::Nesting;
@@ -227,7 +227,7 @@ rows! {
     /// What a running attempt was charged (S149).
     AttemptCharge(JobNumber, Cow<'a, AttemptCharge>) since LEDGER;
     /// The credits, former calendars and gaps of a quota, or of one of its tenants (S151, S153).
-    Annotations((Arc<str>, Arc<str>), Cow<'a, Annotations>) since LEDGER;
+    Metadata((Arc<str>, Arc<str>), Cow<'a, Metadata>) since LEDGER;
     /// The ledger's daily pass (S148).
     Compaction(Compaction) since LEDGER;
     /// The ledger's migration, while it lasts (S155).

@@ -24,7 +24,7 @@ impl Pool {
             };
             let verdict = self.evaluate_head(&head.job, context);
             self.scheduler()
-                .conclude(&head, verdict, &mut pass, &mut context.budget);
+                .apply_verdict(&head, verdict, &mut pass, &mut context.budget);
         }
     }
 

@@ -202,12 +202,12 @@ impl Pool {
         change: &Amounts,
     ) {
         for (pool, stored) in quotas {
-            for holder in [None].into_iter().chain(tenant.map(Some)) {
-                let name = holder.map(|name| &**name);
+            for owner in [None].into_iter().chain(tenant.map(Some)) {
+                let name = owner.map(|name| &**name);
                 for rate in self.definitions.rates_of(&stored.quota, name) {
-                    match self.difference((*pool, holder), rate, at, change) {
+                    match self.difference((*pool, owner), rate, at, change) {
                         Some(units @ 1..) => {
-                            self.charge_budget((*pool, holder), rate, units.unsigned_abs());
+                            self.charge_budget((*pool, owner), rate, units.unsigned_abs());
                         }
                         Some(units) => {
                             let id = stored.quota.window_id(rate, name);

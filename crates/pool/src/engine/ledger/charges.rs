@@ -257,7 +257,7 @@ impl Pool {
                     ..QuotaUse::new(&denials.quota)
                 };
                 if let Ok(job) = self.describe_use(&take) {
-                    self.record_shortfalls(&job);
+                    self.record_last_denials(&job);
                 }
             }
         }

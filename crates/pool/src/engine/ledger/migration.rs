@@ -13,8 +13,8 @@ use crate::engine::Pool;
 use crate::model::id::ScopeId;
 use crate::model::job::ScopeNumber;
 use crate::model::ledger::{
-    AccountKey, Amounts, Column, Entries, FIRST_SEQUENCE, Gap, Holder, Migration, MigrationStep,
-    Position, Segment, column,
+    AccountKey, AccountKind, Amounts, Column, Entries, FIRST_SEQUENCE, Gap, Migration,
+    MigrationStep, Position, Segment, column,
 };
 use crate::model::named_quota::{QuotaRate, pool_of};
 use crate::model::series::{Counts, Step};
@@ -53,7 +53,11 @@ impl Pool {
                 &quota,
                 (Step::Hour.start_of(now), now),
             );
-            self.add_old_counts(AccountKey::of(book, Holder::Other), FIRST_SEQUENCE, &counts);
+            self.add_old_counts(
+                AccountKey::of(book, AccountKind::Other),
+                FIRST_SEQUENCE,
+                &counts,
+            );
             self.migrate_largest_tenants(book, &quota, [Step::Hour.start_of(now)], FIRST_SEQUENCE);
         }
         let pools = Vec::from_iter(self.definitions.quotas_by_pool().map(|(pool, _)| pool));
@@ -205,7 +209,7 @@ impl Pool {
         for (first, last, counts) in days.into_values() {
             let sequence = sequence_of(first);
             self.add_old_segment((book, sequence), quota, (first, last));
-            self.add_old_counts(AccountKey::of(book, Holder::Other), sequence, &counts);
+            self.add_old_counts(AccountKey::of(book, AccountKind::Other), sequence, &counts);
             let of_day = hours
                 .iter()
                 .copied()
@@ -274,10 +278,13 @@ impl Pool {
             sum.merge(counts);
         }
         if !totals.is_empty() {
-            let moved =
-                self.add_old_counts(AccountKey::of(book, Holder::AllTenants), sequence, &sum);
+            let moved = self.add_old_counts(
+                AccountKey::of(book, AccountKind::AllTenants),
+                sequence,
+                &sum,
+            );
             let removed = moved.into_iter().map(|(column, value)| (column, -value));
-            let other = AccountKey::of(book, Holder::Other);
+            let other = AccountKey::of(book, AccountKind::Other);
             self.ledger
                 .add_to_account(other, (sequence, sequence), removed);
         }
@@ -316,7 +323,7 @@ impl Pool {
         );
         let key = match owner.1 {
             Some(tenant) => AccountKey::tenant(book, Arc::clone(tenant)),
-            None => AccountKey::of(book, Holder::Other),
+            None => AccountKey::of(book, AccountKind::Other),
         };
         self.ledger
             .add_to_account(key, (sequence, sequence), [entry].into_iter());

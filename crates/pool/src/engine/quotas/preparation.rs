@@ -26,7 +26,7 @@ impl Pool {
             other => (other, &[][..]),
         };
         let (pool, quota) = self.edited_quota(command)?;
-        if !self.features().bounds_edits() || !self.waiters_view().has_long_line(pool) {
+        if !self.features().bounds_edits() || !self.waiters_view().has_large_backlog(pool) {
             return None;
         }
         let exceeds = |quota: &Quota, rate: &QuotaRate, count: u64| {

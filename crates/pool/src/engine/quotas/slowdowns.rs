@@ -100,13 +100,13 @@ impl Pool {
     }
 
     /// The time in which the rates of `pool` and its ancestors supply the job's cost.
-    fn even_gap_us(&self, job: &Applicant, pool: ScopeNumber, actual: &[Cost]) -> Option<i64> {
-        let gaps = self.gates().needs_from(job, pool).filter_map(|need| {
+    fn even_interval_us(&self, job: &Applicant, pool: ScopeNumber, actual: &[Cost]) -> Option<i64> {
+        let intervals = self.gates().needs_from(job, pool).filter_map(|need| {
             let rate = self.gates().rate_in_effect(&need);
             (rate.window_s <= SPREAD_WINDOW_S_MAX)
                 .then(|| start_interval_us(cost_of(&need, actual), rate.count, rate.length_us()))
         });
-        gaps.max()
+        intervals.max()
     }
 
     /// Counts a start in the slowdowns of the job's quotas.
@@ -116,8 +116,8 @@ impl Pool {
                 continue;
             }
             let (now, policy) = (self.now(), self.refusal_policy(pool));
-            let class = self.gates().class_in(pool, job.priority());
-            let estimated_us = self.even_gap_us(job, pool, &[]);
+            let class = self.gates().priority_class(pool, job.priority());
+            let estimated_us = self.even_interval_us(job, pool, &[]);
             self.windows.change_slowdown(pool, now, |slowdown| {
                 for limit in &mut slowdown.limits {
                     limit.charge(limiter_cost(job, &limit.unit, &[]), 0, class, now);
@@ -135,15 +135,15 @@ impl Pool {
                 continue;
             }
             let (now, policy) = (self.now(), self.refusal_policy(pool));
-            let class = self.gates().class_in(pool, job.priority());
-            let gaps = [actual, &[]].map(|costs| self.even_gap_us(job, pool, costs));
+            let class = self.gates().priority_class(pool, job.priority());
+            let intervals = [actual, &[]].map(|costs| self.even_interval_us(job, pool, costs));
             self.windows.change_slowdown(pool, now, |slowdown| {
                 for limit in &mut slowdown.limits {
                     let estimate = limiter_cost(job, &limit.unit, &[]);
                     limit.charge(limiter_cost(job, &limit.unit, actual), estimate, class, now);
                 }
                 slowdown.refusals.advance(policy, now);
-                if let [Some(actual_us), Some(estimate_us)] = gaps {
+                if let [Some(actual_us), Some(estimate_us)] = intervals {
                     slowdown.refusals.settle(actual_us, estimate_us, class, now);
                 }
             });
@@ -162,7 +162,7 @@ impl Pool {
         let refusal = find_attribute!(attributes, Refused);
         let readings = find_attribute!(attributes, Vendor);
         let is_refused = throttle.is_some() || refusal.is_some();
-        // A refused call keeps its gap, or the next would follow at once.
+        // A refused call keeps its interval, or the next would follow at once.
         if !costs.is_empty() && !is_refused {
             self.settle_slowdowns(job, costs);
         }

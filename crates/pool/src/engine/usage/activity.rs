@@ -179,7 +179,7 @@ impl Pool {
             self.record_with_ancestors(pool, (self.now(), tenant.as_ref()), &activity);
         }
         if let Some(job) = denied {
-            self.record_shortfalls(&job);
+            self.record_last_denials(&job);
             let tenant = self.jobs.launch_options(number).tenant.clone();
             self.record_denials(pool, tenant.as_ref(), 1);
         }

@@ -14,7 +14,7 @@ use crate::model::limits::InvalidField;
 use crate::model::quota::Cost;
 
 /// Fits the error types and statuses that clients report.
-const DESCRIPTION_BYTES_MAX: usize = 256;
+const BATCHED_DESCRIPTION_BYTES_MAX: usize = 256;
 
 /// Consecutive launches of permits, or consecutive completions by callers (S168).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +48,7 @@ fn is_batchable(command: &Command, attributes: &[Attribute]) -> bool {
         }
         Command::Completed {
             from, description, ..
-        } => from.is_none() && description.len() <= DESCRIPTION_BYTES_MAX,
+        } => from.is_none() && description.len() <= BATCHED_DESCRIPTION_BYTES_MAX,
         _ => false,
     }
 }

@@ -34,7 +34,7 @@ pub const TENANTS_PER_MONTH_MAX: u32 = 50_000;
 /// Maximum number of credits of the last 40 days in a cluster.
 pub(crate) const CREDITS_MAX: usize = 100_000;
 /// The same for one tenant, or for the shared budgets of one quota.
-pub(crate) const CREDITS_PER_HOLDER_MAX: usize = 1_000;
+pub(crate) const CREDITS_PER_OWNER_MAX: usize = 1_000;
 
 /// Lower sequence numbers belong to usage from before format 5, and are hours of Unix time.
 pub(crate) const FIRST_SEQUENCE: u64 = 1 << 20;
@@ -120,7 +120,7 @@ impl FromIterator<u8> for BillingDays {
 
 /// Whose spending an account has. Each charge is in one of the first two, which make the total.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Holder {
+pub(crate) enum AccountKind {
     /// Work without a tenant, or with one that found the ledger full.
     Other,
     /// The sum of the tenants' accounts.
@@ -134,7 +134,7 @@ pub(crate) enum Holder {
 #[non_exhaustive]
 pub struct AccountKey {
     pub(crate) book: u32,
-    pub(crate) holder: Holder,
+    pub(crate) kind: AccountKind,
     /// Most comparisons end within this start of the name, which fills the padding.
     prefix: [u8; 11],
     pub(crate) name: Arc<str>,
@@ -147,7 +147,7 @@ impl Ord for AccountKey {
             let [start @ .., x, y, z] = key.prefix;
             (
                 key.book,
-                key.holder,
+                key.kind,
                 u64::from_be_bytes(start),
                 u32::from_be_bytes([0, x, y, z]),
             )
@@ -165,17 +165,17 @@ impl PartialOrd for AccountKey {
 }
 
 impl AccountKey {
-    pub(crate) fn of(book: u32, holder: Holder) -> Self {
+    pub(crate) fn of(book: u32, kind: AccountKind) -> Self {
         Self {
             book,
-            holder,
+            kind,
             prefix: [0; 11],
             name: Arc::default(),
         }
     }
 
     pub(crate) fn tenant(book: u32, name: Arc<str>) -> Self {
-        let mut key = Self::of(book, Holder::Tenant);
+        let mut key = Self::of(book, AccountKind::Tenant);
         let length = name.len().min(key.prefix.len());
         key.prefix[..length].copy_from_slice(&name.as_bytes()[..length]);
         Self { name, ..key }
@@ -231,7 +231,7 @@ pub struct AttemptCharge {
 /// What the ledger knows about a quota or one of its tenants, besides spending.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Annotations {
+pub struct Metadata {
     /// Oldest first, as are the other lists.
     pub(crate) credits: Vec<Credit>,
     pub(crate) calendars: Vec<FormerCalendar>,

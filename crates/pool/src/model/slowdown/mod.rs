@@ -1,8 +1,8 @@
 //! Spaces out the starts of a quota whose vendor allows less than its rates do (S157–S159). Stored since
 //! format 5.
 //!
-//! Each start closes the quota for a *gap* that depends on its cost. The next job thus waits equally long
-//! whatever its own size, and the quota needs no rate of its own. Headers and refusals each set their gaps.
+//! Each start closes the quota for an *interval* that depends on its cost. The next job thus waits equally long
+//! whatever its own size, and the quota needs no rate of its own. Headers and refusals each set their intervals.
 
 mod readings;
 mod refusals;
@@ -19,7 +19,7 @@ use super::time_change::Rewind;
 pub(crate) use readings::{OwnRates, ReportedLimit};
 pub use refusals::VendorRefusal;
 pub(crate) use refusals::{Policy, Refusals};
-pub(crate) use schedule::Class;
+pub(crate) use schedule::PriorityClass;
 
 /// What a quota has learned from its vendor's responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub struct Slowdown {
 
 impl Slowdown {
     /// When the next job of this class may start.
-    pub(crate) fn opens_at(&self, class: Class) -> Instant {
+    pub(crate) fn opens_at(&self, class: PriorityClass) -> Instant {
         let limits = self.limits.iter().map(|limit| limit.opens_at(class));
         limits.fold(self.refusals.opens_at(class), Instant::max)
     }

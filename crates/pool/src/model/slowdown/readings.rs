@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::schedule::{Bounds, Class, Schedule};
+use super::schedule::{Bounds, PriorityClass, Schedule};
 use super::{Slowdown, start_interval_us};
 use crate::model::named_quota::RATES_MAX;
 use crate::model::rate::Rate;
@@ -185,7 +185,7 @@ impl ReportedLimit {
         }
     }
 
-    /// Converts the rest of the current gap to a new count.
+    /// Converts the rest of the current interval to a new count.
     fn rescale(&mut self, count: u64, window_us: i64, now: Instant) {
         for schedule in [&mut self.urgent, &mut self.batch] {
             if now < schedule.next_at {
@@ -231,7 +231,7 @@ impl ReportedLimit {
     }
 
     /// Urgent work may spend the reserve ahead of time.
-    pub(super) fn opens_at(&self, class: Class) -> Instant {
+    pub(super) fn opens_at(&self, class: PriorityClass) -> Instant {
         let next_at = if class.is_batch {
             self.batch.next_at.max(self.urgent.next_at)
         } else {
@@ -245,20 +245,23 @@ impl ReportedLimit {
     }
 
     /// Counts a cost in place of an `earlier` one, which is 0 for a start.
-    pub(crate) fn charge(&mut self, units: u64, earlier: u64, class: Class, now: Instant) {
+    pub(crate) fn charge(&mut self, units: u64, earlier: u64, class: PriorityClass, now: Instant) {
         if !self.is_active(now) || units == earlier {
             return;
         }
-        let gap = |units| start_interval_us(units, self.count, self.window_us);
-        let gap_us = gap(units) - gap(earlier);
+        let interval = |units| start_interval_us(units, self.count, self.window_us);
+        let interval_us = interval(units) - interval(earlier);
         let bounds = Bounds {
             credit_us: self.window_us / CREDIT_DIVISOR,
             window_us: self.window_us,
         };
-        self.urgent.add(gap_us, bounds, now);
+        self.urgent.add(interval_us, bounds, now);
         // Batch work leaves the reserve of the vendor's limit unused.
-        self.batch
-            .add(gap_us * 100 / (100 - class.reserve_percent), bounds, now);
+        self.batch.add(
+            interval_us * 100 / (100 - class.reserve_percent),
+            bounds,
+            now,
+        );
     }
 
     /// Its effect in terms of one of the quota's rates.

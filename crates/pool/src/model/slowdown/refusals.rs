@@ -1,17 +1,17 @@
 //! Slows a quota after the vendor has refused several calls (S158).
 //!
 //! Most vendors enforce a minute's limit over seconds, so the first remedy is to spread the quota's own rates
-//! evenly. Only if refusals go on are the gaps *stretched*, to what the vendor served in the last *sample*.
+//! evenly. Only if refusals go on are the intervals *stretched*, to what the vendor served in the last *sample*.
 
 use serde::{Deserialize, Serialize};
 
-use super::schedule::{Bounds, Class, Schedule};
+use super::schedule::{Bounds, PriorityClass, Schedule};
 use crate::model::rate::Rate;
 use crate::model::time::{Instant, SECOND_US};
 use crate::model::time_change::Rewind;
 use crate::model::vendor::{VendorLimit, scale};
 
-/// How long refusals count toward a slowdown, and the longest gap.
+/// How long refusals count toward a slowdown, and the longest interval.
 const MINUTE_US: i64 = 60 * SECOND_US;
 /// How long a slowdown outlasts its refusals.
 const SLOWDOWN_US: i64 = 5 * MINUTE_US;
@@ -19,10 +19,10 @@ const SLOWDOWN_US: i64 = 5 * MINUTE_US;
 const SHORT_US: i64 = 10 * SECOND_US;
 /// Lets the vendor's bucket drain, and bounds the refusals during an outage.
 const STOP_US: i64 = SECOND_US;
-/// The even gap of a quota without a short rate, during a slowdown and after a pause.
-const GAP_WITHOUT_RATE_US: i64 = 1_000;
-const RESUME_GAP_WITHOUT_RATE_US: i64 = 20_000;
-/// A gap is stretched to at most this many times its length, or to a second if that is more.
+/// The even interval of a quota without a short rate, during a slowdown and after a pause.
+const INTERVAL_WITHOUT_RATE_US: i64 = 1_000;
+const RESUME_INTERVAL_WITHOUT_RATE_US: i64 = 20_000;
+/// An interval is stretched to at most this many times its length, or to a second if that is more.
 const STRETCH_MAX: i64 = 10;
 /// The credit covers a late timer, and no more, because the vendor refuses bursts.
 const BOUNDS: Bounds = Bounds {
@@ -95,9 +95,9 @@ struct Sample {
     refusals: u64,
     /// The refusals that were their call's first.
     calls: u64,
-    /// The sum of the gaps before stretching.
+    /// The sum of the intervals before stretching.
     even_us: i64,
-    /// How long gaps, stops and pauses closed the quota.
+    /// How long intervals, stops and pauses closed the quota.
     closed_us: i64,
 }
 
@@ -168,7 +168,7 @@ impl Refusals {
         now < self.delayed_until && self.starts_since_delay <= 1
     }
 
-    pub(super) fn opens_at(&self, class: Class) -> Instant {
+    pub(super) fn opens_at(&self, class: PriorityClass) -> Instant {
         let of_batch = if class.is_batch {
             self.batch.next_at
         } else {
@@ -197,7 +197,7 @@ impl Refusals {
             && quiet_us <= policy.quiet_us
         {
             let mean_us = (sample.even_us / sample.starts.max(1).cast_signed()).max(1);
-            let most = scale(UNSTRETCHED, gap_max_us(mean_us), mean_us);
+            let most = scale(UNSTRETCHED, interval_max_us(mean_us), mean_us);
             let mut served = sample.served_stretch(policy.sample_us).unwrap_or(0);
             if policy.confirms && self.stretch <= MARGIN {
                 self.suspected_stretch = if ended == 1 { served } else { 0 };
@@ -285,48 +285,59 @@ impl Refusals {
         confirmed
     }
 
-    /// `even_us` is the job's gap at the quota's own short rates, if it has any.
-    pub(crate) fn start(&mut self, even_us: Option<i64>, class: Class, now: Instant) {
+    /// `even_us` is the job's interval at the quota's own short rates, if it has any.
+    pub(crate) fn start(&mut self, even_us: Option<i64>, class: PriorityClass, now: Instant) {
         // An admin may have ended the pause early.
         self.resuming_until = self.resuming_until.min(now.plus_us(SHORT_US));
         self.sample.starts += 1;
         self.starts_since_delay += 1;
-        let gap_us = match even_us {
-            Some(even_us) => self.gap_us(even_us, now),
+        let interval_us = match even_us {
+            Some(even_us) => self.interval_us(even_us, now),
             None if now < self.resuming_until => self
-                .gap_us(GAP_WITHOUT_RATE_US, now)
-                .max(RESUME_GAP_WITHOUT_RATE_US),
-            None => self.gap_us(GAP_WITHOUT_RATE_US, now),
+                .interval_us(INTERVAL_WITHOUT_RATE_US, now)
+                .max(RESUME_INTERVAL_WITHOUT_RATE_US),
+            None => self.interval_us(INTERVAL_WITHOUT_RATE_US, now),
         };
-        self.add_gap(even_us.unwrap_or(GAP_WITHOUT_RATE_US), gap_us, class, now);
+        self.add_interval(
+            even_us.unwrap_or(INTERVAL_WITHOUT_RATE_US),
+            interval_us,
+            class,
+            now,
+        );
     }
 
-    /// Replaces the gap of an estimate with that of the actual cost.
-    pub(crate) fn settle(&mut self, actual_us: i64, estimated_us: i64, class: Class, now: Instant) {
-        let gap_us = self.gap_us(actual_us, now) - self.gap_us(estimated_us, now);
-        self.add_gap(actual_us - estimated_us, gap_us, class, now);
+    /// Replaces the interval of an estimate with that of the actual cost.
+    pub(crate) fn settle(
+        &mut self,
+        actual_us: i64,
+        estimated_us: i64,
+        class: PriorityClass,
+        now: Instant,
+    ) {
+        let interval_us = self.interval_us(actual_us, now) - self.interval_us(estimated_us, now);
+        self.add_interval(actual_us - estimated_us, interval_us, class, now);
     }
 
-    fn gap_us(&self, even_us: i64, now: Instant) -> i64 {
+    fn interval_us(&self, even_us: i64, now: Instant) -> i64 {
         if now < self.slowed_until {
             (even_us.saturating_mul(self.stretch.cast_signed()) / UNSTRETCHED.cast_signed())
-                .min(gap_max_us(even_us))
+                .min(interval_max_us(even_us))
         } else {
             // One pause is too little evidence to make the callers of a slow rate wait long.
             even_us.min(SECOND_US)
         }
     }
 
-    fn add_gap(&mut self, even_us: i64, gap_us: i64, class: Class, now: Instant) {
+    fn add_interval(&mut self, even_us: i64, interval_us: i64, class: PriorityClass, now: Instant) {
         if !self.is_active(now) {
             return;
         }
         self.sample.even_us = self.sample.even_us.saturating_add(even_us);
-        self.sample.closed_us = self.sample.closed_us.saturating_add(gap_us);
-        self.batch.add(gap_us, BOUNDS, now);
+        self.sample.closed_us = self.sample.closed_us.saturating_add(interval_us);
+        self.batch.add(interval_us, BOUNDS, now);
         // With a reserve, batch work must not delay urgent work.
         if !class.is_batch || class.reserve_percent == 0 {
-            self.urgent.add(gap_us, BOUNDS, now);
+            self.urgent.add(interval_us, BOUNDS, now);
         }
     }
 
@@ -357,6 +368,6 @@ impl Refusals {
     }
 }
 
-fn gap_max_us(even_us: i64) -> i64 {
+fn interval_max_us(even_us: i64) -> i64 {
     even_us.saturating_mul(STRETCH_MAX).max(SECOND_US)
 }

@@ -7,7 +7,7 @@ use crate::model::time_change::Rewind;
 
 /// How a job's priority affects its spacing.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Class {
+pub(crate) struct PriorityClass {
     /// Whether its priority is negative.
     pub(crate) is_batch: bool,
     /// The largest reserve among its quotas.
@@ -17,7 +17,7 @@ pub(crate) struct Class {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Schedule {
     pub(super) next_at: Instant,
-    /// What settlements returned after their gaps had passed. It shortens the next gaps.
+    /// What settlements returned after their intervals had passed. It shortens the next intervals.
     saved_us: i64,
 }
 
@@ -34,19 +34,19 @@ pub(super) struct Bounds {
 const SAVED_DIVISOR: i64 = 20;
 
 impl Schedule {
-    /// Adds a gap, or returns part of one if it is negative.
-    pub(super) fn add(&mut self, gap_us: i64, bounds: Bounds, now: Instant) {
-        if gap_us < 0 {
-            let pending_us = self.next_at.since_us(now).min(-gap_us);
+    /// Adds an interval, or returns part of one if it is negative.
+    pub(super) fn add(&mut self, interval_us: i64, bounds: Bounds, now: Instant) {
+        if interval_us < 0 {
+            let pending_us = self.next_at.since_us(now).min(-interval_us);
             self.next_at = self.next_at.plus_us(-pending_us);
             self.saved_us =
-                (self.saved_us - gap_us - pending_us).min(bounds.window_us / SAVED_DIVISOR);
+                (self.saved_us - interval_us - pending_us).min(bounds.window_us / SAVED_DIVISOR);
         } else {
-            let saved_us = self.saved_us.min(gap_us);
+            let saved_us = self.saved_us.min(interval_us);
             self.saved_us -= saved_us;
             let from = self.next_at.max(now.plus_us(-bounds.credit_us));
             self.next_at = from
-                .plus_us(gap_us - saved_us)
+                .plus_us(interval_us - saved_us)
                 .min(now.plus_us(bounds.window_us));
         }
     }

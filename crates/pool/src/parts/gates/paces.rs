@@ -4,7 +4,7 @@ use super::{Applicant, Gates, Need};
 use crate::model::job::ScopeNumber;
 use crate::model::pace::Pace;
 use crate::model::rate::Rate;
-use crate::model::slowdown::Class;
+use crate::model::slowdown::PriorityClass;
 use crate::model::time::Instant;
 
 impl<'a> Gates<'a> {
@@ -52,14 +52,14 @@ impl<'a> Gates<'a> {
         let opens_at = self
             .windows
             .slowdown(scope)?
-            .opens_at(self.class_in(scope, priority));
+            .opens_at(self.priority_class(scope, priority));
         (opens_at > at).then_some(opens_at)
     }
 
-    pub(crate) fn class_in(self, pool: ScopeNumber, priority: i8) -> Class {
+    pub(crate) fn priority_class(self, pool: ScopeNumber, priority: i8) -> PriorityClass {
         let quotas = self.definitions.quotas_above(pool);
         let reserve_percent = quotas.map(|quota| quota.reserve_percent).max();
-        Class {
+        PriorityClass {
             is_batch: priority < 0,
             reserve_percent: reserve_percent.unwrap_or(0).cast_signed(),
         }

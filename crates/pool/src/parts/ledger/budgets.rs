@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::{Ledger, ROW_BYTES};
 use crate::model::calendar::Period;
-use crate::model::ledger::{AccountKey, Amounts, Book, Holder, Position, Reset, Segment};
+use crate::model::ledger::{AccountKey, AccountKind, Amounts, Book, Position, Reset, Segment};
 use crate::model::named_quota::QuotaRate;
 use crate::model::time::Instant;
 
@@ -31,15 +31,15 @@ pub(crate) enum ResetTarget<'a> {
 impl ResetTarget<'_> {
     fn key(self, book: u32) -> AccountKey {
         match self {
-            ResetTarget::Shared => AccountKey::of(book, Holder::Other),
+            ResetTarget::Shared => AccountKey::of(book, AccountKind::Other),
             ResetTarget::Tenant(name) => AccountKey::tenant(book, Arc::clone(name)),
-            ResetTarget::AllTenants => AccountKey::of(book, Holder::AllTenants),
+            ResetTarget::AllTenants => AccountKey::of(book, AccountKind::AllTenants),
         }
     }
 
     fn accounts(self, book: u32) -> impl Iterator<Item = AccountKey> {
-        let rest = matches!(self, ResetTarget::Shared).then_some(Holder::AllTenants);
-        let rest = rest.map(|holder| AccountKey::of(book, holder));
+        let rest = matches!(self, ResetTarget::Shared).then_some(AccountKind::AllTenants);
+        let rest = rest.map(|kind| AccountKey::of(book, kind));
         [self.key(book)].into_iter().chain(rest)
     }
 }

@@ -10,7 +10,7 @@ use core::ops::Bound;
 use super::{Ledger, account_bytes};
 use crate::model::date::DAY_US;
 use crate::model::ledger::{
-    AccountKey, BillingDays, Compaction, DAYS_KEPT_US, Holder, MONTHS_KEPT_US, Segment,
+    AccountKey, AccountKind, BillingDays, Compaction, DAYS_KEPT_US, MONTHS_KEPT_US, Segment,
 };
 use crate::model::time::Instant;
 
@@ -45,7 +45,7 @@ impl Ledger {
 
     /// One entry's share of the maintenance.
     pub(crate) fn compact(&mut self, now: Instant, day_of: BillingDayOf<'_>) {
-        self.expire_annotations(now);
+        self.expire_metadata(now);
         let pass = self.tables.compaction.get(&());
         let Some(Compaction { at, mut reached }) = pass.filter(|it| it.at <= now).cloned() else {
             return;
@@ -60,7 +60,7 @@ impl Ledger {
             let (from, mut days) = match reached.take() {
                 Some((key, days)) => (Bound::Excluded(key), days),
                 None => (
-                    Bound::Included(AccountKey::of(number, Holder::Other)),
+                    Bound::Included(AccountKey::of(number, AccountKind::Other)),
                     BillingDays::default(),
                 ),
             };
@@ -118,10 +118,10 @@ impl Ledger {
         tenant: &Arc<str>,
         day_of: BillingDayOf<'_>,
     ) -> BillingDays {
-        let holders = [None]
+        let tenants = [None]
             .into_iter()
             .chain((!tenant.is_empty()).then_some(Some(tenant)));
-        let pairs = holders.flat_map(|tenant| quotas.iter().map(move |quota| (quota, tenant)));
+        let pairs = tenants.flat_map(|tenant| quotas.iter().map(move |quota| (quota, tenant)));
         let days = pairs.flat_map(|(quota, tenant)| {
             let former = self.former_calendars(quota, tenant).iter();
             former
@@ -165,7 +165,7 @@ impl Ledger {
         let resets = self
             .tables
             .resets
-            .range(AccountKey::of(book, Holder::Other)..);
+            .range(AccountKey::of(book, AccountKind::Other)..);
         let resets = resets.take_while(|(key, _)| key.book == book);
         let ended = resets.filter(|(_, resets)| resets.iter().any(|it| it.sequence < old.young));
         for key in Vec::from_iter(ended.map(|(key, _)| key.clone())) {

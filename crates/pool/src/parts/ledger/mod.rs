@@ -11,14 +11,14 @@
 //! | `segments` | Opens and closes segments, and gives them to new ancestors |
 //! | `budgets` | The count of a budget, and resets |
 //! | `reports` | The sums of a range |
-//! | `annotations` | Credits, former calendars and gaps |
+//! | `metadata` | Credits, former calendars and gaps |
 //! | `deferred` | What was charged under each usage ID |
 //! | `compaction` | Merges old days into months, and drops old months |
 
-mod annotations;
 mod budgets;
 mod compaction;
 mod deferred;
+mod metadata;
 mod postings;
 mod reports;
 mod segments;
@@ -42,7 +42,7 @@ const ACCOUNT_BYTES: usize = 144;
 /// A segment without its lists, and one name in them.
 const SEGMENT_BYTES: usize = 192;
 const NAME_BYTES: usize = 16;
-/// A book, a reset, or the annotations of a quota or tenant without their items.
+/// A book, a reset, or the metadata of a quota or tenant without their items.
 const ROW_BYTES: usize = 384;
 /// A credit, former calendar or gap.
 const ITEM_BYTES: usize = 160;
@@ -64,13 +64,13 @@ struct Index {
     books: SortedMap<Arc<str>, u32>,
     /// For each quota, the books with segments that count for it, and how many.
     members: SortedMap<Arc<str>, SortedMap<u32, u32>>,
-    /// When an item of each row of annotations next expires.
-    expiries: SortedSet<(Instant, annotations::Key)>,
+    /// When an item of each row of metadata next expires.
+    expiries: SortedSet<(Instant, metadata::Key)>,
     /// The hash of each credit's id, and that of its request.
     credit_ids: SortedMap<u64, u64>,
     credits: usize,
     deferred: deferred::DeferredIndex,
-    /// The size of the accounts, segments, resets, annotations and usage IDs.
+    /// The size of the accounts, segments, resets, metadata and usage IDs.
     bytes: usize,
 }
 
@@ -157,8 +157,8 @@ impl Ledger {
         for (_, resets) in self.tables.resets.iter() {
             index.bytes += resets.len() * ROW_BYTES;
         }
-        for (key, annotations) in self.tables.annotations.iter() {
-            index.add_annotations(key, annotations);
+        for (key, metadata) in self.tables.metadata.iter() {
+            index.add_metadata(key, metadata);
         }
         for (key, usage) in self.tables.deferred.iter() {
             index.toggle_usage(*key, usage, true);

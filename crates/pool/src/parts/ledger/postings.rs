@@ -8,8 +8,8 @@ use crate::collections::violations::Required;
 use crate::model::calendar::Period;
 use crate::model::job::JobNumber;
 use crate::model::ledger::{
-    AccountKey, Amounts, AttemptCharge, Book, COLUMNS_MAX, Cells, Column, Gap, Holder, Position,
-    Sums, TENANTS_PER_MONTH_MAX, column,
+    AccountKey, AccountKind, Amounts, AttemptCharge, Book, COLUMNS_MAX, Cells, Column, Gap,
+    Position, Sums, TENANTS_PER_MONTH_MAX, column,
 };
 use crate::model::time::Instant;
 
@@ -222,10 +222,10 @@ impl Ledger {
 }
 
 fn total_at(at: Position) -> AccountKey {
-    let holder = if at.has_tenant {
-        Holder::AllTenants
+    let kind = if at.has_tenant {
+        AccountKind::AllTenants
     } else {
-        Holder::Other
+        AccountKind::Other
     };
-    AccountKey::of(at.book, holder)
+    AccountKey::of(at.book, kind)
 }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::ops::{Bound, Range};
 
 use super::Ledger;
-use crate::model::ledger::{AccountKey, Book, Cells, Column, Holder, Sums, column};
+use crate::model::ledger::{AccountKey, AccountKind, Book, Cells, Column, Sums, column};
 use crate::model::series::Counts;
 use crate::model::time::Instant;
 
@@ -23,8 +23,8 @@ impl<'a> BookReader<'a> {
         &self.book.quota
     }
 
-    pub(crate) fn total(&self, holder: Holder, range: &Range<Instant>) -> Option<Counts> {
-        let key = AccountKey::of(self.number, holder);
+    pub(crate) fn total(&self, kind: AccountKind, range: &Range<Instant>) -> Option<Counts> {
+        let key = AccountKey::of(self.number, kind);
         self.sum(self.ledger.tables.accounts.get(&key)?, range)
     }
 

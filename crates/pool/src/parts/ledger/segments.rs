@@ -153,7 +153,7 @@ impl Ledger {
                 resets.iter_mut().for_each(|it| it.since = it.since.min(to));
             });
         }
-        self.rewind_annotations(to);
+        self.rewind_metadata(to);
         let (pass, migration) = (&mut self.tables.compaction, &mut self.tables.migration);
         pass.change(&(), |pass| pass.at = pass.at.min(to));
         migration.change(&(), |it| it.raised_at = it.raised_at.min(to));

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use crate::collections::table::Table;
 use crate::model::job::JobNumber;
 use crate::model::ledger::{
-    AccountKey, Annotations, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Migration,
-    Reset, Segment, UsageKey,
+    AccountKey, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Metadata, Migration, Reset,
+    Segment, UsageKey,
 };
 use crate::parts::ledger::Ledger;
 use crate::schema::tables::tables;
@@ -36,9 +36,9 @@ tables! {
         write |job, row| (*job, Cow::Borrowed(row)),
         read (job, charge.into_owned());
 
-    annotations: Table<(Arc<str>, Arc<str>), Annotations> as Annotations(key, annotations),
+    metadata: Table<(Arc<str>, Arc<str>), Metadata> as Metadata(key, metadata),
         write |key, row| (key.clone(), Cow::Borrowed(row)),
-        read (key, annotations.into_owned());
+        read (key, metadata.into_owned());
 
     compaction: Table<(), Compaction> as Compaction(pass),
         write |(), pass| (pass.clone()),

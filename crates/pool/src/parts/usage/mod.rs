@@ -8,10 +8,10 @@
 
 mod days;
 mod index;
+mod last_denials;
 mod periods;
 mod reader;
 mod rewind;
-mod shortfalls;
 mod tables;
 mod tenants;
 #[cfg(test)]
@@ -30,8 +30,8 @@ use crate::parts::usage::index::SeriesIndex;
 use crate::parts::usage::tables::UsageTables;
 
 pub(crate) use days::TENANTS_PER_DAY_MAX;
+pub(crate) use last_denials::LastDenial;
 pub(crate) use reader::Reader;
-pub(crate) use shortfalls::Shortfall;
 
 /// One series for each recorded pool or bucket. A series outlives its scope, so it is found by name.
 ///
@@ -48,7 +48,7 @@ pub(crate) struct Usage {
     days: days::DayIndex,
     /// During a batch, the starts that it adds to the totals and open points of each series.
     pending_totals: Option<Vec<(SeriesNumber, Counts)>>,
-    pub(crate) shortfalls: shortfalls::Shortfalls,
+    pub(crate) last_denials: last_denials::LastDenials,
 }
 
 /// A series that the current entry has changed.

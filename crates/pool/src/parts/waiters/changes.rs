@@ -248,7 +248,7 @@ impl Scheduler<'_> {
             if tenant.is_none() {
                 self.waiters.passed.remove(&QueueKey::without_tenant(pool));
             }
-            self.refresh_head(pool);
+            self.refresh_head_without_tenant(pool);
             self.refit_queues(pool, tenant.as_ref());
         }
     }

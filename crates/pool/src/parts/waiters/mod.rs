@@ -110,7 +110,7 @@ pub(crate) struct Waiters {
     ended_backoffs: SortedSet<ScopeNumber>,
     managed: ManagedHeads,
     /// The rows of `head_accounts`, by account.
-    guests: SortedSet<(AccountKey, JobNumber)>,
+    account_pins: SortedSet<(AccountKey, JobNumber)>,
     dormant: managed::dormant::DormantHeads,
     classes: WaiterClasses,
     /// Lone plain heads and class representatives that wait for a rate, as (rate, order, pool).

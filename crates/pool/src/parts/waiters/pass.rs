@@ -1,7 +1,7 @@
 //! A scheduling pass, which follows every command and merges the due heads of both schedulers (S20).
 //!
 //! The caller takes a head from `next_head`, checks its gates, starts or aborts it if it can, and
-//! reports that to `conclude`. The pass is over when `next_head` returns `None`. `budget` is the number
+//! reports that to `apply_verdict`. The pass is over when `next_head` returns `None`. `budget` is the number
 //! of evaluations that the entry has left. Heads that it does not cover stay due for the next entry.
 
 use crate::collections::violations::Required;
@@ -78,7 +78,7 @@ impl Scheduler<'_> {
     }
 
     /// Makes a blocked head wait, or accounts for what its start means for the others.
-    pub(crate) fn conclude(
+    pub(crate) fn apply_verdict(
         &mut self,
         head: &DueHead,
         verdict: Verdict,

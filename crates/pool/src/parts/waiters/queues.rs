@@ -117,11 +117,11 @@ impl Scheduler<'_> {
         if let Some(queue) = tenant_queue {
             self.refresh_managed(queue, first, true);
         }
-        self.refresh_head(pool);
+        self.refresh_head_without_tenant(pool);
     }
 
     /// Updates the head of the pool's queue without a tenant. A new head is due for evaluation.
-    pub(super) fn refresh_head(&mut self, pool: ScopeNumber) {
+    pub(super) fn refresh_head_without_tenant(&mut self, pool: ScopeNumber) {
         let (managed, first) = match self.view().first_without_tenant(pool) {
             Some((first, true)) => (Some(first), None),
             other => (None, other.map(|(first, _)| first)),

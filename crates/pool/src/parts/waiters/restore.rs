@@ -31,10 +31,8 @@ impl Scheduler<'_> {
             }
         }
         self.restore_segments();
-        let guests = self.waiters.tables.head_accounts.iter();
-        self.waiters.guests = guests
-            .map(|(job, account)| (account.clone(), *job))
-            .collect();
+        let pins = self.waiters.tables.head_accounts.iter();
+        self.waiters.account_pins = pins.map(|(job, account)| (account.clone(), *job)).collect();
         for queue in self.waiters.managed_queues() {
             self.index_head(&queue);
         }

@@ -82,7 +82,7 @@ impl Parts {
                 }
             };
             self.scheduler()
-                .conclude(&head, verdict, &mut pass, &mut budget);
+                .apply_verdict(&head, verdict, &mut pass, &mut budget);
         }
         assert_eq!(self.scheduler().view().check_invariants(), Ok(()));
         started

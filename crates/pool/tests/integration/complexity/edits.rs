@@ -3,7 +3,7 @@
 use fermata_pool::steps;
 use fermata_pool::time::Stamp;
 
-use crate::families::long_line::{edits, largest_step, reset, waiting};
+use crate::families::backlog::{edits, largest_step, reset, waiting};
 
 fn count(run: &mut dyn FnMut()) -> u64 {
     let before = steps::taken();

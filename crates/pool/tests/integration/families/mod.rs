@@ -1,10 +1,10 @@
 //! Parents, plans, even sharing and following the vendor (S131–S138).
 
+pub(crate) mod backlog;
 pub(crate) mod callers;
 mod examples;
 mod laws;
 mod ledger;
-pub(crate) mod long_line;
 mod nesting;
 mod shares;
 mod slowdowns;

@@ -20,7 +20,7 @@ impl Scheduler<'_> {
             .tagged_at(job, &account, queue.turn_at(job.priority()));
         let waiters = &mut *self.waiters;
         waiters.tables.head_tags.insert(queue.head, tagged);
-        if account.0 != job.pool && waiters.guests.insert((account.clone(), queue.head)) {
+        if account.0 != job.pool && waiters.account_pins.insert((account.clone(), queue.head)) {
             waiters
                 .tables
                 .head_accounts
@@ -63,7 +63,7 @@ impl Scheduler<'_> {
     /// Closes the accounts and clocks that only a job which has left its queue kept open.
     pub(in crate::parts::waiters) fn close_accounts(&mut self, job: JobNumber, own: &AccountKey) {
         if let Some(account) = self.waiters.tables.head_accounts.remove(&job) {
-            self.waiters.guests.remove(&(account.clone(), job));
+            self.waiters.account_pins.remove(&(account.clone(), job));
             self.close_account(&account);
         }
         self.close_account(own);
@@ -86,7 +86,7 @@ impl Scheduler<'_> {
 
     fn close_account(&mut self, account: &AccountKey) {
         let (waiters, (pool, priority, tenant)) = (&mut *self.waiters, account);
-        if waiters.first_guest_from(account) == Some(account)
+        if waiters.first_pinned_from(account) == Some(account)
             || waiters
                 .queues_of(*pool, tenant.as_ref())
                 .any(|it| waiters.has_priority(&it, *priority))
@@ -142,9 +142,9 @@ impl WaitersView<'_> {
             .definitions
             .subtree(pool)
             .take_while(|it| spans_children || *it == pool);
-        let guest = || self.waiters.first_guest_from(&(pool, priority, None));
+        let pinned = || self.waiters.first_pinned_from(&(pool, priority, None));
         pools.any(|pool| self.waiters.has_queued_at((pool, priority)))
-            || guest().is_some_and(|it| (it.0, it.1) == (pool, priority))
+            || pinned().is_some_and(|it| (it.0, it.1) == (pool, priority))
     }
 }
 
@@ -158,9 +158,9 @@ impl Waiters {
         })
     }
 
-    fn first_guest_from(&self, account: &AccountKey) -> Option<&AccountKey> {
-        let mut guests = self.guests.range((account.clone(), JobNumber(0))..);
-        guests.next().map(|(account, _)| account)
+    fn first_pinned_from(&self, account: &AccountKey) -> Option<&AccountKey> {
+        let mut pins = self.account_pins.range((account.clone(), JobNumber(0))..);
+        pins.next().map(|(account, _)| account)
     }
 
     /// A clock at 0 without debts has no row.

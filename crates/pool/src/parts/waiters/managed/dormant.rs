@@ -81,7 +81,7 @@ impl Waiters {
 
 impl WaitersView<'_> {
     /// Whether an edit that visits the heads of a quota and its descendants would take long.
-    pub(crate) fn has_long_line(self, quota: ScopeNumber) -> bool {
+    pub(crate) fn has_large_backlog(self, quota: ScopeNumber) -> bool {
         let pools = self.gates.definitions.subtree(quota);
         let heads = pools.flat_map(|pool| self.waiters.managed.heads_in(pool));
         heads

@@ -12,7 +12,7 @@ use crate::model::time::Instant;
 const GENERATION_MAX: usize = 5_000;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Shortfall {
+pub(crate) struct LastDenial {
     pub(crate) cost: u64,
     /// The rate's count at that time.
     pub(crate) used: u64,
@@ -20,20 +20,20 @@ pub(crate) struct Shortfall {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Shortfalls {
-    newer: BTreeMap<String, Shortfall>,
-    older: BTreeMap<String, Shortfall>,
+pub(crate) struct LastDenials {
+    newer: BTreeMap<String, LastDenial>,
+    older: BTreeMap<String, LastDenial>,
 }
 
-impl Shortfalls {
-    pub(crate) fn insert(&mut self, window: String, shortfall: Shortfall) {
+impl LastDenials {
+    pub(crate) fn insert(&mut self, window: String, denial: LastDenial) {
         if self.newer.len() == GENERATION_MAX {
             self.older = core::mem::take(&mut self.newer);
         }
-        self.newer.insert(window, shortfall);
+        self.newer.insert(window, denial);
     }
 
-    pub(crate) fn get(&self, window: &str) -> Option<Shortfall> {
+    pub(crate) fn get(&self, window: &str) -> Option<LastDenial> {
         self.newer.get(window).or(self.older.get(window)).copied()
     }
 }

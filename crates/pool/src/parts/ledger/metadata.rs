@@ -6,8 +6,8 @@ use core::ops::Range;
 
 use super::{Budget, ITEM_BYTES, Index, Ledger, ROW_BYTES};
 use crate::model::ledger::{
-    Annotations, CREDITS_MAX, CREDITS_PER_HOLDER_MAX, Credit, DAYS_KEPT_US, FormerCalendar, Gap,
-    MONTHS_KEPT_US,
+    CREDITS_MAX, CREDITS_PER_OWNER_MAX, Credit, DAYS_KEPT_US, FormerCalendar, Gap, MONTHS_KEPT_US,
+    Metadata,
 };
 use crate::model::outcome::Refusal;
 use crate::model::preconditions::check_count;
@@ -24,7 +24,7 @@ fn key(quota: &str, tenant: Option<&Arc<str>>) -> Key {
     (quota.into(), tenant.cloned().unwrap_or_default())
 }
 
-impl Annotations {
+impl Metadata {
     fn next_expiry(&self) -> Option<Instant> {
         let credits = self.credits.first().map(|it| it.at.plus_us(DAYS_KEPT_US));
         let gaps = self.gaps.iter().map(|(_, range)| range.end);
@@ -45,7 +45,7 @@ impl Credit {
 }
 
 impl Index {
-    pub(super) fn add_annotations(&mut self, key: &Key, row: &Annotations) {
+    pub(super) fn add_metadata(&mut self, key: &Key, row: &Metadata) {
         self.expiries
             .extend(row.next_expiry().map(|at| (at, key.clone())));
         self.credit_ids
@@ -54,7 +54,7 @@ impl Index {
         self.bytes += row.bytes();
     }
 
-    fn remove_annotations(&mut self, key: &Key, row: &Annotations) {
+    fn remove_metadata(&mut self, key: &Key, row: &Metadata) {
         if let Some(at) = row.next_expiry() {
             self.expiries.remove(&(at, key.clone()));
         }
@@ -67,25 +67,25 @@ impl Index {
 }
 
 impl Ledger {
-    fn annotations(&self, quota: &str, tenant: Option<&Arc<str>>) -> Option<&Annotations> {
-        let rows = &self.tables.annotations;
+    fn metadata(&self, quota: &str, tenant: Option<&Arc<str>>) -> Option<&Metadata> {
+        let rows = &self.tables.metadata;
         (rows.len() > 0).then(|| rows.get(&key(quota, tenant)))?
     }
 
-    fn annotate(&mut self, key: Key, change: impl FnOnce(&mut Annotations)) {
-        let old = self.tables.annotations.remove(&key);
-        let old = old.inspect(|row| self.index.remove_annotations(&key, row));
+    fn change_metadata(&mut self, key: Key, change: impl FnOnce(&mut Metadata)) {
+        let old = self.tables.metadata.remove(&key);
+        let old = old.inspect(|row| self.index.remove_metadata(&key, row));
         let mut row = old.unwrap_or_default();
         change(&mut row);
-        if row != Annotations::default() {
-            self.index.add_annotations(&key, &row);
-            self.tables.annotations.insert(key, row);
+        if row != Metadata::default() {
+            self.index.add_metadata(&key, &row);
+            self.tables.metadata.insert(key, row);
         }
     }
 
     /// The sum of a budget's credits in its period.
     pub(crate) fn credit(&self, budget: Budget<'_>) -> u64 {
-        let credits = self.annotations(budget.quota, budget.tenant).into_iter();
+        let credits = self.metadata(budget.quota, budget.tenant).into_iter();
         let credits = credits.flat_map(|row| &row.credits);
         let amounts = credits.filter(|it| it.is_of(budget)).map(|it| it.amount);
         amounts.fold(0, u64::saturating_add)
@@ -101,16 +101,16 @@ impl Ledger {
         (quota, tenant): (&str, Option<&Arc<str>>),
         credits: Vec<Credit>,
     ) -> Result<(), Refusal> {
-        let own = self.annotations(quota, tenant);
+        let own = self.metadata(quota, tenant);
         let (own, further) = (own.map_or(0, |it| it.credits.len()), credits.len() - 1);
-        check_count(false, own + further, CREDITS_PER_HOLDER_MAX)?;
+        check_count(false, own + further, CREDITS_PER_OWNER_MAX)?;
         check_count(false, self.index.credits + further, CREDITS_MAX)?;
-        self.annotate(key(quota, tenant), |row| row.credits.extend(credits));
+        self.change_metadata(key(quota, tenant), |row| row.credits.extend(credits));
         Ok(())
     }
 
     pub(crate) fn withdraw_credits(&mut self, budget: Budget<'_>) {
-        self.annotate(key(budget.quota, budget.tenant), |row| {
+        self.change_metadata(key(budget.quota, budget.tenant), |row| {
             let credits = row.credits.iter_mut().filter(|it| it.is_of(budget));
             credits.for_each(|credit| credit.amount = 0);
         });
@@ -120,7 +120,7 @@ impl Ledger {
         &'a self,
         quota: &'a str,
     ) -> impl Iterator<Item = &'a Arc<str>> {
-        let rows = self.tables.annotations.range(key(quota, None)..);
+        let rows = self.tables.metadata.range(key(quota, None)..);
         rows.take_while(move |((of, _), _)| **of == *quota)
             .filter(|((_, tenant), row)| !tenant.is_empty() && !row.credits.is_empty())
             .map(|((_, tenant), _)| tenant)
@@ -131,7 +131,7 @@ impl Ledger {
         quota: &str,
         tenant: Option<&Arc<str>>,
     ) -> &[FormerCalendar] {
-        let row = self.annotations(quota, tenant);
+        let row = self.metadata(quota, tenant);
         row.map_or(&[], |row| &row.calendars)
     }
 
@@ -140,7 +140,7 @@ impl Ledger {
         (quota, tenant): (&str, Option<&Arc<str>>),
         calendar: FormerCalendar,
     ) {
-        self.annotate(key(quota, tenant), |Annotations { calendars, .. }| {
+        self.change_metadata(key(quota, tenant), |Metadata { calendars, .. }| {
             calendars.push(calendar);
             // The one that was in use most briefly is the least likely to have ended a month.
             let used_us = |it: &usize| calendars[*it].until.since_us(calendars[it - 1].until);
@@ -157,7 +157,7 @@ impl Ledger {
         quota: &str,
         range: &Range<Instant>,
     ) -> impl Iterator<Item = &(Gap, Range<Instant>)> + use<'_> {
-        let (gaps, range) = (self.annotations(quota, None).into_iter(), range.clone());
+        let (gaps, range) = (self.metadata(quota, None).into_iter(), range.clone());
         gaps.flat_map(|row| &row.gaps)
             .filter(move |(_, gap)| gap.start < range.end && range.start < gap.end)
     }
@@ -169,7 +169,7 @@ impl Ledger {
         if self.gaps(quota, &range).any(covers) {
             return;
         }
-        self.annotate(key(quota, None), |Annotations { gaps, .. }| {
+        self.change_metadata(key(quota, None), |Metadata { gaps, .. }| {
             let is_full = gaps.len() >= ITEMS_MAX;
             match gaps.iter_mut().rfind(|(known, _)| is_full && *known == gap) {
                 Some((_, last)) => *last = last.start.min(range.start)..last.end.max(range.end),
@@ -178,12 +178,12 @@ impl Ledger {
         });
     }
 
-    pub(super) fn expire_annotations(&mut self, now: Instant) {
+    pub(super) fn expire_metadata(&mut self, now: Instant) {
         for _ in 0..EXPIRED_PER_ENTRY_MAX {
             let Some((_, key)) = self.index.expiries.first().filter(|it| it.0 <= now) else {
                 break;
             };
-            self.annotate(key.clone(), |row| {
+            self.change_metadata(key.clone(), |row| {
                 let is_kept = |at: Instant| at.plus_us(MONTHS_KEPT_US) > now;
                 row.credits.retain(|it| it.at.plus_us(DAYS_KEPT_US) > now);
                 row.calendars.retain(|it| is_kept(it.until));
@@ -192,9 +192,9 @@ impl Ledger {
         }
     }
 
-    pub(super) fn rewind_annotations(&mut self, to: Instant) {
-        for key in Vec::from_iter(self.tables.annotations.iter().map(|(key, _)| key.clone())) {
-            self.annotate(key, |row| {
+    pub(super) fn rewind_metadata(&mut self, to: Instant) {
+        for key in Vec::from_iter(self.tables.metadata.iter().map(|(key, _)| key.clone())) {
+            self.change_metadata(key, |row| {
                 let credits = row.credits.iter_mut().map(|it| &mut it.at);
                 let calendars = row.calendars.iter_mut().map(|it| &mut it.until);
                 credits.chain(calendars).for_each(|at| *at = to.min(*at));
