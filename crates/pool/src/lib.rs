@@ -26,10 +26,16 @@
 //!
 //! - A *scope* is a pool of jobs or a rate bucket.
 //! - A *gate* is a condition for starting: a concurrency slot, a rate, or a server with capacity.
-//! - A *head* is the first job in a pool's queue.
+//! - A *head* is the first job in a queue. It is *due* while it awaits evaluation.
+//! - A job's *order* is its sort key: priority, then launch number.
+//! - A blocked head may *hold* a gate, which reserves it against later jobs.
+//! - A *take* uses rates without running a job, and a *permit* is a job that its caller executes.
+//! - A *budget* is a rate with a calendar period. A job is *oversized* if it exceeds a whole rate.
+//! - A *pace* spreads the starts of a rate evenly over its window.
+//! - A tenant's windows are *packed* in one row, or *expanded* into scopes, as while it waits.
+//! - An API key with `tenants` or `groups` is *confined*: what it adds to shared rates is capped.
 //! - A *waiter class* is a set of plain heads that buckets and servers treat identically.
 //! - A *managed head* has a cost or a quota, or takes turns with tenants. Any other is *plain*.
-//! - A *governed* job is in the pool of a named quota.
 //! - A *job spec* ([`job_spec::JobSpec`]) is the resolved definition that a job was launched with.
 //!
 //! # Complexity

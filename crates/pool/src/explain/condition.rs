@@ -14,9 +14,10 @@ use crate::model::series::{Counts, Step};
 use crate::model::time::{Instant, SECOND_US};
 use crate::query::RateUsage;
 
-/// From this use on, a budget is running out whatever its pace.
+/// A budget that is at least this full is running out, however slowly it is being spent.
 const RUNNING_OUT_PERCENT: u64 = 90;
-/// Below this use, a shared budget that refuses a request says more about that request.
+/// A shared budget that refuses a request counts as spent only if it is at least this full.
+/// Otherwise the request is reported as too costly.
 const SPENT_PERCENT_MIN: u64 = 50;
 /// Permits are failing once this many have failed in ten minutes, and a fifth of the starts.
 const FAILED_PERMITS_MIN: u64 = 10;
@@ -145,7 +146,8 @@ impl Pool {
             .then(|| Cause::RunningOut(usage).of(&id, runs_out_at))
     }
 
-    /// The cost of the job that waits for a rate, or of the request that it last refused if that still stands.
+    /// The cost of the job that waits for a rate, or else of the last denied request if that is
+    /// still relevant.
     fn required_cost(&self, usage: &RateUsage, stall: Option<&Stall>, at: Instant) -> Option<u64> {
         if let Some(Stall::Rate { window, cost, .. }) = stall
             && *window == usage.window

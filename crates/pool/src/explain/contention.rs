@@ -142,7 +142,8 @@ impl Pool {
         }
     }
 
-    /// Whether an earlier job may take a hold over or change what it leaves spare (S92, S93).
+    /// Whether an earlier job may preempt a hold, or change the capacity that it leaves for
+    /// backfilling (S92, S93).
     pub(super) fn may_lose_hold(&self, holder: &ManagedHead, held: Gate) -> bool {
         let is_first = self
             .waiters
@@ -153,7 +154,7 @@ impl Pool {
             Gate::Rate(scope) => self.windows.scope(scope),
             _ => None,
         };
-        // The holder's pool and that of the job which it blocks are two.
+        // Two pools are expected: the holder's and the blocked job's. Only a third can interfere.
         let demand = scope.and_then(|scope| self.waiters.demand().buckets.get(&*scope.name));
         let has_third_pool = demand.is_some_and(|it| it.pools.0.iter().nth(2).is_some());
         self.features().schedules_fairly()

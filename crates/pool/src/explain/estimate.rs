@@ -17,7 +17,7 @@ use crate::model::time::{Calendar, Instant, SECOND_US};
 use crate::parts::gates::Applicant;
 use crate::parts::windows::OverriddenLimit;
 
-/// An inflow of this share of the outflow is too close to tell from a backlog that stays.
+/// From this ratio of arrivals to starts on, a backlog is assumed never to drain.
 const BUSY_MAX: f64 = 0.97;
 
 /// How often the jobs that arrive meanwhile are added, before the rest is extrapolated.
@@ -58,7 +58,7 @@ impl Pool {
         let (by_rates, binding) = self.estimate_by_rates(head, work, (at, from), calendar);
         let allowed = binding.filter(|(load, _)| !work.limits_differ && !load.is_tenants);
         let allowed = allowed.map(|(load, units_per_s)| units_per_s * work.jobs / load.units);
-        // The first window of a backlog has starts, but no pace yet.
+        // In the first window of a backlog, there are too few starts to measure its throughput.
         let started = pace.or_else(|| {
             let window_us = binding?.0.window.rate.length_us();
             Some(traffic?.recent_starts_per_s(window_us, at))
@@ -91,7 +91,8 @@ impl Pool {
         let drain = match (by_rates, pace) {
             _ if work.limits_differ || awaits_settlement => Drain::Unknown,
             (None, _) => Drain::Never,
-            // No start has shown this quota's share yet, so it is done when its relatives are.
+            // This quota's share of the rate is not known yet, so assume that it drains with its
+            // related quotas.
             (Some(_), None) if has_relatives && matches!(gate, Gate::Rate(_)) => {
                 let all = self.with_relatives(head, work.clone());
                 let (time, _) = self.estimate_by_rates(head, &all, (at, from), calendar);

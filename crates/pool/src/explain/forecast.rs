@@ -171,7 +171,8 @@ impl Forecast {
 
     /// The gate that a head waits for, given the first that blocks it.
     pub(crate) fn awaited(&self, first: Gate, at: Instant) -> Gate {
-        // The slot separates a tenant's rates from the others.
+        // A slot gate lies between a tenant's rates and the shared ones, so this compares only one
+        // group.
         let from_first = self
             .gates
             .iter()

@@ -32,7 +32,8 @@ impl Pool {
         self.forecast_after(job, job, starts, at, calendar)
     }
 
-    /// [`Pool::forecast`] once `evaluated` has given its settings to the windows of takes (S89).
+    /// [`Pool::forecast`], assuming that the buckets which only takes have used get the settings of
+    /// the job `evaluated` (S89).
     pub(super) fn forecast_after(
         &self,
         evaluated: &Applicant,
@@ -50,7 +51,8 @@ impl Pool {
             slot.into_iter().chain([Gate::Rate(scope)])
         });
 
-        // The pool's rate stands in for a tenant's that has no scope and is too small.
+        // A tenant's unused rate has no gate. If the cost exceeds that rate, use the pool's gate
+        // instead.
         let of_tenant = self.gates().tenant_needs_of(applicant).filter_map(|need| {
             let stand_in = need.exceeds_unused_rate().then_some(applicant.pool);
             need.scope.or(stand_in).map(Gate::Rate)

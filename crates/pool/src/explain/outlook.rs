@@ -277,7 +277,7 @@ impl Pool {
         let work = self.workload_before(job, pool, at);
         let mut drain = self.estimate(head, &work, at, calendar).drain;
         if drain == Drain::Never {
-            // However many jobs arrive, the queue keeps its turn.
+            // Fair queueing still serves this queue, however many jobs arrive in others.
             drain = self
                 .estimate(head, &work.without_inflow(), at, calendar)
                 .drain;

@@ -45,7 +45,8 @@ pub enum Cause {
     Short(JobRate),
     /// This earlier job has first claim on the rate.
     Reserved(Arc<str>),
-    /// The rate spreads its starts: at this count for its vendor, or else for competing tenants.
+    /// The rate is paced: at this count because of the vendor's limit, or with `None` to share it
+    /// among tenants.
     Paced(Option<u64>),
 }
 

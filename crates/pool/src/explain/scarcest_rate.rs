@@ -34,7 +34,7 @@ fn requests_left(available: u64, reserve: u64, cost: u64) -> u64 {
     units.checked_div(cost).unwrap_or(u64::MAX)
 }
 
-/// Finding the recovery searches the window, so only a tie pays for it.
+/// Finding the recovery time searches the window, so it is computed only to break a tie.
 fn scarcest_by<T>(
     rates: impl IntoIterator<Item = T>,
     left: impl Fn(&T) -> u64,

@@ -10,7 +10,8 @@ use crate::parts::gates::RateOwner;
 
 /// With more running jobs than this, a settlement is assumed to help.
 const SCANNED_MAX: usize = 256;
-/// How long the result of background work is expected soon. The caller that waits may be the one to read it.
+/// For this long, background work is expected to be settled soon. The waiting caller may be the one
+/// that fetches its result.
 const UNREAD_US_MAX: i64 = 60 * SECOND_US;
 
 impl Pool {

@@ -60,7 +60,7 @@ impl Pool {
         let own_share = work.share(|load| load.units / work.own_jobs);
         self.add_other_queues(job, &mut work, |queue, share| {
             let through = rank(queue, order(priority.saturating_sub(1), JobNumber(0))) as f64;
-            // In a quota, each tenant gets the same supply instead of as many turns (S95).
+            // In a quota, tenants get equal service time instead of equal numbers of starts (S95).
             let by_cost = job.quota.is_some() && share > 0.0 && own_share > 0.0;
             let turns = if by_cost {
                 turns * own_share / share
@@ -151,7 +151,8 @@ impl Pool {
         self.units_before(queue, window, u64::MAX).expected / jobs.max(1) as f64
     }
 
-    /// Adds jobs of the pool's other queues. `count` says how many, given the share of one job.
+    /// Adds jobs of the pool's other queues. `count` says how many, given the service time of one
+    /// job.
     fn add_other_queues(
         &self,
         job: &Applicant,

@@ -41,7 +41,7 @@ pub enum Attribute {
     Costs(Vec<Cost>),
     /// The tenant of a launch (S69).
     Tenant(Arc<str>),
-    /// A launch or event drops the `rate` limits of later places in S7 (S73).
+    /// A launch or event drops the `rate` limits that it would inherit (S7, S73).
     NoInheritedRates,
     /// A completed attempt was throttled (S67).
     Throttle(Throttle),

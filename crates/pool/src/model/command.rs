@@ -293,7 +293,7 @@ pub enum Command {
         event: Box<Event>,
         /// The required current revision; 0 means create only.
         if_revision: Option<u64>,
-        /// Whether the `rate` limits of later places in S7 apply.
+        /// Whether the event inherits the `rate` limits of its node, category and settings (S7).
         inherit_rates: bool,
     },
     /// Format 2's [`Command::PutOverride`] with [`Attribute::Count`].

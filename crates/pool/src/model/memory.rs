@@ -26,7 +26,7 @@ pub(crate) const GRACE_BYTES_MAX: u64 = 32 << 20;
 /// Permits may exceed the budget by one part in this many, so that the backlog of one
 /// quota does not stop the others (S123).
 pub(crate) const PERMIT_HEADROOM_DIVISOR: u64 = 16;
-/// A pool with this many waiters gets none of that room. One client's line has about half as many.
+/// A pool with this many waiters gets none of that room. One client queues about half as many.
 pub(crate) const HEADROOM_WAITERS_MAX: usize = 500;
 
 /// A job's row, id, index entries and a typical meta log.

@@ -1,7 +1,7 @@
 //! Spreads the starts of a quota's rate evenly over time (S134, S135). Stored since format 4.
 //!
-//! A pace is a second condition beside the rate's window. Time earns units, and a job starts once its
-//! cost has been earned.
+//! A *pace* is a token bucket with a small burst, which a job must pass besides the rate's window.
+//! It *earns* units as time passes, and a job starts once its cost has been earned.
 
 use serde::{Deserialize, Serialize};
 

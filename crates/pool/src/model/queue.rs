@@ -55,11 +55,12 @@ pub struct ManagedQueue {
     pub head: JobNumber,
     /// The gate that blocked the head, or [`Gate::Due`].
     pub gate: Gate,
-    /// The turn at each priority. Without one, the launch order applies.
+    /// The queue's round-robin position at each priority. Without one, the launch order applies.
     pub turns: Vec<(i8, Turn)>,
 }
 
-/// A position after all jobs launched and turns taken before it.
+/// A queue's round-robin position: behind all jobs launched, and all queues served, before it was
+/// assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Turn {
     /// The last job launched.
@@ -68,7 +69,8 @@ pub struct Turn {
     pub sequence: u64,
 }
 
-/// What a managed head has cleared and keeps (S93, S94).
+/// The gates that a managed head has already waited for, and those that it holds against starvation
+/// (S93, S94).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HeadGates {
@@ -96,7 +98,7 @@ pub(crate) struct Reservation {
     pub(crate) max_jobs: Option<u32>,
 }
 
-/// The place and tag of a head in a quota's pool (S95).
+/// The virtual finish time of a quota's head, and its position among the heads of all pools (S95).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Tagged {
@@ -104,7 +106,7 @@ pub struct Tagged {
     pub(crate) tag: u64,
 }
 
-/// A position among all jobs and turns, by priority first.
+/// A position in the order of all queue heads: by priority, then by launch or round-robin order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Place {
     /// The queue order of the job, or of the one that its turn follows.
@@ -116,7 +118,7 @@ pub(crate) struct Place {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     pub(crate) place: Place,
-    /// 0 outside quotas.
+    /// The virtual finish time; 0 outside quotas.
     pub(crate) tag: u64,
     pub(crate) job: JobNumber,
 }
@@ -184,7 +186,8 @@ impl Rank {
     }
 }
 
-/// A tenant's queues of jobs, takes and free jobs in a pool.
+/// A tenant's three queues in a pool: for jobs, for takes, and for jobs that cannot spend some
+/// unit.
 pub(crate) fn queues_of(pool: ScopeNumber, tenant: Option<&Arc<str>>) -> [QueueKey; 3] {
     [
         QueueOwner::Pool(pool),

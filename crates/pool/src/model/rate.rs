@@ -28,7 +28,8 @@ pub(crate) struct RateOverride {
     window_s: Option<u32>,
     /// Whether the count may exceed the format 1 bound of sliding windows (S68).
     is_large: bool,
-    /// A quota's override from format 4 keeps a small burst small, and admits larger costs (S125).
+    /// From format 4, a quota's override scales a bucket's burst instead of replacing it, and
+    /// admits larger costs (S125).
     pub(crate) belongs_to_quota: bool,
     /// What credits add to a budget whose count is not overridden (S151).
     pub(crate) credit: u64,

@@ -15,7 +15,7 @@ pub(crate) enum Resource {
     Bucket(Arc<str>),
     /// The servers of these targets that have this much free capacity.
     Servers(Arc<[Box<str>]>, u32),
-    /// What takes have in place of a quota's slots: only a hold closes it (S86).
+    /// Takes need no slot, so they wait here in its place. Only a pause blocks them (S86).
     Takes(ScopeNumber),
     /// A tenant's slots in the quota of a pool.
     TenantSlots(ScopeNumber, Arc<str>),

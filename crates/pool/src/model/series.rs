@@ -218,7 +218,7 @@ impl Counts {
         self.wait_max_us = self.wait_max_us.min(self.wait_us);
     }
 
-    /// One size for all sums, which is additive.
+    /// Combines all sums into one additive number, by which tenants are compared.
     pub(crate) fn weight(&self) -> u64 {
         let units = self.units.iter().map(|(_, amount)| *amount);
         let events = self.starts + self.failures + self.throttles + self.backoffs + self.denials;
@@ -290,7 +290,7 @@ impl Peaks {
     pub(crate) fn raise_rate(&mut self, sample: &RateSample) {
         let is_same = |it: &&mut RateSample| it.span == sample.span && it.unit == sample.unit;
         if let Some(peak) = self.rates.iter_mut().find(is_same) {
-            // A limit of 0 is a hold, which says nothing about how close the usage came.
+            // A limit of 0 is a pause, which says nothing about how close the usage came.
             let rank = |it: &RateSample, other: &RateSample| {
                 let share = u128::from(it.used) * u128::from(other.limit);
                 (it.limit > 0, share, it.used)
@@ -400,7 +400,8 @@ pub(crate) struct OpenPoint {
 /// A tenant of an open point.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrackedTenant {
-    /// The most weight that it can have had before this row was added.
+    /// The Space-Saving error bound: the most weight that the tenant can have had before it was
+    /// tracked.
     pub(crate) floor: u64,
     pub(crate) counts: Counts,
 }

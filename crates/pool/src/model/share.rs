@@ -1,4 +1,4 @@
-//! The stored state of turns by cost (S95). All amounts are microseconds of a quota's supply.
+//! The stored state of fair queueing (S95). Virtual time is in microseconds of a quota's service.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -6,30 +6,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::job::ScopeNumber;
 
-/// The largest share, and the furthest that an account is ahead of its clock: 32 days.
+/// The longest service time of a job, and the furthest that a tenant's virtual time leads its
+/// quota's: 32 days.
 pub(crate) const SHARE_US_MAX: u64 = 32 * 86_400_000_000;
 
-/// Maximum number of idle tenants whose debt a clock remembers. Part of the format.
+/// Maximum number of idle tenants whose virtual time is remembered. Part of the format.
 const DEBTS_MAX: usize = 16;
 
 /// A tenant, or `None` for the work without one.
 pub(crate) type Tenant = Option<Arc<str>>;
 
-/// The pool and priority of a clock, and a tenant.
+/// Identifies a tenant's virtual time by the quota's pool, the priority and the tenant.
 pub(crate) type AccountKey = (ScopeNumber, i8, Tenant);
 
 /// The virtual time of one priority of a quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ShareClock {
-    /// The highest tag that has started.
+    /// The highest virtual finish time of any job that has started.
     pub(crate) now: u64,
-    /// Tenants without an account that are ahead of the clock, highest first.
+    /// The virtual times of idle tenants that are later than `now`, latest first. Without them, a
+    /// tenant that used more than its share could clear that debt by emptying its queue.
     debts: Vec<(Tenant, u64)>,
 }
 
 impl ShareClock {
-    /// The amount at which a tenant's account would open.
+    /// The virtual time at which an idle tenant resumes.
     pub(crate) fn opening_balance(&self, tenant: &Tenant) -> u64 {
         let debt = self.debts.iter().find(|(of, _)| of == tenant);
         debt.map_or(self.now, |(_, debt)| *debt)
@@ -40,7 +42,8 @@ impl ShareClock {
         self.debts.retain(|(_, debt)| *debt > self.now);
     }
 
-    /// Replaces what is remembered of a tenant without an account.
+    /// Records an idle tenant's virtual time if it is later than the quota's, and otherwise forgets
+    /// it.
     pub(crate) fn remember(&mut self, tenant: &Tenant, balance: u64) {
         self.debts.retain(|(of, _)| of != tenant);
         if balance > self.now {

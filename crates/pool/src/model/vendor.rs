@@ -55,7 +55,7 @@ pub(crate) struct Vendor {
     /// When the call of the latest reading began.
     read_at: Instant,
     refused_at: Instant,
-    /// When the guess last changed.
+    /// When the limit that is inferred from refusals last changed.
     guessed_at: Instant,
 }
 
@@ -115,7 +115,7 @@ impl Vendor {
             .min_by_key(|limit| limit.count)
     }
 
-    /// Forgets what has expired, and raises the guess by a twentieth once per step.
+    /// Forgets what has expired, and raises the inferred limit by a twentieth once per step.
     pub(crate) fn advance(&mut self, rate: &Rate, now: Instant) {
         self.reported.take_if(|limit| limit.until <= now);
         self.guessed.take_if(|limit| limit.until <= now);
@@ -151,7 +151,8 @@ impl Vendor {
         let count = left.map_or(limit, |left| {
             limit.min(scale(left, rate.length_us(), window_us / 10 + age_us))
         });
-        // Good news raises the pace but does not end it, or a backlog would use up the limit at once.
+        // A reading with more room raises the pace but does not end it, or a backlog would use up
+        // the limit at once.
         let until = if is_used_up || count < rate.count {
             call.now.plus_us(READING_STEPS * step_us(rate))
         } else {
@@ -169,7 +170,8 @@ impl Vendor {
         is_used_up.then(|| call.began_at.plus_us(pause_us))
     }
 
-    /// Lowers the guess by a fifth if the refusal is a repeated one, to no less than a tenth of the rate.
+    /// Lowers the inferred limit by a fifth if the refusal is a repeated one, to no less than a
+    /// tenth of the rate.
     pub(crate) fn refuse(&mut self, rate: &Rate, call: Call) {
         // The calls that were under way at the last refusal are part of it.
         if call.began_at <= self.refused_at {

@@ -16,7 +16,8 @@ use crate::model::time::{Instant, SECOND_US};
 use crate::parts::usage::Reader;
 use crate::query::quotas::RateUsage;
 
-/// The shortest time over which a pace is measured, so that one early start is not a trend.
+/// The shortest time over which the spending rate is measured, so that one early start is not a
+/// trend.
 const PACE_US_MIN: i64 = 3_600 * SECOND_US;
 
 /// Whether a tenant may be named. The others count as [`UsageHistory::other`].
@@ -106,8 +107,8 @@ pub struct HistoryOptions {
 }
 
 impl Reader<'_> {
-    /// The figures of each period, newest first. A quiet one has the levels that the next point
-    /// found.
+    /// The figures of each period, newest first. An idle period has no point, so its gauges come
+    /// from the next one.
     fn figures(&self, range: Range<Instant>) -> impl Iterator<Item = (Instant, Figures)> {
         let mut later = self.periods(range.end..self.series.minute.plus_us(1));
         let next = later.find_map(|at| self.point(at));

@@ -248,7 +248,8 @@ impl Pool {
         series.is_some_and(|(_, series)| series.created_at > at)
     }
 
-    /// The range of a report, widened to whole periods except at a midnight, and the part of it that cuts no cell.
+    /// The range of a report, widened to whole periods except at a midnight, and the part of it for
+    /// which the ledger has exact sums.
     fn whole_days(
         &self,
         quota: &str,

@@ -208,9 +208,10 @@ rows! {
     Nesting(JobNumber, Cow<'a, Nesting>) since PARENT_LIMITS;
     /// The separate overrides of a quota's `max` and first rate (S141).
     SplitOverride(ScopeNumber, Cow<'a, SplitOverride>) since LIMIT_OVERRIDES;
-    /// The account in an ancestor from which a queued job has had its tag (S144).
+    /// The fair queueing account in an ancestor from which a queued job's finish tag was computed
+    /// (S144).
     HeadAccount(JobNumber, (ScopeNumber, i8, Option<Arc<str>>)) since PARENT_LIMITS;
-    /// A rate whose pace shares it with a backlog of negative priority (S146).
+    /// A rate that is paced only for negative priorities (S146).
     BatchPace(ScopeNumber) since PARENT_LIMITS;
     /// A queue whose head is not evaluated until an edit is over (S147).
     DormantQueue(QueueKey) since PARENT_LIMITS;
@@ -228,13 +229,13 @@ rows! {
     AttemptCharge(JobNumber, Cow<'a, AttemptCharge>) since LEDGER;
     /// The credits, former calendars and gaps of a quota, or of one of its tenants (S151, S153).
     Metadata((Arc<str>, Arc<str>), Cow<'a, Metadata>) since LEDGER;
-    /// The ledger's daily pass (S148).
+    /// The progress of the ledger's daily compaction (S148).
     Compaction(Compaction) since LEDGER;
     /// The ledger's migration, while it lasts (S155).
     LedgerMigration(Migration) since LEDGER;
     /// What credits add to a budget's window, and until when (S151).
     WindowCredit(ScopeNumber, (u64, Instant)) since LEDGER;
-    /// The units that a quota declares, and those that it remembers (S149).
+    /// The units that a quota declares, and the former ones that it still accepts (S149).
     QuotaUnits(ScopeNumber, [Vec<Box<str>>; 2]) since LEDGER;
     /// The billing day of a tenant in a quota (S152).
     BillingDay((ScopeNumber, Arc<str>), u8) since LEDGER;

@@ -39,7 +39,7 @@ enum Posting<'a> {
     Now(&'a LedgerSettlement<'a>),
     /// With a charge under its usage ID (S162).
     Later,
-    /// It has no quota, or the format no ledger.
+    /// The job has no quota, or the format has no ledger.
     Never,
 }
 

@@ -40,7 +40,7 @@ pub(super) fn units_of(job: &Applicant) -> SmallVec<[(&str, i64); 4]> {
     units
 }
 
-/// A budget that may count another amount than was spent.
+/// A budget whose count may differ from what was spent, and so may need an adjustment.
 enum Target<'a> {
     /// A shared or per-tenant budget that exists.
     Rate(Need<'a>, Period),
@@ -52,7 +52,7 @@ enum Target<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Reported<'a> {
     pub(crate) costs: &'a [Cost],
-    /// The same after a confined key's were lowered.
+    /// The same costs, capped if the key is restricted to tenants or groups.
     pub(crate) confined: &'a [Cost],
     pub(crate) is_confined: bool,
 }
@@ -200,7 +200,8 @@ impl Pool {
         }
     }
 
-    /// How much a confined key may add to a budget that does not exist yet.
+    /// How much a key that is restricted to tenants or groups may add to a budget that does not
+    /// exist yet.
     fn future_room(&self, job: &Applicant, unit: &str, of: Option<(usize, Period)>) -> i64 {
         let pool = of.and_then(|(depth, _)| job.pools().nth(depth));
         let period = of.map_or(Period::Month, |(_, period)| period);

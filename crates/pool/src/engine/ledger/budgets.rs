@@ -54,7 +54,7 @@ impl Pool {
         }
     }
 
-    /// Follows the creation of a scope that may be a tenant's budget.
+    /// Call this after creating a scope. If it is a tenant's, the tenant's budgets are loaded.
     pub(crate) fn load_window(&mut self, scope: ScopeNumber) -> Option<()> {
         let (pool, tenant) = self.gates().tenant_at(scope)?;
         self.load_tenant(pool, &tenant);
@@ -128,8 +128,8 @@ impl Pool {
             && self.ledger.gaps(quota, &recent).all(|it| it.0 != Gap::Full)
     }
 
-    /// Makes a budget's window and credit those of the ledger. A tenant must be expanded. Where the ledger
-    /// may lack spending, the window keeps what it has carried over.
+    /// Sets a budget's window and credit from the ledger. A tenant's windows must be in scopes. If
+    /// the ledger may be incomplete, the window keeps at least its current count.
     pub(super) fn reload_budget(&mut self, owner: RateOwner<'_>, rate: &QuotaRate) -> Option<()> {
         let stored = Arc::clone(self.definitions.quota_at(owner.0)?);
         let (budget, ends_at) = self.gates().budget(owner, rate, self.now())?;
@@ -194,7 +194,8 @@ impl Pool {
         quotas
     }
 
-    /// Changes the window of each budget that counts a position by what the ledger has just added there.
+    /// Applies a change that the ledger has just recorded at `at` to the window of each budget that
+    /// counts it.
     pub(super) fn adjust_budgets(
         &mut self,
         quotas: &Quotas,

@@ -20,7 +20,7 @@ use crate::model::series::Activity;
 use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
 
-/// What a report changes, worked out before any window does.
+/// The changes that a completion's report makes to the ledger, computed before any window changes.
 pub(crate) struct LedgerSettlement<'a> {
     charge: AttemptCharge,
     changes: Vec<(&'a str, Amounts)>,
@@ -57,7 +57,8 @@ impl Amounts {
         }
     }
 
-    /// Whether the change of one unit is an overrun. Adjustments decide only if its spending is the same.
+    /// Whether this change raises a unit's count. If the spending is unchanged, the budget
+    /// adjustments decide.
     fn is_overrun(&self) -> bool {
         let mut values = [&self.common, &self.shared, &self.tenant]
             .into_iter()
@@ -207,7 +208,8 @@ impl Pool {
             .quota
             .as_ref()
             .and_then(|it| self.ledger.book_of(&it.quota.name));
-        // The columns of the changes are those of the start's book.
+        // Column numbers differ between books, and the changes use those of the book that the start
+        // was charged to.
         let has_left = book != Some(charge.position.book)
             || charge.ancestors.iter().any(|it| job.level(*it).is_none());
         for (_, change) in changes {

@@ -44,7 +44,8 @@ impl Pool {
             estimate: Some(self.ledger.take_charge(job.number())?),
         };
         if let Some(known) = self.ledger.usage(key) {
-            // A reader, or an earlier attempt with the same result, has been charged for the work.
+            // This ID was already charged, by a caller that fetched the result or by an earlier
+            // attempt.
             let mut costs = with_amounts(&known.costs, |_| 0);
             costs.retain(|cost| *cost.window != *UNIT_DEFAULT);
             self.settle_usage(job.clone(), &mut usage, &costs, None);
@@ -84,7 +85,7 @@ impl Pool {
             costs: Vec::new(),
             ..request.clone()
         };
-        // If the work's quota was deleted, the reader's pays.
+        // If the work's quota was deleted, the quota that this request names pays.
         if self.definitions.pool_of_quota(&usage.quota).is_some() {
             payer.quota = (*usage.quota).into();
         }

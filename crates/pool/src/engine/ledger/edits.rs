@@ -1,4 +1,5 @@
-//! Follows the edits that change what a budget counts: its period, or the quotas under it (S150, S153).
+//! Handles the edits that change what a budget counts: its period, or the quotas under it (S150,
+//! S153).
 //!
 //! None of them changes what was spent, so each ends by reloading budgets from the ledger.
 
@@ -16,7 +17,7 @@ use crate::model::named_quota::{Quota, QuotaRate, pool_of};
 use crate::model::time::Instant;
 use crate::schema::header::StoredQuota;
 
-/// A new parent takes this much of its children's past, which covers any current period.
+/// A new parent counts its children's spending this far back, which covers any current period.
 const ADOPTED_US: i64 = 32 * DAY_US;
 
 /// What the quotas under an edited one had before the edit.
@@ -27,7 +28,7 @@ struct Before {
     calendar: (Box<str>, u8),
     /// When the current month of that calendar began.
     month_start: Instant,
-    /// The units that its costs could name, those that it only remembered first.
+    /// The units that its costs could name, former units first.
     units: Vec<Box<str>>,
 }
 
@@ -70,7 +71,7 @@ impl Pool {
         BeforeEdit(before.collect())
     }
 
-    /// Follows the storing of a quota, whose windows have been carried over as for any other rate.
+    /// Call this after storing a quota and carrying its windows over.
     pub(crate) fn after_edit(
         &mut self,
         pool: ScopeNumber,
@@ -235,7 +236,7 @@ impl Pool {
         Some(())
     }
 
-    /// Follows a calendar whose boundaries have moved.
+    /// Reloads the budgets of a time zone after its calendar's boundaries have moved.
     pub(crate) fn reload_zone(&mut self, zone: &str) {
         let is_in_zone = |(name, _): (&str, Period)| split_calendar_name(name).0 == zone;
         let quotas = self.definitions.quotas_by_pool();
@@ -253,7 +254,8 @@ impl Pool {
         Some(())
     }
 
-    /// Reloads the shared budgets, and those of the tenants that need scopes. The others are unloaded.
+    /// Reloads the shared budgets, and those of the tenants that need scopes. Other tenants reload
+    /// theirs on their next use.
     pub(crate) fn reload_quota(&mut self, pool: ScopeNumber) -> Option<()> {
         self.reload_shared(pool);
         let stored = Arc::clone(self.definitions.quota_at(pool)?);

@@ -33,7 +33,8 @@ fn sequence_of(hour: Instant) -> u64 {
 }
 
 impl Pool {
-    /// Follows the rise to format 5. The current hour goes on growing, so it is moved at once.
+    /// Begins the migration on the upgrade to format 5. The current hour still changes, so it is
+    /// moved at once.
     pub(crate) fn begin_ledger(&mut self) {
         let now = self.now();
         let names = self.usage.recorded_names().filter_map(|name| {
@@ -165,7 +166,7 @@ impl Pool {
                     tenants.last().cloned().map(MigrationStep::Budgets)
                 }
             };
-            // Books that were opened after the rise have no history to move.
+            // Books that were opened after the upgrade have no history to move.
             let next_book = self.ledger.book_from(book + 1).map(|(number, _)| number);
             let next_book =
                 next_book.filter(|it| self.ledger.segment_at(*it, FIRST_SEQUENCE).is_some());

@@ -23,7 +23,7 @@ impl Pool {
         self.features().has_ledger() && !self.is_partial
     }
 
-    /// One entry's share of the migration and compaction.
+    /// Does the bounded part of the migration or compaction that one log entry may do.
     pub(crate) fn maintain_ledger(&mut self) {
         if !self.keeps_ledger() {
             return;

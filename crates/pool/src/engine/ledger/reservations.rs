@@ -10,7 +10,7 @@ use crate::model::job::JobNumber;
 use crate::model::ledger::{Amounts, AttemptCharge, Column, Entries};
 
 impl Pool {
-    /// Must precede an attempt's settlement, and its end. A repeat changes nothing.
+    /// Call this before an attempt is settled or ends. A second call changes nothing.
     pub(crate) fn release_reservation(&mut self, job: JobNumber) -> Option<()> {
         let costs = Arc::clone(find_attribute!(self.jobs.attributes(job), CostsMax)?);
         let mut charge = self.ledger.take_charge(job)?;

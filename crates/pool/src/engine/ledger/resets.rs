@@ -13,7 +13,7 @@ use crate::model::ledger::Reset;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::parts::ledger::ResetTarget;
 
-/// No month is longer, even with a change of the clocks.
+/// No month is longer, even with a daylight saving change.
 const MONTH_US_MAX: i64 = 32 * DAY_US;
 
 impl Pool {
@@ -52,8 +52,9 @@ impl Pool {
         self.post_reset_of(pool, &[target], &|rate| rate.is_named_by(&window))
     }
 
-    /// A wrong charge is in the total and in its tenant's account, so a reset of both also covers the one
-    /// that has no budget yet.
+    /// Records the reset for every target, even one that has no budget yet. A wrong charge is in
+    /// both the total and its tenant's account, and must not reappear in a budget that is added
+    /// later.
     fn post_reset_of(
         &mut self,
         pool: ScopeNumber,

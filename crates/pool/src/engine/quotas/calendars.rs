@@ -44,7 +44,8 @@ impl Pool {
         Ok(Outcome::Done)
     }
 
-    /// The zones and periods that quotas need but have no calendar for, as after the rise to format 4.
+    /// The zones and periods that quotas need but have no calendar for, as after the upgrade to
+    /// format 4.
     #[must_use]
     pub fn missing_calendars(&self) -> BTreeSet<(Box<str>, Period)> {
         let needed = self

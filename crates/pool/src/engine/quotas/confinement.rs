@@ -79,7 +79,8 @@ impl Pool {
             .then_some(&rate.unit)
     }
 
-    /// Whether a quota's rate is a budget over a descendant's rate of its unit, or is such a rate.
+    /// Whether this rate is a budget whose unit a descendant also limits, or an ancestor has a
+    /// budget of its unit.
     fn guards_a_budget(&self, pool: ScopeNumber, rate: &QuotaRate) -> bool {
         let rates_of = |pool| {
             let stored = self.definitions.quota_at(pool).into_iter();

@@ -28,7 +28,7 @@ struct Search<'a> {
 }
 
 impl Pool {
-    /// Follows a change that may have lowered a concurrency limit.
+    /// Schedules a deadlock check after a change that may have lowered a concurrency limit.
     pub(crate) fn recheck_nested_waits(&mut self) {
         self.unchecked_waits
             .extend(self.jobs.all_nested().take(RECHECKED_MAX));

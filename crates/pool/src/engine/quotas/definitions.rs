@@ -114,7 +114,7 @@ impl Pool {
         Ok(Outcome::Stored { revision })
     }
 
-    /// The definition that a command stores, with the units that the quota remembers.
+    /// The definition that a command stores, with the quota's former units.
     pub(crate) fn edited_definition(&self, quota: &Quota, attributes: &[Attribute]) -> Quota {
         let old = self.definitions.quota_named(&quota.name).ok();
         Quota {
@@ -123,8 +123,8 @@ impl Pool {
         }
     }
 
-    /// Frees the slots and clocks that a quota's jobs used in its former ancestors, and rechecks the
-    /// holders in the new ones, where its running jobs now count.
+    /// Frees the slots and virtual clocks that a quota's jobs used in its former ancestors, and
+    /// rechecks the holders in the new ones, where its running jobs now count.
     fn change_ancestors(&mut self, quota: ScopeNumber, ancestors: &[ScopeNumber]) {
         if !self.features().bounds_edits() {
             return;

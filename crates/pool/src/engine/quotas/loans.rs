@@ -24,7 +24,7 @@ impl Pool {
         }
     }
 
-    /// Precedes the end of any job.
+    /// Ends a nested permit's loans and removes its row. Call this before any job ends.
     pub(crate) fn unnest(&mut self, number: JobNumber) {
         if self.jobs.nesting(number).is_some() {
             self.end_loans(number);
@@ -32,7 +32,8 @@ impl Pool {
         }
     }
 
-    /// Precedes the admission or requeue of any job.
+    /// Lets a nested permit ask for its enclosing permits' slots. Call this before any job is
+    /// admitted or requeued.
     pub(crate) fn request_loans(&mut self, number: JobNumber) {
         if let Some(enclosing) = self.jobs.nesting(number).map(|it| it.enclosing)
             && let Some(job) = self.gates().applicant(number)

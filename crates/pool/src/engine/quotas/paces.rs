@@ -45,7 +45,7 @@ impl Pool {
             && keeps_following
             && before.len() == after.len()
             && before.iter().all(|rate| after.contains(rate));
-        // A budget has no part in a slowdown, so topping it up must not end one.
+        // Slowdowns do not depend on budgets, so raising a budget must not end one.
         let has_short_rates_of = |one: &[QuotaRate], other: &[QuotaRate]| {
             other
                 .iter()
@@ -92,8 +92,8 @@ impl Pool {
         }
     }
 
-    /// Whether a completion speaks for all users of the quota. A key that may not stop them for long may not
-    /// slow them either.
+    /// Whether a completion's report may slow down the whole quota. It may not if its key is
+    /// restricted to tenants or groups, its backoffs are capped, or it concerns one tenant.
     pub(super) fn may_slow_all_tenants(&self, job: JobNumber, attributes: &[Attribute]) -> bool {
         let key = find_attribute!(attributes, Key);
         let is_capped = self.access.backoff_max_s_of(key).is_some()
@@ -146,14 +146,14 @@ impl Pool {
                 if !is_explained {
                     vendor.refuse(rate, call(need));
                 }
-                // Units earned during the backoff would be spent in one burst after it.
+                // Tokens that accrued during the backoff would be spent in one burst after it.
                 Some(now.plus_s(throttle.retry_after_s.min(rate.window_s.into())))
             });
         }
         Some(())
     }
 
-    /// `learn` returns the time before which the pace earns nothing.
+    /// `learn` returns the time before which the pace accrues no tokens.
     fn adjust_pace(
         &mut self,
         need: &Need<'_>,

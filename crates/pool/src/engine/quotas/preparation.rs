@@ -14,7 +14,7 @@ use crate::model::rate::RateOverride;
 const DORMANT_S: u64 = 2;
 
 impl Pool {
-    /// The command to commit first, if this one would visit a long line of heads. Ask again after each.
+    /// The command to commit first, if this one would visit a large backlog. Ask again after each.
     #[must_use]
     pub fn preparation_for(&self, command: &Command) -> Option<Command> {
         let (command, attributes) = match command {
@@ -87,7 +87,7 @@ impl Pool {
         })
     }
 
-    /// The quota of which a command changes a limit that concerns all tenants.
+    /// The quota that a command edits, if the edit concerns all its tenants.
     fn edited_quota(&self, command: &Command) -> Option<(ScopeNumber, &Quota)> {
         let name = match command {
             Command::PutQuota { quota, .. } => &quota.name,
@@ -135,7 +135,7 @@ impl Pool {
         }
     }
 
-    /// One entry's share of waking.
+    /// Wakes as many dormant heads as one log entry may.
     pub(crate) fn wake_dormant_heads(&mut self) {
         for job in self.waiters.heads_to_wake(self.now()) {
             if let Some(pool) = self.jobs.get(job).and_then(|job| job.pool) {

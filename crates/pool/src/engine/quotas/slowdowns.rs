@@ -12,7 +12,8 @@ use crate::model::time::Instant;
 use crate::model::vendor::{Call, VendorLimit, VendorReading};
 use crate::parts::gates::{Applicant, Need};
 
-/// Refusals spread the rates of up to this length. Vendors allow bursts within longer ones.
+/// After refusals, rates of up to this length are paced evenly. Vendors allow bursts within longer
+/// ones.
 const SPREAD_WINDOW_S_MAX: u32 = 60;
 
 /// The shared rates of a unit that stand for the vendor's limiter.
@@ -162,7 +163,7 @@ impl Pool {
         let refusal = find_attribute!(attributes, Refused);
         let readings = find_attribute!(attributes, Vendor);
         let is_refused = throttle.is_some() || refusal.is_some();
-        // A refused call keeps its interval, or the next would follow at once.
+        // A refused call is not refunded here, or the next call would follow at once.
         if !costs.is_empty() && !is_refused {
             self.settle_slowdowns(job, costs);
         }

@@ -1,4 +1,5 @@
-//! Charges tenants, bounds their memory, and expands them while they wait (S120, S121).
+//! Charges tenants, bounds their memory, and moves their windows into scopes while they wait (S120,
+//! S121).
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -127,7 +128,8 @@ impl Pool {
         self.waiters_view().is_awake(pool, tenant)
     }
 
-    /// Must precede a job's entry into a queue, because heads wait at scopes.
+    /// Moves the windows of a job's tenant into scopes. Call this before queueing the job, because
+    /// a head can wait only for a scope.
     pub(crate) fn expand_tenant_of(&mut self, job: JobNumber, pool: ScopeNumber) {
         if (self.windows.has_tenant_rows() || self.ledger.account_count() > 0)
             && let Some(tenant) = self.jobs.launch_options(job).tenant.clone()
@@ -175,7 +177,8 @@ impl Pool {
         }
     }
 
-    /// Ends an entry by packing the tenants that no longer need their scopes.
+    /// At the end of an entry, moves the windows of tenants that no longer need scopes back into
+    /// rows.
     pub(crate) fn pack_tenants(&mut self) {
         while let Some((quota, tenant)) = self.windows.next_to_pack() {
             let pool = self.definitions.pool_of_quota(&quota);

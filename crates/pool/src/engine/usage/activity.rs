@@ -67,7 +67,7 @@ impl Pool {
         };
         let (now, amount) = (self.now(), |estimate: u64, _| estimate.cast_signed());
         if self.features().has_ledger() && job.quota.is_some() {
-            // The ledger had the start when it was charged.
+            // The ledger recorded the start when it was charged, so only the wait is missing.
             if wait_us > 0 {
                 let wait = Activity { starts: 0, ..start };
                 self.post_activity(job.pool, job.queue.tenant.as_ref(), &wait);

@@ -20,7 +20,8 @@ impl Pool {
         }
     }
 
-    /// A take or launch that costs more than a whole rate is invalid, and leaves no other trace.
+    /// Records a rejected request whose cost exceeds a rate's whole capacity. It is not counted as
+    /// a denial, so the quota's condition would otherwise miss it.
     pub(crate) fn record_oversized(&mut self, job: &Applicant) {
         if self.gates().check_quota_capacities(job).is_err() {
             self.record_last_denials(job);

@@ -1,4 +1,4 @@
-//! Tells the usage history which scopes an entry has changed, and their levels at its end.
+//! Tells the usage history which scopes an entry has changed, and samples their gauges at its end.
 
 use alloc::vec::Vec;
 
@@ -74,7 +74,7 @@ impl Pool {
         self.touch_rates(pool);
     }
 
-    /// Begins the history of the pools and buckets that exist when the format rises.
+    /// Begins the history of the pools and buckets that exist at the format upgrade.
     pub(crate) fn begin_history(&mut self) {
         let names = self.windows.names_after("");
         let recorded = names.filter(|(name, _)| has_history(name));

@@ -35,7 +35,8 @@ impl Pool {
         }
     }
 
-    /// A cost by window ID says nothing about what a window was charged under another ID (S149).
+    /// Whether a refund reaches a window whose ID an edit has changed. It does not if a cost names
+    /// a window ID, because the amount charged under the old ID is then unknown (S149).
     fn refund_follows_edits(&self, job: &Applicant) -> bool {
         self.features().has_ledger() && job.quota.is_some() && !job.options().names_window()
     }

@@ -60,7 +60,7 @@ impl Features {
         self.format >= NAMED_QUOTAS
     }
 
-    /// Later jobs pass a hold that they cannot delay, and heads keep gates (S91–S94).
+    /// Small jobs backfill past a blocked head, and a starving head holds several gates (S91–S94).
     #[must_use]
     pub fn schedules_fairly(self) -> bool {
         self.format >= FAIR_SCHEDULING
@@ -222,7 +222,8 @@ impl Features {
         self.format >= RECEIPTS
     }
 
-    /// An override of a quota has an author, keeps a small burst small, and admits larger costs (S125).
+    /// An override of a quota has an author, scales a bucket's burst instead of replacing it, and
+    /// admits larger costs (S125).
     pub(crate) fn has_quota_overrides(self) -> bool {
         self.format >= QUOTA_CONTROLS
     }
@@ -279,7 +280,8 @@ impl Features {
         self.format >= PARENT_LIMITS
     }
 
-    /// The order of a quota's parents changes nothing, and a pace outlasts a new order of rates (S131, S134).
+    /// The order of a quota's parents changes nothing, and pacing continues if its rates are
+    /// reordered (S131, S134).
     pub(crate) fn ignores_order(self) -> bool {
         self.format >= PARENT_LIMITS
     }
@@ -294,7 +296,7 @@ impl Features {
         self.format >= PARENT_LIMITS
     }
 
-    /// Work of negative priority cannot use up a pace for urgent work (S146).
+    /// Pacing that a backlog of negative priority caused does not delay other priorities (S146).
     pub(crate) fn paces_by_priority(self) -> bool {
         self.format >= PARENT_LIMITS
     }

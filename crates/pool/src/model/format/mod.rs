@@ -61,7 +61,8 @@ pub const WORKER_CHURN: u32 = 3;
 /// From this format on, there are named quotas and the rules that came with them (S78–S89).
 pub const NAMED_QUOTAS: u32 = 3;
 
-/// From this format on, small jobs backfill, no managed head starves, and turns follow cost (S91–S97).
+/// From this format on, small jobs backfill, no managed head starves, and tenants share by cost
+/// (S91–S97).
 pub const FAIR_SCHEDULING: u32 = 3;
 
 /// From this format on, only admins displace admins' audit records, each owner has its own

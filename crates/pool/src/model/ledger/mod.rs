@@ -25,7 +25,8 @@ pub use deferred::DeferredUsage;
 pub(crate) use deferred::{UsageKey, usage_key};
 pub use requests::{DENIALS_PER_COMMAND_MAX, Denials, QuotaCredit};
 
-/// How long days stay apart. It exceeds every period of a budget.
+/// How long spending is kept by day before it is merged into months. It exceeds every period of a
+/// budget.
 pub const DAYS_KEPT_US: i64 = 40 * DAY_US;
 /// How long totals are kept: the current month and the 13 before it.
 pub(crate) const MONTHS_KEPT_US: i64 = 14 * 31 * DAY_US;
@@ -46,7 +47,8 @@ pub struct Book {
     pub(crate) quota: Arc<str>,
     /// The meaning of the columns after the fixed ones.
     pub(crate) columns: Vec<Column>,
-    /// Rises with each segment and reset, and so orders cells against both.
+    /// Increases with each segment and reset, which tells whether a cell was written before or
+    /// after them.
     pub(crate) sequence: u64,
     /// The sequence number of the latest segment.
     pub(crate) segment: u64,
@@ -64,8 +66,9 @@ pub struct Book {
 pub(crate) enum Column {
     /// What was spent of a unit.
     Unit(Box<str>),
-    /// What one budget, or with `None` every shared one, counted beyond that. It is rare: only a
-    /// confined key, a cost by window ID or the upgrade makes a budget differ from the spending.
+    /// The difference between a budget's count and the spending; with `None`, for every shared
+    /// budget. It comes from a reserved maximum cost, a restricted key's capped cost, a cost by
+    /// window ID or the upgrade.
     Adjustment(Box<str>, Option<(Box<str>, Period)>),
 }
 
@@ -76,7 +79,7 @@ pub struct Segment {
     /// The times of its first and last charge. It belongs to the period that contains the last.
     pub(crate) first: Instant,
     pub(crate) last: Instant,
-    /// Its earliest and latest date in the zones of those quotas.
+    /// Its earliest and latest date in the time zones of `quotas`.
     pub(crate) dates: (Date, Date),
     /// The quotas for which it counts.
     pub(crate) quotas: Vec<Arc<str>>,
@@ -118,7 +121,8 @@ impl FromIterator<u8> for BillingDays {
     }
 }
 
-/// Whose spending an account has. Each charge is in one of the first two, which make the total.
+/// Whose spending an account records. Each charge is in `Other` or `AllTenants`, whose sum is the
+/// total.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum AccountKind {
     /// Work without a tenant, or with one that found the ledger full.
@@ -135,7 +139,8 @@ pub(crate) enum AccountKind {
 pub struct AccountKey {
     pub(crate) book: u32,
     pub(crate) kind: AccountKind,
-    /// Most comparisons end within this start of the name, which fills the padding.
+    /// The first bytes of the name, which decide most comparisons. They fit in the struct's
+    /// padding.
     prefix: [u8; 11],
     pub(crate) name: Arc<str>,
 }

@@ -27,7 +27,7 @@ pub const QUOTAS_MAX: usize = 100_000;
 
 /// Maximum number of rates of a quota, and of its per-tenant limits.
 pub const RATES_MAX: usize = 8;
-/// Maximum number of units that a quota declares, and of those that it remembers.
+/// Maximum number of units that a quota declares, and of the former units that it still accepts.
 pub(crate) const UNITS_MAX: usize = 16;
 /// The most takes that one take can stand for (S114).
 pub const TAKE_COUNT_MAX: u32 = 1_000;

@@ -132,7 +132,7 @@ impl Quota {
         rates
     }
 
-    /// Whether jobs need the same gates under both definitions, and their tenants' gates are the same size.
+    /// Whether both definitions give jobs the same gates, and tenants the same limits.
     pub(crate) fn has_shape_of(&self, other: &Quota) -> bool {
         let tenant_gates =
             |quota| Quota::tenant_limits(quota).map(|(plan, it)| (plan, it.max, &it.rates));

@@ -113,7 +113,8 @@ impl QuotaRate {
         QuotaRate::new(id.unit, settings.count, length)
     }
 
-    /// Stands for this per-tenant rate in a job's gates and tickets, since a tenant's row has no scopes.
+    /// A synthetic scope number that identifies this per-tenant rate, since a tenant's row has no
+    /// scopes.
     pub(crate) fn tenant_gate(&self) -> ScopeNumber {
         ScopeNumber(
             TENANT_GATE

@@ -172,7 +172,8 @@ impl ReportedLimit {
             self.stop(reading, call);
         }
         let is_doubtful = reading.per_seconds == Some(WINDOW_UNKNOWN) && has_half;
-        // Good news raises the count but does not end the spacing, or a backlog would use up the limit at once.
+        // A reading with more room raises the count but does not end the spacing, or a backlog
+        // would use up the limit at once.
         if is_used_up || (count < own.most_within(window_us) && !is_doubtful) {
             self.until = Some(call.now.max(self.stopped_until).plus_us(self.lasts_us()));
         }
@@ -230,7 +231,7 @@ impl ReportedLimit {
         self.batch.resume_at(self.stopped_until);
     }
 
-    /// Urgent work may spend the reserve ahead of time.
+    /// Work with a priority of 0 or more may start ahead of the schedule by the reserve.
     pub(super) fn opens_at(&self, class: PriorityClass) -> Instant {
         let next_at = if class.is_batch {
             self.batch.next_at.max(self.urgent.next_at)
@@ -256,7 +257,7 @@ impl ReportedLimit {
             window_us: self.window_us,
         };
         self.urgent.add(interval_us, bounds, now);
-        // Batch work leaves the reserve of the vendor's limit unused.
+        // Work of negative priority leaves the reserve of the vendor's limit unused.
         self.batch.add(
             interval_us * 100 / (100 - class.reserve_percent),
             bounds,

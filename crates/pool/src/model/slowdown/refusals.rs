@@ -19,7 +19,8 @@ const SLOWDOWN_US: i64 = 5 * MINUTE_US;
 const SHORT_US: i64 = 10 * SECOND_US;
 /// Lets the vendor's bucket drain, and bounds the refusals during an outage.
 const STOP_US: i64 = SECOND_US;
-/// The even interval of a quota without a short rate, during a slowdown and after a pause.
+/// The base interval between starts for a quota without a short rate, during a slowdown and after a
+/// pause.
 const INTERVAL_WITHOUT_RATE_US: i64 = 1_000;
 const RESUME_INTERVAL_WITHOUT_RATE_US: i64 = 20_000;
 /// An interval is stretched to at most this many times its length, or to a second if that is more.
@@ -29,7 +30,7 @@ const BOUNDS: Bounds = Bounds {
     credit_us: 50_000,
     window_us: MINUTE_US,
 };
-/// Stretches are in thousandths.
+/// The factor by which intervals are stretched is in thousandths.
 const UNSTRETCHED: u64 = 1_000;
 /// Keeps a little below what the vendor is thought to allow.
 const MARGIN: u64 = 1_050;
@@ -51,7 +52,7 @@ pub struct VendorRefusal {
 /// How readily refusals slow a quota.
 #[derive(Clone, Copy)]
 pub(crate) struct Policy {
-    /// How many calls are "several".
+    /// How many refused calls begin a slowdown.
     calls_min: u64,
     /// A smaller share of refusals is taken for noise that slowing would not cure.
     refused_percent_min: u64,
@@ -113,7 +114,8 @@ impl Sample {
         self.calls >= calls && self.refusals * 100 >= self.starts * percent
     }
 
-    /// The stretch at which the vendor served calls. Neither an outage nor a light load reveals it.
+    /// The interval factor that matches the rate at which the vendor served calls. Neither an
+    /// outage nor a light load reveals it.
     fn served_stretch(&self, length_us: i64) -> Option<u64> {
         let served = self.starts.saturating_sub(self.refusals);
         if served * 10 <= self.starts || self.closed_us < length_us / 2 {
@@ -335,7 +337,7 @@ impl Refusals {
         self.sample.even_us = self.sample.even_us.saturating_add(even_us);
         self.sample.closed_us = self.sample.closed_us.saturating_add(interval_us);
         self.batch.add(interval_us, BOUNDS, now);
-        // With a reserve, batch work must not delay urgent work.
+        // With a reserve, negative priorities must not delay the others.
         if !class.is_batch || class.reserve_percent == 0 {
             self.urgent.add(interval_us, BOUNDS, now);
         }

@@ -309,7 +309,8 @@ impl Meter {
         })
     }
 
-    /// Follows the cluster's time back to `stamp`. The caller moves the history.
+    /// Adjusts the window after the cluster's time was set back to `stamp`. The caller moves the
+    /// history.
     pub(crate) fn rewind(&mut self, rewind: Rewind, r#override: RateOverride, stamp: &Stamp) {
         rewind.shift(
             self.retention

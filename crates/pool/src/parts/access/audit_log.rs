@@ -101,7 +101,7 @@ impl Access {
         }
     }
 
-    /// Sorts the records by kind. It follows a restore, and a rise of the format.
+    /// Sorts the records by kind. Call this after a restore or a format upgrade.
     pub(crate) fn index_audit_records(&mut self, features: Features) {
         self.audit_kinds = Default::default();
         for (number, _) in self.tables.audit.iter() {

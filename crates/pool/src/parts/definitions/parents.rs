@@ -128,7 +128,8 @@ impl Definitions {
         Ok(affected)
     }
 
-    /// Orders each quota's ancestors as the format requires. It follows a restore, and a rise of the format.
+    /// Orders each quota's ancestors as the format requires. Call this after a restore or a format
+    /// upgrade.
     pub(crate) fn order_ancestors(&mut self, features: Features) {
         if core::mem::replace(&mut self.sorts_parents, features.ignores_order())
             != self.sorts_parents

@@ -24,7 +24,7 @@ impl Definitions {
         calendar.map_or(&[], |calendar| &calendar.boundaries)
     }
 
-    /// How long after UTC's the zone's days begin, to within a change of the clocks.
+    /// How long after midnight UTC the zone's days begin, ignoring daylight saving changes.
     fn lag_us(&self, zone: &str) -> i64 {
         self.boundaries(zone, Period::Month)
             .first()
@@ -34,7 +34,8 @@ impl Definitions {
             })
     }
 
-    /// When a date begins in a zone. Beyond the zone's calendar, this may miss a change of the clocks.
+    /// When a date begins in a zone. Beyond the stored calendar, this may miss a daylight saving
+    /// change.
     fn midnight(&self, zone: &str, date: Date) -> Instant {
         let estimate = Instant::from_us(date.0 * DAY_US + self.lag_us(zone));
         let days = self.boundaries(zone, Period::Day);

@@ -99,7 +99,7 @@ impl Fleet {
         Some(&self.server_named(server).ok()?.1.definition.groups)
     }
 
-    /// Whether the definition makes its id the name of this server alone.
+    /// Whether this definition newly reserves the server's id, so that no group may have that name.
     pub(crate) fn takes_name(&self, definition: &ServerDefinition) -> bool {
         let lists = |groups: &[Box<str>]| groups.iter().any(|it| **it == *definition.id);
         !lists(&definition.groups) && self.groups_of(&definition.id).is_none_or(lists)

@@ -95,7 +95,7 @@ impl Applicant {
         LaunchOptions::named_cost(self.costs_max.as_deref()?, unit, unit)
     }
 
-    /// Its cost at a rate, or at a budget its maximum cost (S160).
+    /// The units that a start takes from a rate: its cost, or for a budget its maximum cost (S160).
     pub(crate) fn charge_to(&self, window: &str, rate: &QuotaRate) -> u64 {
         let reserved = self
             .cost_max_of(&rate.unit)
@@ -228,7 +228,7 @@ impl Gates<'_> {
 
     /// The queue of a job that has a pool, unless that is the pool's queue without a tenant.
     pub(crate) fn tenant_queue_of(self, number: JobNumber) -> Option<QueueKey> {
-        // Takes, borrowers and free jobs always have options.
+        // Takes, nested permits and jobs with a cost of 0 always have options.
         self.jobs.options(number)?;
         let job = self.applicant(number)?;
         (job.queue != QueueKey::without_tenant(job.pool)).then_some(job.queue)

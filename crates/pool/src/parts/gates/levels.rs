@@ -49,7 +49,7 @@ impl Applicant {
         self.own_level().into_iter().chain(ancestors)
     }
 
-    /// Whether one of its quotas limits, declares or remembers a unit.
+    /// Whether one of the job's quotas limits or declares a unit, or formerly did.
     pub(crate) fn records(&self, unit: &str) -> bool {
         self.levels().any(|level| level.stored.quota.has_unit(unit))
     }
@@ -115,7 +115,8 @@ impl Applicant {
         }
     }
 
-    /// Its own name for a gate that another job holds. One job's slot may be the other's parent slot.
+    /// Translates a gate that another job holds into this job's terms. One job's own slot may be
+    /// the other's parent slot.
     pub(crate) fn gate_for(&self, held: Gate, resource: &Resource) -> Gate {
         match (held, resource) {
             (Gate::Rate(_), _) => held,

@@ -29,7 +29,7 @@ impl Applicant {
 }
 
 impl Gates<'_> {
-    /// Gives the job that a launch would create what it would borrow.
+    /// Adds the slots that a launch's job would borrow from its enclosing permits.
     pub(crate) fn with_lender(self, mut job: Applicant, attributes: &[Attribute]) -> Applicant {
         if find_attribute!(attributes, Borrows).is_none() {
             return job;
@@ -54,7 +54,8 @@ impl Gates<'_> {
         if !attributes.contains(&Attribute::NamesHolder) {
             return Some(named);
         }
-        // Such a client would have named a borrower of the job's own quota.
+        // A 0.4.0 client names the slot's holder, so descend to the innermost running permit. Stop
+        // at one of the job's own quota, which that client would have named.
         let is_skipped = |inner: &JobNumber| {
             let row = self.jobs.get(*inner);
             row.is_some_and(|row| row.current().is_some() && row.pool != Some(job.pool))

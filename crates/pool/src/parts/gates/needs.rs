@@ -31,12 +31,13 @@ enum Users<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct Need<'a> {
     users: Users<'a>,
-    /// A stand-in if the tenant has a row or an unloaded budget. `None` for an unused rate of a tenant that has none.
+    /// The rate's scope. It is a synthetic number if the count is in a tenant's row or only in the
+    /// ledger, and `None` if the tenant has neither.
     pub(crate) scope: Option<ScopeNumber>,
     row: Option<Tenant<'a>>,
     pub(crate) rate: &'a QuotaRate,
     pub(crate) cost: u64,
-    /// Whether only a backoff closes the rate for it (S161).
+    /// Whether the job cannot spend this unit, so that only a backoff blocks it here (S161).
     pub(crate) is_free: bool,
 
     pub(super) quota: &'a Quota,

@@ -1,4 +1,4 @@
-//! What the pace of a shared rate, and the slowdown of a quota, allow work of each priority (S135, S146, S157).
+//! When pacing and vendor slowdowns let work of each priority start (S135, S146, S157).
 
 use super::{Applicant, Gates, Need};
 use crate::model::job::ScopeNumber;
@@ -35,7 +35,7 @@ impl<'a> Gates<'a> {
     /// The pace as it applies to work of the need's priority, and the rate in effect.
     fn pace_for(self, need: &Need<'_>, at: Instant) -> Option<(Pace, Rate)> {
         let mut pace = *self.windows.pace(need.scope?, at)?;
-        // A pace that shares the rate with a batch backlog does not apply to urgent work.
+        // Pacing that a backlog of negative priority caused does not apply to other priorities.
         if need.priority >= 0 && self.windows.is_batch_pace(need.scope?) {
             pace.shared_until = Instant::EPOCH;
         }

@@ -80,7 +80,7 @@ impl Gates<'_> {
         running.saturating_sub(saturate(self.borrowers_at(pool, None)))
     }
 
-    /// The running jobs that count toward a slot's limit through their lenders.
+    /// The number of running jobs that have borrowed this slot, and so take none of their own.
     fn borrowers_at(self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> u64 {
         if !self.jobs.has_nested() {
             return 0;

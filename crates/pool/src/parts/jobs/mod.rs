@@ -76,7 +76,7 @@ pub(crate) struct Jobs {
     finished_groups: FinishedGroups,
     listing: Listing,
     open_failures: OpenFailures,
-    /// Those of them that were for workers.
+    /// The open failures of jobs that workers execute.
     worker_failures: OpenFailures,
     /// Waiting jobs by the hash of their owner, event and `dedup_key`.
     dedup_keys: SortedSet<(u64, JobNumber)>,

@@ -72,7 +72,8 @@ impl Jobs {
     pub(crate) fn bring_forward(&mut self, number: JobNumber, due: Instant) {
         self.transition(number, |job| {
             job.state = State::Delayed { due };
-            // An abort at the earlier time would lose the run that was due later, so it waits.
+            // Exempt the job from queue limits and `skip`, because an abort at the earlier time
+            // would lose the run that was due later.
             job.put_back = true;
         });
     }

@@ -167,7 +167,7 @@ impl Ledger {
         Some(count)
     }
 
-    /// Whether a budget counts the charges at a position.
+    /// Whether a budget counts the charges that were recorded at this position in the ledger.
     pub(crate) fn includes(&self, budget: Budget<'_>, at: Position) -> bool {
         self.segment_at(at.book, at.sequence)
             .is_some_and(|it| budget.includes(at.sequence, it, &self.resets_of(at.book, budget)))
@@ -198,7 +198,8 @@ impl Ledger {
         let recent = recent.take_while(|(_, it)| it.last >= reset.since);
         let skipped = recent.filter(|(_, it)| !it.counts_for(&reset.quota));
         reset.skipped = skipped.map(|(number, _)| number).collect();
-        // An empty cell, or for all tenants a new segment, keeps later charges apart.
+        // Later charges must not join a cell that the reset covers, so begin an empty one. A reset
+        // of all tenants begins a new segment instead.
         for key in target.accounts(book) {
             self.change_account(&key, |cells| {
                 cells.add((reset.sequence, reset.sequence), []);

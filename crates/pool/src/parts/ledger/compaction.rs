@@ -43,7 +43,7 @@ impl Ledger {
         pass.is_some_and(|pass| pass.reached.is_some())
     }
 
-    /// One entry's share of the maintenance.
+    /// Does the bounded part of the compaction that one log entry may do.
     pub(crate) fn compact(&mut self, now: Instant, day_of: BillingDayOf<'_>) {
         self.expire_metadata(now);
         let pass = self.tables.compaction.get(&());
@@ -111,7 +111,7 @@ impl Ledger {
         }
     }
 
-    /// Every day on which a month that an account is reported in begins or began.
+    /// Every current or former billing day by which an account's months are reported.
     fn billing_days(
         &self,
         quotas: &[Arc<str>],

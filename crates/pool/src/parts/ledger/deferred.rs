@@ -15,7 +15,7 @@ const USAGE_BYTES: usize = 2 * ROW_BYTES;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct DeferredIndex {
     by_age: SortedSet<(Instant, UsageKey)>,
-    /// By the hash of the quota's name, as are the others.
+    /// Keyed by the hash of the quota's name, like the fields below.
     by_quota: SortedSet<(u64, Instant, UsageKey)>,
     counts: SortedMap<u64, usize>,
     by_count: SortedSet<(usize, u64)>,

@@ -26,7 +26,8 @@ pub(super) struct DayIndex {
     dropped: BTreeSet<u64>,
 }
 
-/// Days are whole hours of the history, so that both give the same sums.
+/// The rest of the day from the hour of `at`. It is in whole hours, so that daily and hourly sums
+/// agree.
 pub(super) fn rest_of_day(
     at: Instant,
     midnight_after: impl FnOnce(Instant) -> Instant,
@@ -112,7 +113,7 @@ impl Usage {
             .iter()
             .next_back()
             .map_or(0, |(last, _)| last + 1);
-        // The hour may have begun before the quota existed, or before the rise to format 4.
+        // The hour may have begun before the quota existed, or before the upgrade to format 4.
         let series = self.series_named(&pool_of(quota)).into_iter();
         let earlier = series.flat_map(|(series, _)| self.tracked_tenants(series, Step::Hour));
         let earlier = Vec::from_iter(

@@ -47,7 +47,8 @@ impl Usage {
         }
     }
 
-    /// Counts one more tenant, and returns its floor. `None` if other series use all the room.
+    /// Makes room to track one more tenant, and returns its Space-Saving error bound. `None` if
+    /// other series use all the room.
     fn make_room_for_tenant(
         &mut self,
         number: SeriesNumber,

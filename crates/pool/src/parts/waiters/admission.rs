@@ -124,7 +124,8 @@ impl WaitersView<'_> {
                 0
             };
             let places = quota.queue - quota.reserve(quota.queue, priority);
-            // Nobody chose the default, so it must not cut the longer queue of a child.
+            // An ancestor's default queue length was not chosen by an admin, so it must not limit a
+            // child that has a longer queue.
             let is_full = if covers_descendants && quota.queue != QUEUE_DEFAULT {
                 self.waiting_under(pool, None) >= places
             } else {

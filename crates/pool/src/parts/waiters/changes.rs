@@ -1,4 +1,4 @@
-//! Moves heads of both kinds after a slot is freed, a limit is changed or a gate closes.
+//! Wakes or rechecks queue heads after a slot is freed, a limit is changed or a gate closes.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -98,7 +98,7 @@ impl Scheduler<'_> {
                 }
             }
             Some((quota, None)) => {
-                // Under a count of 0, no job is oversized.
+                // A count of 0 is a pause, under which no job counts as too large for the rate.
                 let applying = [before, after].into_iter().filter(|it| it.count != Some(0));
                 self.refit_rate(quota, scope, |rate| {
                     applying
@@ -124,7 +124,8 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Chooses the heads again in the pools where a job may exceed the lowest capacity that a rate had or has.
+    /// Chooses the queue heads again after a rate's capacity has changed. It visits only the pools
+    /// where a job's cost may exceed the lower of the old and new capacities.
     fn refit_rate(
         &mut self,
         quota: ScopeNumber,
@@ -189,7 +190,8 @@ impl Scheduler<'_> {
         self.waiters.managed.to_recheck.extend(waiting);
     }
 
-    /// Follows the arrival of a descendant whose running jobs, of these tenants, use the pool's slots.
+    /// Rechecks the jobs that wait for a quota's slots after it has gained a descendant, whose
+    /// running jobs now use those slots too. `tenants` are the tenants of those jobs.
     pub(crate) fn slots_joined(&mut self, pool: ScopeNumber, tenants: &BTreeSet<Arc<str>>) {
         let managed = &mut self.waiters.managed;
         let holder = managed.lines.holder(&Resource::Slots(pool));
@@ -199,7 +201,7 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Follows a start or charge in a quota, once the job has left its queue.
+    /// Call this after a start or charge in a quota, once the job has left its queue.
     pub(crate) fn quota_charged(&mut self, job: &Applicant) {
         if let Some(tenant) = &job.queue.tenant {
             job.pools()

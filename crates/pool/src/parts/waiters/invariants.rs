@@ -171,7 +171,8 @@ impl WaitersView<'_> {
         Ok(())
     }
 
-    /// Only heads have tags, gates and reservations, and only queued work has accounts (S93–S95).
+    /// Checks that only queue heads have finish tags, held gates and server reservations, and that
+    /// only tenants with queued work have fair queueing accounts (S93–S95).
     fn check_head_rows(self) -> Result<(), String> {
         let managed = &self.waiters.managed;
         let governed = managed.iter().filter(|head| head.job.quota.is_some());

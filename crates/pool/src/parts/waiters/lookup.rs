@@ -21,7 +21,7 @@ impl Waiters {
         self.queued_total
     }
 
-    /// The orders of the jobs in a queue.
+    /// The sort keys of the jobs in a queue.
     pub(crate) fn jobs_in(&self, queue: &QueueKey) -> Option<&Ranked> {
         match queue {
             QueueKey {
@@ -100,7 +100,7 @@ impl Waiters {
         queues
     }
 
-    /// The orders of a pool's queued jobs, as up to two disjoint sets.
+    /// The sort keys of a pool's queued jobs, as up to two disjoint sets.
     pub(crate) fn orders_in(&self, pool: ScopeNumber) -> impl Iterator<Item = &Ranked> {
         self.scopes
             .get(&pool)
@@ -153,7 +153,7 @@ impl Waiters {
         self.managed.get(self.tables.queues.get(queue)?.head)
     }
 
-    /// Whether an entry ran out of budget before it had evaluated all heads.
+    /// Whether an entry reached its limit on evaluations while heads were still due.
     pub(crate) fn has_leftover_heads(&self) -> bool {
         !self.candidates.is_empty() || self.managed.lines.may_have_next()
     }
@@ -180,7 +180,7 @@ impl Waiters {
         Vec::from_iter(self.tables.queues.iter().map(|(_, it)| it.clone()))
     }
 
-    /// Whether a head keeps a gate or has reserved a server.
+    /// Whether a head holds a gate besides the one that it waits for, or has reserved a server.
     pub(crate) fn keeps_gates(&self, job: JobNumber) -> bool {
         let stored = self.tables.head_gates.get(&job);
         stored.is_some_and(|it| !it.kept.is_empty() || it.reservation.is_some())

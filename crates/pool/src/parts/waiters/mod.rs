@@ -97,7 +97,8 @@ pub(crate) use statistics::OVERTAKING_RATIO;
 pub(crate) struct Waiters {
     tables: WaitersTables,
     scopes: SortedMap<ScopeNumber, Box<ScopeWaiters>>,
-    /// The orders in every queue except a pool's queue of jobs without a tenant, which is in `scopes`.
+    /// The sort keys of every queue's jobs. A pool's queue of jobs without a tenant is in `scopes`
+    /// instead.
     tenant_queues: SortedMap<QueueKey, Ranked>,
     /// The pool and tenant of each permit that waits in a queue of its own.
     borrowers: SortedSet<(ScopeNumber, Option<Arc<str>>, JobNumber)>,
@@ -109,7 +110,8 @@ pub(crate) struct Waiters {
     /// The scopes whose backoff ended in this entry.
     ended_backoffs: SortedSet<ScopeNumber>,
     managed: ManagedHeads,
-    /// The rows of `head_accounts`, by account.
+    /// The queued jobs that keep a fair queueing account of an ancestor open. It indexes
+    /// `head_accounts`.
     account_pins: SortedSet<(AccountKey, JobNumber)>,
     dormant: managed::dormant::DormantHeads,
     classes: WaiterClasses,
@@ -132,9 +134,9 @@ pub(crate) struct Waiters {
 /// What is known of one pool or bucket. It is created on first use and removed with the scope.
 #[derive(Debug, Default)]
 struct ScopeWaiters {
-    /// The orders of queued jobs without a tenant.
+    /// The sort keys of queued jobs without a tenant.
     queue: Ranked,
-    /// The orders of queued jobs with a tenant, of takes, and of jobs that borrow a slot.
+    /// The sort keys of queued jobs with a tenant, of takes, and of jobs that borrow a slot.
     tenant_jobs: Ranked,
     /// The number of tenant queues that the pool owns.
     tenants: u64,

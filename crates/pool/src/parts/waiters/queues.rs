@@ -16,7 +16,8 @@ impl Scheduler<'_> {
             return false;
         };
         if self.definitions.quota_at(pool).is_some() {
-            // It may pass oversized jobs, or be one.
+            // The head of a quota's queue is its first job that fits the rates, which may not be
+            // `first`.
             self.refresh_heads(pool, queue.as_ref(), first);
             return self.waiters.managed.get(number).is_some();
         }

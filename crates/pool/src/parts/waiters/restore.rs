@@ -51,7 +51,7 @@ impl Scheduler<'_> {
 }
 
 impl Waiters {
-    /// The turns, accounts and managed heads that belong to these pools and jobs.
+    /// The scheduler's rows that belong to these pools and jobs, for the partial copy of a dry run.
     pub(crate) fn rows_of(
         &self,
         pools: &BTreeSet<ScopeNumber>,

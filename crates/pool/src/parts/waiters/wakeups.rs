@@ -45,7 +45,7 @@ impl Scheduler<'_> {
     }
 
     fn reopen(&mut self, scope: ScopeNumber) {
-        // The heads of a tenant that backs off hold nothing, so none of them would be rechecked.
+        // Heads do not hold the gate of a tenant's backoff, so rechecking holders would miss them.
         if self.windows.is_whole_tenant(scope) {
             self.wake_rate_waiters(scope);
         }
@@ -92,7 +92,7 @@ impl Scheduler<'_> {
             Some(Opening::At(at)) => Some(at),
             _ => None,
         });
-        // The heads of a tenant that backs off hold nothing.
+        // A tenant's backoff has no holder whose timer would wake its heads, so it needs its own.
         let resumes_at = self
             .windows
             .backoff_of(number, self.header.now())

@@ -49,7 +49,8 @@ impl Windows {
         }
     }
 
-    /// Follows a charge that exceeded its estimate. A tenant without scopes has no waiting heads.
+    /// Call this after a charge that exceeded its estimate. A tenant without scopes has no waiting
+    /// heads.
     pub(crate) fn record_overrun(&mut self, window: &str) {
         self.changes
             .extend(self.number(window).map(Change::RateClosed));

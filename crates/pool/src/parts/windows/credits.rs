@@ -1,5 +1,5 @@
 //! What credits add to the capacity of a budget until its period ends (S151). The ledger has the
-//! credits themselves. Like an override, a credit keeps its tenant expanded.
+//! credits themselves. Like an override, a credit keeps its tenant's windows in scopes.
 
 use crate::model::change::Change;
 use crate::model::job::ScopeNumber;

@@ -36,7 +36,7 @@ impl Windows {
         self.changes.push(Change::Rate(scope));
     }
 
-    /// Whether the pace shares the rate only with work of negative priority.
+    /// Whether the rate is paced only because of a backlog of negative priority.
     pub(crate) fn is_batch_pace(&self, scope: ScopeNumber) -> bool {
         self.tables.batch_paces.get(&scope).is_some()
     }
@@ -49,7 +49,7 @@ impl Windows {
         }
     }
 
-    /// Returns the pace, and whether it was one for batch work.
+    /// Returns the pace, and whether it applied only to negative priorities.
     pub(crate) fn remove_pace(&mut self, scope: ScopeNumber) -> Option<(Pace, bool)> {
         self.changes.push(Change::Rate(scope));
         let is_for_batch = self.tables.batch_paces.remove(&scope).is_some();

@@ -62,7 +62,8 @@ impl Windows {
         names.map_while(move |(name, scope)| Some((name.strip_prefix(&*prefix)?, scope)))
     }
 
-    /// Looks up a scope, creating it if needed. A tenant that has a row is expanded first.
+    /// Looks up a scope, creating it if needed. A tenant's windows first move from its row into
+    /// scopes.
     pub(crate) fn ensure_scope(&mut self, name: &str, header: &mut Header) -> ScopeNumber {
         if let Some(number) = self.number(name) {
             return number;

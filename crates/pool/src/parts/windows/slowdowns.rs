@@ -38,7 +38,8 @@ impl Windows {
         }
     }
 
-    /// Follows a change of the reserve, on which the next start of urgent work depends.
+    /// Call this after the reserve changes, because the next start at a priority of 0 or more
+    /// depends on it.
     pub(crate) fn recheck_slowdown(&mut self, pool: ScopeNumber) {
         if self.slowdown(pool).is_some() {
             self.changes.push(Change::Rate(pool));

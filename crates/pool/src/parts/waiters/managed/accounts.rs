@@ -1,7 +1,7 @@
-//! Opens, charges and closes the accounts and clocks that `shares` describes (S95, S144).
+//! Updates the virtual times of fair queueing, which `shares` explains (S95, S144).
 //!
-//! An account lasts while its tenant has queued work in that quota, or a *guest*: a queued job of a
-//! descendant that has had its tag from the account.
+//! A tenant's account exists while the tenant is backlogged in that quota. A queued job of a
+//! descendant quota also *pins* the account from which its finish tag was computed.
 
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::ManagedQueue;
@@ -12,7 +12,7 @@ use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
 use alloc::vec::Vec;
 
 impl Scheduler<'_> {
-    /// Stores a head's tag, and opens its tenant's account if it has none.
+    /// Stores a queue head's finish tag, and opens its tenant's account if it has none.
     pub(super) fn tag_head(&mut self, job: &Applicant, queue: &ManagedQueue) {
         let account = self.view().account_of(job);
         let tagged = self
@@ -33,7 +33,8 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Accounts for a start, while the job is still in its queue if it has waited.
+    /// Advances the virtual times of the quota and the tenant for a start. A job that has waited
+    /// must still be in its queue.
     pub(crate) fn account_for_start(&mut self, job: &Applicant) {
         let Some(account) = self.account_with_clock(job) else {
             return;
@@ -60,7 +61,7 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Closes the accounts and clocks that only a job which has left its queue kept open.
+    /// Removes the accounts and virtual clocks that are unused now that a job has left its queue.
     pub(in crate::parts::waiters) fn close_accounts(&mut self, job: JobNumber, own: &AccountKey) {
         if let Some(account) = self.waiters.tables.head_accounts.remove(&job) {
             self.waiters.account_pins.remove(&(account.clone(), job));
@@ -72,7 +73,7 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Follows a quota's departure from this ancestor.
+    /// Removes a quota's unused virtual clocks after it has lost a descendant.
     pub(crate) fn close_clocks(&mut self, pool: ScopeNumber) {
         let clocks = self
             .waiters
@@ -111,7 +112,8 @@ impl Scheduler<'_> {
         account.filter(|account| self.view().has_clock(account.0, account.1))
     }
 
-    /// Adds the job's share, or the difference that its actual costs make.
+    /// Adds the job's service time to its tenant's virtual time. With `actual`, it adds only the
+    /// difference between the actual and the estimated service time.
     fn add_to_account(&mut self, job: &Applicant, account: &AccountKey, actual: Option<&[Cost]>) {
         let (view, pool) = (self.view(), account.0);
         let clock = self.waiters.tables.share_clocks.get(&(pool, account.1));
@@ -134,7 +136,8 @@ impl Scheduler<'_> {
 }
 
 impl WaitersView<'_> {
-    /// A clock lasts while work of its priority waits for the quota, or it has a guest.
+    /// Whether a quota needs a virtual clock at this priority: it has a backlog, or a descendant's
+    /// job pins one of its accounts.
     pub(in crate::parts::waiters) fn has_clock(self, pool: ScopeNumber, priority: i8) -> bool {
         let spans_children = self.gates.header.features().shares_across_children();
         let mut pools = self
@@ -149,7 +152,7 @@ impl WaitersView<'_> {
 }
 
 impl Waiters {
-    /// The amount in an account, or the one at which it would open.
+    /// A tenant's virtual time, or the one at which an idle tenant would resume.
     pub(super) fn balance_of(&self, account: &AccountKey) -> u64 {
         let balance = self.tables.share_accounts.get(account).copied();
         balance.unwrap_or_else(|| {
@@ -163,7 +166,7 @@ impl Waiters {
         pins.next().map(|(account, _)| account)
     }
 
-    /// A clock at 0 without debts has no row.
+    /// Changes a virtual clock, which is stored only while it differs from the default.
     fn change_clock(&mut self, account: &AccountKey, change: impl FnOnce(&mut ShareClock)) {
         let key = (account.0, account.1);
         let mut clock = self.tables.share_clocks.remove(&key).unwrap_or_default();

@@ -1,9 +1,10 @@
-//! Lets a later job pass a held gate if that cannot delay the holder (S92).
+//! Backfilling: lets a later job pass a held gate if that cannot delay the holder (S92).
 //!
-//! The *slack* of a hold is the largest size that leaves the holder enough. Its *spare* is what can
-//! pass now: the slack, or less if the gate has less left. The index caches each spare to find the
-//! heads that fit. Time lowers a slack and refills a window, so a head is checked again before it is
-//! evaluated, and a timer fires when the next size comes to fit. No decision depends on the cache.
+//! The *slack* of a hold is the largest request that leaves the holder enough. Its *spare* capacity
+//! is what can pass now: the slack, or less if the gate has less left. The index caches the spare
+//! capacity to find the heads that fit. Time lowers the slack and refills windows, so a head is
+//! checked again before it is evaluated, and a timer fires when the next larger request will fit.
+//! No decision depends on the cache.
 
 use crate::model::job::ScopeNumber;
 use crate::model::scope::Gate;
@@ -60,7 +61,7 @@ impl<'a> WaitersView<'a> {
         (Some(Size::Units(cost)) > self.slack(holder, Gate::Rate(scope), at)).then_some(holder)
     }
 
-    /// The largest size that does not delay the holder at a gate that it holds.
+    /// The largest request that can pass a held gate without delaying the holder.
     pub(super) fn slack(self, holder: &ManagedHead, gate: Gate, at: Instant) -> Option<Size> {
         if !self.gates.header.features().schedules_fairly() {
             return None;
@@ -124,7 +125,7 @@ impl<'a> WaitersView<'a> {
         window.slack(needed, r#override, (at, starts_at), windows.history())
     }
 
-    /// The largest size for which a gate of the holder is open now, at some priority.
+    /// The largest request of this priority that one of the holder's gates has capacity for now.
     pub(super) fn room(self, job: &Applicant, gate: Gate, priority: i8) -> Option<Size> {
         let now = self.now();
         let Gate::Rate(number) = gate else {

@@ -1,8 +1,8 @@
-//! Keeps the back of a long line out of the index, so that an edit visits only its front (S147).
+//! Takes the tail of a large backlog out of the index, so that an edit visits few queues (S147).
 //!
-//! A *dormant* head keeps its rank, but holds nothing and is not evaluated. Its tenant needs no scopes,
-//! so the tenant's row takes the edit later like any other. Heads fall asleep from the last rank, and wake
-//! from the first, a bounded number in each entry.
+//! A *dormant* head keeps its rank, but holds nothing and is not evaluated. Its tenant's windows go
+//! back into one row, to which the edit is applied lazily, as for an idle tenant. Heads become
+//! dormant from the last rank and wake from the first, a bounded number in each entry.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -119,7 +119,7 @@ impl Scheduler<'_> {
         queues
     }
 
-    /// The caller has expanded the tenant.
+    /// Puts a dormant head back in the index. Its tenant's windows must already be in scopes.
     pub(crate) fn wake(&mut self, job: JobNumber) {
         if let Some(key) = self.gates().tenant_queue_of(job).required() {
             self.waiters.tables.dormant_queues.remove(&key);

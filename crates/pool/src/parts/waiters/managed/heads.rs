@@ -1,7 +1,9 @@
-//! Stores and indexes managed heads: those with a cost or quota, and those that take turns (S64).
+//! Stores and indexes managed heads: those with a cost or quota, and those that compete with a
+//! tenant's queue (S64).
 //!
-//! A queue's row has its head, that head's gate and its turns. The head may also have rows for its
-//! fair-queueing tag (S95) and for the gates that it has waited out (S93). The rest is an index.
+//! A queue's row has its head, the gate that blocks it, and its round-robin positions. The head may
+//! also have rows for its finish tag (S95) and for the gates that it has already waited for (S93).
+//! The rest is an index.
 
 use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
@@ -134,7 +136,8 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Fixes the tag and place of a quota's head that is new or has a new turn.
+    /// Computes the finish tag and rank of a quota's head that is new, or whose queue has moved to
+    /// the back of the round-robin order.
     pub(in crate::parts::waiters) fn place_head(&mut self, queue: &ManagedQueue) {
         let head = (self.definitions.quota_count() > 0).then(|| self.gates().applicant(queue.head));
         if let Some(job) = head.flatten().filter(|job| job.quota.is_some()) {
@@ -144,7 +147,8 @@ impl Scheduler<'_> {
 }
 
 impl WaitersView<'_> {
-    /// A head's job under the current numbers of its quotas. An edit of those visits only the holders.
+    /// A head's job with the current limits of its quotas. The indexed copy may be stale, because
+    /// an edit that changes only numbers updates only the heads that hold a gate.
     pub(crate) fn current(self, job: &Applicant) -> Cow<'_, Applicant> {
         let is_current = |level: Level<'_>| {
             let stored = self.gates.definitions.quota_at(level.pool);

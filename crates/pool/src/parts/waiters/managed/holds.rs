@@ -26,7 +26,8 @@ use crate::parts::waiters::{Scheduler, WaitersView};
 const CLEARED_MAX: usize = 64;
 
 impl Scheduler<'_> {
-    /// Makes a due head wait, given the first gate that blocks it, unless it is held back.
+    /// Makes a head wait, given the first gate that blocks it. A head that is behind an earlier
+    /// head's hold stays due instead.
     pub(in crate::parts::waiters) fn block_managed(&mut self, applicant: &Applicant, first: Gate) {
         let job = applicant.number();
         let head = self.waiters.managed.get(job).required();
@@ -70,7 +71,7 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Makes the later head that holds a resource due.
+    /// Preempts the later head that holds a resource, which is then evaluated again.
     fn take_over_hold(&mut self, resource: &Resource) {
         if let Some(later) = self.waiters.managed.lines.holder(resource) {
             self.make_due(later.job);
@@ -115,8 +116,9 @@ impl Scheduler<'_> {
         last_to_open(others).unwrap_or(first)
     }
 
-    /// The cleared gates that a head keeps if it is sent back to `gate`: all others while it waits
-    /// for a rate, and only a server or other slots while it waits for a slot (S93).
+    /// The resources that a head holds against starvation when `gate` blocks it a second time. They
+    /// are those that it has already waited for: all of them if `gate` is a rate, and only a server
+    /// or other slots if it is a slot (S93).
     fn resources_to_keep(&self, job: &Applicant, rank: Rank, gate: Gate) -> Vec<Resource> {
         let stored = self.waiters.tables.head_gates.get(&rank.job);
         let Some((HeadGates { cleared, .. }, awaited)) = stored.zip(self.view().gate_id(gate))
@@ -213,8 +215,8 @@ impl Scheduler<'_> {
         self.make_due(job);
     }
 
-    /// Wakes the holders whose wait has ended, and updates what the others leave spare. Returns
-    /// whether it woke any.
+    /// Wakes the holders whose wait has ended, and updates the capacity that the others leave for
+    /// backfilling. Returns whether it woke any.
     pub(in crate::parts::waiters) fn recheck_holders(&mut self) -> bool {
         let mut has_woken = false;
         while let Some(job) = self.waiters.managed.to_recheck.pop_first() {

@@ -32,7 +32,7 @@ pub(crate) enum Status {
 pub(crate) struct ManagedHead {
     pub(crate) job: Applicant,
     pub(crate) rank: Rank,
-    /// The pool whose clock its tag belongs to.
+    /// The pool of the quota in whose virtual time its finish tag is measured.
     pub(crate) clock: ScopeNumber,
     pub(crate) status: Status,
     /// The slots and rates that it holds besides the awaited gate (S93).
@@ -81,8 +81,9 @@ pub(crate) struct ManagedHeads {
     pub(in crate::parts::waiters) contended: Contended,
 }
 
-/// The rates and server gate that woke their holder during the current entry. A start through such a
-/// bucket or server gate also uses the turn of the tenant's other queues that compete for it (S70).
+/// The rates and server gate that woke their holder during the current entry. A start that uses one
+/// of them also moves the tenant's other queues that need it to the back of the round-robin order
+/// (S70).
 #[derive(Debug, Default)]
 pub(crate) struct Contended {
     rates: SortedSet<Resource>,
@@ -231,7 +232,7 @@ impl ManagedHeads {
         self.next_fits.first().map(|(at, _)| *at)
     }
 
-    /// Marks the spares that time may have raised.
+    /// Marks the holds whose spare capacity may have grown with time.
     pub(crate) fn expire_spares(&mut self, now: Instant) {
         while let Some((_, job)) = self.next_fits.first().copied().filter(|it| it.0 <= now) {
             self.set_next_fit(job, None);
@@ -256,8 +257,8 @@ impl ManagedHeads {
         self.reservations.iter().copied()
     }
 
-    /// The places of the nearest heads of a quota and priority with a lower and a higher tag. A new
-    /// head is placed between them, so that ranks follow tags (S95).
+    /// The positions of the heads with the next lower and next higher finish tag, in one quota and
+    /// priority. A new head goes between them, so that ranks and tags give the same order (S95).
     pub(super) fn places_around(
         &self,
         key: (ScopeNumber, i8),

@@ -1,9 +1,11 @@
-//! Finds the first due head that no earlier head holds back, without visiting the others (S64, S92).
+//! Finds the first due head that no earlier head holds back, without visiting the others (S64,
+//! S92).
 //!
 //! Due heads are kept in *groups*. All heads of a group need the resources in its *signature*. When
-//! a hold stops a whole group, the group waits in the *line* of that resource, which is skipped in
-//! one step. So 100,000 tenants that alternate between a pool's slots and a bucket move at once.
-//! When holds stop only some of its heads, a search by size finds the first that passes.
+//! a hold stops a whole group, the group waits in the wait queue (`Line`) of that resource, which
+//! is skipped in one step. So 100,000 tenants that alternate between a pool's slots and a bucket
+//! move at once. When holds stop only some of its heads, a search by size finds the first that
+//! passes.
 //!
 //! A head that is held back by a resource outside the signature moves alone, to the group that has
 //! this resource too. A signature has the resources that many heads need. It has a tenant's own
@@ -40,13 +42,13 @@ struct Head {
 #[derive(Debug, Default)]
 struct Demand {
     heads: u32,
-    /// Their number by whether the priority is negative, and by size.
+    /// The number of heads, by whether their priority is negative and by the amount that they need.
     sizes: SortedMap<(bool, Size), u32>,
 }
 
 #[derive(Debug, Default)]
 struct Group {
-    /// With their size at each resource of the signature.
+    /// Each head, with the amount that it needs of each resource in the signature.
     heads: MinTree<Rank, Size>,
     state: GroupState,
 }
@@ -56,7 +58,7 @@ enum GroupState {
     /// Its first head may pass.
     #[default]
     Ready,
-    /// In the line of the signature's resource at this position.
+    /// The group is in the wait queue of the resource at this position of its signature.
     InLine(usize),
     /// This is the first head that passes, until the group or one of its holds changes.
     Searched(Option<Rank>),
@@ -81,8 +83,8 @@ pub(crate) struct Lines {
     holds: SortedMap<Resource, Hold>,
     groups: SortedMap<Signature, Group>,
     lines: SortedMap<Resource, Line>,
-    /// The heads to look at: one for each ready or searched group, and the first of each line that
-    /// ranks before the line's holder.
+    /// The heads to look at: one for each ready or searched group, and the first of each wait queue
+    /// if it ranks before the resource's holder.
     unblocked: SortedSet<Rank>,
     /// Holders whose spare capacity must be computed again. Empty between commands.
     pub(crate) stale: SortedSet<JobNumber>,
@@ -313,7 +315,7 @@ impl Lines {
         }
     }
 
-    /// Changes a line, and lists it if its first head ranks before the holder.
+    /// Changes a wait queue, and lists it as unblocked if its first head ranks before the holder.
     fn change_line(&mut self, resource: &Resource, change: impl FnOnce(&mut Line)) {
         let holder = self.holder(resource);
         let line = self.lines.entry(resource.clone()).or_default();
@@ -330,7 +332,7 @@ impl Lines {
     }
 }
 
-/// A group's state, its first head, and its least size at the resource of its line.
+/// A group's state, its first head, and its smallest request for the resource that it waits for.
 type Listing = (GroupState, Rank, Size);
 
 impl Group {

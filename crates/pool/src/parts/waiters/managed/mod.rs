@@ -1,8 +1,9 @@
 //! The scheduler for managed heads, which have a *rank* and hold what they wait for (S64).
 //!
-//! Ranks compare by *place*, then tag, then job number. A place is the head's order, or after a *turn* the
-//! position behind all jobs launched so far. Within a quota, places are adjusted to follow the tags. A
-//! plain head goes before a managed one if its order is below that rank's `order_bound`.
+//! Ranks compare by *place*, then by virtual finish time, then by job number. A place is the head's
+//! sort key or, once its queue has had a round-robin *turn*, the position behind all jobs launched so
+//! far. Within a quota, places are adjusted to follow the finish times. A plain head goes before a
+//! managed one if its sort key is below that rank's `order_bound`.
 //!
 //! Take a quota of 10,000 tokens per fixed second, where tenant A has a backlog of cost 4,000 and B
 //! one of cost 1,000. Three rules decide among the heads:
@@ -15,7 +16,7 @@
 //!    (`backfill`). When A is next but fewer than 4,000 tokens are left, A holds the window. B's jobs still
 //!    start, because the window resets before A can start. In a token bucket they would wait, since each
 //!    would take tokens that A needs.
-//! 3. **A head that is sent back to a gate that it cleared before another keeps the others** (`holds`,
+//! 3. **A head that alternates between gates keeps those that it has waited for** (`holds`,
 //!    `reservations`). Suppose that A's job also needs a busy slot. It waits for the tokens, then for the
 //!    slot, and finds the tokens gone. It now keeps the slot while it waits for them, and so starts.
 //!
@@ -25,7 +26,7 @@
 //! Tags, passing and keeping began with format 3 (`schedules_fairly`). Before it, a hold stops every later job.
 //!
 //! `heads` stores the heads, `index` finds them, `lines` skips those that are held back, and `dormant`
-//! keeps most of a long line out of the index during an edit.
+//! keeps most of a large backlog out of the index during an edit.
 
 mod accounts;
 mod backfill;

@@ -1,4 +1,5 @@
-//! Makes the first job that fits its quota's rates the head of its queue (S138).
+//! Avoids head-of-line blocking by *oversized* jobs, whose cost exceeds a rate's whole capacity.
+//! The first job that fits becomes the head of its queue (S138).
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -93,7 +94,7 @@ impl Scheduler<'_> {
         }
         let mut passed = self.waiters.passed.remove(key).unwrap_or_default();
         let head = self.view().find_head(key, &mut passed)?;
-        // No edit clears this for a dormant queue.
+        // Edits skip dormant queues, so this cache would go stale for one.
         if !passed.is_empty() && !self.waiters.is_dormant(key) {
             self.waiters.passed.insert(key.clone(), passed);
         }
@@ -120,7 +121,7 @@ impl Scheduler<'_> {
 }
 
 impl Waiters {
-    /// A requeued job may enter among those that were passed.
+    /// Shortens the cached run of oversized jobs, because a requeued job may enter within it.
     pub(in crate::parts::waiters) fn forget_passed_from(&mut self, key: &QueueKey, order: u64) {
         if let Some(known) = self
             .passed

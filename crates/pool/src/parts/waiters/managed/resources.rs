@@ -31,13 +31,15 @@ impl WaitersView<'_> {
             of_tenant.map(|need| (Resource::Bucket((*need.window()).into()), size_of(&need))),
         );
         let amount = job.quota.as_ref().map_or(job.interned.rules.amount, |_| 0);
-        // A head may keep a slot while it waits for a permit that encloses this one.
+        // A nested permit ignores holds on slots, because the holder may be waiting for the permit
+        // that encloses this one.
         let slot_size = match job.borrowed {
             Some(_) => Size::Nothing,
             None => Size::of_amount(amount),
         };
         for pool in job.pools() {
-            // Without relatives and borrowers, only one queue needs a tenant's slots.
+            // Unless related quotas or nested permits share a tenant's slots, only one queue needs
+            // them.
             if let Some((tenant, _)) = job.tenant_slots(pool)
                 && (self.gates.header.features().lends_single_slots()
                     || self.gates.definitions.has_relatives(pool))

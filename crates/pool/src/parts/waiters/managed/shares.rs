@@ -1,13 +1,14 @@
-//! Ranks the heads of a quota by what their tenants have been charged (S95, S144).
+//! Ranks a quota's queue heads by self-clocked fair queueing, with tenants as flows (S95, S144).
 //!
-//! This is self-clocked fair queueing. A job's *share* is the time that the quota needs to supply its
-//! cost, and a tenant's *account* sums its shares. A head's *tag* is the account plus its own share.
-//! The lowest tag goes first, and its start advances the *clock*, at which new accounts open. A job
-//! pays before it starts, so a tenant that sends one request at a time gets as much as one with a
-//! backlog, and needs no row in between.
+//! A job's *share* is its service time: how long the quota needs to supply its cost. A tenant's
+//! *account* is its virtual time, the sum of its shares. A head's *tag* is its virtual finish time:
+//! the account plus its own share. The lowest tag goes first, and its start advances the quota's
+//! virtual *clock*, at which idle tenants resume. A job pays before it starts, so a tenant that
+//! sends one request at a time gets as much as one with a backlog, and needs no row in between.
 //!
-//! In a family, a job uses the account in whichever of its quotas is the bottleneck. One clock for the whole
-//! family would let a tenant's work in one child count against it in another, whose limits are separate.
+//! Under a parent, a job uses the account in whichever of its quotas is the bottleneck. One clock
+//! for all related quotas would let a tenant's work in one child count against it in another, whose
+//! limits are separate.
 
 use alloc::format;
 use core::cmp::Reverse;
@@ -21,11 +22,12 @@ use crate::model::share::{AccountKey, SHARE_US_MAX};
 use crate::parts::gates::{Applicant, Level};
 use crate::parts::waiters::WaitersView;
 
-/// Large enough for any weight to divide.
+/// The service time of a job without rates. It is large enough to divide by any plan's weight.
 const SHARE_WITHOUT_RATES_US: u64 = 1_000_000;
 
 impl Applicant {
-    /// Its account in one of its quotas. In an ancestor, each child's work without a tenant has its own.
+    /// The job's account in one of its quotas. In an ancestor, work without a tenant has one
+    /// account for each child.
     pub(super) fn account_in(&self, pool: ScopeNumber) -> AccountKey {
         // No tenant's name has a control character.
         let of_child = || (pool != self.pool).then(|| format!("\0{}", self.pool.0).into());
@@ -43,7 +45,7 @@ fn supply_us(rate: &QuotaRate, units: u64) -> u64 {
 }
 
 impl WaitersView<'_> {
-    /// The account that a head has its tag from, or that another job would use now.
+    /// The account from which a head's finish tag was computed, or that another job would use now.
     pub(super) fn account_of(self, job: &Applicant) -> AccountKey {
         let tables = &self.waiters.tables;
         match tables.head_accounts.get(&job.number()) {
@@ -68,7 +70,8 @@ impl WaitersView<'_> {
                 Reverse(*pool),
             )
         };
-        // A head is tagged just before the job in front of it takes a slot.
+        // Count one more slot, because a head gets its tag just before the job in front of it
+        // starts.
         let is_full = |pool: &_| {
             let slots = self.gates.slots_in(job, *pool, job.priority());
             slots.is_some_and(|slots| u64::from(self.gates.running_in(*pool)) + 1 >= slots)
@@ -88,7 +91,7 @@ impl WaitersView<'_> {
     pub(super) fn share_us(self, job: &Applicant, pool: ScopeNumber, actual: &[Cost]) -> u64 {
         let shares = self.gates.needs_from(job, pool).map(|need| {
             let cost = LaunchOptions::named_cost(actual, &need.window(), &need.rate.unit);
-            // What a budget reserves is not spent.
+            // Use the estimate, not the maximum cost that a budget reserves.
             let estimate = || job.cost_of_rate(&need.window(), &need.rate.unit);
             supply_us(need.rate, cost.unwrap_or_else(estimate))
         });
@@ -96,7 +99,8 @@ impl WaitersView<'_> {
             let has_plans = job
                 .levels()
                 .any(|it| !it.stored.quota.options.plans.is_empty());
-            // A relative may have plans, and all shares on one clock need the same scale.
+            // A related quota may have weighted plans, and service times on one clock need one
+            // scale.
             let has_relatives = self.gates.header.features().shares_across_children()
                 && self.gates.definitions.has_relatives(job.pool);
             SHARE_WITHOUT_RATES_US * u64::from(has_plans || has_relatives)
@@ -105,7 +109,7 @@ impl WaitersView<'_> {
         share_us.div_ceil(job.plan_weight()).clamp(1, SHARE_US_MAX)
     }
 
-    /// How far an account may fall behind the clock: the share of one full window.
+    /// How far a tenant's virtual time may lag the quota's: the service time of one full window.
     pub(super) fn credit_us_max(self, job: &Applicant, pool: ScopeNumber) -> u64 {
         let rates = || self.gates.needs_from(job, pool).map(|need| need.rate);
         let credits = rates().filter_map(|rate| {
@@ -129,7 +133,7 @@ impl WaitersView<'_> {
         self.rank_at(job, queue.and_then(|queue| queue.turn_at(job.priority())))
     }
 
-    /// The rank that the job gets if its queue has this turn.
+    /// The rank that the job gets if its queue has this round-robin position.
     pub(super) fn rank_at(self, job: &Applicant, turn: Option<Turn>) -> Rank {
         match job.quota {
             Some(_) => Rank::tagged(

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 
 /// How many of a quota's first heads each rule looks at. Part of the format, like the others.
 const HEADS_MAX: usize = 64;
-/// A shorter queue is served at once.
+/// The length from which a queue counts as a backlog. A shorter one causes no pacing.
 const BACKLOG_MIN: usize = 8;
 /// Longer rates are budgets, which nobody expects to be spread evenly.
 const WINDOW_US_MAX: i64 = 3_600 * SECOND_US;
@@ -22,7 +22,7 @@ const WINDOW_US_MAX: i64 = 3_600 * SECOND_US;
 const SLOWDOWN_SCARCE_US: i64 = 60 * SECOND_US;
 
 impl Scheduler<'_> {
-    /// Starts or extends the pace of the rates that a job has to share with a backlog.
+    /// Starts or extends the pacing of the rates that a job shares with another tenant's backlog.
     pub(in crate::parts::waiters) fn pace_backlogs(&mut self, job: &Applicant) {
         if !self.header.features().shares_evenly()
             || !self.waiters.has_managed_heads()
@@ -94,7 +94,8 @@ impl Scheduler<'_> {
         found.map(|head| head.rank)
     }
 
-    /// Follows the opening of the gate that a head waited for.
+    /// Updates fair sharing when the gate that a head waited for opens. A rate is marked as the
+    /// bottleneck, and a slot goes to the tenant that holds the fewest.
     pub(super) fn share_opened_gate(&mut self, holder: JobNumber, gate: Gate) -> Option<()> {
         let (head, now) = (self.waiters.managed.get(holder)?, self.header.now());
         let job = Some(&head.job)
@@ -136,7 +137,8 @@ impl Scheduler<'_> {
         Some(())
     }
 
-    /// The tenant's account follows its head, or its many short jobs would count against it later.
+    /// Moves a head in front of `rank`. Its tenant's virtual time is lowered to match, or the
+    /// tenant's many short jobs would count against it later.
     fn move_before(&mut self, job: &Applicant, rank: Rank, clock: ScopeNumber) {
         let account = self.view().account_of(job);
         let share_us = self.view().share_us(job, account.0, &[]);
@@ -208,7 +210,7 @@ impl WaitersView<'_> {
             }
             let job = self.current(&head.job);
             let is_lighter = held(&job) * lightest.plan_weight() < fewest * job.plan_weight();
-            // A relative that its own limits hold back would waste the turn.
+            // A job of a related quota cannot use the slot while its own limits block it.
             let can_use_slot =
                 || !self.lacks_rates(&job) && gates.check_own_gates(&job, self.now()).is_ok();
             if is_lighter && (job.pool == holder.job.pool || can_use_slot()) {
@@ -220,7 +222,7 @@ impl WaitersView<'_> {
 }
 
 impl Waiters {
-    /// Must follow the deletion of a quota.
+    /// Call this after deleting a quota.
     pub(crate) fn forget_quota(&mut self, pool: ScopeNumber) {
         self.tables.scarce_rates.remove(&pool);
     }

@@ -1,4 +1,4 @@
-//! Keeps the cached spare of each hold up to date, and with it finds the next head that passes.
+//! Caches the capacity that each hold leaves for backfilling, and finds the next head that fits it.
 
 use crate::model::job::JobNumber;
 use crate::model::queue::Rank;
@@ -21,7 +21,7 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Whether a due head is held back, by spares that are up to date.
+    /// Whether an earlier head's hold blocks a due head. It refreshes the cached capacities first.
     pub(super) fn is_held_back(&mut self, head: Rank) -> bool {
         let holds = self.waiters.managed.lines.holds_ahead(head);
         let mut holders: Vec<JobNumber> = holds.map(|(.., hold)| hold.holder.job).collect();
@@ -38,7 +38,8 @@ impl Scheduler<'_> {
     pub(in crate::parts::waiters) fn update_stale_spares(&mut self) {
         while let Some(holder) = self.waiters.managed.lines.stale.pop_first() {
             self.update_spares(holder);
-            // The slack of a kept rate grows when the awaited gate opens later than it would have.
+            // If the holder now starts later, the other rates that it holds have more room for
+            // backfilling.
             let kept = self.waiters.managed.get(holder).map(|it| it.kept.clone());
             for (gate, _) in kept.into_iter().flatten() {
                 if let Gate::Rate(scope) = gate {
@@ -48,7 +49,8 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Computes the spares of a head's holds, and when one may next let another head through.
+    /// Computes the spare capacity of a head's holds, and when one may next let another head
+    /// through.
     fn update_spares(&mut self, job: JobNumber) {
         let head = self.waiters.managed.get(job);
         let Some(head) = head.filter(|_| self.header.features().schedules_fairly()) else {

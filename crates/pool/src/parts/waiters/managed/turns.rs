@@ -1,4 +1,4 @@
-//! Sends a tenant behind the others after one of its jobs starts (S69, S70).
+//! Round robin among tenants: a queue moves to the back after one of its jobs starts (S69, S70).
 
 use alloc::vec::Vec;
 
@@ -14,7 +14,7 @@ use crate::parts::waiters::Scheduler;
 const HEADS_PER_TURN_MAX: usize = 256;
 
 impl Scheduler<'_> {
-    /// Gives a new turn to the queue of a head that just started, and to the queues that share it.
+    /// Moves the queue of a head that just started to the back, with its tenant's competing queues.
     pub(in crate::parts::waiters) fn take_turn(&mut self, started: &Applicant, rank: Rank) {
         let priority = priority_of(started.order);
         let mut queues = self.queues_sharing_turn(started, rank).unwrap_or_default();
@@ -72,7 +72,8 @@ impl Scheduler<'_> {
         };
         let heads = managed.of_tenant(tenant, priority_of(started.order), HEADS_PER_TURN_MAX);
         let heads = heads.into_iter().filter_map(|job| managed.get(job));
-        // A head that the start passed must keep its rank, or its own tenant could starve it (S95).
+        // A head that the started job overtook keeps its rank, or its own tenant could starve it
+        // (S95).
         let heads =
             heads.filter(|head| head.rank > rank || !self.header.features().schedules_fairly());
         let heads = heads.map(|head| &head.job).filter(competes);

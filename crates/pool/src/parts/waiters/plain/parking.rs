@@ -32,7 +32,7 @@ struct ParkedClass {
     blocked: Gate,
     /// Whether a managed head's hold blocks it too. Any start may then change the result (S64).
     is_held: bool,
-    /// The order from which a hold keeps `open` closed.
+    /// The sort key from which an earlier head's hold blocks the gate `open`.
     open_until: Option<u64>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Pass {
     /// Servers whose best candidate may be in a parked class. Format 1 lists only those that found
     /// no other candidate.
     servers: BTreeSet<ServerNumber>,
-    /// The order after that of the last plain head evaluated.
+    /// The sort key after that of the last plain head evaluated.
     pub(in crate::parts::waiters) reached: u64,
 }
 

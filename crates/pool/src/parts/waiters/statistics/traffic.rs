@@ -16,16 +16,16 @@ const SPAN_US: i64 = SECOND_US / 2;
 /// Events before a pool gets a record, so that a pool which lives for one job allocates nothing.
 const UNRECORDED_EVENTS: u8 = 3;
 
-/// A flow has stopped after twice its longest gap, and at least this long.
+/// Traffic counts as stopped after a silence of twice its longest gap, and at least this long.
 const SILENCE_US_MIN: i64 = 2 * SECOND_US;
 
-/// Fewer events in three periods are not yet a flow.
+/// Fewer events than this in three periods do not count as sustained traffic.
 const FLOW_EVENTS_MIN: f64 = 4.5;
 
-/// A lull says something once this many events were expected in it.
+/// A quiet period is significant once this many events were expected in it.
 const LULL_EVENTS_MIN: f64 = 6.0;
 
-/// A pace is measured over at least this time and this many events, if there are as many.
+/// Throughput is measured over at least this time and this many events, if there are as many.
 const PACE_US: i64 = 60 * SECOND_US;
 
 const PACE_EVENTS: u64 = 30;
@@ -170,7 +170,8 @@ impl Timeline {
             is_enough
         });
         let from = enough.map_or(since, |span| span.last.max(since));
-        // The jobs that filled the slots at the start of a backlog say nothing about its pace.
+        // The jobs that filled the slots at the start of a backlog say nothing about its
+        // throughput.
         let later = self.0.iter().filter(|span| span.first > from);
         let from = match self.0.iter().rfind(|span| span.first <= from) {
             Some(span) => span.last.max(from),
@@ -196,7 +197,7 @@ fn noise(events: f64) -> f64 {
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     pub(crate) arrivals: Timeline,
-    /// The arrivals that passed most of the backlog, by their priority or their tenant's turn.
+    /// The arrivals that overtook most of the backlog, by priority or by fair queueing.
     pub(crate) overtaking: Timeline,
     pub(crate) starts: Timeline,
     /// When a job last arrived while none waited, or else when the record began.

@@ -1,6 +1,7 @@
-//! Records edits and resets in constant time, and works them off in bounded steps.
+//! Records edits and resets in constant time, and applies them to tenant rows in bounded steps.
 //!
-//! No count depends on this work. It frees memory, and lets a set forget the edits that every row has seen.
+//! No count depends on this work. It frees memory, and lets a quota forget the edits that every row
+//! has applied.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -16,7 +17,7 @@ use crate::schema::header::Header;
 
 /// An edit of the per-tenant rates is rejected while the quota's rows may have missed this many.
 const EDITS_MAX: usize = 256;
-/// From this many edits on, the leader proposes entries just to work them off.
+/// From this many pending edits on, the leader proposes entries just to apply them.
 const URGENT_EDITS_MIN: usize = 8;
 /// How many rows an entry brings up to date or removes for a set that is urgent, and for one that is not.
 const URGENT_ROWS_PER_ENTRY: usize = 500;
@@ -67,7 +68,8 @@ impl Windows {
         if first_window.is_some() {
             header.last.window += self.tables.tenants.next_key() * RATES_MAX as u64;
         }
-        // A tenant with its own billing day has another end than its plan, and keeps it.
+        // An unchanged budget keeps its period's end, because a tenant's own billing day may have
+        // set it.
         let keeps_end = |new: &QuotaRate| {
             let is_same = |old: &QuotaRate| old.has_window_of(new) && old.period() == new.period();
             header.features().has_ledger() && before != after && before.iter().any(is_same)
@@ -117,7 +119,7 @@ impl Windows {
         });
     }
 
-    /// Forgets what the tenants of a quota have used, apart from expanded ones.
+    /// Forgets what the tenants of a quota have used, except those whose windows are in scopes.
     pub(crate) fn reset_tenants(&mut self, quota: &str) {
         if let Some(set) = self.tenants.by_quota.get(quota) {
             self.discard_set(*set);
@@ -146,7 +148,7 @@ impl Windows {
         self.tenants.checks.next_deadline()
     }
 
-    /// One entry's share of the maintenance.
+    /// Does the bounded part of the maintenance that one log entry may do.
     pub(crate) fn sweep_tenants(&mut self, now: Instant) {
         self.tenants.name_arena = NameArena::default();
         self.continue_migration();
@@ -180,7 +182,7 @@ impl Windows {
         for name in &names {
             self.refresh_row(self.tenant_in(number, name)?.number, now)?;
         }
-        // A set goes with its last row.
+        // A set is removed with its last row.
         if self.tables.tenant_sets.get(&number).is_some() {
             self.change_set(number, |set| {
                 set.pass = names

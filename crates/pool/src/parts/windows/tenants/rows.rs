@@ -29,7 +29,7 @@ pub(super) struct OpenRow<'a> {
 }
 
 impl Windows {
-    /// Charges rates of a tenant that is not expanded.
+    /// Charges rates of a tenant whose windows are in its row.
     pub(crate) fn charge_tenant<'a>(
         &mut self,
         (quota, name): (&str, &Arc<str>),
@@ -131,7 +131,7 @@ impl Windows {
         };
         let number = self.tables.tenants.next_key();
         self.tenants.add_row(number, &row);
-        // A change of plan expands the tenant, so a row's plan never changes.
+        // A change of plan first moves the windows into scopes, so a row's plan never changes.
         let plan = definitions.plan_of(quota, name);
         if !plan.is_empty() {
             self.tables.row_plans.insert(number, plan.into());
