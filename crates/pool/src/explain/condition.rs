@@ -190,7 +190,7 @@ impl Pool {
         quota.tenant_rates().next()?;
         let memory = self.tenant_memory(&quota.name)?;
         if memory.is_full() {
-            return Some(Cause::TenantMemory(100));
+            return Some(Cause::TenantMemoryFull);
         }
         let percent = memory.used_bytes * 100 / memory.limit_bytes;
         memory

@@ -41,8 +41,10 @@ pub enum Cause {
     Denials(u64),
     /// The quota's tenants use this percentage of their memory.
     TenantMemory(u64),
+    /// The quota's tenants use all their memory, so new ones are rejected.
+    TenantMemoryFull,
     /// A rate has too little left for a request.
-    Short(JobRate),
+    Insufficient(JobRate),
     /// This earlier job has first claim on the rate.
     Reserved(Arc<str>),
     /// The rate is paced: at this count because of the vendor's limit, or with `None` to share it

@@ -157,7 +157,7 @@ impl Pool {
             let id = rate.window.clone();
             return self
                 .backoff_reason(&id, at)
-                .or(Some(Cause::Short(rate).of(&id, None)));
+                .or(Some(Cause::Insufficient(rate).of(&id, None)));
         }
         // A pool or tenant can back off, and a quota be slowed, without having a rate.
         let quota = self.definitions.quota_of_pool(pool).into_iter();

@@ -50,9 +50,9 @@ fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity,
         Cause::Failing(_) => ("failures", State::Failing, Critical, Failing),
         Cause::FailedPermits(_) => ("failures", State::Ok, Severity::Ok, Failing),
         Cause::Denials(_) => ("denials", State::AtLimit, Info, AtLimit),
-        Cause::TenantMemory(100) => ("tenant_memory", State::AtLimit, Critical, AtLimit),
+        Cause::TenantMemoryFull => ("tenant_memory", State::AtLimit, Critical, AtLimit),
         Cause::TenantMemory(_) => ("tenant_memory", State::RunningOut, Warning, AtLimit),
-        Cause::Short(_) if is_budget => ("rate", State::Waiting, Warning, Throttled),
+        Cause::Insufficient(_) if is_budget => ("rate", State::Waiting, Warning, Throttled),
         Cause::Reserved(_) => ("reserved", State::Waiting, Info, Throttled),
         _ => ("rate", State::Waiting, Info, Throttled),
     }
@@ -85,7 +85,7 @@ pub(crate) fn convert(
             Some("max".to_owned())
         }
         Cause::Stalled(Stall::Rate { .. })
-        | Cause::Short(_)
+        | Cause::Insufficient(_)
         | Cause::Paced(_)
         | Cause::Spent(..)
         | Cause::TooCostly(..)
@@ -144,14 +144,14 @@ pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
         }
         Cause::Denials(1) => "1 request was denied in the last minute".to_owned(),
         Cause::Denials(count) => format!("{count} requests were denied in the last minute"),
-        Cause::TenantMemory(100) => {
+        Cause::TenantMemoryFull => {
             "tenants have filled their memory, so some are rejected; raise the memory budget"
                 .to_owned()
         }
         Cause::TenantMemory(percent) => {
             format!("tenants use {percent}% of their memory; raise the memory budget")
         }
-        Cause::Short(short) => insufficient_message(pool, short, rate),
+        Cause::Insufficient(short) => insufficient_message(pool, short, rate),
         Cause::Reserved(_) => limit() + " is reserved for another job",
         Cause::Paced(Some(count)) => {
             format!("{} is paced at {count}, which its vendor allows", limit())

@@ -132,7 +132,7 @@ impl Quota {
         rates
     }
 
-    /// Whether both definitions give jobs the same gates, and tenants the same limits.
+    /// Whether both definitions give jobs the same gates, and tenants the same `max` and rates.
     pub(crate) fn has_shape_of(&self, other: &Quota) -> bool {
         let tenant_gates =
             |quota| Quota::tenant_limits(quota).map(|(plan, it)| (plan, it.max, &it.rates));
