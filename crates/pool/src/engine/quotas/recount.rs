@@ -7,7 +7,6 @@ use core::cmp::Reverse;
 
 use crate::engine::Pool;
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::calendar::Period;
 use crate::model::job::{ScopeNumber, State};
 use crate::model::limits::Style;
 use crate::model::named_quota::{Quota, QuotaRate, pool_of};
