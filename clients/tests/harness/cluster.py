@@ -54,9 +54,8 @@ class Cluster:
         return client
 
     def start(self) -> None:
-        for id in (1, 2, 3):
-            self._start_node(id)
-        self._wait_until_healthy()
+        self._form()
+        self.wait_until_healthy()
         for role in ("admin", "submitter"):
             self.keys[role] = self.cli("key", "create", role, "--role", role).stdout.strip()
             assert self.keys[role], f"no {role} key was created"
@@ -129,7 +128,7 @@ class Cluster:
                 node.process.wait()
                 self._start_node(node.id)
                 self._failed = None
-                self._wait_until_healthy()
+                self.wait_until_healthy()
 
     def restore_from(self, other: "Cluster") -> None:
         """Starts one node from a backup of another cluster, with the same keys and certificates."""
@@ -142,27 +141,36 @@ class Cluster:
         self._start_node(1)
         self.leader()
 
+    def _form(self) -> None:
+        for id in (1, 2, 3):
+            self._start_node(id)
+
     def _start_node(self, id: int) -> None:
         peers = ",".join(node.peer_address for node in self.nodes.values() if node.id != id)
-        ready = self.directory / f"n{id}.ready"
-        ready.unlink(missing_ok=True)
-        flags = (
-            f"serve --id {id} --data n{id} --ready-file {ready.name} --time-zone UTC "
-            "--listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 --bootstrap-key-file bootstrap.key "
-            f"--tls-ca ca.pem --tls-cert n{id}.pem --tls-key n{id}-key.pem "
-            + (f"--join {peers}" if peers else "--bootstrap")
+        flags = f"--id {id} --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 "
+        self._spawn(id, flags + (f"--join {peers}" if peers else "--bootstrap"), env={})
+        self._wait_until_ready(id)
+
+    def _spawn(self, id: int, flags: str, env: dict[str, str]) -> None:
+        (self.directory / f"n{id}.ready").unlink(missing_ok=True)
+        flags += (
+            f" --data n{id} --ready-file n{id}.ready --time-zone UTC"
+            " --bootstrap-key-file bootstrap.key"
+            f" --tls-ca ca.pem --tls-cert n{id}.pem --tls-key n{id}-key.pem"
         )
-        log_path = self.directory / f"n{id}.log"
-        with log_path.open("ab") as log:
-            command = [self.binary, *flags.split(), *TIMING]
-            process = subprocess.Popen(command, cwd=self.directory, env={}, stdout=log, stderr=log)
-        node = self.nodes[id] = Node(id, process)
-        wait_for(lambda: ready.exists() or process.poll() is not None, f"node {id}")
-        assert ready.exists(), log_path.read_text()
+        with (self.directory / f"n{id}.log").open("ab") as log:
+            command = [self.binary, "serve", *flags.split(), *TIMING]
+            process = subprocess.Popen(command, cwd=self.directory, env=env, stdout=log, stderr=log)
+        self.nodes[id] = Node(id, process)
+
+    def _wait_until_ready(self, id: int) -> None:
+        node, ready = self.nodes[id], self.directory / f"n{id}.ready"
+        wait_for(lambda: ready.exists() or node.process.poll() is not None, f"node {id}")
+        assert ready.exists(), (self.directory / f"n{id}.log").read_text()
         addresses = json.loads(ready.read_text())
         node.url, node.peer_address = addresses["client_url"], addresses["peer_address"]
 
-    def _wait_until_healthy(self) -> None:
+    def wait_until_healthy(self) -> None:
         def is_healthy() -> bool:
             health = self.cli("cluster", "health", "--strict")
             return health.returncode == 0 and "3 of 3" in health.stdout

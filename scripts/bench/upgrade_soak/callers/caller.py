@@ -1,0 +1,59 @@
+"""Makes the calls on each line of stdin concurrently, and prints their outcomes."""
+
+import asyncio
+import json
+import logging
+import sys
+from typing import Any
+
+from fermata_client import AsyncFermata, LeaseLost, QuotaTimeout, Unavailable
+
+fermata = AsyncFermata()
+
+
+async def perform(call: dict[str, Any]) -> str:
+    quota, timeout = fermata.quota(call["quota"]), call["timeout_s"]
+    options = {"tenant": call["tenant"], "cost": {"tokens": call["estimate"]}}
+    match call["kind"]:
+        case "try_take":
+            return "granted" if await quota.try_take(**options) else "denied"
+        case "take":
+            await quota.take(timeout=timeout, **options)
+        case "permit":
+            async with quota.permit(timeout=timeout, **options) as permit:
+                await asyncio.sleep(0.2)
+                permit.settle(tokens=call["actual"])
+        case "job":
+            options |= {"id": call["id"], "params": {"padding": "x" * call["padding"]}}
+            job = await fermata.submit(
+                "soak", quota=call["quota"], queue_timeout=timeout, **options
+            )
+            job = await job.wait()
+            return str(job.data.get("reason") or job.result)
+    return "granted"
+
+
+async def report(call: dict[str, Any]) -> None:
+    try:
+        outcome = await perform(call)
+    except QuotaTimeout:
+        outcome = "denied"
+    except (Unavailable, LeaseLost) as error:
+        logging.warning("%s: %r", call["id"], error)
+        outcome = "unknown"
+    except Exception as error:
+        outcome = repr(error)
+    print(json.dumps([call["id"], outcome]), flush=True)
+
+
+async def main() -> None:
+    running: set[asyncio.Future[list[None]]] = set()
+    async with fermata:
+        while line := await asyncio.to_thread(sys.stdin.readline):
+            calls = asyncio.gather(*map(report, json.loads(line)))
+            running.add(calls)
+            calls.add_done_callback(running.discard)
+
+
+logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s")
+asyncio.run(main())

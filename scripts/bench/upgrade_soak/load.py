@@ -1,0 +1,132 @@
+"""Chooses calls, has a process with one of the clients make them, and records their outcomes."""
+
+import json
+import os
+import shutil
+import subprocess
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from random import Random
+from threading import Thread
+
+from harness.installed import Installed
+from harness.wait import TIMEOUT_S, wait_for
+
+from .nodes import SoakCluster
+from .quotas import CAPPED, CHILDREN, PAYING, TRIAL
+
+SEND_EVERY_S = 0.4
+COST_MAX = 100
+# Without a bound, a busy machine would never work off the backlog of a fault.
+PENDING_MAX = 200
+# Longer than any fault, so that nearly every call learns its outcome.
+PATIENCE_S = 30
+
+
+@dataclass
+class Call:
+    id: str
+    kind: str
+    quota: str
+    tenant: str
+    estimate: int
+    actual: int
+    timeout_s: int
+    padding: int
+    sent_at: float
+    ended_at: float = 0.0
+    outcome: str = "pending"
+
+
+class WithoutSdks(Installed):
+    def _create_project(self) -> None:
+        (self.directory / "package.json").write_text('{"private": true}')
+
+
+def install_callers(directory: Path) -> dict[str, list[str]]:
+    """Returns the command line of each client's caller."""
+    installed = WithoutSdks(directory)
+    shutil.copytree(Path(__file__).parent / "callers", directory, dirs_exist_ok=True)
+    return {
+        "python": [str(installed.python), str(directory / "caller.py")],
+        "typescript": ["node", str(installed.node_dir / "caller.mjs")],
+    }
+
+
+class Caller:
+    def __init__(self, name: str, command: list[str], cluster: SoakCluster, random: Random) -> None:
+        self.name = name
+        self.job_padding_bytes = 0
+        self.calls: list[Call] = []
+        self._pending: dict[str, Call] = {}
+        # For each kind, when the call that succeeded last was sent.
+        self._succeeded = dict.fromkeys(["try_take", "take", "permit", "job"], 0.0)
+        self._random = random
+        self._records = cluster.directory / f"{name}.jsonl"
+        env = cluster.env("submitter")
+        env |= {"PATH": os.environ["PATH"], "FERMATA_DEADLINE_S": str(PATIENCE_S)}
+        with (cluster.directory / f"{name}.log").open("ab") as log:
+            pipe = subprocess.PIPE
+            self._process = subprocess.Popen(command, env=env, stdin=pipe, stdout=pipe, stderr=log)
+        Thread(target=self._record_outcomes, daemon=True).start()
+
+    def send(self) -> None:
+        if len(self._pending) > PENDING_MAX:
+            return
+        kinds = ["try_take", "take", "permit", "permit", "job"]
+        *quotas, listed = self._random.choices(CHILDREN, [5, 4, 1], k=len(kinds) + 1)
+        calls = list(map(self._add_call, kinds, quotas))
+        # The client combines concurrent takes from one quota into a list.
+        calls += [self._add_call("try_take", listed) for _ in range(self._random.randrange(25))]
+        assert self._process.stdin
+        self._process.stdin.write(json.dumps(calls, default=vars).encode() + b"\n")
+        self._process.stdin.flush()
+
+    def wait_for_progress(self, since: float) -> None:
+        wait_for(
+            lambda: min(self._succeeded.values()) > since,
+            f"a successful call of each kind from the {self.name} client",
+        )
+
+    def slowest_take_s(self, since: float) -> float:
+        """Covers the takes that never queue, whose duration shows an outage."""
+        takes = (call for call in self.calls if call.sent_at > since and call.kind == "try_take")
+        return max((call.ended_at or time.time()) - call.sent_at for call in takes)
+
+    def finish(self) -> None:
+        wait_for(lambda: not self._pending, f"the last calls of the {self.name} client")
+
+    def close(self) -> None:
+        self._process.kill()
+        self._process.wait(TIMEOUT_S)
+
+    def _add_call(self, kind: str, quota: str) -> Call:
+        random = self._random
+        is_trial = random.random() < 0.1
+        tenants = TRIAL if is_trial else PAYING
+        # Unequal use makes the budgets run out at different times.
+        tenant = tenants[int(random.triangular(0, len(tenants), 0))]
+        estimate = actual = random.randint(1, COST_MAX)
+        may_run_out = is_trial or quota == CAPPED
+        if kind in ("permit", "job"):
+            # An overrun may exceed a budget by design, so only ample budgets get any.
+            actual = random.randint(0, estimate if may_run_out else 2 * estimate)
+        timeout_s = 1 if random.random() < 0.05 else PATIENCE_S
+        padding = self.job_padding_bytes if kind == "job" else 0
+        id = f"{self.name}-{len(self.calls)}-{actual}"
+        call = Call(id, kind, quota, tenant, estimate, actual, timeout_s, padding, time.time())
+        self.calls.append(call)
+        self._pending[id] = call
+        return call
+
+    def _record_outcomes(self) -> None:
+        assert self._process.stdout
+        with self._records.open("w", buffering=1) as records:
+            for id, outcome in map(json.loads, self._process.stdout):
+                call = self._pending[id]
+                call.outcome, call.ended_at = outcome, time.time()
+                if outcome in ("granted", "succeeded"):
+                    self._succeeded[call.kind] = call.sent_at
+                records.write(json.dumps(vars(call)) + "\n")
+                del self._pending[id]
