@@ -157,7 +157,7 @@ fn health_names_the_member_that_a_new_node_has_displaced() {
                 .stdout
                 .contains(text)
                 .then_some(())
-        })
+        });
     };
     wait_for_health("3 of 3 voters");
     third.process.signal(Signal::KILL);

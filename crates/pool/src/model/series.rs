@@ -156,6 +156,30 @@ impl Counts {
         found.map_or(0, |(_, amount)| *amount)
     }
 
+    /// Removes as much of `part` as these counts have, and returns that.
+    pub(crate) fn split_off(&mut self, part: &Counts) -> Counts {
+        let take = |from: &mut u64, wanted: u64| {
+            let taken = wanted.min(*from);
+            *from -= taken;
+            taken
+        };
+        Counts {
+            starts: take(&mut self.starts, part.starts),
+            failures: take(&mut self.failures, part.failures),
+            throttles: take(&mut self.throttles, part.throttles),
+            backoffs: take(&mut self.backoffs, part.backoffs),
+            wait_us: take(&mut self.wait_us, part.wait_us),
+            denials: take(&mut self.denials, part.denials),
+            wait_max_us: part.wait_max_us.min(self.wait_max_us),
+            units: self
+                .units
+                .iter_mut()
+                .map(|(unit, amount)| (unit.clone(), take(amount, part.units_of(unit))))
+                .filter(|(_, amount)| *amount > 0)
+                .collect(),
+        }
+    }
+
     pub(crate) fn add(&mut self, activity: &Activity<'_>) {
         self.starts += activity.starts;
         self.failures += activity.failures;

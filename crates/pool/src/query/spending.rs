@@ -3,10 +3,11 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 use core::ops::Range;
 
 use crate::engine::Pool;
-use crate::model::ledger::{AccountKind, DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
+use crate::model::ledger::{DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
 use crate::model::named_quota::pool_of;
 use crate::model::queue::queues_of;
 use crate::model::series::Counts;
@@ -61,12 +62,7 @@ impl Pool {
             .quotas
             .extend(names.map(|name| (name.into(), Counts::default())));
         for reader in self.readers(quota) {
-            let parts = match tenant {
-                Some(tenant) => [reader.tenant(tenant, &range), None],
-                None => [AccountKind::Other, AccountKind::AllTenants]
-                    .map(|kind| reader.total(kind, &range)),
-            };
-            for counts in parts.iter().flatten() {
+            if let Some(counts) = &reader.spent(tenant, &range) {
                 spending.total.merge(counts);
                 spending
                     .quotas
@@ -75,6 +71,7 @@ impl Pool {
                     .merge(counts);
             }
         }
+        self.attribute_migrated((quota, tenant), &range, &mut spending.quotas);
         // A full ledger loses only the names of tenants.
         let gaps = self.ledger.gaps(quota, &range).map(|(gap, _)| *gap);
         spending
@@ -86,6 +83,36 @@ impl Pool {
             spending.incomplete.insert(Gap::Expired);
         }
         Spending { range, ..spending }
+    }
+
+    /// Format 4 recorded a charge again in each ancestor. This moves those copies from the quota's own row to
+    /// the descendants that were charged.
+    fn attribute_migrated(
+        &self,
+        (quota, tenant): (&str, Option<&Arc<str>>),
+        range: &Range<Instant>,
+        rows: &mut BTreeMap<Arc<str>, Counts>,
+    ) {
+        let mut copies = BTreeMap::from_iter(rows.keys().filter_map(|name| {
+            Some((
+                Arc::clone(name),
+                self.ledger.copied_to(quota, name)?.spent(tenant, range)?,
+            ))
+        }));
+        let mut names = Vec::from_iter(copies.keys().cloned());
+        // Children come first, because their parents' history includes theirs.
+        names.sort_by_cached_key(|name| Reverse(self.quota_lineage(name).count()));
+        for name in names {
+            let own = copies.remove(&name).unwrap_or_default();
+            for ancestor in self.quota_lineage(&name) {
+                if let Some(counts) = copies.get_mut(&*ancestor.name) {
+                    counts.split_off(&own);
+                }
+            }
+            if let Some(moved) = rows.get_mut(quota).map(|counts| counts.split_off(&own)) {
+                rows.entry(name).or_default().merge(&moved);
+            }
+        }
     }
 
     /// Whether a tenant has spending, queued work or a plan in a quota or its descendants.

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::ops::{Bound, Range};
 
 use super::Ledger;
-use crate::model::ledger::{AccountKey, AccountKind, Book, Cells, Column, Sums, column};
+use crate::model::ledger::{AccountKey, AccountKind, Book, Cells, Column, Segment, Sums, column};
 use crate::model::series::Counts;
 use crate::model::time::Instant;
 
@@ -31,6 +31,24 @@ impl<'a> BookReader<'a> {
     pub(crate) fn tenant(&self, name: &Arc<str>, range: &Range<Instant>) -> Option<Counts> {
         let key = AccountKey::tenant(self.number, Arc::clone(name));
         self.sum(self.ledger.tables.accounts.get(&key)?, range)
+    }
+
+    /// What one tenant has in a range, or else all work.
+    pub(crate) fn spent(
+        &self,
+        tenant: Option<&Arc<str>>,
+        range: &Range<Instant>,
+    ) -> Option<Counts> {
+        if let Some(tenant) = tenant {
+            return self.tenant(tenant, range);
+        }
+        let parts = [AccountKind::Other, AccountKind::AllTenants].into_iter();
+        parts
+            .filter_map(|kind| self.total(kind, range))
+            .reduce(|mut sum, part| {
+                sum.merge(&part);
+                sum
+            })
     }
 
     /// `None` if the account has nothing in the range.
@@ -69,9 +87,23 @@ impl<'a> BookReader<'a> {
 
 impl Ledger {
     pub(crate) fn reader(&self, quota: &str, number: u32) -> Option<BookReader<'_>> {
+        self.reader_of(number, |segment| segment.counts_for(quota))
+    }
+
+    /// The migrated history of a quota, of which an ancestor's book has a copy.
+    pub(crate) fn copied_to(&self, ancestor: &str, quota: &str) -> Option<BookReader<'_>> {
+        self.reader_of(self.book_of(quota)?, |segment| {
+            segment.copied_to.iter().any(|name| **name == *ancestor)
+        })
+    }
+
+    fn reader_of(
+        &self,
+        number: u32,
+        includes: impl Fn(&Segment) -> bool,
+    ) -> Option<BookReader<'_>> {
         let segments = self.segments(number);
-        let segments =
-            segments.map(|(sequence, it)| (sequence, it.counts_for(quota).then_some(it.last)));
+        let segments = segments.map(|(sequence, it)| (sequence, includes(it).then_some(it.last)));
         Some(BookReader {
             ledger: self,
             number,

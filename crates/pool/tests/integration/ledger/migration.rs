@@ -103,3 +103,41 @@ fn new_ancestor_counts_what_a_family_spent_before_the_upgrade_once() {
     cluster.store(&quota("org", &[monthly(1_000)], &["top"]));
     assert_eq!(["org", "top"].map(|it| cluster.spent(it, None)), [900, 900]);
 }
+
+#[test]
+fn spending_before_the_upgrade_is_listed_under_the_quota_that_was_charged() {
+    let mut cluster = cluster_on(Formats::of(4), 8);
+    family(&mut cluster, 1);
+    cluster.store(&quota("team", &[], &["org"]));
+    cluster.store(&quota("chat", &[], &["llm", "team"]));
+    for day in [9, 10] {
+        cluster.advance_to(noon(day));
+        for (name, cost) in [("chat", 1_000), ("llm", 100), ("org", 10)] {
+            cluster.succeed(charge(name, Some("a"), cost));
+            cluster.succeed(charge(name, None, cost));
+        }
+    }
+    cluster.upgrade(LATEST);
+    cluster.succeed(charge("chat", Some("a"), 1));
+    let month = period_at((ZONE, Period::Month), cluster.now);
+    // By the later day, the days are merged into months.
+    for day in [11, 100] {
+        cluster.advance_to(noon(day));
+        let spent = |owner| {
+            let spending =
+                cluster
+                    .pool
+                    .spending(owner, &month, &[month.start, month.end], cluster.now);
+            Vec::from_iter(
+                spending
+                    .quotas
+                    .values()
+                    .map(|counts| counts.units_of("tokens")),
+            )
+        };
+        let tenant = "a".into();
+        assert_eq!(spent(("org", None)), [4_001, 400, 40, 0]);
+        assert_eq!(spent(("org", Some(&tenant))), [2_001, 200, 20, 0]);
+        assert_eq!(spent(("llm", None)), [4_001, 400]);
+    }
+}
