@@ -101,3 +101,7 @@ def test_wait_for_a_slot_counts_the_permits_of_this_process(node, clock, caplog,
     )
     assert (hint in caplog.text) == (gate is SLOT)
     assert ' for tenant "acme"' in caplog.text
+
+
+def test_job_that_no_longer_waits_is_not_behind_others():
+    assert _long_waits._explain({"state": "aborted"}) == "it is now aborted"

@@ -19,6 +19,7 @@ function loadShortened() {
 }
 
 const { Fermata } = loadShortened();
+const state = "queued";
 const gates = [
   { gate: "slot", open: false, running: 1, amount: 1, holders: ["holder"] },
   { gate: "rate", open: false, id: "cap:q", max: 5, opens_at: "2027" },
@@ -45,7 +46,8 @@ async function setUp(t, why, override = () => {}) {
 }
 
 test("long waits log the cluster's explanation, rarely for each quota", async (t) => {
-  const { cluster, warnings, wait, controller } = await setUp(t, [200, { gates, position: 2 }]);
+  const why = { state, gates, position: 2 };
+  const { cluster, warnings, wait, controller } = await setUp(t, [200, why]);
   const began = performance.now();
   const calls = [wait("takes", "take"), ...Array.from({ length: 300 }, () => wait("q", "acquire"))];
   const about = (quota) => warnings.filter(({ message }) => message.includes(`quota "${quota}"`));
@@ -67,7 +69,7 @@ test("long waits log the cluster's explanation, rarely for each quota", async (t
 
 test("call in the process's line is explained by a job in the cluster", async (t) => {
   const isFull = ({ body }) => body?.tenant === "late" && problem(429, "queue_full");
-  const { cluster, warnings, wait, controller } = await setUp(t, [200, { gates }], isFull);
+  const { cluster, warnings, wait, controller } = await setUp(t, [200, { state, gates }], isFull);
   const calls = [wait("q", "acquire", { tenant: "late" }), wait("q", "acquire")];
   await eventually(() => warnings.length);
   controller.abort();
@@ -76,18 +78,23 @@ test("call in the process's line is explained by a job in the cluster", async (t
   assert.match(warnings[0].message, new RegExp(`calls: 2, .*queue: 1\\); job ${id}: no slot`));
 });
 
-test("long wait is logged even without an explanation", async (t) => {
-  const { warnings, wait, controller } = await setUp(t, problem(403, "forbidden"));
-  const call = wait("q", "acquire");
-  await eventually(() => warnings.length);
-  controller.abort();
-  await call;
-  assert.match(warnings[0].message, /quota "q".*cannot explain job \S+: forbidden/);
-});
+for (const [response, cause] of [
+  [problem(403, "forbidden"), /quota "q".*cannot explain job \S+: forbidden/],
+  [[200, { state: "aborted" }], /job \S+: it is now aborted$/],
+]) {
+  test(`long wait is logged even without an explanation: ${response[0]}`, async (t) => {
+    const { warnings, wait, controller } = await setUp(t, response);
+    const call = wait("q", "acquire");
+    await eventually(() => warnings.length);
+    controller.abort();
+    await call;
+    assert.match(warnings[0].message, cause);
+  });
+}
 
 for (const gate of gates.slice(0, 2)) {
   test(`only a wait for a slot counts this process's permits: ${gate.gate}`, async (t) => {
-    const why = { gates: [{ ...gate, tenant: "acme" }] };
+    const why = { state, gates: [{ ...gate, tenant: "acme" }] };
     const { cluster, warnings, wait, controller } = await setUp(t, [200, why]);
     const other = new Fermata({ url: cluster.url, unavailableTimeoutMs: 20_000 });
     const hold = (name) => other.quota(name).acquire({ priority: 1 });

@@ -103,10 +103,12 @@ class LongWaits:
 
 
 def _explain(why: Json) -> str:
+    if why.get("state") != "queued":
+        return f"it is now {why.get('state')}"
     reasons = [_closed_gate(gate) for gate in why.get("gates", []) if not gate.get("open")]
     if why.get("position"):
         reasons.append(f"jobs ahead of it: {why['position']}")
-    return "; ".join(reasons) or f"it is {why.get('state')}, and other jobs go first"
+    return "; ".join(reasons) or "other jobs go first"
 
 
 def _closed_gate(gate: Json) -> str:

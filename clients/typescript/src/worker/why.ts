@@ -40,9 +40,10 @@ export const needsSlot = ({ gates = [] }: Why) =>
   gates.some(({ gate, open }) => gate === "slot" && !open);
 
 export function describe({ gates = [], position, state }: Why): string {
+  if (state !== "queued") return `it is now ${state}`;
   const causes = gates.filter(({ open }) => !open).map(describeGate);
   if (position) causes.push(`jobs ahead of it: ${position}`);
-  return causes.join("; ") || `it is ${state}, and other jobs go first`;
+  return causes.join("; ") || "other jobs go first";
 }
 
 function describeGate(gate: Gate): string {

@@ -108,11 +108,11 @@ impl Client {
     /// Transfers leadership to node `to`, or to the most up-to-date follower.
     ///
     /// # Errors
-    /// Codes include `unknown_member`. Not retried after an unknown outcome.
+    /// Codes include `unknown_member`. Without `to`, it is not retried after an unknown outcome,
+    /// because leadership would move again.
     pub async fn transfer(&self, to: Option<u64>) -> Result<ClusterView, ClientError> {
-        let call = ApiRequest::new(Method::POST, routes::TRANSFER)
-            .json(&TransferRequest { to })?
-            .once_only();
+        let call = ApiRequest::new(Method::POST, routes::TRANSFER).json(&TransferRequest { to })?;
+        let call = if to.is_some() { call } else { call.once_only() };
         self.send(&call).await?.value()
     }
 }

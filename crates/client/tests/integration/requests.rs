@@ -256,6 +256,21 @@ async fn reset_is_not_retried_after_unknown_outcome() {
     assert_sent_once(&mut node, "/v1/stats", stats).await;
 }
 
+#[tokio::test]
+async fn transfer_is_retried_only_if_it_names_the_successor() {
+    let mut node = FakeNode::start().await;
+    let client = client([&node.url], options());
+    let unnamed = client.clone();
+    let call = tokio::spawn(async move { unnamed.transfer(None).await });
+    node.next_request().await.disconnect();
+    let result = within_deadline("an outcome", call).await.expect("no panic");
+    assert!(matches!(result, Err(ClientError::Unknown { .. })));
+
+    tokio::spawn(async move { client.transfer(Some(2)).await });
+    node.next_request().await.disconnect();
+    assert_eq!(node.next_request().await.target, "/v1/cluster/transfer");
+}
+
 async fn assert_sent_once(
     node: &mut FakeNode,
     target: &str,
