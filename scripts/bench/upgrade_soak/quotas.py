@@ -48,22 +48,24 @@ class Quotas:
             run(f"quota set {child} --parent {PARENT} {limits}")
 
     def edit(self) -> None:
-        command = self._choose_edit()
+        expiry_s, start = self._random.randint(1, 5), time.monotonic()
+        command = self._choose_edit(f"--for {expiry_s}s")
         result = self._cluster.cli(*command.split())
         line = f"fermata {command} exited with {result.returncode}: {result.stderr.strip()}"
         with (self._cluster.directory / "edits.txt").open("a") as log:
             print(f"{time.time():.3f} {line}", file=log)
         outcome = {0: "applied", 5: "unavailable", 6: "unknown"}.get(result.returncode, "rejected")
+        if "invalid expires_at" in result.stderr and time.monotonic() - start > expiry_s:
+            outcome = "expired during an outage"
         self.edits[outcome] += 1
         if outcome == "rejected":
             self.failures.append(line)
 
-    def _choose_edit(self) -> str:
+    def _choose_edit(self, expiry: str) -> str:
         pick, number = self._random.choice, self._random.randint
         child, plan = pick(CHILDREN), pick(["gold", "silver"])
         style = pick(["sliding", "fixed", "token_bucket"])
         tenants = " ".join(self._random.sample(PAYING, 3))
-        expiry = f"--for {number(1, 5)}s"
         edits = [
             f"quota set {child} --rate {number(40, 150)}/1s,style={style}",
             f"quota set {child} --rate tokens={number(10, 40)}k/5s,style={style}",
