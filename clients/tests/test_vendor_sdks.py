@@ -129,6 +129,7 @@ def test_only_a_call_that_finally_fails_is_a_failure(each: Each, cluster, vendor
         driver.fails("InternalServerError", "chat", **chat(vendor, account, "openai", quota))
         cluster.wait_for_usage(quota, running=0)
         assert cluster.usage(quota)["recent_failures"] == 1
+        assert cluster.api("GET", f"/v1/usage/cap:{quota}")["total"]["failures"] == 1
 
 
 def test_spent_budget_fails_long_before_the_timeout(each: Each, cluster, vendor, drivers, request):

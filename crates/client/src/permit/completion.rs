@@ -37,7 +37,8 @@ pub(super) fn withdrawn(job: &Job) -> CompletionReport {
         // The cluster refunds only unconfirmed starts, but a settlement returns the costs (S65).
         completed.cost = job.cost.keys().map(|key| (key.clone(), 0)).collect();
     }
-    completed.description = Some("withdrawn before it ran".to_owned());
+    // The cluster counts no failure for exactly this description.
+    completed.description = Some("withdrawn".to_owned());
     completed
 }
 

@@ -8,7 +8,7 @@ use core::ops::Range;
 
 use crate::engine::Pool;
 use crate::model::ledger::{DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
-use crate::model::named_quota::pool_of;
+use crate::model::named_quota::{UNIT_DEFAULT, pool_of};
 use crate::model::queue::queues_of;
 use crate::model::series::Counts;
 use crate::model::time::Instant;
@@ -105,12 +105,19 @@ impl Pool {
         for name in names {
             let own = copies.remove(&name).unwrap_or_default();
             for ancestor in self.quota_lineage(&name) {
-                if let Some(counts) = copies.get_mut(&*ancestor.name) {
-                    counts.split_off(&own);
+                // An ancestor recorded only the units that it limited.
+                let mut copy = own.clone();
+                copy.units.retain(|(unit, _)| {
+                    **unit == *UNIT_DEFAULT
+                        || ancestor.all_rates().any(|rate| rate.unit == *unit)
+                        || ancestor.former_units.contains(unit)
+                });
+                if *ancestor.name == *quota {
+                    let moved = rows.entry(quota.into()).or_default().split_off(&copy);
+                    rows.entry(Arc::clone(&name)).or_default().merge(&moved);
+                } else if let Some(counts) = copies.get_mut(&*ancestor.name) {
+                    counts.split_off(&copy);
                 }
-            }
-            if let Some(moved) = rows.get_mut(quota).map(|counts| counts.split_off(&own)) {
-                rows.entry(name).or_default().merge(&moved);
             }
         }
     }

@@ -75,6 +75,8 @@ pub(crate) struct Observations {
     /// The last entry that the timelines have seen.
     timelines_index: u64,
     usage_samples: Vec<usage_history::Sample>,
+    /// The last entry that was seen without the ledger, and the first with it.
+    ledger_rise: (u64, Option<u64>),
     /// Only the `commands` scenario has one.
     replay: Option<Replay>,
     coverage: Coverage,

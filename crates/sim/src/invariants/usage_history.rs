@@ -47,6 +47,11 @@ struct Demand<'a> {
 }
 
 pub(super) fn observe(observed: &mut Observations, index: u64, pool: &Pool) {
+    if pool.features().has_ledger() {
+        observed.ledger_rise.1.get_or_insert(index);
+    } else {
+        observed.ledger_rise.0 = index;
+    }
     let last = observed.usage_samples.last();
     if last.is_some_and(|last| index < last.index + SAMPLE_ENTRIES) {
         return;
@@ -83,8 +88,10 @@ pub(super) fn observe(observed: &mut Observations, index: u64, pool: &Pool) {
 pub(super) fn check(observed: &mut Observations) {
     let samples = std::mem::take(&mut observed.usage_samples);
     for sample in &samples {
+        let Some((expected, first_at)) = tally(observed, sample) else {
+            continue;
+        };
         // A clock step can make the oldest periods expire.
-        let (expected, first_at) = tally(observed, sample);
         if first_at.is_some_and(|at| at < sample.recorded_since) {
             continue;
         }
@@ -97,6 +104,14 @@ pub(super) fn check(observed: &mut Observations) {
             return;
         }
     }
+}
+
+fn has_ledger_at(observed: &Observations, index: u64) -> Option<bool> {
+    let (last_without, first_with) = observed.ledger_rise;
+    if index <= last_without {
+        return Some(false);
+    }
+    (index > first_with?).then_some(true)
 }
 
 fn demand<'a>(observed: &'a Observations, quota: &str, job: &'a str) -> Option<Demand<'a>> {
@@ -118,11 +133,12 @@ fn demand<'a>(observed: &'a Observations, quota: &str, job: &'a str) -> Option<D
     })
 }
 
-/// What the sample should hold, and the time of the first entry that adds to it.
-fn tally(observed: &Observations, sample: &Sample) -> (Tallies, Option<Instant>) {
+/// What the sample should hold, and the time of the first entry that adds to it. `None` if that depends on
+/// the exact moment of the rise to format 5.
+fn tally(observed: &Observations, sample: &Sample) -> Option<(Tallies, Option<Instant>)> {
     let (mut tallies, mut first) = (Tallies::new(), None);
     let (mut admitted, mut confirmed) = (BTreeSet::new(), BTreeSet::new());
-    let mut starting = BTreeMap::new();
+    let (mut starting, mut offered) = (BTreeMap::new(), BTreeSet::new());
     for (index, moved) in observed
         .moves()
         .take_while(|(index, _)| *index <= sample.index)
@@ -142,11 +158,22 @@ fn tally(observed: &Observations, sample: &Sample) -> (Tallies, Option<Instant>)
                 false
             }
             (JobStatus::Aborted { reason }, false) => {
-                tally.failures += u64::from(is_admitted && *reason != Reason::Cancelled);
+                let is_denied_permit =
+                    sample.quota != reruns::QUOTA && !offered.contains(&moved.job);
+                let has_failed = is_admitted
+                    && *reason != Reason::Cancelled
+                    && !(is_denied_permit && has_ledger_at(observed, index)?);
+                tally.failures += u64::from(has_failed);
                 false
             }
             _ => false,
         };
+        if matches!(
+            moved.standing,
+            JobStatus::Starting { .. } | JobStatus::Active { .. }
+        ) {
+            offered.insert(&moved.job);
+        }
         if starts {
             tally.starts += 1;
             tally.tokens += demand.estimate;
@@ -162,5 +189,5 @@ fn tally(observed: &Observations, sample: &Sample) -> (Tallies, Option<Instant>)
         tally.tokens += demand.estimate;
     }
     tallies.retain(|_, tally| *tally != Tally::default());
-    (tallies, first.map(|index| observed.entries[&index].1.at))
+    Some((tallies, first.map(|index| observed.entries[&index].1.at)))
 }

@@ -169,7 +169,11 @@ impl Pool {
         let is_of_quota = || self.keeps_ledger() && self.definitions.quota_at(pool).is_some();
         let denied =
             (is_denied && is_of_quota()).then(|| self.gates().applicant_in(pool, number, job));
-        let has_failed = !spec.is_take && JobResult::of(job) == Some(JobResult::Failed);
+        let is_unused_permit = self.features().omits_unused_permits_from_failures()
+            && spec.spec.executor == Executor::Caller
+            && matches!(&job.state, State::Ended(end) if end.is_unused_permit());
+        let has_failed =
+            !spec.is_take && !is_unused_permit && JobResult::of(job) == Some(JobResult::Failed);
         if has_failed {
             let activity = Activity {
                 failures: 1,

@@ -301,6 +301,11 @@ impl Features {
         self.format >= PARENT_LIMITS
     }
 
+    /// Like the status, reports count no failure for a permit that was denied, withdrawn or throttled (S102).
+    pub(crate) fn omits_unused_permits_from_failures(self) -> bool {
+        self.format >= LEDGER
+    }
+
     /// Deleting a quota frees the windows of its tenants (S120).
     pub(crate) fn deletes_tenants_with_quota(self) -> bool {
         self.format >= LEDGER

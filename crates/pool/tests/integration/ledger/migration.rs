@@ -108,7 +108,7 @@ fn new_ancestor_counts_what_a_family_spent_before_the_upgrade_once() {
 fn spending_before_the_upgrade_is_listed_under_the_quota_that_was_charged() {
     let mut cluster = cluster_on(Formats::of(4), 8);
     family(&mut cluster, 1);
-    cluster.store(&quota("team", &[], &["org"]));
+    cluster.store(&quota("team", &[monthly(1 << 30)], &["org"]));
     cluster.store(&quota("chat", &[], &["llm", "team"]));
     for day in [9, 10] {
         cluster.advance_to(noon(day));
@@ -138,6 +138,8 @@ fn spending_before_the_upgrade_is_listed_under_the_quota_that_was_charged() {
         let tenant = "a".into();
         assert_eq!(spent(("org", None)), [4_001, 400, 40, 0]);
         assert_eq!(spent(("org", Some(&tenant))), [2_001, 200, 20, 0]);
-        assert_eq!(spent(("llm", None)), [4_001, 400]);
+        assert_eq!(spent(("team", None)), [4_001, 0]);
+        // Without a rate of tokens, it had no copy of its child's.
+        assert_eq!(spent(("llm", None)), [1, 400]);
     }
 }

@@ -132,3 +132,35 @@ fn denials_count_by_quota_and_tenant() {
         assert_eq!(cluster.pool.recent_denials(name, cluster.now.plus_s(70)), 0);
     }
 }
+
+#[test]
+fn unused_permits_are_no_failures_from_format_5() {
+    for (formats, expected) in [(Formats::of(4), 4), (LATEST, 1)] {
+        let mut cluster = cluster_on(formats, 8);
+        cluster.store(&quota("llm", &[monthly(1_000)], &[]));
+        for (id, code, description) in [("a", 1, "withdrawn"), ("b", 75, ""), ("c", 1, "HTTP 500")]
+        {
+            cluster.apply(launch(id, "llm", None, 300));
+            let (job, attempt) = (Box::<str>::from(id), 1);
+            cluster.apply(Command::Started {
+                job: job.clone(),
+                attempt,
+                from: None,
+            });
+            cluster.apply(Command::Completed {
+                job,
+                attempt,
+                code,
+                description: description.into(),
+                from: None,
+            });
+        }
+
+        cluster.apply(launch("denied", "llm", None, 300).with(vec![Attribute::QueueTimeout(1)]));
+        cluster.advance_to(noon(9));
+        assert_eq!(
+            cluster.pool.usage_totals("cap:llm").unwrap().failures,
+            expected
+        );
+    }
+}
