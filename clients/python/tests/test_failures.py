@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import io
 
 import httpx
@@ -67,19 +68,21 @@ def test_requests_adapter_fails_a_broken_body_but_not_a_closed_one(node, quota, 
     assert outcomes(node) == [(0, None), (1, "urllib3.exceptions.ProtocolError")]
 
 
-def send_as_sdk(quota, status, retry_count, body="a", **options):
-    """A status of 0 stands for a broken connection."""
-
-    def respond(_):
-        if not status:
+@functools.cache
+def sdk_client(quota, **options):
+    def respond(request):
+        if not (status := int(request.headers["status"])):
             raise httpx.ReadError("reset")
         return httpx.Response(status)
 
-    client = httpx.Client(transport=quota.transport(inner=httpx.MockTransport(respond), **options))
+    return httpx.Client(transport=quota.transport(inner=httpx.MockTransport(respond), **options))
+
+
+def send_as_sdk(quota, status, retry_count, body="a", **options):
+    """A status of 0 stands for a broken connection."""
+    headers = {"x-stainless-retry-count": str(retry_count), "status": str(status)}
     with contextlib.suppress(httpx.ReadError):
-        client.post(
-            "http://vendor.invalid", content=body, headers={"x-stainless-retry-count": str(retry_count)}
-        )
+        sdk_client(quota, **options).post("http://vendor.invalid", content=body, headers=headers)
 
 
 @pytest.mark.parametrize("status", [500, 503, 0])
@@ -100,6 +103,14 @@ def test_attempt_fails_once_its_retry_is_overdue(node, quota, monkeypatch):
     send_as_sdk(quota, 500, 0)
     send_as_sdk(quota, 200, 1, body="another call")
     wait_for(lambda: (1, "HTTP 500") in outcomes(node))
+
+
+def test_application_without_retries_waits_for_one_only_once(node, quota, monkeypatch):
+    monkeypatch.setitem(RULES["sdk_retries"], "margin_s", 0)
+    send_as_sdk(quota, 500, 0)
+    wait_for(lambda: (1, "HTTP 500") in outcomes(node))
+    send_as_sdk(quota, 502, 0)
+    assert (1, "HTTP 502") in outcomes(node)
 
 
 def test_short_timeout_and_closing_wait_for_no_retry(node):

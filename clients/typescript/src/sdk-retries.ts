@@ -27,7 +27,7 @@ export function sdkAttempt({ url, headers }: VendorRequest, body: unknown): SdkA
 const keyOf = ({ url, body, retryCount }: SdkAttempt) => `${retryCount} ${url} ${body}`;
 
 export class SdkRetries {
-  /** The SDKs' default, until a request shows that this application allows more. */
+  /** The SDKs' default, until this application's requests show another limit. */
   #retriesMax = rules.default_count;
   readonly #held = new Map<string, Set<Release>>();
 
@@ -45,6 +45,7 @@ export class SdkRetries {
     const held = this.#held.get(key) ?? new Set();
     const releaseOnce = async (isRetried = false) => {
       if (!held.delete(releaseOnce)) return;
+      if (!isRetried) this.#retriesMax = attempt.retryCount;
       if (held.size === 0) this.#held.delete(key);
       await release(isRetried);
     };

@@ -110,4 +110,7 @@ test("attempt fails once its retry is overdue, or at once with a short timeout",
     [1, 200, "another call"],
   ]);
   await eventually(() => outcomes().includes("1 HTTP 500"));
+  // This application does not retry, so the next failure frees its slot at once.
+  await sendAsSdk(quota, [[0, 504]]);
+  assert.ok(outcomes().includes("1 HTTP 504"));
 });

@@ -116,7 +116,7 @@ for (const gate of gates.slice(0, 2)) {
 test("money is shown as dollars", async (t) => {
   const { dollars } = JSON.parse(readFileSync(new URL("../../tests/rates.json", import.meta.url)));
   const gates = Object.values(dollars).map((max) => ({ gate: "rate", unit: "microusd", max }));
-  const { warnings, wait, controller } = await setUp(t, [200, { gates }]);
+  const { warnings, wait, controller } = await setUp(t, [200, { state, gates }]);
   const call = wait("q", "acquire");
   await eventually(() => warnings.length);
   controller.abort();

@@ -16,7 +16,6 @@ from ._line import Line
 from ._long_waits import LongWaits
 from ._renewals import Renewals
 from ._runtime import Blocked, Caller, log, loop, now, spawn, wait_until
-from ._sdk_retries import SdkRetries
 from ._sender import Sender
 from ._take_lists import TakeLists
 
@@ -54,7 +53,6 @@ class Cluster:
         self.long_waits = LongWaits(self.sender.send, self.config)
         self.take_lists = TakeLists(self.sender)
         self.renewals = Renewals()
-        self.sdk_retries = SdkRetries()
         self.releases: set[Callable[[], object]] = set()
         self.definitions: dict[str, tuple[float, Json]] = {}
         self.refreshes: dict[str, asyncio.Task[None]] = {}

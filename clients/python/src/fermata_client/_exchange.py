@@ -59,7 +59,7 @@ class Exchange:
         self._new_meter, self._usage_option = plan.new_meter, plan.usage_option
         self._filter: UsageEventFilter | None = None
         self._meter = self._new_meter()
-        self.lease = RequestLease(limiter.cluster, plan.options, self._meter.estimate, sdk_attempt(request))
+        self.lease = RequestLease(limiter, plan.options, self._meter.estimate, sdk_attempt(request))
         self._model = plan.model
         self._retry_state = RetryState(
             request, self.lease.deadline, retries=limiter.retries, tenant_accounts=limiter.tenant_accounts

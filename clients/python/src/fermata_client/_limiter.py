@@ -16,6 +16,7 @@ from ._meters import Billing, Meter, TokenMeter
 from ._options import DURATION_MAX_S, HttpOptions, Options, boolean, seconds
 from ._prices import Pricer, for_model
 from ._retry_state import Model, ServedModels
+from ._sdk_retries import SdkRetries
 from ._tally import ModelUsage, units_of
 from ._usage_option import UsageOption
 from ._vendors import RULES, Vendor, find, route_kind, text
@@ -68,6 +69,7 @@ class Limiter:
         self._histories: dict[str | None, History] = {}
         self._accepts_usage_option: dict[str, bool] = {}
         self.served_models = ServedModels()
+        self.sdk_retries = SdkRetries()
         self._pricer = None
         if prices is not None and self._vendor:
             self._pricer = Pricer(prices, self._vendor["price_provider"], cluster.warn_once)

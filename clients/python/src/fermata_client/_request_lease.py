@@ -2,9 +2,9 @@
 
 import asyncio
 
-from ._cluster import Cluster
 from ._costs import PresetCost
 from ._lease import RELEASE_WAIT_S, Lease
+from ._limiter import Limiter
 from ._options import Options
 from ._outcome import WITHDRAWN
 from ._runtime import log, loop
@@ -13,9 +13,10 @@ from ._sdk_retries import SdkAttempt
 
 class RequestLease(Lease):
     def __init__(
-        self, cluster: Cluster, options: Options, estimate: PresetCost, sdk_attempt: SdkAttempt | None
+        self, limiter: Limiter, options: Options, estimate: PresetCost, sdk_attempt: SdkAttempt | None
     ) -> None:
-        super().__init__(cluster, options, estimate)
+        super().__init__(limiter.cluster, options, estimate)
+        self._sdk_retries = limiter.sdk_retries
         self._sdk_attempt = sdk_attempt
         self._retry_wait: float | None = None
         self._hold_timer: asyncio.TimerHandle | None = None
@@ -25,7 +26,7 @@ class RequestLease(Lease):
         # The cluster must learn of a backoff at once.
         if not self._sdk_attempt or (self.retry_after is not None and self.shares_backoff):
             return
-        wait = self.cluster.sdk_retries.retry_wait(self._sdk_attempt, retry_after)
+        wait = self._sdk_retries.retry_wait(self._sdk_attempt, retry_after)
         # The wrapper's next call must not time out waiting for this slot.
         if wait and (self.options.timeout is None or wait < self.options.timeout):
             self._retry_wait = wait
@@ -35,7 +36,7 @@ class RequestLease(Lease):
             return super().start_release(failure)
         self.outcome.fail(failure)
         self.is_released = True
-        loop().post(self.cluster.sdk_retries.hold, self._sdk_attempt, self._retry_wait, self._close_failed)
+        loop().post(self._sdk_retries.hold, self._sdk_attempt, self._retry_wait, self._close_failed)
         return False
 
     def _close_failed(self, is_retried: bool) -> asyncio.Task[None]:
@@ -46,7 +47,7 @@ class RequestLease(Lease):
     async def _acquire(self) -> None:
         is_first_turn = not self.id
         if self._sdk_attempt and is_first_turn:
-            release = self.cluster.sdk_retries.release_previous(self._sdk_attempt)
+            release = self._sdk_retries.release_previous(self._sdk_attempt)
             if release and not self._is_failing_open():
                 await asyncio.wait([release], timeout=RELEASE_WAIT_S)
         await super()._acquire()

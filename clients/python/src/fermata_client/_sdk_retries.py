@@ -31,7 +31,7 @@ def sdk_attempt(request: Request) -> SdkAttempt | None:
 
 class SdkRetries:
     def __init__(self) -> None:
-        # The SDKs' default, until a request shows that this application allows more.
+        # The SDKs' default, until this application's requests show another limit.
         self._retries_max: int = _RULES["default_count"]
         self._held: dict[SdkAttempt, dict[Release, asyncio.TimerHandle]] = {}
 
@@ -43,7 +43,7 @@ class SdkRetries:
         return float(max(backoff, retry_after) + _RULES["margin_s"])
 
     def hold(self, attempt: SdkAttempt, seconds: float, release: Release) -> None:
-        timer = loop().call_later(seconds, self._release, attempt, release, False)
+        timer = loop().call_later(seconds, self._give_up, attempt, release)
         self._held.setdefault(attempt, {})[release] = timer
 
     def release_previous(self, attempt: SdkAttempt) -> asyncio.Task[None] | None:
@@ -54,6 +54,10 @@ class SdkRetries:
         previous = attempt._replace(retry_count=attempt.retry_count - 1)
         held = self._held.get(previous)
         return self._release(previous, next(iter(held)), True) if held else None
+
+    def _give_up(self, attempt: SdkAttempt, release: Release) -> None:
+        self._retries_max = attempt.retry_count
+        self._release(attempt, release, False)
 
     def _release(self, attempt: SdkAttempt, release: Release, is_retried: bool) -> asyncio.Task[None]:
         self._held[attempt].pop(release).cancel()
