@@ -155,7 +155,8 @@ fn one_apply_moves_the_tenants_and_removes_their_plan() {
     apply(&file, &["--dry-run"]).assert_exit(0, "would be updated");
     assert_eq!(cluster.json(&["export"]), before);
 
-    apply(&file, &[]).assert_exit(0, "quota big updated");
+    let applied = apply(&file, &[]).assert_exit(0, "quota big updated");
+    assert!(!applied.stderr.contains("old export"), "{applied:?}");
     apply(&file, &["--check"]).assert_exit(0, "quota big unchanged");
     ok(&cluster, "quota take big --tenant acme", "");
     cluster

@@ -176,3 +176,19 @@ fn health_names_the_member_that_a_new_node_has_displaced() {
     wait_for_health("run `fermata cluster remove 3`");
     fourth.wait_for_log("this is node 4, not 3");
 }
+
+#[test]
+fn charge_to_a_child_names_the_exceeded_limits_of_its_parent() {
+    let cluster = cluster();
+    ok(&cluster, "quota set chat --parent org", "");
+    ok(
+        &cluster,
+        "quota charge chat --tenant acme --cost 8usd",
+        "of tenant acme of quota org is now at $11 of $10",
+    );
+    ok(
+        &cluster,
+        "quota charge chat --cost 490usd",
+        "of quota org is now at $501 of $500",
+    );
+}

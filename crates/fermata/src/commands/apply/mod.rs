@@ -6,7 +6,7 @@ mod plan;
 mod stored;
 mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use diffy::DiffOptions;
@@ -135,8 +135,19 @@ pub(crate) fn run(args: &ApplyArgs, printer: Printer) -> Result<(), CommandError
 
 /// Billing code changes assignments, so a file that differs is often just old.
 fn warn_about_reassignments(changes: &[Change], printer: Printer) {
-    let is_reassignment = |change: &&Change| {
-        change.outcome == Outcome::Updated && matches!(change.new, Definition::Assignment(_))
+    let outgoing = BTreeSet::from_iter(changes.iter().flat_map(|change| {
+        change
+            .outgoing_plans
+            .keys()
+            .map(|plan| (change.new.name().id, Some(plan)))
+    }));
+    let is_reassignment = |change: &&Change| match &change.old {
+        // Tenants have to leave a plan that the files remove.
+        Some(Definition::Assignment(old)) => {
+            change.outcome == Outcome::Updated
+                && !outgoing.contains(&(Some(old.quota.clone()), old.plan.as_ref()))
+        }
+        _ => false,
     };
     if let tenants @ 1.. = changes.iter().filter(is_reassignment).count() {
         let message = format!(

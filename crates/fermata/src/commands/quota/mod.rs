@@ -62,7 +62,7 @@ enum QuotaAction {
     Credit(credit::CreditArgs),
     /// Discard what a quota's rates have counted, keeping days, weeks and months unless named
     Reset(reset::ResetArgs),
-    /// Delete quotas that no event or unfinished job uses
+    /// Delete quotas that no event or unfinished job uses, with their tenants' plans and billing days
     Delete {
         /// Quota names
         #[arg(required = true, value_parser = key)]

@@ -1,5 +1,7 @@
 //! `fermata quota reset`: discards what some rates of a quota have counted (S126).
 
+use std::collections::BTreeSet;
+
 use fermata_api::named_quotas::{Quota, QuotaRate};
 use fermata_api::quota_controls::{QuotaResetRequest, QuotaResetView, RateReset};
 use fermata_client::Client;
@@ -98,8 +100,8 @@ pub(crate) fn all_usage(quota: &Quota) -> String {
         .iter()
         .zip(usage)
         .map(|(rate, usage)| amount(rate, Some(usage.used)));
-    let of_tenants = quota.tenant_rates();
-    let amounts = Vec::from_iter(shared.chain(of_tenants.map(|rate| amount(rate, None))));
+    let of_tenants = BTreeSet::from_iter(quota.tenant_rates().map(|rate| amount(rate, None)));
+    let amounts = Vec::from_iter(shared.chain(of_tenants));
     if amounts.is_empty() {
         "nothing".to_owned()
     } else {

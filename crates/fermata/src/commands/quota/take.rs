@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use fermata_api::bounds::WAIT_S_MAX;
 use fermata_api::jobs::Priority;
-use fermata_api::named_quotas::QuotaReceipt;
+use fermata_api::named_quotas::{QuotaReceipt, RateUsage};
 use fermata_client::{Client, ClientError, TakeOutcome};
 use fermata_ids::amount::part;
 use fermata_supervisor::ShutdownSignals;
 
+use super::overrides::subject;
 use crate::config::arguments::{id, key, priority};
 use crate::config::cost::actual_cost;
 use crate::config::duration::seconds;
+use crate::config::quota_rate::format_rate_name;
 use crate::error::CommandError;
 use crate::output::logging::warn;
 use crate::output::printer::Printer;
@@ -121,21 +123,46 @@ pub(super) async fn charge(
         charge = charge.idempotency_key(id);
     }
     let receipt = charge.send().await?;
-    for rate in receipt
-        .usage
-        .rates
-        .iter()
-        .filter(|rate| rate.used > rate.limit)
-    {
-        let message = format!(
-            "a rate of quota {} is now at {}, so other work waits; if this usage is from the past, \
-             `fermata quota reset` empties the rates that are shorter than a day",
-            args.name,
-            part(&rate.unit, rate.used, rate.limit)
+    warn_about_exceeded_rates(client, args, printer).await;
+    show("charged", &receipt, printer)
+}
+
+/// The receipt lacks the limits of ancestors and tenants. The charge is stored, so a failed read is ignored.
+async fn warn_about_exceeded_rates(client: &Client, args: &UsageArgs, printer: Printer) {
+    let limits = match &args.tenant {
+        Some(tenant) => client
+            .quota_tenant(&args.name, tenant)
+            .await
+            .map(|usage| usage.limits),
+        None => client
+            .get_quota(&args.name)
+            .await
+            .map(|quota| quota.usage.unwrap_or_default().limits),
+    };
+    for limit in limits.unwrap_or_default() {
+        let RateUsage {
+            unit,
+            used,
+            limit: count,
+            ..
+        } = limit.usage;
+        let Some(rate) = limit.rate.filter(|_| used > count) else {
+            continue;
+        };
+        let (name, owner) = (
+            format_rate_name(&rate),
+            subject(&limit.quota, limit.tenant.as_deref()),
         );
+        let mut message = format!(
+            "{name} of {owner} is now at {}, so other work waits",
+            part(&unit, used, count)
+        );
+        if rate.period.is_none() {
+            message +=
+                "; if this usage is from the past, reset that rate with `fermata quota reset`";
+        }
         warn(printer.format, &message);
     }
-    show("charged", &receipt, printer)
 }
 
 fn show(verb: &str, receipt: &QuotaReceipt, printer: Printer) -> Result<(), CommandError> {

@@ -1820,7 +1820,7 @@ export interface components {
         Category: {
             /** @description The id. Optional in a `PUT`, where it must match the path. */
             id?: string | null;
-            /** @description Its limits, at most `LIMITS_MAX`. */
+            /** @description Its limits, at most 16. */
             limits?: components["schemas"]["Limit"][];
             /**
              * Format: int64
@@ -1942,7 +1942,7 @@ export interface components {
             cost?: {
                 [key: string]: number;
             };
-            /** @description A description of the result, at most `bounds::DESCRIPTION_BYTES_MAX` bytes. */
+            /** @description A description of the result, at most 4096 bytes. */
             description?: string | null;
             refused?: components["schemas"]["VendorRefusal"] | null;
             throttled?: components["schemas"]["Throttled"] | null;
@@ -1970,7 +1970,7 @@ export interface components {
             cost?: {
                 [key: string]: number;
             };
-            /** @description A description of the result, at most `bounds::DESCRIPTION_BYTES_MAX` bytes. */
+            /** @description A description of the result, at most 4096 bytes. */
             description?: string | null;
             /** @description The job. */
             job: string;
@@ -2023,6 +2023,8 @@ export interface components {
             quota: string;
             /** @description One entry per budget, in the order of the request. */
             rates: components["schemas"]["RateUsage"][];
+            /** @description Whether the credit had already been granted under this idempotency key when the request arrived. */
+            repeated?: boolean;
             /** @description The tenant, unless the budgets are shared. */
             tenant?: string | null;
             /** @description Why the credit may not help. */
@@ -2096,7 +2098,8 @@ export interface components {
         EditWarning: {
             /**
              * @description `below_usage`, `tiny_amount`, `similar_unit`, `plan_drops_limit`, `unprotected_budget`, `overridden`,
-             *     `oversized_job`, `calendar`, `still_held`, `targets` or `unknown_name`. More may follow.
+             *     `override_ends`, `leaves_parent`, `parent_queue`, `oversized_job`, `calendar`, `still_held`, `targets` or
+             *     `unknown_name`. More may follow.
              */
             code: string;
             /** @description For humans. The wording may change. */
@@ -2122,9 +2125,9 @@ export interface components {
              *     to true, which responses omit.
              */
             inherit_rates?: boolean | null;
-            /** @description Its limits, at most `LIMITS_MAX`. */
+            /** @description Its limits, at most 16. */
             limits?: components["schemas"]["Limit"][];
-            /** @description The nodes of a workflow, at most `NODES_MAX`. */
+            /** @description The nodes of a workflow, at most 256. */
             nodes?: components["schemas"]["Node"][];
             on_start?: components["schemas"]["StartAction"] | null;
             params?: components["schemas"]["Params"] | null;
@@ -2144,7 +2147,7 @@ export interface components {
              * @description The current revision. In a `PUT`, the expected revision.
              */
             revision?: number | null;
-            /** @description Servers and groups that may run its jobs, at most `TARGETS_MAX`. Empty means any (S18). */
+            /** @description Servers and groups that may run its jobs, at most 32. Empty means any (S18). */
             targets?: string[];
             /** @description A display name. */
             title?: string | null;
@@ -2846,7 +2849,7 @@ export interface components {
         };
         /** @description The request body of a batch launch. */
         LaunchBatch: {
-            /** @description The jobs, at most `BATCH_JOBS_MAX`. */
+            /** @description The jobs, at most 1000. */
             jobs: components["schemas"]["LaunchRequest"][];
         };
         /**
@@ -2902,7 +2905,7 @@ export interface components {
              * @description The lease in seconds if the caller executes the job (S46). Defaults to the cluster setting.
              */
             lease_s?: number | null;
-            /** @description Limits that replace the event's limits of the same type (S7); at most `LIMITS_MAX`. */
+            /** @description Limits that replace the event's limits of the same type (S7); at most 16. */
             limits?: components["schemas"]["Limit"][];
             params?: components["schemas"]["Params"] | null;
             priority?: components["schemas"]["Priority"] | null;
@@ -2915,7 +2918,7 @@ export interface components {
             /** @description The quota under which the job runs. Defaults to that of its event or node (S79). */
             quota?: string | null;
             /**
-             * @description Servers and groups that replace the event's targets (S18); at most `TARGETS_MAX`. Not
+             * @description Servers and groups that replace the event's targets (S18); at most 32. Not
              *     allowed if the caller executes the job.
              */
             targets?: string[];
@@ -3174,7 +3177,7 @@ export interface components {
             event?: string | null;
             /** @description The id, unique within the workflow. */
             id: string;
-            /** @description Its limits (S7), at most `LIMITS_MAX`. */
+            /** @description Its limits (S7), at most 16. */
             limits?: components["schemas"]["Limit"][];
             /** @description The quota under which its jobs run (S79). */
             quota?: string | null;
@@ -3337,7 +3340,7 @@ export interface components {
              * @description Maximum waiting jobs and takes; absent if only the quota limits them.
              */
             queue?: number | null;
-            /** @description The rates, at most `QUOTA_RATES_MAX`. */
+            /** @description The rates, at most 8. */
             rates?: components["schemas"]["QuotaRate"][];
             /**
              * Format: int64
@@ -3422,7 +3425,7 @@ export interface components {
              */
             wait_ms?: number | null;
         };
-        /** @description Further fields of a `PollAnswer`(crate::servers::PollAnswer), in the same JSON object. */
+        /** @description Further fields of a `PollAnswer`, in the same JSON object. */
         PollTraces: {
             /** @description The `traceparent` of each job that this poll confirmed and that has one, by job id. */
             traceparents?: {
@@ -3577,7 +3580,7 @@ export interface components {
              * @description Maximum waiting jobs and takes; 10,000 by default.
              */
             queue?: number;
-            /** @description The rates, at most `QUOTA_RATES_MAX`. */
+            /** @description The rates, at most 8. */
             rates?: components["schemas"]["QuotaRate"][];
             /**
              * Format: int64
@@ -4168,7 +4171,7 @@ export interface components {
         ServerBody: {
             /** @description Whether it takes new jobs. */
             enabled?: boolean;
-            /** @description The groups that targets can refer to, at most `GROUPS_MAX`. */
+            /** @description The groups that targets can refer to, at most 16. */
             groups?: string[];
             /**
              * Format: int64
@@ -4562,7 +4565,7 @@ export interface components {
              * @description Maximum waiting jobs and takes; absent if only the quota limits them.
              */
             queue?: number | null;
-            /** @description The rates, at most `QUOTA_RATES_MAX`. */
+            /** @description The rates, at most 8. */
             rates?: components["schemas"]["QuotaRate"][];
         };
         /** @description What the tenants of a quota take of the memory budget (S121). */
@@ -4732,9 +4735,9 @@ export interface components {
         };
         /** @description Fallback limits for the types that no other source sets (S7). */
         UniversalLimits: {
-            /** @description For jobs of events, at most `LIMITS_MAX`. */
+            /** @description For jobs of events, at most 16. */
             default?: components["schemas"]["Limit"][];
-            /** @description For jobs of workflows, at most `LIMITS_MAX`. */
+            /** @description For jobs of workflows, at most 16. */
             workflow?: components["schemas"]["Limit"][];
         };
         /** @description The sums of a period (S102). */
@@ -5567,7 +5570,7 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
@@ -5753,7 +5756,7 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
@@ -6219,7 +6222,7 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
@@ -6494,7 +6497,7 @@ export interface operations {
                 error_group?: string;
                 /** @description Jobs of this event. */
                 event?: string;
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Jobs that the API keys of this owner launched. */
                 owner?: string;
@@ -6555,7 +6558,7 @@ export interface operations {
                 dry_run?: boolean;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
-                /** @description The maximum wait in seconds, up to `crate::bounds::WAIT_S_MAX`. A timeout returns 202. */
+                /** @description The maximum wait in seconds, up to 3600. A timeout returns 202. */
                 timeout_s?: number;
                 /** @description Delays the response until the job reaches this point. */
                 wait?: components["schemas"]["Wait"];
@@ -6646,7 +6649,7 @@ export interface operations {
                 consistency?: components["schemas"]["Consistency"];
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
-                /** @description The maximum wait in seconds, up to `crate::bounds::WAIT_S_MAX`. A timeout returns 202. */
+                /** @description The maximum wait in seconds, up to 3600. A timeout returns 202. */
                 timeout_s?: number;
                 /** @description Delays the response until the job reaches this point. */
                 wait?: components["schemas"]["Wait"];
@@ -6965,7 +6968,7 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
@@ -7086,7 +7089,7 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
@@ -7243,7 +7246,7 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
@@ -7363,7 +7366,7 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
@@ -7409,7 +7412,7 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
@@ -8230,7 +8233,7 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
@@ -8496,7 +8499,7 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
@@ -9461,7 +9464,7 @@ export interface operations {
                 after?: string;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
-                /** @description The page size, 1 to `crate::bounds::PAGE_ITEMS_MAX`. */
+                /** @description The page size, 1 to 1000. */
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
