@@ -76,7 +76,7 @@ async function sendAsSdk(quota, attempts, options) {
   const fetch = async (_, { status }) =>
     status ? new Response("", { status }) : Promise.reject(new TypeError("reset"));
   const send = quota.fetch("default", { fetch, ...options });
-  for (const [retryCount, status, body = "a"] of attempts) {
+  for await (const [retryCount, status, body = "a"] of attempts) {
     const headers = { "x-stainless-retry-count": retryCount };
     const sent = send("http://vendor.invalid", { method: "POST", headers, body, status });
     await (status ? (await sent).text() : assert.rejects(sent));
@@ -105,12 +105,13 @@ test("attempt fails once its retry is overdue, or at once with a short timeout",
   const { quota, outcomes } = await setUp(t);
   await sendAsSdk(quota, [[0, 502]], { timeoutMs: 0 });
   assert.deepEqual(outcomes(), ["1 HTTP 502"]);
-  await sendAsSdk(quota, [
-    [0, 500],
-    [1, 200, "another call"],
-  ]);
-  await eventually(() => outcomes().includes("1 HTTP 500"));
-  // This application does not retry, so the next failure frees its slot at once.
-  await sendAsSdk(quota, [[0, 504]]);
+  async function* attempts() {
+    yield [0, 500];
+    yield [1, 200, "another call"];
+    await eventually(() => outcomes().includes("1 HTTP 500"));
+    // This application does not retry, so the next failure frees its slot at once.
+    yield [0, 504];
+  }
+  await sendAsSdk(quota, attempts());
   assert.ok(outcomes().includes("1 HTTP 504"));
 });

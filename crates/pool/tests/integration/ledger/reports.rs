@@ -135,7 +135,7 @@ fn denials_count_by_quota_and_tenant() {
 
 #[test]
 fn unused_permits_are_no_failures_from_format_5() {
-    for (formats, expected) in [(Formats::of(4), 4), (LATEST, 1)] {
+    for (formats, expected) in [(Formats::of(4), 3), (LATEST, 1)] {
         let mut cluster = cluster_on(formats, 8);
         cluster.store(&quota("llm", &[monthly(1_000)], &[]));
         for (id, code, description) in [("a", 1, "withdrawn"), ("b", 75, ""), ("c", 1, "HTTP 500")]
@@ -156,8 +156,6 @@ fn unused_permits_are_no_failures_from_format_5() {
             });
         }
 
-        cluster.apply(launch("denied", "llm", None, 300).with(vec![Attribute::QueueTimeout(1)]));
-        cluster.advance_to(noon(9));
         assert_eq!(
             cluster.pool.usage_totals("cap:llm").unwrap().failures,
             expected

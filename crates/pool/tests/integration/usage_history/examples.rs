@@ -212,7 +212,7 @@ fn pools_and_buckets_count_their_own_costs_and_throttles() {
 }
 
 #[test]
-fn rejected_launch_is_not_a_failure() {
+fn denied_permit_is_not_a_failure() {
     let mut cluster = cluster(None);
     cluster.apply(launch("first", "a", 1_000));
     for (id, timeout_s) in [("rejected", 0), ("timed-out", 5)] {
@@ -222,7 +222,10 @@ fn rejected_launch_is_not_a_failure() {
     }
     cluster.tick();
     let counts = of_quota(&cluster, Resolution::Minute).total.counts;
-    assert_eq!((counts.throttles, counts.failures), (2, 1));
+    assert_eq!(
+        (counts.throttles, counts.denials, counts.failures),
+        (2, 2, 0)
+    );
 }
 
 #[test]
