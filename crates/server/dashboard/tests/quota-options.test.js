@@ -18,9 +18,9 @@ import { charge, define, monthly, permit, showsNoIds, tokens } from "./harness/q
 
 const stored = (name) => cluster.api("GET", `quotas/${name}`);
 
-async function save(page) {
+async function save(page, label = "Save") {
   const saved = page.waitForResponse((response) => response.request().method() === "PUT");
-  await button(page, "Save").click();
+  await button(page, label).click();
   await saved;
   await page.locator("button[aria-disabled=false]").waitFor();
 }
@@ -75,7 +75,9 @@ pageTest(
     await field(page, "Window").selectOption("Calendar week");
     await button(page, "Remove plan").click();
     await button(card(page, "Parents"), "Remove").click();
-    await save(page);
+    await button(page, "Save").click();
+    await see(page, 'leaves "account"');
+    await save(page, "Save anyway");
     assert.doesNotMatch(
       JSON.stringify({ ...(await stored("edited")), usage: undefined }),
       /parents|plans|follow_vendor|starts_on/,
