@@ -125,10 +125,21 @@ pub async fn soak(options: SoakOptions) -> SoakReport {
     let succeeded = count(&ended, |job| {
         job.state == JobState::Complete && job.code == Some(0)
     });
-    let lost = count(&ended, |job| job.reason.is_some());
+    let lost = count(&ended, is_lost);
+    for job in ended.values() {
+        if job.code != Some(0) && job.reason.is_none() {
+            println!("job {} failed: {:?}", job.id, job.description);
+        }
+    }
     let active_afterwards = soak.fill_all_slots(&recorder).await;
     soak.finish(&recorder, succeeded, lost, active_afterwards)
         .await
+}
+
+/// A worker's lease ends before the cluster gives up on it, so the worker may report the loss first.
+fn is_lost(job: &Job) -> bool {
+    let description = job.description.as_deref().unwrap_or_default();
+    job.reason.is_some() || (job.code != Some(0) && description.contains("lease expired"))
 }
 
 fn count(jobs: &BTreeMap<String, Job>, matches: impl Fn(&Job) -> bool) -> u64 {
