@@ -172,7 +172,7 @@ pub(crate) fn extended_problem(
 }
 
 /// No released error code has status 401 or 403, so `reason` carries the precise cause.
-fn denial_body(denial: Denial, problem: &ProblemDetails) -> (StatusCode, Value) {
+pub(crate) fn denial_body(denial: Denial, problem: &ProblemDetails) -> (StatusCode, Value) {
     let (status, title) = match denial {
         Denial::Unauthenticated => (StatusCode::UNAUTHORIZED, "Authentication required"),
         _ => (StatusCode::FORBIDDEN, "Permission denied"),

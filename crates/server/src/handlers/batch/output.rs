@@ -16,7 +16,7 @@ use crate::convert::visibility::Visibility;
 use crate::handlers::launch::response::{Form, mark_minimal};
 use crate::handlers::operation::Reply;
 use crate::handlers::quota_use::SharedUse;
-use crate::protocol::response::ApiError;
+use crate::protocol::response::{ApiError, denial_body};
 use crate::state::AppState;
 
 /// Fits the summary of a job that has started.
@@ -167,8 +167,15 @@ impl<'a> Output<'a> {
     }
 
     fn write_error(&mut self, error: &ApiError) -> u16 {
-        let (status, body) = error.status_and_body();
+        let Some(denial) = error.denial else {
+            return self.write_problem(&error.problem);
+        };
+        let (status, body) = denial_body(denial, &error.problem);
         self.write(status, &body)
+    }
+
+    fn write_problem(&mut self, problem: &ProblemDetails) -> u16 {
+        self.write(problem.code.status(), problem)
     }
 
     fn write_use<T: Serialize>(
