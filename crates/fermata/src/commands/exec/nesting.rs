@@ -76,7 +76,7 @@ pub(super) fn rejects_lender(error: &AcquireError) -> bool {
         || [ErrorCode::UnknownField, ErrorCode::MembershipConflict].contains(&problem.code)
 }
 
-/// A worker's job lends no slot, so jobs that hold every slot and each ask for another never end.
+/// `exec` cannot borrow the slot of a worker's job, so such jobs deadlock if they hold every slot.
 pub(super) fn warn_inside_job(quota: Option<&str>) {
     if let Some(quota) = quota
         && std::env::var("FERMATA_POOL") == Ok(ids::join(ids::CAPACITY, quota))

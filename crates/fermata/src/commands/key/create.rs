@@ -135,11 +135,16 @@ pub(super) async fn create(
         isolate(&mut request).map_err(|message| CommandError::Usage(message.to_owned()))?;
     }
     args.restrictions.apply(&mut request);
-    let created = client.create_key(request).await.inspect_err(|error| {
- if matches!(error, ClientError::Unknown { .. }) {
-   let message = format!("the key may exist, but its secret is lost; run `fermata key revoke {}` and create it again", args.id);
-   warn(printer.format, &message);
- }})?;
+    let created = client.create_key(request).await;
+    if matches!(created, Err(ClientError::Unknown { .. })) {
+        let message = format!(
+            "the key may exist, but its secret is lost; run `fermata key revoke {}` and create \
+             it again",
+            args.id
+        );
+        warn(printer.format, &message);
+    }
+    let created = created?;
     let (id, role) = (&args.id, created.key.role);
     printer.aside(&format!(
         "Created {role} key {id}. Its secret is shown only once.\n"

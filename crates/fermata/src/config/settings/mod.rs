@@ -146,7 +146,7 @@ impl Settings {
         }
     }
 
-    /// Warns if some of the cluster's nodes could found another cluster after losing their disks.
+    /// Warns if some of the cluster's nodes could form another cluster after losing their disks.
     pub(crate) fn warn_about_second_cluster(&self, members: usize) {
         if self.bootstrap && members > 1 {
             tracing::warn!(
