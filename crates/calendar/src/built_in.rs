@@ -8,7 +8,7 @@ use chrono::{DateTime, Offset, TimeZone};
 use chrono_tz::{IANA_TZDB_VERSION, Tz};
 
 use crate::offsets::Offsets;
-use crate::{CalendarError, TzdbSource, Zone, system};
+use crate::{CalendarError, TzdbSource, Zone};
 
 /// The tzdb release of the built-in zones, such as `2025b`.
 pub(crate) const VERSION: &str = IANA_TZDB_VERSION;
@@ -22,7 +22,6 @@ const LAST_S: i64 = 4_133_980_800;
 const PROBE_EVERY_S: i64 = 86_400;
 
 pub(crate) fn named(name: &str) -> Result<Zone, CalendarError> {
-    system::check_name(name)?;
     open(name).ok_or_else(|| CalendarError::Unknown {
         name: name.to_owned(),
         directory: None,

@@ -99,6 +99,7 @@ impl Zone {
     /// # Errors
     /// The name is malformed or unknown.
     pub fn built_in(name: &str) -> Result<Zone, CalendarError> {
+        system::check_name(name)?;
         built_in::named(name)
     }
 

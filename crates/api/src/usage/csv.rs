@@ -53,7 +53,7 @@ impl UsageHistory {
         let mut point = UsagePoint::default();
         (point.at, point.figures.counts) = (self.since, rest);
         let is_earlier = self.recorded_since.is_none_or(|at| self.since < at);
-        (is_earlier && point.figures.counts.starts > 0).then_some(point)
+        (is_earlier && !self.points_cover_total()).then_some(point)
     }
 
     fn point_rows(&self, units: &Units<'_>, earlier: Option<&UsagePoint>) -> Vec<Vec<String>> {

@@ -254,3 +254,12 @@ pub struct TenantCounts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
 }
+
+impl UsageHistory {
+    /// Whether the points have all starts of the total. Points expire earlier than totals do.
+    #[must_use]
+    pub fn points_cover_total(&self) -> bool {
+        let starts = self.points.iter().map(|point| point.figures.counts.starts);
+        starts.fold(0, u64::saturating_add) >= self.total.counts.starts
+    }
+}

@@ -240,17 +240,17 @@ pub(crate) fn server(body: ServerBody, id: &str) -> Result<ServerDefinition, Pro
 }
 
 /// The stored count holds at most `RATE_MAX`. [`put_override`] carries a larger one beside it.
-pub(crate) fn sizes(body: pools::Override, scope: &str) -> Result<Override, ProblemDetails> {
+fn stored_override(body: pools::Override, scope: &str) -> Result<Override, ProblemDetails> {
     let count = |field, given: Option<u64>| given.map(|given| number(field, given)).transpose();
-    let sizes = Override {
+    let stored = Override {
         count: count("count", body.count.map(|it| it.min(RATE_MAX)))?,
         window_s: count("window_s", body.window_s)?,
         amount: count("amount", body.amount)?,
         expires_at: body.expires_at.map(|at| Instant::from_ms(at.unix_ms())),
         note: body.note.unwrap_or_default().into(),
     };
-    sizes.check(scope).map_err(invalid)?;
-    Ok(sizes)
+    stored.check(scope).map_err(invalid)?;
+    Ok(stored)
 }
 
 /// Format 1 applies at most 100,000 of a count to a sliding window, so a larger one needs an
@@ -261,7 +261,7 @@ pub(crate) fn put_override(
     features: Features,
 ) -> Result<Command, ProblemDetails> {
     let count = body.count.unwrap_or(0);
-    let sizes = sizes(body, &scope)?;
+    let sizes = stored_override(body, &scope)?;
     let is_large = count > RATE_MAX || (count > SLIDING_RATE_MAX && features.has_quotas());
     let count = is_large.then_some(Attribute::Count(count));
     Ok(Command::PutOverride { scope, sizes }.with(Vec::from_iter(count)))

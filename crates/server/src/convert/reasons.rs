@@ -154,6 +154,7 @@ pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
         Cause::Insufficient(short) => insufficient_message(pool, short, rate),
         Cause::Reserved(_) => limit() + " is reserved for another job",
         Cause::Paced(Some(count)) => {
+            let count = with_unit(unit, *count);
             format!("{} is paced at {count}, which its vendor allows", limit())
         }
         _ => limit() + " spreads its starts evenly while tenants compete for it",

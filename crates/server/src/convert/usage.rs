@@ -97,9 +97,8 @@ pub(crate) fn history(
 
 /// Leaves out the time before the first point, unless the total has usage from then.
 pub(crate) fn begin_at_first_point(history: &mut UsageHistory) {
-    let starts = history.points.iter().map(|it| it.figures.counts.starts);
     if let Some(first) = history.points.first()
-        && starts.sum::<u64>() >= history.total.counts.starts
+        && history.points_cover_total()
     {
         history.since = first.at;
     }

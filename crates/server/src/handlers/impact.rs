@@ -28,7 +28,7 @@ const EVENTS_MAX: usize = 100;
 pub(crate) async fn get(
     State(app): State<AppState>,
     Scope(id): Scope,
-    Query(sizes): Query<ImpactQuery>,
+    Query(proposed): Query<ImpactQuery>,
 ) -> Response {
     let replica = &app.replica;
     let mut impact = current_use(replica, &id);
@@ -48,7 +48,7 @@ pub(crate) async fn get(
         impact.suggestion = nearest.best.map(|(_, name)| name);
     }
     let at = replica.now();
-    impact.warnings = replica.read(|pool| warnings(pool, &id, &impact, &sizes, at));
+    impact.warnings = replica.read(|pool| warnings(pool, &id, &impact, &proposed, at));
     json(StatusCode::OK, &impact)
 }
 

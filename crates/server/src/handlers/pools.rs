@@ -215,10 +215,10 @@ pub(crate) async fn get_override(
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     let view = app.replica.read(|pool| {
-        let sizes = pool
+        let stored = pool
             .override_of(&id)
             .filter(|_| visibility.sees_scope(pool, &id))?;
-        Some(rates::named_override(pool, &id, sizes))
+        Some(rates::named_override(pool, &id, stored))
     });
     let view = view.ok_or_else(|| {
         let detail = format!("override \"{id}\" not found");

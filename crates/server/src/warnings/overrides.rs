@@ -16,19 +16,19 @@ pub(crate) fn warnings(
     pool: &Pool,
     id: &str,
     impact: &ImpactView,
-    sizes: &ImpactQuery,
+    proposed: &ImpactQuery,
     at: Instant,
 ) -> Vec<String> {
-    let sets_rate = sizes.count.is_some() || sizes.window_s.is_some();
+    let sets_rate = proposed.count.is_some() || proposed.window_s.is_some();
     let lacks_rate = (sets_rate && impact.in_use && !impact.has_rate).then(|| {
         format!("{id} has no rate, so a count or window has no effect; override its amount")
     });
-    let ineffective = lacks_rate.or_else(|| cannot_help(pool, id, sizes, at));
+    let ineffective = lacks_rate.or_else(|| cannot_help(pool, id, proposed, at));
     wrong_id(id, impact)
         .into_iter()
         .chain(first_rate_only(pool, id).filter(|_| sets_rate))
         .chain(ineffective)
-        .chain(low_budget(pool, id, impact, sizes))
+        .chain(low_budget(pool, id, impact, proposed))
         .collect()
 }
 
@@ -47,10 +47,15 @@ fn first_rate_only(pool: &Pool, id: &str) -> Option<String> {
     })
 }
 
-fn low_budget(pool: &Pool, id: &str, impact: &ImpactView, sizes: &ImpactQuery) -> Option<String> {
+fn low_budget(
+    pool: &Pool,
+    id: &str,
+    impact: &ImpactView,
+    proposed: &ImpactQuery,
+) -> Option<String> {
     let (rate, count, limit) = (
         pool.quota_rate_of(id)?,
-        sizes.count?,
+        proposed.count?,
         names::limit(pool, id),
     );
     let warning = below_usage(&limit, rate, impact.used.unwrap_or(0), count);
@@ -72,13 +77,13 @@ fn wrong_id(id: &str, impact: &ImpactView) -> Option<String> {
 
 /// Compares the override with what the next job waits for. One that only tightens a limit is not
 /// meant to help.
-fn cannot_help(pool: &Pool, id: &str, sizes: &ImpactQuery, at: Instant) -> Option<String> {
+fn cannot_help(pool: &Pool, id: &str, proposed: &ImpactQuery, at: Instant) -> Option<String> {
     let reason = pool.reasons(id, None, at).into_iter().next()?;
     let Cause::Stalled(stall) = &reason.cause else {
         return None;
     };
     let is_here = reason.scope == id;
-    if let (Stall::Rate { cost, .. }, Some(count)) = (stall, sizes.count)
+    if let (Stall::Rate { cost, .. }, Some(count)) = (stall, proposed.count)
         && is_here
         && (1..*cost).contains(&count)
     {
@@ -86,15 +91,15 @@ fn cannot_help(pool: &Pool, id: &str, sizes: &ImpactQuery, at: Instant) -> Optio
             "the next job costs {cost}, so a count of {count} blocks it and the jobs behind it"
         ));
     }
-    let sets_rate = sizes.count.is_some() || sizes.window_s.is_some();
+    let sets_rate = proposed.count.is_some() || proposed.window_s.is_some();
     let addresses_it = match stall {
         // The new override replaces the one that pauses.
         Stall::Paused { .. } => is_here,
         Stall::Rate { .. } => is_here && sets_rate,
-        Stall::Slot => sizes.amount.is_some(),
+        Stall::Slot => proposed.amount.is_some(),
         _ => false,
     };
-    (!addresses_it && loosens(pool, id, sizes, at)).then(|| {
+    (!addresses_it && loosens(pool, id, proposed, at)).then(|| {
         let why = message(pool, &reason);
         format!("this override starts no waiting job: {why}")
     })
@@ -102,18 +107,18 @@ fn cannot_help(pool: &Pool, id: &str, sizes: &ImpactQuery, at: Instant) -> Optio
 
 /// Whether the override offers more slots than are in use, or a higher rate than the pool's own.
 /// Neither depends on the current override, so the answer is the same once this one is in effect.
-fn loosens(pool: &Pool, id: &str, sizes: &ImpactQuery, at: Instant) -> bool {
+fn loosens(pool: &Pool, id: &str, proposed: &ImpactQuery, at: Instant) -> bool {
     let Some(view) = pool.pool(id, at).filter(|it| it.waiting > 0) else {
-        return is_bucket_name(id) && sizes.count.is_some_and(|count| count > 0);
+        return is_bucket_name(id) && proposed.count.is_some_and(|count| count > 0);
     };
-    let more_slots = sizes
+    let more_slots = proposed
         .amount
         .is_some_and(|amount| amount > u64::from(view.running));
     let more_starts = pool.pool_rate(id).is_some_and(|rate| {
         let own_s = u64::from(rate.window_s);
-        let count = u128::from(sizes.count.unwrap_or(rate.count));
-        let window_s = u128::from(sizes.window_s.unwrap_or(own_s));
+        let count = u128::from(proposed.count.unwrap_or(rate.count));
+        let window_s = u128::from(proposed.window_s.unwrap_or(own_s));
         count * u128::from(own_s) > u128::from(rate.count) * window_s
     });
-    sizes.amount != Some(0) && sizes.count != Some(0) && (more_slots || more_starts)
+    proposed.amount != Some(0) && proposed.count != Some(0) && (more_slots || more_starts)
 }

@@ -221,8 +221,7 @@ fn periods(history: &UsageHistory, columns: &Columns, printer: Printer) -> Strin
     heading.push("WAITING".to_owned());
     heading.extend(rates().cloned());
     let table = table_of(printer, &heading, &Vec::from_iter(rows));
-    let starts = history.points.iter().map(|it| it.figures.counts.starts);
-    if starts.fold(0, u64::saturating_add) < history.total.counts.starts {
+    if !history.points_cover_total() {
         return format!("{table}{ROWS_NOTE}\n");
     }
     table

@@ -13,8 +13,6 @@ pub(crate) const FILE_BYTES_MAX: usize = 64 * MIB;
 /// Enough for an export of as many events as a cluster holds.
 const JSON_VALUES_MAX: usize = 4_000_000;
 const YAML_BYTES_MAX: usize = 8 * MIB;
-/// The parser enforces this one, because aliases multiply nodes.
-pub(super) const YAML_NODES_MAX: usize = 2_000_000;
 const TOML_BYTES_MAX: usize = 4 * MIB;
 /// Each may open a table, for which the parser needs over 1 KiB.
 const TOML_BRACKETS_MAX: usize = 200_000;

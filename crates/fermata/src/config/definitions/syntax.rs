@@ -9,8 +9,10 @@ use serde_json::Number;
 use serde_json::value::RawValue;
 use toml::de::{DeTable, DeValue};
 
-use super::size::YAML_NODES_MAX;
 use super::tree::{Content, PARAMS, Tree};
+
+/// Aliases multiply nodes, so a limit on the text is not enough.
+const YAML_NODES_MAX: usize = 2_000_000;
 
 /// No field of a definition is deeper. Deeper JSON stays text, which bounds the recursion.
 const JSON_DEPTH_MAX: usize = 10;
