@@ -266,7 +266,8 @@ export class Quota {
     // That response has no body, and so no warnings. The change is stored, so a failed read is ignored.
     const status = await this.tenant(tenant).catch(() => undefined);
     for (const reason of status?.reasons ?? []) {
-      if (reason.code === "spent" && reason.tenant) this.#warn(tenant, reason.message);
+      const stopsWork = reason.code === "spent" || reason.code === "oversized";
+      if (stopsWork && reason.tenant) this.#warn(tenant, reason.message);
     }
   }
 

@@ -6,6 +6,9 @@ use utoipa::ToSchema;
 use crate::bounds;
 use crate::named_quotas::Quota;
 
+/// The most changes of plan in a [`QuotaCheck`].
+pub const PLAN_CHANGES_MAX: usize = 1_000;
+
 /// A likely mistake in an edit that is valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
@@ -43,6 +46,25 @@ pub struct QuotaCheck {
         deserialize_with = "bounds::list::<_, _, 4>"
     )]
     pub ancestors: Vec<Quota>,
+    /// Up to 1,000 changes of plan that will follow. The warnings then describe the state after them.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, PLAN_CHANGES_MAX>"
+    )]
+    pub assignments: Vec<PlanChange>,
+}
+
+/// The plan that a tenant will have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+#[serde(deny_unknown_fields, expecting = "an object with `tenant`")]
+pub struct PlanChange {
+    /// The tenant's name.
+    pub tenant: String,
+    /// A plan of the checked quota. Without one, the tenant has the `per_tenant` limits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
 }
 
 /// The response for a valid definition.

@@ -78,7 +78,7 @@ pub mod normalize {
     pub use crate::compat::normalize::{category, event, settings};
     pub use crate::convert::normalize::{
         BUDGET_BYTES_DEFAULT, FAILED_RETENTION_S_DEFAULT, HTTPS_START_ACTIONS, NAMED_QUOTAS,
-        QUOTAS, category_definition, cluster_settings, event_definition, large_count,
+        PLANS_MAX, QUOTAS, category_definition, cluster_settings, event_definition, large_count,
         quota_definition,
     };
 }

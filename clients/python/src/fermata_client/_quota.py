@@ -83,7 +83,7 @@ class _Quota:
         with contextlib.suppress(FermataError):
             status = await self._request(Call("GET", url))
             for reason in status.get("condition", {}).get("reasons", []):
-                if reason["code"] == "spent" and reason.get("tenant"):
+                if reason["code"] in ("spent", "oversized") and reason.get("tenant"):
                     self._warn(tenant, reason["message"])
 
     def _backoff(self, seconds: float, tenant: str | None) -> Coroutine[Any, Any, Json]:

@@ -164,6 +164,72 @@ fn one_apply_moves_the_tenants_and_removes_their_plan() {
         .assert_exit(4, "used all 2");
 }
 
+/// Tenant `acme` has spent $5 on the plan `gold`, and has a queued job of 50 tokens.
+fn tenant_with_usage() -> Cluster {
+    let cluster = Cluster::start();
+    let file = plans_file(&cluster, GENEROUS, STRICT, "gold");
+    cluster
+        .run(&["apply", "-f", &file])
+        .assert_exit(0, "created");
+    for line in [
+        "quota take q --tenant acme --cost 5usd --cost tokens=90",
+        "job submit --quota q --tenant acme --executor caller --cost tokens=50",
+    ] {
+        ok(&cluster, line, "");
+    }
+    cluster
+}
+
+const GENEROUS: &str = "{rates: [9usd/month, tokens=100/1h]}";
+const STRICT: &str = "{rates: [2usd/month, tokens=10/1h]}";
+
+fn plans_file(cluster: &Cluster, gold: &str, other: &str, plan: &str) -> String {
+    let quota =
+        format!("{{name: q, per_tenant: {STRICT}, plans: {{gold: {gold}, other: {other}}}}}");
+    cluster.file(
+        "q.yaml",
+        &format!("quotas: [{quota}]\nassignments: {{q: {{acme: {plan}}}}}"),
+    )
+}
+
+#[test]
+fn apply_warns_once_about_the_limits_that_a_tenant_ends_up_with() {
+    let stricter = "{rates: [1usd/month, tokens=5/1h]}";
+    for (gold, other, expected) in [
+        (GENEROUS, STRICT, 1),
+        (GENEROUS, stricter, 1),
+        (STRICT, GENEROUS, 0),
+    ] {
+        let cluster = tenant_with_usage();
+        let file = plans_file(&cluster, gold, other, "other");
+        for flags in [&["--dry-run"][..], &[]] {
+            let output = cluster
+                .run(&[&["apply", "-f", &file], flags].concat())
+                .assert_exit(0, "updated");
+            for warning in ["has already used $5", "needs 50 tokens"] {
+                assert_eq!(
+                    output.stderr.matches(warning).count(),
+                    expected,
+                    "{output:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn null_assignment_warns_only_while_it_changes_something() {
+    let cluster = tenant_with_usage();
+    let file = plans_file(&cluster, GENEROUS, STRICT, "null");
+    let apply = |flags: &[&str]| cluster.run(&[&["apply", "-f", &file], flags].concat());
+    for flags in [&["--dry-run"][..], &[]] {
+        apply(flags)
+            .assert_exit(0, "ends the tenant's assignment")
+            .assert_exit(0, "needs 50 tokens");
+    }
+    assert_eq!(apply(&["--check"]).assert_exit(0, "unchanged").stderr, "");
+}
+
 #[test]
 fn invalid_assignments_change_nothing() {
     let cluster = cluster();

@@ -7,6 +7,7 @@ use fermata_api::problem::ProblemDetails;
 use fermata_api::settings::Settings;
 pub use fermata_pool::format::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS};
 pub use fermata_pool::memory::BUDGET_BYTES_DEFAULT;
+pub use fermata_pool::named_quota::PLANS_MAX;
 pub use fermata_pool::query::FAILED_RETENTION_S_DEFAULT;
 use fermata_pool::query::Stored;
 

@@ -27,6 +27,7 @@ use crate::protocol::extract::{Json, Key, Query};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
 use crate::warnings::quotas::warnings;
+use crate::warnings::tenants::{NewLimits, new_limits};
 
 /// Most events that an error names. More would not fit its `detail`.
 const EVENTS_NAMED_MAX: usize = 10;
@@ -47,9 +48,15 @@ pub(crate) async fn put(
     let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
     let starts = Vec::from_iter(period_starts(&app, &quota));
     let at = app.replica.now();
-    let warnings = app
-        .replica
-        .read(|pool| warnings(pool, &quota, std::slice::from_ref(&quota), at));
+    let warnings = app.replica.read(|pool| {
+        warnings(
+            pool,
+            &quota,
+            std::slice::from_ref(&quota),
+            &NewLimits::new(),
+            at,
+        )
+    });
     let command = Command::put_quota(quota, expected.revision, calendars, starts);
     app.edit(actor, deadline, expected, command).await?;
     let mut quota = read(&app, &Visibility::ALL, &name)?;
@@ -72,6 +79,7 @@ pub(crate) async fn check(
     })?;
     let quota = named_quotas::stored(body.quota, &name)?;
     let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
+    let moved = new_limits(&quota, &body.assignments).map_err(invalid)?;
     let mut edits = vec![quota.clone()];
     for ancestor in body.ancestors {
         let name = ancestor.name.clone().unwrap_or_default();
@@ -87,7 +95,9 @@ pub(crate) async fn check(
             .map_err(refusal)?;
     }
     let (mut result, at) = (QuotaCheckResult::default(), app.replica.now());
-    result.warnings = app.replica.read(|pool| warnings(pool, &quota, &edits, at));
+    result.warnings = app
+        .replica
+        .read(|pool| warnings(pool, &quota, &edits, &moved, at));
     Ok(json(StatusCode::OK, &result))
 }
 

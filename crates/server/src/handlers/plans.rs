@@ -22,6 +22,7 @@ use crate::protocol::extract::{Json, Key, Query, Tenant};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
 use crate::warnings::limits::{of_budgets, rate_overridden};
+use crate::warnings::tenants::oversized_jobs_of;
 
 pub(crate) async fn assign(
     State(app): State<AppState>,
@@ -51,6 +52,14 @@ pub(crate) async fn assign(
                 .iter()
                 .filter_map(|rate| rate_overridden(pool, &rate.window)),
         );
+        if usage.queued > 0 {
+            let quota = pool.quota(&name)?.definition;
+            usage
+                .warnings
+                .extend(oversized_jobs_of(pool, quota, |owner| {
+                    owner == Some(&*tenant)
+                }));
+        }
         Some(usage)
     });
     Ok(json(

@@ -6,3 +6,4 @@ pub(crate) mod keys;
 pub(crate) mod limits;
 pub(crate) mod overrides;
 pub(crate) mod quotas;
+pub(crate) mod tenants;

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use fermata_api::warnings::EditWarning;
-use fermata_ids::amount::{MONEY, with_unit};
+use fermata_ids::amount::MONEY;
 use fermata_pool::Pool;
 use fermata_pool::named_quota::{Period, QUEUE_DEFAULT, Quota, QuotaRate, split_calendar_name};
 use fermata_pool::time::Instant;
 
 use super::changes;
 use super::keys::{isolated_uses, unprotected_budgets};
-use super::limits::{NAMED_MAX, below_usage, tiny_amount};
+use super::limits::{below_usage, tiny_amount};
+use super::tenants::{NewLimits, oversized_jobs, stopped_tenants};
 use crate::convert::names;
 
 /// The stored quotas, with some of them replaced.
@@ -26,6 +27,7 @@ pub(crate) fn warnings(
     pool: &Pool,
     quota: &Quota,
     edits: &[Quota],
+    moved: &NewLimits,
     at: Instant,
 ) -> Vec<EditWarning> {
     // A deliberate choice is not questioned again at every later edit.
@@ -36,14 +38,9 @@ pub(crate) fn warnings(
             warnings.push(warning);
         }
     }
-    warnings.extend(changes::warnings(pool, quota, at));
-    for (job, rate, cost) in pool.oversized_under(quota).into_iter().take(NAMED_MAX) {
-        let cost = with_unit(&rate.unit, cost);
-        let message = format!(
-            "job {job} needs {cost}, more than its rate allows; raise the rate or cancel the job"
-        );
-        warnings.push(EditWarning::new("oversized_job", message));
-    }
+    warnings.extend(changes::warnings(pool, quota));
+    warnings.extend(stopped_tenants(pool, quota, moved, at));
+    warnings.extend(oversized_jobs(pool, quota, moved));
     warnings
 }
 

@@ -6,11 +6,10 @@ use fermata_api::excerpt::excerpt;
 use fermata_api::named_quotas::{Plan, Quota};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
+use fermata_server::normalize::PLANS_MAX;
 
 use crate::commands::export::{AssignedByTenant, assignments_of, has_billing_days};
 use crate::config::definitions::{Assignment, Definition, Entry};
-
-const PLANS_MAX: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Assignments {
@@ -105,8 +104,9 @@ impl Assignments {
         let (Some(Definition::Quota(old)), Definition::Quota(new)) = (old, new) else {
             return BTreeMap::new();
         };
+        let outgoing = BTreeSet::from_iter(self.orphaned_by(new).map(|(_, plan)| plan));
         let mut plans = old.plans.clone();
-        plans.retain(|name, _| self.orphaned_by(new).any(|(_, plan)| plan == name));
+        plans.retain(|name, _| outgoing.contains(name));
         plans
     }
 

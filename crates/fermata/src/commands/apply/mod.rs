@@ -4,30 +4,31 @@ mod assignments;
 mod parents;
 mod plan;
 mod stored;
+mod warnings;
 mod write;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use diffy::DiffOptions;
 use fermata_api::events::StartAction;
-use fermata_client::Client;
+
 use fermata_ids::amount::MONEY;
 use serde::Serialize;
 
 use self::plan::Change;
+use self::warnings::{Warnings, warn_about_reassignments};
 
 pub(super) use self::plan::{Outcome, found};
 pub(super) use self::stored::warn_about;
 pub(super) use self::write::{WRITES_MAX, progress};
 use super::export::REDACTED;
 use super::impact::count;
-use super::quota::warnings;
+
 use crate::config::count::format_money;
 use crate::config::definitions::{self, Definition, Name, Syntax};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
-use crate::output::logging::warn;
+
 use crate::output::printer::Printer;
 use crate::process::runtime::block_on;
 use crate::text::{json_name, printable_lines};
@@ -104,12 +105,14 @@ pub(crate) fn run(args: &ApplyArgs, printer: Printer) -> Result<(), CommandError
     block_on(async {
         let changes = plan::plan(&client, entries, printer.format).await?;
         warn_about_reassignments(&changes, printer);
-        if args.dry_run || args.check {
+        let is_dry_run = args.dry_run || args.check;
+        let warnings = Warnings::predict(&client, &changes, is_dry_run, printer.format).await?;
+        if is_dry_run {
             let differing = changes
                 .iter()
                 .filter(|it| it.outcome != Outcome::Unchanged)
                 .count();
-            check_quotas(&client, &changes, printer).await?;
+
             let printed = print_differences(changes, printer);
             // A closed stdout must not hide the drift.
             if args.check && differing > 0 {
@@ -123,7 +126,7 @@ pub(crate) fn run(args: &ApplyArgs, printer: Printer) -> Result<(), CommandError
         }
         // A closed stdout must not leave the files half applied.
         let mut printed = Ok(());
-        write::write_all(&client, &changes, printer, |change| {
+        write::write_all(&client, &changes, &warnings, printer, |change| {
             if printed.is_ok() {
                 printed = Report::new(change, false).print(printer);
             }
@@ -131,55 +134,6 @@ pub(crate) fn run(args: &ApplyArgs, printer: Printer) -> Result<(), CommandError
         .await?;
         printed
     })
-}
-
-/// Billing code changes assignments, so a file that differs is often just old.
-fn warn_about_reassignments(changes: &[Change], printer: Printer) {
-    let outgoing = BTreeSet::from_iter(changes.iter().flat_map(|change| {
-        change
-            .outgoing_plans
-            .keys()
-            .map(|plan| (change.new.name().id, Some(plan)))
-    }));
-    let is_reassignment = |change: &&Change| match &change.old {
-        // Tenants have to leave a plan that the files remove.
-        Some(Definition::Assignment(old)) => {
-            change.outcome == Outcome::Updated
-                && !outgoing.contains(&(Some(old.quota.clone()), old.plan.as_ref()))
-        }
-        _ => false,
-    };
-    if let tenants @ 1.. = changes.iter().filter(is_reassignment).count() {
-        let message = format!(
-            "the files replace the plan or billing day of {}; if they are an old export, use \
-             `fermata export --no-assignments`",
-            count(tenants as u64, "tenant")
-        );
-        warn(printer.format, &message);
-    }
-}
-
-/// Prints the warnings that storing the quotas would give. Parents precede their children.
-async fn check_quotas(
-    client: &Client,
-    changes: &[Change],
-    printer: Printer,
-) -> Result<(), CommandError> {
-    let mut earlier = BTreeMap::new();
-    for change in changes.iter().filter(|it| it.outcome != Outcome::Unchanged) {
-        let Definition::Quota(quota) = change.with_outgoing_plans() else {
-            continue;
-        };
-        let name = quota.name.clone().unwrap_or_default();
-        let ancestors = change.ancestors.iter().filter_map(|name| earlier.get(name));
-        let found = warnings::predict(client, (*quota).clone(), ancestors.cloned().collect()).await;
-        warnings::print(
-            &found.map_err(|error| CommandError::for_item("quota", &name, error))?,
-            printer.format,
-        );
-        earlier.insert(name, *quota);
-    }
-    Ok(())
 }
 
 fn print_differences(changes: Vec<Change>, printer: Printer) -> Result<(), CommandError> {

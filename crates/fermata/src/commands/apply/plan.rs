@@ -94,6 +94,10 @@ pub(super) async fn plan(
                     .and_then(|()| check_quota_fields(event, &quotas, state_format))
                     .map(|()| change)
             }
+            Definition::Assignment(_) if change.outcome != Outcome::Unchanged => {
+                origin.warn_about_nulls(format);
+                Ok(change)
+            }
             Definition::Quota(_) if state_format < NAMED_QUOTAS => Err(needs_quotas("a quota")),
             Definition::Memory(_) if change.old.is_none() => {
                 let detail = "a memory budget needs format 2; see `fermata cluster status`";

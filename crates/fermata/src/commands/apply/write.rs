@@ -7,7 +7,8 @@ use fermata_client::{Client, ClientError};
 use futures_util::{StreamExt, stream};
 
 use super::plan::{Change, Outcome, stage};
-use crate::commands::quota::{assign, warnings};
+use super::warnings::Warnings;
+use crate::commands::quota::assign;
 use crate::config::definitions::{Definition, ERRORS_MAX};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
@@ -33,6 +34,7 @@ fn has_parents(definition: &Definition) -> bool {
 pub(super) async fn write_all(
     client: &Client,
     changes: &[Change],
+    warnings: &Warnings,
     printer: Printer,
     mut on_done: impl FnMut(&Change),
 ) -> Result<(), CommandError> {
@@ -44,7 +46,7 @@ pub(super) async fn write_all(
         let mut writes = stream::iter(group)
             .take_while(|_| ready(!has_failed.get()))
             .map(|change| async move {
-                let written = write(client, change, printer).await;
+                let written = write(client, change, warnings).await;
                 (change, written.inspect_err(|_| has_failed.set(true)))
             })
             .buffered(WRITES_MAX);
@@ -96,7 +98,7 @@ async fn remove_outgoing_plans(
     client.put_quota(name, &quota).await.map(drop)
 }
 
-async fn write(client: &Client, change: &Change, printer: Printer) -> Result<(), ClientError> {
+async fn write(client: &Client, change: &Change, warnings: &Warnings) -> Result<(), ClientError> {
     if change.outcome == Outcome::Unchanged {
         return Ok(());
     }
@@ -112,12 +114,12 @@ async fn write(client: &Client, change: &Change, printer: Printer) -> Result<(),
         Definition::Retention(retention) => client.put_retention(retention).await.map(drop),
         Definition::Quota(quota) => {
             let stored = client.put_quota(&id, quota).await;
-            stored.map(|it| warnings::print(&it.usage.unwrap_or_default().warnings, printer.format))
+            stored.map(|it| warnings.print_for_quota(&id, &it.usage.unwrap_or_default().warnings))
         }
         Definition::Assignment(assignment) => {
             assign::replace(client, &id, &assignment.tenant, &assignment.assigned())
                 .await
-                .map(|usage| warnings::print(&usage.warnings, printer.format))
+                .map(|usage| warnings.print_for_assignment(&id, usage.warnings))
         }
         Definition::Category(category) => client.put_category(&id, category).await.map(drop),
         Definition::Event(event) => client.save_event(&id, event).await.map(drop),

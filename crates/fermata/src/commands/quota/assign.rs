@@ -112,11 +112,15 @@ pub(crate) async fn replace(
         // That response has no body, and so no warnings. The change is stored, so a failed read is ignored.
         let after = client.quota_tenant(quota, tenant).await.unwrap_or_default();
         let reasons = after.condition.unwrap_or_default().reasons.into_iter();
-        let spent = reasons.filter(|it| it.code == "spent" && it.tenant.is_some());
         let mut usage = TenantUsage::default();
-        usage.warnings = spent
-            .map(|it| EditWarning::new("below_usage", it.message))
-            .collect();
+        for reason in reasons.filter(|reason| reason.tenant.is_some()) {
+            let code = match reason.code.as_str() {
+                "spent" => "below_usage",
+                "oversized" => "oversized_job",
+                _ => continue,
+            };
+            usage.warnings.push(EditWarning::new(code, reason.message));
+        }
         let own = after
             .limits
             .into_iter()

@@ -226,7 +226,7 @@ async fn write(
     let mut new = merge(kept.unwrap_or_else(|| Quota::new(&args.name)), args);
     let same = old.clone().filter(|old| old.clone().normalized() == new);
     if args.dry_run || same.is_some() {
-        let warnings = warnings::predict(client, new.clone(), Vec::new()).await?;
+        let warnings = warnings::predict(client, new.clone(), Vec::new(), Vec::new()).await?;
         return Ok((old, same.unwrap_or(new), warnings));
     }
     new.revision = Some(old.as_ref().and_then(|old| old.revision).unwrap_or(0));

@@ -2,7 +2,7 @@
 
 use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ErrorCode;
-use fermata_api::warnings::{EditWarning, QuotaCheck};
+use fermata_api::warnings::{EditWarning, PlanChange, QuotaCheck};
 use fermata_client::{Client, ClientError};
 
 use crate::output::logging::warn;
@@ -14,17 +14,18 @@ pub(crate) fn print(warnings: &[EditWarning], format: Format) {
     }
 }
 
-/// The warnings that storing a quota after some of its ancestors would return.
+/// The warnings of storing a quota after some of its ancestors, and then changing its tenants' plans.
 pub(crate) async fn predict(
     client: &Client,
     quota: Quota,
     ancestors: Vec<Quota>,
+    assignments: Vec<PlanChange>,
 ) -> Result<Vec<EditWarning>, ClientError> {
     let (name, mut check) = (
         quota.name.clone().unwrap_or_default(),
         QuotaCheck::default(),
     );
-    (check.quota, check.ancestors) = (quota, ancestors);
+    (check.quota, check.ancestors, check.assignments) = (quota, ancestors, assignments);
     match client.check_quota(&name, &check).await {
         // Nodes before 0.5.0 lack the route, and isolated keys may not use it.
         Err(error) if error.code() == Some(ErrorCode::NotFound) || error.is_forbidden() => {

@@ -71,6 +71,13 @@ impl Origin {
         self.error(problem, true)
     }
 
+    pub(crate) fn warn_about_nulls(&self, format: Format) {
+        for (field, effect) in lint::nulls_that_change_limits(&self.tree) {
+            let place = self.place_of(&field);
+            warn(format, &format!("{place}: {field} is null, which {effect}"));
+        }
+    }
+
     fn error(&self, problem: ProblemDetails, is_rejection: bool) -> CommandError {
         CommandError::Definition {
             place: self.place_of(problem.field.as_deref().unwrap_or_default()),
@@ -271,9 +278,9 @@ fn validate(
     let decoded = decoded.map_err(|problem| origin.invalid(problem))?;
     let definition = decoded.normalize().map_err(|it| origin.rejected(it))?;
     zones.check(&definition).map_err(|it| origin.rejected(it))?;
-    for (field, effect) in lint::nulls_that_change_limits(&origin.tree) {
-        let place = origin.place_of(&field);
-        warn(format, &format!("{place}: {field} is null, which {effect}"));
+    // The nulls of an assignment matter only if it changes, which `apply` finds out later.
+    if kind != Kind::Assignment {
+        origin.warn_about_nulls(format);
     }
     Ok(Entry { definition, origin })
 }

@@ -3360,6 +3360,13 @@ export interface components {
              */
             starts_on?: number | null;
         };
+        /** @description The plan that a tenant will have. */
+        PlanChange: {
+            /** @description A plan of the checked quota. Without one, the tenant has the `per_tenant` limits. */
+            plan?: string | null;
+            /** @description The tenant's name. */
+            tenant: string;
+        };
         /** @description The response to a poll. It renews the lease, counted from when the poll was sent (S41). */
         PollAnswer: {
             /** @description A result for each completion, in the order of the request. */
@@ -3626,6 +3633,8 @@ export interface components {
         QuotaCheck: {
             /** @description Up to 4 ancestors that will be stored first. With any, conflicts with the cluster's state are not checked. */
             ancestors?: components["schemas"]["Quota"][];
+            /** @description Up to 1,000 changes of plan that will follow. The warnings then describe the state after them. */
+            assignments?: components["schemas"]["PlanChange"][];
             /** @description The body of a `PUT`. Its revision is ignored. */
             quota: components["schemas"]["Quota"];
         };

@@ -121,3 +121,19 @@ async fn edits_warn_about_limits_that_end_or_are_hidden() {
         );
     }
 }
+
+#[tokio::test]
+async fn check_rejects_invalid_plan_changes() {
+    let node = family().await;
+    let too_many = vec![json!({"tenant": "acme"}); 1_001];
+    for assignments in [
+        json!([{"tenant": "acme", "plan": "tin"}]),
+        json!([{"tenant": ""}]),
+        json!(too_many),
+    ] {
+        let body = json!({"quota": {}, "assignments": assignments});
+        let response = node.post("/v1/quotas/big/check", body).await;
+        assert_eq!(response.status, 400);
+        assert_eq!(response.json()["field"], "assignments");
+    }
+}

@@ -1,0 +1,128 @@
+//! The tenants and queued jobs that an edit stops, after the changes of plan that follow it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use fermata_api::excerpt::excerpt;
+use fermata_api::warnings::{EditWarning, PlanChange};
+use fermata_ids::amount::with_unit;
+use fermata_pool::Pool;
+use fermata_pool::id::check_key;
+use fermata_pool::limits::InvalidField;
+use fermata_pool::named_quota::{Quota, QuotaRate, TenantLimits};
+use fermata_pool::time::Instant;
+
+use super::limits::{NAMED_MAX, below_usage};
+use crate::convert::names;
+
+/// Bounds the time for which an edit reads the state.
+const TENANTS_CHECKED_MAX: usize = 1_000;
+
+/// The future limits of the tenants whose plan changes.
+pub(crate) type NewLimits<'a> = BTreeMap<Arc<str>, &'a TenantLimits>;
+
+pub(crate) fn new_limits<'a>(
+    quota: &'a Quota,
+    changes: &[PlanChange],
+) -> Result<NewLimits<'a>, InvalidField> {
+    let limits = changes.iter().map(|change| {
+        check_key("assignments", &change.tenant)?;
+        let plan = change.plan.as_deref().unwrap_or_default();
+        let (_, limits) = quota
+            .tenant_limits()
+            .find(|(name, _)| *name == plan)
+            .ok_or_else(|| {
+                InvalidField::new(
+                    "assignments",
+                    format!("plan {:?}", excerpt(plan)),
+                    "one of the quota's plans",
+                )
+            })?;
+        Ok((change.tenant.as_str().into(), limits))
+    });
+    limits.collect()
+}
+
+/// The budgets of `new` that are lower than in `old`, or missing there.
+fn tightened<'a>(old: &TenantLimits, new: &'a TenantLimits) -> impl Iterator<Item = &'a QuotaRate> {
+    new.rates.iter().filter(|rate| {
+        let is_as_strict = |old: &QuotaRate| {
+            (&old.unit, &old.length) == (&rate.unit, &rate.length) && old.count <= rate.count
+        };
+        rate.period().is_some() && !old.rates.iter().any(is_as_strict)
+    })
+}
+
+/// The tenants that have already used a budget which the edit lowers or adds.
+pub(super) fn stopped_tenants(
+    pool: &Pool,
+    new: &Quota,
+    moved: &NewLimits,
+    at: Instant,
+) -> Vec<EditWarning> {
+    let Some(old) = pool.quota(&new.name).map(|stored| stored.definition) else {
+        return Vec::new();
+    };
+    let lowers_budget = old.tenant_limits().any(|(plan, before)| {
+        new.tenant_limits()
+            .any(|(name, after)| name == plan && tightened(before, after).next().is_some())
+    });
+    let mut tenants = BTreeSet::from_iter(moved.keys().cloned());
+    if lowers_budget {
+        tenants.extend(pool.known_tenants(&new.name, &Arc::default(), TENANTS_CHECKED_MAX));
+    }
+    let stopped = tenants.iter().filter_map(|tenant| {
+        let [before, unmoved] = [old, new].map(|quota| pool.tenant_limits(quota, tenant));
+        tightened(before, moved.get(tenant).copied().unwrap_or(unmoved)).find_map(|rate| {
+            let (used, credit) = pool.budget_use((&new.name, Some(tenant)), rate, at)?;
+            let limit = format!(
+                "{} of tenant \"{tenant}\" of quota \"{}\"",
+                names::rate(rate),
+                new.name
+            );
+            below_usage(&limit, rate, used, rate.count.saturating_add(credit))
+        })
+    });
+    stopped.take(NAMED_MAX).collect()
+}
+
+/// The jobs at the front of a queue that cost more than a rate will allow.
+pub(super) fn oversized_jobs(pool: &Pool, new: &Quota, moved: &NewLimits) -> Vec<EditWarning> {
+    let limits_of = |tenant: Option<&str>| moved.get(tenant?).copied();
+    let mut warnings = oversized_jobs_of(pool, new, |tenant| limits_of(tenant).is_none());
+    let mut targets = Vec::new();
+    for &limits in moved.values() {
+        if !targets.contains(&limits) {
+            targets.push(limits);
+        }
+    }
+    for limits in targets {
+        // The pool knows only the stored assignments, so this copy gives the limits to every tenant.
+        let mut uniform = new.clone();
+        (uniform.per_tenant, uniform.options.plans) = (limits.clone(), Vec::new());
+        warnings.extend(oversized_jobs_of(pool, &uniform, |tenant| {
+            limits_of(tenant) == Some(limits)
+        }));
+    }
+    warnings.truncate(NAMED_MAX);
+    warnings
+}
+
+/// The same for the selected tenants, with their stored plans.
+pub(crate) fn oversized_jobs_of(
+    pool: &Pool,
+    quota: &Quota,
+    is_selected: impl Fn(Option<&str>) -> bool,
+) -> Vec<EditWarning> {
+    let warnings = pool.oversized_under(quota).into_iter().filter_map(|(job, rate, cost)| {
+        let options = pool.launch_options(pool.job(job)?.number);
+        is_selected(options.tenant.as_deref()).then(|| {
+            let cost = with_unit(&rate.unit, cost);
+            let message = format!(
+                "job {job} needs {cost}, more than its rate allows; raise the rate or cancel the job"
+            );
+            EditWarning::new("oversized_job", message)
+        })
+    });
+    warnings.take(NAMED_MAX).collect()
+}
