@@ -154,6 +154,23 @@ def test_credit_and_unassign_warn_of_a_spent_budget(each: Each, cluster):
         assert reason["message"] in admin.log().removeprefix(before)
 
 
+def test_unassign_warns_of_a_job_that_no_longer_fits(each: Each, cluster):
+    @each
+    def _(case: Case):
+        admin, quota = case.driver(cluster.env()), case.name()
+        acme = {"quota": quota, "tenant": "acme"}
+        cluster.cli("quota", "set", quota, "--tenant-rate", "tokens=10/1h")
+        cluster.cli("quota", "set", quota, "--plan", "gold", "--tenant-rate", "tokens=100/1h")
+        admin.call("assign", **acme, plan="gold")
+        admin.call("charge", **acme, cost={"tokens": 90})
+        job = cluster.api(
+            "POST", "/v1/jobs", {**acme, "executor": "caller", "cost": {"tokens": 50}}
+        )
+        admin.call("assignment", **acme)
+        cluster.cli("job", "cancel", job["id"])
+        assert "needs 50 tokens" in admin.log()
+
+
 def test_warnings_are_logged(each: Each, cluster):
     @each
     def _(case: Case):

@@ -1,5 +1,6 @@
 //! Key files, `fermata key`, and what workers and `exec` do with their keys.
 
+use std::net::TcpListener;
 use std::process::Command;
 
 use tempfile::TempDir;
@@ -213,6 +214,27 @@ fn key_files_are_trimmed_checked_and_preferred() {
         list().assert_exit(2, "invalid key file");
     }
     run(&cluster, "s3cr3t x", "job list").assert_exit(2, "invalid FERMATA_API_KEY");
+}
+
+#[test]
+fn command_in_a_job_is_told_why_it_has_no_key() {
+    let cluster = start();
+    for variable in ["FERMATA_JOB", "FERMATA_PERMIT"] {
+        capture(cluster.client().env(variable, "j").args(["job", "list"]))
+            .assert_exit(4, "do not pass on their key");
+    }
+}
+
+#[test]
+fn key_creation_without_a_response_says_how_to_start_over() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let mut command = fermata();
+    command
+        .env("FERMATA_URL", url)
+        .env("FERMATA_DEADLINE_S", "1");
+    capture(command.args(["key", "create", "app", "--role", "viewer"]))
+        .assert_exit(6, "fermata key revoke app");
 }
 
 #[test]

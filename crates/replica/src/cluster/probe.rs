@@ -149,3 +149,18 @@ impl LoggedReason {
         is_due
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn repeated_reason_is_logged_once_per_interval() {
+        let mut logged = LoggedReason::default();
+        assert!(logged.is_due("wrong node"));
+        assert!(!logged.is_due("wrong node"));
+        tokio::time::advance(LOG_INTERVAL).await;
+        assert!(logged.is_due("wrong node"));
+        assert!(logged.is_due("wrong cluster"));
+    }
+}
