@@ -10,6 +10,7 @@ use crate::peer::connection::PeerError;
 use crate::peer::elections::is_quorum;
 use crate::platform::time::{from_us, to_us};
 use crate::store::sync_tracker::STALL_TIME;
+use futures_util::future::{FutureExt, select_ok};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,12 +30,12 @@ pub(crate) async fn probe_peers(core: Arc<Core>) {
         let is_member = |node: &NodeId| members.membership().get_node(node).is_some();
         core.probes().retain(|node, _| is_member(node));
         for (&node, at) in members.nodes().filter(|(node, _)| **node != core.node) {
-            core.probes().entry(node).or_default().unanswered += 1;
+            let addresses = begin_probe(&core, node, at);
             let (core, at) = (Arc::clone(&core), at.clone());
             probes.spawn(async move {
                 let limit = core.timers.connect_timeout() + PROBE_INTERVAL * 2;
                 // A failure shows as an unanswered probe.
-                let probed = timeout(limit, probe(&core, node, &at.peer));
+                let probed = timeout(limit, probe(&core, node, &addresses));
                 let _ = tokio::join!(probed, ask_on_old_connection(&core, node, &at));
             });
         }
@@ -44,11 +45,30 @@ pub(crate) async fn probe_peers(core: Arc<Core>) {
     }
 }
 
-async fn probe(core: &Core, node: NodeId, address: &str) -> Result<(), PeerError> {
-    let mut connection = core
-        .dialer
-        .open(address, Some(node), Purpose::Votes)
-        .await?;
+/// Counts a probe, and returns the addresses that Raft would try. Those include the new address of a
+/// peer that has moved, before a leader records it.
+fn begin_probe(core: &Core, node: NodeId, at: &Node) -> Vec<String> {
+    let mut addresses = core.network.addresses.of(node);
+    if addresses.is_empty() {
+        addresses.push(at.peer.clone());
+    }
+    let mut probes = core.probes();
+    let probe = probes.entry(node).or_default();
+    if !probe.has_tried(&addresses) {
+        probe.unanswered = 0;
+    }
+    probe.unanswered += 1;
+    probe.addresses.clone_from(&addresses);
+    addresses
+}
+
+async fn probe(core: &Core, node: NodeId, addresses: &[String]) -> Result<(), PeerError> {
+    let attempts = addresses.iter().map(|address| {
+        core.dialer
+            .open(address, Some(node), Purpose::Votes)
+            .boxed()
+    });
+    let (mut connection, _) = select_ok(attempts).await?;
     core.probes().entry(node).or_default().unanswered = 0;
     if core.state.summary().format < VITALS_REQUEST_SINCE {
         let status = connection.ask(&Request::Standing, &[]).await?;
@@ -117,10 +137,10 @@ fn update_slowest_peer(core: &Core) {
 pub(crate) fn own(core: &Core) -> Vitals {
     let (disk, limit) = (&core.network.disks.own, probe_timeout(core));
     // Counting probes instead of time keeps a pause of this node from looking like a peer's fault.
-    let unreachable =
-        Vec::from_iter(core.probes().iter().filter_map(|(node, probe)| {
-            (PROBE_INTERVAL * probe.unanswered > limit).then_some(*node)
-        }));
+    let unreachable = Vec::from_iter(core.probes().iter().filter_map(|(node, probe)| {
+        let is_failing = PROBE_INTERVAL * probe.unanswered > limit;
+        (is_failing && probe.has_tried(&core.network.addresses.of(*node))).then_some(*node)
+    }));
     Vitals {
         uptime_us: core.time.monotonic_us(),
         wall_us: core.time.wall_us(),

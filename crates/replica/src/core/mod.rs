@@ -116,10 +116,21 @@ const LEADER_SILENT_LEASES_MAX: u32 = 2;
 /// The results of probing a peer.
 #[derive(Default)]
 pub(crate) struct Probe {
+    /// Where the peer was last probed.
+    pub(crate) addresses: Vec<String>,
     /// Connection attempts since the last that succeeded.
     pub(crate) unanswered: u32,
     /// The latest report, and when it arrived.
     pub(crate) vitals: Option<(tokio::time::Instant, Vitals)>,
+}
+
+impl Probe {
+    /// Failures at a peer's old address say nothing about a new one.
+    pub(crate) fn has_tried(&self, addresses: &[String]) -> bool {
+        addresses
+            .iter()
+            .all(|address| self.addresses.contains(address))
+    }
 }
 
 /// Arguments of [`Core::new`].

@@ -65,6 +65,11 @@ fn the_wan_profile_stays_available_at_a_200_ms_round_trip() {
 }
 
 #[test]
+fn failed_probes_of_old_addresses_do_not_depose_the_leader() {
+    assert_passes("wan", 17);
+}
+
+#[test]
 fn entries_overlap_on_a_slow_link_and_a_silent_leader_costs_one_timeout() {
     assert_passes("latency", 1);
 }

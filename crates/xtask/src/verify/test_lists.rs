@@ -123,6 +123,7 @@ const SLOW: &[&str] = &[
     "crates/sim/integration scenarios::costs_",
     "crates/sim/integration scenarios::empty_nodes",
     "crates/sim/integration scenarios::f27_",
+    "crates/sim/integration scenarios::failed_probes",
     "crates/sim/integration scenarios::half_dead",
     "crates/sim/integration scenarios::the_",
 ];
