@@ -239,12 +239,12 @@ fn check_fault(root: &Path, fault: &Fault) -> io::Result<()> {
 }
 
 fn run_cargo_test(root: &Path, copy: &Path, test: &CargoTest) -> io::Result<Verdict> {
-    let mut arguments = vec!["test", "--locked"];
+    // Each build runs one test until it fails, so optimizing the pool costs more than it saves.
+    let mut arguments = vec!["test", "--locked", "--profile=dev"];
     // Cargo hashes paths relative to the workspace. Without a distinct profile, faulty artifacts
-    // would overwrite those of the main tree in the shared build directory. Many small units also let
-    // an optimized build reuse all that a fault does not touch.
+    // would overwrite those of the main tree in the shared build directory.
     let profiles: Vec<String> = tidy::packages()
-        .map(|package| format!("--config=profile.test.package.{package}.codegen-units=255"))
+        .map(|package| format!("--config=profile.dev.package.{package}.codegen-units=255"))
         .collect();
     arguments.extend(profiles.iter().map(String::as_str));
     // Every crate has a target named `integration`, so `--workspace` would rebuild them all.
