@@ -69,7 +69,7 @@ def soak(directory: Path, minutes: float, seed: int, cleanup: ExitStack) -> Iter
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="scripts/bench/soak --upgrade")
-    parser.add_argument("--minutes", type=float, default=30)
+    parser.add_argument("--minutes", type=float, default=60)
     parser.add_argument("--seed", type=int, default=randrange(10**6))
     parser.add_argument("--keep", action="store_true")
     options = parser.parse_args()
