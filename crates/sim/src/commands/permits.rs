@@ -11,6 +11,7 @@ use fermata_pool::quota::Throttle;
 use super::admin::SUBMITTER_KEY;
 use super::client::{Client, completed, costs};
 use super::family::{self, CHAT, EMBED, REQUESTS, TENANTS, TOKENS, TOOLS, WINDOW_S};
+use super::operator;
 
 /// Longer than a run, so that a permit needs no heartbeats.
 const LEASE_S: u64 = 3_600;
@@ -40,6 +41,8 @@ pub(super) async fn deadlock(client: Client) {
     };
     let [a, b, _] = TENANTS.map(Some);
     while caller.client.continues() {
+        // In the other version each tenant has two slots, which cannot deadlock like this.
+        operator::put(&caller.client, EMBED, 0).await;
         // Without a timeout, waiting for one while holding the other could deadlock unnoticed.
         let hold = |tenant| caller.launch(EMBED, tenant, vec![Attribute::QueueTimeout(2)]);
         let (first, second) = tokio::join!(hold(a), hold(b));
@@ -54,7 +57,10 @@ pub(super) async fn deadlock(client: Client) {
             caller.release(&outer).await;
         };
         tokio::join!(cross(first, b), cross(second, a));
-        caller.client.pause(1_000..3_000).await;
+        // Many attempts time out in the busy queue, and a run must see one deadlock.
+        if !caller.client.user.faults_have_ended() {
+            caller.client.pause(1_000..3_000).await;
+        }
     }
 }
 
