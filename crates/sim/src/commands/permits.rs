@@ -41,7 +41,7 @@ pub(super) async fn deadlock(client: Client) {
     };
     let [a, b, _] = TENANTS.map(Some);
     while caller.client.continues() {
-        // In the other version each tenant has two slots, which cannot deadlock like this.
+        // This deadlock needs one slot per tenant, and the operator may have raised that to two.
         operator::put(&caller.client, EMBED, 0).await;
         // Without a timeout, waiting for one while holding the other could deadlock unnoticed.
         let hold = |tenant| caller.launch(EMBED, tenant, vec![Attribute::QueueTimeout(2)]);

@@ -11,7 +11,6 @@ use std::path::PathBuf;
 
 use diffy::DiffOptions;
 use fermata_api::events::StartAction;
-
 use fermata_ids::amount::MONEY;
 use serde::Serialize;
 
@@ -23,12 +22,10 @@ pub(super) use self::stored::warn_about;
 pub(super) use self::write::{WRITES_MAX, progress};
 use super::export::REDACTED;
 use super::impact::count;
-
 use crate::config::count::format_money;
 use crate::config::definitions::{self, Definition, Name, Syntax};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
-
 use crate::output::printer::Printer;
 use crate::process::runtime::block_on;
 use crate::text::{json_name, printable_lines};
@@ -112,7 +109,6 @@ pub(crate) fn run(args: &ApplyArgs, printer: Printer) -> Result<(), CommandError
                 .iter()
                 .filter(|it| it.outcome != Outcome::Unchanged)
                 .count();
-
             let printed = print_differences(changes, printer);
             // A closed stdout must not hide the drift.
             if args.check && differing > 0 {

@@ -1,4 +1,4 @@
-//! Warns about the state that the files lead to, and not about the steps on the way.
+//! Warns about the final state of an `apply`, and not about the states between its writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,8 @@ impl Warnings {
         let mut assignments = plan_changes(changes, is_dry_run, format);
         let (mut by_quota, mut earlier) = (BTreeMap::new(), BTreeMap::new());
         let mut report = |name: String, found: Result<Vec<EditWarning>, ClientError>| {
-            // The check lacks the earlier changes of the files, so only the write itself may fail a real run.
+            // The check cannot see the files' earlier writes, so it may reject a valid quota.
+            // A real run then prints the warnings of the write instead.
             if found.is_err() && !is_dry_run {
                 return Ok(());
             }
@@ -89,7 +90,7 @@ impl Warnings {
     }
 }
 
-/// The changed assignments of each quota, as many as one check takes.
+/// The changed assignments of each quota, up to the limit of one check request.
 fn plan_changes(
     changes: &[Change],
     is_dry_run: bool,
