@@ -1,8 +1,9 @@
 """A budget caps the vendor's bill. Every call has a tenant, and the budget is on a parent."""
 
 import json
-import time
 from contextlib import closing
+from datetime import datetime
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -25,6 +26,7 @@ class Budget:
         self.cluster, self.url, self.account = case.cluster, vendor.url, vendor.account()
         self.parent, self.quota = case.name(), case.name()
         rates = [{**it, "count": counts.get(it["unit"], it["count"])} for it in monthly_rates()]
+        self.month = datetime.now(ZoneInfo(rates[0]["time_zone"])).strftime("%Y-%m")
         self.cluster.api("PUT", f"/v1/quotas/{self.parent}", {"rates": rates})
         self.cluster.api("PUT", f"/v1/quotas/{self.quota}", {"parents": [self.parent]})
 
@@ -137,6 +139,6 @@ def test_any_process_charges_deferred_work_once_to_its_tenant(cases, biller):
                     reader.call(**budget.request(url, preset=preset, **other))
                     budget.assert_billed()
 
-    query = f"month={time.strftime('%Y-%m', time.gmtime())}&by=tenant"
+    query = f"month={budget.month}&by=tenant"
     (row,) = budget.cluster.api("GET", f"/v1/usage/cap:{budget.quota}?{query}")["tenants"]
     assert (row["tenant"], row["units"]["tokens"]) == ("acme", budget.account.bill()["tokens"])
