@@ -10,7 +10,6 @@ use crate::peer::connection::PeerError;
 use crate::peer::elections::is_quorum;
 use crate::platform::time::{from_us, to_us};
 use crate::store::sync_tracker::STALL_TIME;
-use futures_util::future::{FutureExt, select_ok};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,10 +47,7 @@ pub(crate) async fn probe_peers(core: Arc<Core>) {
 /// Counts a probe, and returns the addresses that Raft would try. Those include the new address of a
 /// peer that has moved, before a leader records it.
 fn begin_probe(core: &Core, node: NodeId, at: &Node) -> Vec<String> {
-    let mut addresses = core.network.addresses.of(node);
-    if addresses.is_empty() {
-        addresses.push(at.peer.clone());
-    }
+    let addresses = core.network.addresses.with_fallback(node, &at.peer);
     let mut probes = core.probes();
     let probe = probes.entry(node).or_default();
     if !probe.has_tried(&addresses) {
@@ -63,12 +59,10 @@ fn begin_probe(core: &Core, node: NodeId, at: &Node) -> Vec<String> {
 }
 
 async fn probe(core: &Core, node: NodeId, addresses: &[String]) -> Result<(), PeerError> {
-    let attempts = addresses.iter().map(|address| {
-        core.dialer
-            .open(address, Some(node), Purpose::Votes)
-            .boxed()
-    });
-    let (mut connection, _) = select_ok(attempts).await?;
+    let mut connection = core
+        .dialer
+        .open_any(addresses, node, Purpose::Votes)
+        .await?;
     core.probes().entry(node).or_default().unanswered = 0;
     if core.state.summary().format < VITALS_REQUEST_SINCE {
         let status = connection.ask(&Request::Standing, &[]).await?;

@@ -62,6 +62,15 @@ impl Addresses {
         addresses
     }
 
+    /// Like [`Addresses::of`], with `fallback` for a node that is not listed yet.
+    pub(crate) fn with_fallback(&self, node: NodeId, fallback: &str) -> Vec<String> {
+        let mut addresses = self.of(node);
+        if addresses.is_empty() {
+            addresses.push(fallback.to_owned());
+        }
+        addresses
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Entry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

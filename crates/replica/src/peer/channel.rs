@@ -9,7 +9,6 @@ use super::connection::{Connection, Dialer, PeerError};
 use crate::format::raft::NodeId;
 use crate::format::wire::{Answer, Purpose, Request};
 use futures_util::StreamExt;
-use futures_util::future::select_ok;
 use futures_util::stream::FuturesUnordered;
 use std::collections::VecDeque;
 use std::io;
@@ -282,21 +281,9 @@ impl Endpoint {
     }
 
     async fn attempt(&self) -> Result<Connection, PeerError> {
-        let mut addresses = self.addresses.of(self.to);
-        if addresses.is_empty() {
-            addresses.push(self.fallback.clone());
-        }
-        let mut dials = Vec::new();
-        for (rank, address) in addresses.iter().enumerate() {
-            dials.push(Box::pin(async move {
-                // The recorded address comes first, and should win if both work.
-                if rank > 0 {
-                    sleep(self.dialer.timers.heartbeat() * 2).await;
-                }
-                self.dialer.open(address, Some(self.to), self.purpose).await
-            }));
-        }
-        let (connection, _) = select_ok(dials).await?;
-        Ok(connection)
+        let addresses = self.addresses.with_fallback(self.to, &self.fallback);
+        self.dialer
+            .open_any(&addresses, self.to, self.purpose)
+            .await
     }
 }

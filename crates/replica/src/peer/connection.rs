@@ -5,6 +5,7 @@ use crate::format::raft::NodeId;
 use crate::format::wire::{self, Answer, FRAME_HEADER_BYTES, Greeting, Hello, Purpose, Request};
 use crate::model::timers::Timers;
 use crate::platform::environment::{Stream, Transport};
+use futures_util::future::select_ok;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
@@ -136,6 +137,27 @@ impl Dialer {
         purpose: Purpose,
     ) -> Result<Connection, PeerError> {
         Ok(self.greet(address, to, purpose).await?.1)
+    }
+
+    /// Connects to whichever of a node's addresses responds. There must be at least one.
+    pub(crate) async fn open_any(
+        &self,
+        addresses: &[String],
+        to: NodeId,
+        purpose: Purpose,
+    ) -> Result<Connection, PeerError> {
+        let mut dials = Vec::new();
+        for (rank, address) in addresses.iter().enumerate() {
+            dials.push(Box::pin(async move {
+                // The recorded address comes first, and should win if both work.
+                if rank > 0 {
+                    tokio::time::sleep(self.timers.heartbeat() * 2).await;
+                }
+                self.open(address, Some(to), purpose).await
+            }));
+        }
+        let (connection, _) = select_ok(dials).await?;
+        Ok(connection)
     }
 
     /// Like [`Dialer::open`], and also returns the id of the node that responded.
