@@ -150,8 +150,7 @@ def test_credit_and_unassign_warn_of_a_spent_budget(each: Each, cluster):
         cluster.cli("quota", "set", org, "--tenant-rate", f"0.20usd/{MONTH}")
         before = admin.log()
         admin.call("assignment", **acme)
-        (reason,) = admin.call("tenant", **acme)["reasons"]
-        assert reason["message"] in admin.log().removeprefix(before)
+        assert "but has already used" in admin.log().removeprefix(before)
 
 
 def test_unassign_warns_of_a_job_that_no_longer_fits(each: Each, cluster):

@@ -262,24 +262,17 @@ export class Quota {
   }
 
   async #unassign(tenant: string): Promise<void> {
-    await this.#send("DELETE", tenantPath(tenant));
-    // That response has no body, and so no warnings. The change is stored, so a failed read is ignored.
-    const status = await this.tenant(tenant).catch(() => undefined);
-    for (const reason of status?.reasons ?? []) {
-      const stopsWork = reason.code === "spent" || reason.code === "oversized";
-      if (stopsWork && reason.tenant) this.#warn(tenant, reason.message);
-    }
+    const path = quotaPath(this.name) + tenantPath(tenant);
+    const prefer = "return=representation";
+    this.#withWarnings(await this.#request({ method: "DELETE", path, prefer }));
   }
 
   /** Converts the response to an edit, and logs its warnings. */
   #withWarnings<T extends Assignment | Credits>(response: object): T {
     const view = toView<T>({ warnings: [], ...response });
-    for (const { message } of view.warnings) this.#warn(view.tenant, message);
+    const subject = `quota "${this.name}"${view.tenant ? `, tenant "${view.tenant}"` : ""}`;
+    for (const { message } of view.warnings) this.#session.warn(`${subject}: ${message}`);
     return view;
-  }
-
-  #warn(tenant: string | undefined, message: string): void {
-    this.#session.warn(`quota "${this.name}"${tenant ? `, tenant "${tenant}"` : ""}: ${message}`);
   }
 
   #send(method: ApiRequest["method"], suffix: string, body?: object) {

@@ -28,6 +28,8 @@ pub const PREFER: &str = "prefer";
 pub const PREFERENCE_APPLIED: &str = "preference-applied";
 /// The value of [`PREFER`] and [`PREFERENCE_APPLIED`].
 pub const RETURN_MINIMAL: &str = "return=minimal";
+/// The value of [`PREFER`] with which the removal of an assignment returns the tenant and its warnings.
+pub const RETURN_REPRESENTATION: &str = "return=representation";
 /// The value of [`PREFER`] with which a worker defines its own server, which may then expire (S77).
 pub const EPHEMERAL: &str = "ephemeral";
 /// Request header for `PUT` and `DELETE` of a definition: the expected revision, in quotes.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import copy
 import math
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
@@ -12,7 +11,6 @@ import httpx2
 from . import _budgets, _declared, _options, _sdk_clients, _takes, _tenants
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
-from ._errors import FermataError
 from ._limiter import Limiter
 from ._options import HttpOptions, Options, PermitOptions, TakeOptions, TryTakeOptions
 from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
@@ -63,14 +61,12 @@ class _Quota:
         call = Call("GET", _budgets.tenant_path(self.name, tenant))
         return _tenants.read(lambda: self._request(call))
 
-    def _warn(self, tenant: str | None, message: str) -> None:
-        # Not `warn_once`, whose memory the tenants of one billing run could fill.
-        log.warning("quota %r%s: %s", self.name, f", tenant {tenant!r}" if tenant else "", message)
-
     async def _edit(self, call: Call) -> Json:
         result: Json = {"warnings": []} | await self._request(call)
+        tenant = f", tenant {result['tenant']!r}" if result.get("tenant") else ""
         for warning in result["warnings"]:
-            self._warn(result.get("tenant"), warning["message"])
+            # Not `warn_once`, whose memory the tenants of one billing run could fill.
+            log.warning("quota %r%s: %s", self.name, tenant, warning["message"])
         return result
 
     async def _assign(self, call: Call) -> Json:
@@ -78,13 +74,7 @@ class _Quota:
 
     async def _unassign(self, tenant: str) -> None:
         url = _budgets.tenant_path(self.name, tenant)
-        await self._request(Call("DELETE", url))
-        # That response has no body, and so no warnings. The change is stored, so a failed read is ignored.
-        with contextlib.suppress(FermataError):
-            status = await self._request(Call("GET", url))
-            for reason in status.get("condition", {}).get("reasons", []):
-                if reason["code"] in ("spent", "oversized") and reason.get("tenant"):
-                    self._warn(tenant, reason["message"])
+        await self._edit(Call("DELETE", url, prefer="return=representation"))
 
     def _backoff(self, seconds: float, tenant: str | None) -> Coroutine[Any, Any, Json]:
         if not 0 < _options.seconds("backoff", seconds) < math.inf:

@@ -1,5 +1,6 @@
 //! Overrides, resets, backoffs and plans of a quota by its name.
 
+use fermata_api::headers::RETURN_REPRESENTATION;
 use fermata_api::named_quotas::{PlanAssignment, TenantUsage};
 use fermata_api::quota_controls::{
     ClearLimitsRequest, QuotaBackoffRequest, QuotaOverrideRequest, QuotaOverrides,
@@ -135,6 +136,27 @@ impl Client {
         let format = assignment.starts_on.map_or(QUOTA_CONTROLS, |_| LEDGER);
         let response = self.put(tenant_path(name, tenant), assignment).await;
         self.explain_old_nodes(format, response).await
+    }
+
+    /// Removes a tenant's plan and billing day. Returns the tenant with its warnings, or `None` from
+    /// a leader that runs 0.4.0.
+    ///
+    /// # Errors
+    /// Codes include `unknown_pool`.
+    pub async fn unassign_tenant(
+        &self,
+        name: &str,
+        tenant: &str,
+    ) -> Result<Option<TenantUsage>, ClientError> {
+        let call = ApiRequest::new(Method::DELETE, tenant_path(name, tenant));
+        let response = self.send(&call.prefer(RETURN_REPRESENTATION)).await;
+        let usage = response.and_then(|response| {
+            response.accepted()?;
+            (!response.body.is_empty())
+                .then(|| response.value())
+                .transpose()
+        });
+        self.explain_old_nodes(QUOTA_CONTROLS, usage).await
     }
 
     async fn clear(&self, mut target: String, tenant: Option<&str>) -> Result<(), ClientError> {

@@ -158,7 +158,10 @@ fn every_change_that_stops_a_customer_warns() {
             "quota set big --parent tiny --dry-run",
             "\"tiny\" allows $100, but has already used $300",
         ),
-        ("quota assign org acme --no-plan", "is spent: $300 of $0.50"),
+        (
+            "quota assign org acme --no-plan",
+            "allows $0.50, but has already used $300",
+        ),
         (
             "quota credit org --tenant acme --rate 5usd/month",
             "still held: the monthly budget of tenant",

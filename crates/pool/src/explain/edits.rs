@@ -10,13 +10,16 @@ use super::workload::POOLS_MAX;
 use crate::engine::Pool;
 use crate::model::calendar::{Period, split_calendar_name};
 use crate::model::id::QuotaWindow;
-use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
 use crate::model::outcome::Refusal;
-use crate::model::queue::queues_of;
+use crate::model::queue::{QueueKey, queues_of};
 use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::parts::ledger::Budget;
+
+/// Bounds the search of every descendant for the queues of every named tenant.
+const QUEUE_LOOKUPS_MAX: usize = 100_000;
 
 impl Pool {
     /// Checks a definition against the quota's parents, assignments and overrides.
@@ -68,20 +71,55 @@ impl Pool {
         Some((self.ledger.count(budget), self.ledger.credit(budget)))
     }
 
-    /// The jobs at the front of the largest queues that a rate of this definition could never admit, each with
-    /// that rate and its cost.
+    /// The jobs at the front of a queue that a rate of this definition could never admit, each with that rate and
+    /// its cost. It checks the tenants in `moved` against those limits, and then the largest queues of the others.
     #[must_use]
-    pub fn oversized_under<'a>(&'a self, quota: &'a Quota) -> Vec<(&'a str, &'a QuotaRate, u64)> {
+    pub fn oversized_under<'a>(
+        &'a self,
+        quota: &'a Quota,
+        moved: &BTreeMap<Arc<str>, &'a TenantLimits>,
+    ) -> Vec<(&'a str, &'a QuotaRate, u64)> {
         let pools = self.definitions.pool_of_quota(&quota.name).into_iter();
         let queues = pools
             .flat_map(|pool| self.definitions.subtree(pool))
             .flat_map(|pool| {
-                let tenants = self.waiters.largest_backlogs(pool, None).take(SCANNED_MAX);
+                let largest = self.waiters.largest_backlogs(pool, None).take(SCANNED_MAX);
+                let others = largest.filter(|(tenant, _)| !moved.contains_key(*tenant));
                 let tenants = [None]
                     .into_iter()
-                    .chain(tenants.map(|(tenant, _)| Some(tenant)));
+                    .chain(others.map(|(tenant, _)| Some(tenant)));
                 tenants.flat_map(move |tenant| queues_of(pool, tenant))
             });
+        let mut jobs = self.oversized_for(quota, moved);
+        jobs.extend(self.oversized_in(queues, quota, moved));
+        jobs
+    }
+
+    /// Like [`Pool::oversized_under`], for the tenants in `moved` alone.
+    #[must_use]
+    pub fn oversized_for<'a>(
+        &'a self,
+        quota: &'a Quota,
+        moved: &BTreeMap<Arc<str>, &'a TenantLimits>,
+    ) -> Vec<(&'a str, &'a QuotaRate, u64)> {
+        let pools = self.definitions.pool_of_quota(&quota.name).into_iter();
+        let queues = pools
+            .flat_map(|pool| self.definitions.subtree(pool))
+            .filter(|pool| self.waiters.waiting_in(*pool) > 0)
+            .flat_map(|pool| {
+                moved
+                    .keys()
+                    .flat_map(move |tenant| queues_of(pool, Some(tenant)))
+            });
+        self.oversized_in(queues.take(QUEUE_LOOKUPS_MAX), quota, moved)
+    }
+
+    fn oversized_in<'a>(
+        &'a self,
+        queues: impl Iterator<Item = QueueKey>,
+        quota: &'a Quota,
+        moved: &BTreeMap<Arc<str>, &'a TenantLimits>,
+    ) -> Vec<(&'a str, &'a QuotaRate, u64)> {
         let firsts = queues.filter_map(|queue| self.waiters.jobs_in(&queue)?.first());
         let oversized = firsts.take(POOLS_MAX * SCANNED_MAX).filter_map(|order| {
             let job = self.gates().applicant(job_of(order))?;
@@ -89,10 +127,11 @@ impl Pool {
                 .into_iter()
                 .chain(job.queue.tenant.as_deref().map(Some));
             let mut rates = owners.flat_map(|tenant| {
-                self.definitions
-                    .rates_of(quota, tenant)
-                    .iter()
-                    .map(move |rate| (rate, tenant))
+                let rates = match tenant.and_then(|tenant| moved.get(tenant)) {
+                    Some(limits) => &limits.rates,
+                    None => self.definitions.rates_of(quota, tenant),
+                };
+                rates.iter().map(move |rate| (rate, tenant))
             });
             rates.find_map(|(rate, tenant)| {
                 let id = quota.window_id(rate, tenant);

@@ -163,6 +163,20 @@ pageTest("a tenant's row and controls follow its plan", {}, async (page, open) =
   await showsNoIds(page);
 });
 
+pageTest("unassigning warns about a spent budget", {}, async (page, open) => {
+  await define("downgraded", {
+    per_tenant: { rates: [monthly(10)] },
+    plans: { gold: { rates: [monthly(700)] } },
+  });
+  await cluster.api("PUT", "quotas/downgraded/tenants/acme", { plan: "gold" });
+  await charge("downgraded", "acme", 40);
+  await open("quotas/downgraded");
+  await button(row(page, "acme"), "Plan").click();
+  await field(page, "Plan").selectOption("No plan");
+  await button(page, "Unassign").click();
+  await see(page.getByRole("dialog"), "has already used 40");
+});
+
 pageTest("a viewer sees plans, but has no controls", {}, async (page, open) => {
   await define("watched", { plans: { gold: { max: 4 } } });
   await cluster.api("PUT", "quotas/watched/tenants/acme", { plan: "gold" });

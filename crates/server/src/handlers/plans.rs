@@ -9,7 +9,7 @@ use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::Assignment;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 
 use super::named_quotas::period_starts;
 use crate::convert::from_api::invalid;
@@ -18,11 +18,11 @@ use crate::convert::named_quotas;
 use crate::convert::visibility::Visibility;
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
-use crate::protocol::extract::{Json, Key, Query, Tenant};
+use crate::protocol::extract::{Json, Key, Query, Tenant, prefers_representation};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
 use crate::warnings::limits::{of_budgets, rate_overridden};
-use crate::warnings::tenants::oversized_jobs_of;
+use crate::warnings::tenants::{NewLimits, oversized_jobs};
 
 pub(crate) async fn assign(
     State(app): State<AppState>,
@@ -39,33 +39,7 @@ pub(crate) async fn assign(
     }
     let command = command(&app, (&name, &tenant), body);
     app.propose_by(actor, deadline, command).await?;
-    let at = app.replica.now();
-    let usage = app.replica.read(|pool| {
-        let mut usage = named_quotas::tenant(pool, &name, &tenant, at)?;
-        let limits = limits(pool, (&name, Some(&tenant)), &Visibility::ALL, at).into_iter();
-        let own = limits.filter(|limit| limit.quota == *name && limit.tenant.is_some());
-        usage.overrides = own.filter_map(|limit| limit.r#override).collect();
-        usage.warnings = of_budgets(pool, &name, Some(&tenant), at);
-        usage.warnings.extend(
-            usage
-                .rates
-                .iter()
-                .filter_map(|rate| rate_overridden(pool, &rate.window)),
-        );
-        if usage.queued > 0 {
-            let quota = pool.quota(&name)?.definition;
-            usage
-                .warnings
-                .extend(oversized_jobs_of(pool, quota, |owner| {
-                    owner == Some(&*tenant)
-                }));
-        }
-        Some(usage)
-    });
-    Ok(json(
-        StatusCode::OK,
-        &usage.ok_or_else(|| app.unknown_quota(&name, &Visibility::ALL))?,
-    ))
+    tenant_with_warnings(&app, &name, &tenant)
 }
 
 pub(crate) async fn unassign(
@@ -75,10 +49,41 @@ pub(crate) async fn unassign(
     Key(name): Key,
     Tenant(tenant): Tenant,
     Query(CallQuery { .. }): Query<CallQuery>,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let command = command(&app, (&name, &tenant), PlanAssignment::default());
     app.propose_by(actor, deadline, command).await?;
+    if prefers_representation(&headers) {
+        return tenant_with_warnings(&app, &name, &tenant);
+    }
     Ok(no_content())
+}
+
+fn tenant_with_warnings(app: &AppState, name: &str, tenant: &str) -> Result<Response, ApiError> {
+    let at = app.replica.now();
+    let usage = app.replica.read(|pool| {
+        let mut usage = named_quotas::tenant(pool, name, tenant, at)?;
+        let limits = limits(pool, (name, Some(tenant)), &Visibility::ALL, at).into_iter();
+        let own = limits.filter(|limit| limit.quota == name && limit.tenant.is_some());
+        usage.overrides = own.filter_map(|limit| limit.r#override).collect();
+        usage.warnings = of_budgets(pool, name, Some(tenant), at);
+        usage.warnings.extend(
+            usage
+                .rates
+                .iter()
+                .filter_map(|rate| rate_overridden(pool, &rate.window)),
+        );
+        let quota = pool.quota(name)?.definition;
+        let moved = NewLimits::from([(tenant.into(), pool.tenant_limits(quota, tenant))]);
+        usage
+            .warnings
+            .extend(oversized_jobs(&pool.oversized_for(quota, &moved)));
+        Some(usage)
+    });
+    Ok(json(
+        StatusCode::OK,
+        &usage.ok_or_else(|| app.unknown_quota(name, &Visibility::ALL))?,
+    ))
 }
 
 fn command(app: &AppState, (name, tenant): (&str, &str), body: PlanAssignment) -> Command {

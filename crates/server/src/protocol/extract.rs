@@ -311,13 +311,25 @@ pub(crate) fn check_idempotency_key(text: &str) -> Result<&str, ProblemDetails> 
     Ok(text)
 }
 
-/// Whether the first `return` preference is `minimal` (RFC 7240). Other preferences are ignored.
 pub(crate) fn prefers_minimal(headers: &HeaderMap) -> bool {
-    let value = preferences(headers).find_map(|preference| {
+    matches!(return_preference(headers), Some("minimal" | "\"minimal\""))
+}
+
+pub(crate) fn prefers_representation(headers: &HeaderMap) -> bool {
+    matches!(
+        return_preference(headers),
+        Some("representation" | "\"representation\"")
+    )
+}
+
+/// The value of the first `return` preference, which is the one that counts (RFC 7240).
+fn return_preference(headers: &HeaderMap) -> Option<&str> {
+    preferences(headers).find_map(|preference| {
         let (name, value) = preference.split_once('=')?;
-        name.trim().eq_ignore_ascii_case("return").then_some(value)
-    });
-    value.is_some_and(|value| matches!(value.trim(), "minimal" | "\"minimal\""))
+        name.trim()
+            .eq_ignore_ascii_case("return")
+            .then_some(value.trim())
+    })
 }
 
 /// Whether the sender is a worker that defines its own server (S77).

@@ -226,7 +226,11 @@ fn assignments() -> [Route; 2] {
             .for_billing()
             .needs_format(QUOTA_OPTIONS)
             .describe("unassign_plan", "End a tenant's assignment", |it| {
-                named(it).no_content()
+                let preferred = "The tenant, with `Prefer: return=representation`.";
+                named(it)
+                    .no_content()
+                    .response(200, preferred, &[of::<TenantUsage>])
+                    .headers(&["Prefer"], &[])
             }),
     ]
 }

@@ -40,7 +40,7 @@ pub(crate) fn warnings(
     }
     warnings.extend(changes::warnings(pool, quota));
     warnings.extend(stopped_tenants(pool, quota, moved, at));
-    warnings.extend(oversized_jobs(pool, quota, moved));
+    warnings.extend(oversized_jobs(&pool.oversized_under(quota, moved)));
     warnings
 }
 

@@ -86,43 +86,14 @@ pub(super) fn stopped_tenants(
     stopped.take(NAMED_MAX).collect()
 }
 
-/// The jobs at the front of a queue that cost more than a rate will allow.
-pub(super) fn oversized_jobs(pool: &Pool, new: &Quota, moved: &NewLimits) -> Vec<EditWarning> {
-    let limits_of = |tenant: Option<&str>| moved.get(tenant?).copied();
-    let mut warnings = oversized_jobs_of(pool, new, |tenant| limits_of(tenant).is_none());
-    let mut targets = Vec::new();
-    for &limits in moved.values() {
-        if !targets.contains(&limits) {
-            targets.push(limits);
-        }
-    }
-    for limits in targets {
-        // The pool knows only the stored assignments, so this copy gives the limits to every tenant.
-        let mut uniform = new.clone();
-        (uniform.per_tenant, uniform.options.plans) = (limits.clone(), Vec::new());
-        warnings.extend(oversized_jobs_of(pool, &uniform, |tenant| {
-            limits_of(tenant) == Some(limits)
-        }));
-    }
-    warnings.truncate(NAMED_MAX);
-    warnings
-}
-
-/// The same for the selected tenants, with their stored plans.
-pub(crate) fn oversized_jobs_of(
-    pool: &Pool,
-    quota: &Quota,
-    is_selected: impl Fn(Option<&str>) -> bool,
-) -> Vec<EditWarning> {
-    let warnings = pool.oversized_under(quota).into_iter().filter_map(|(job, rate, cost)| {
-        let options = pool.launch_options(pool.job(job)?.number);
-        is_selected(options.tenant.as_deref()).then(|| {
-            let cost = with_unit(&rate.unit, cost);
-            let message = format!(
-                "job {job} needs {cost}, more than its rate allows; raise the rate or cancel the job"
-            );
-            EditWarning::new("oversized_job", message)
-        })
+/// Describes the queued jobs that cost more than a rate will allow.
+pub(crate) fn oversized_jobs(jobs: &[(&str, &QuotaRate, u64)]) -> Vec<EditWarning> {
+    let warnings = jobs.iter().take(NAMED_MAX).map(|(job, rate, cost)| {
+        let cost = with_unit(&rate.unit, *cost);
+        let message = format!(
+            "job {job} needs {cost}, more than its rate allows; raise the rate or cancel the job"
+        );
+        EditWarning::new("oversized_job", message)
     });
-    warnings.take(NAMED_MAX).collect()
+    warnings.collect()
 }

@@ -3,11 +3,10 @@
 use clap::ArgGroup;
 use fermata_api::named_quotas::{PlanAssignment, TenantUsage};
 use fermata_api::quota_controls::LimitOverride;
-use fermata_api::warnings::EditWarning;
 use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
-use super::overrides::{describe, subject};
+use super::overrides::subject;
 use super::warnings;
 use crate::commands::batch::for_each;
 use crate::commands::export::has_billing_days;
@@ -108,31 +107,8 @@ pub(crate) async fn replace(
     wanted: &Assigned,
 ) -> Result<TenantUsage, ClientError> {
     if wanted.is_empty() {
-        client.assign_plan(quota, tenant, None).await?;
-        // That response has no body, and so no warnings. The change is stored, so a failed read is ignored.
-        let after = client.quota_tenant(quota, tenant).await.unwrap_or_default();
-        let reasons = after.condition.unwrap_or_default().reasons.into_iter();
-        let mut usage = TenantUsage::default();
-        for reason in reasons.filter(|reason| reason.tenant.is_some()) {
-            let code = match reason.code.as_str() {
-                "spent" => "below_usage",
-                "oversized" => "oversized_job",
-                _ => continue,
-            };
-            usage.warnings.push(EditWarning::new(code, reason.message));
-        }
-        let own = after
-            .limits
-            .into_iter()
-            .filter(|limit| limit.quota == quota && limit.tenant.is_some());
-        usage.overrides = own.filter_map(|limit| limit.r#override).collect();
-        usage.warnings.extend(usage.overrides.iter().map(|limit| {
-            EditWarning::new(
-                "overridden",
-                format!("an override takes precedence: {}", describe(limit)),
-            )
-        }));
-        return Ok(usage);
+        let usage = client.unassign_tenant(quota, tenant).await?;
+        return Ok(usage.unwrap_or_default());
     }
     let mut request = request(wanted);
     // Older formats reject the field, and have no billing day to remove.

@@ -5374,7 +5374,7 @@ export interface components {
         /** @description `*` requires that the definition does not exist yet. */
         "If-None-Match": string;
         /**
-         * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. A server that is created with `ephemeral` expires after 24 hours offline.
+         * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. With `return=representation`, ending an assignment returns the tenant and its warnings. A server that is created with `ephemeral` expires after 24 hours offline.
          * @example return=minimal
          */
         Prefer: string;
@@ -5653,7 +5653,7 @@ export interface operations {
             };
             header?: {
                 /**
-                 * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. A server that is created with `ephemeral` expires after 24 hours offline.
+                 * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. With `return=representation`, ending an assignment returns the tenant and its warnings. A server that is created with `ephemeral` expires after 24 hours offline.
                  * @example return=minimal
                  */
                 Prefer?: components["parameters"]["Prefer"];
@@ -6576,7 +6576,7 @@ export interface operations {
                 /** @description Makes a take, a charge or a launch without an `id` safe to repeat. */
                 "Idempotency-Key"?: components["parameters"]["Idempotency-Key"];
                 /**
-                 * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. A server that is created with `ephemeral` expires after 24 hours offline.
+                 * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. With `return=representation`, ending an assignment returns the tenant and its warnings. A server that is created with `ephemeral` expires after 24 hours offline.
                  * @example return=minimal
                  */
                 Prefer?: components["parameters"]["Prefer"];
@@ -8375,7 +8375,13 @@ export interface operations {
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
             };
-            header?: never;
+            header?: {
+                /**
+                 * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. With `return=representation`, ending an assignment returns the tenant and its warnings. A server that is created with `ephemeral` expires after 24 hours offline.
+                 * @example return=minimal
+                 */
+                Prefer?: components["parameters"]["Prefer"];
+            };
             path: {
                 /** @example openai */
                 id: string;
@@ -8386,6 +8392,15 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
+            /** @description The tenant, with `Prefer: return=representation`. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TenantUsage"];
+                };
+            };
             /** @description Success. */
             204: {
                 headers: {
@@ -8589,7 +8604,7 @@ export interface operations {
                 /** @description `*` requires that the definition does not exist yet. */
                 "If-None-Match"?: components["parameters"]["If-None-Match"];
                 /**
-                 * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. A server that is created with `ephemeral` expires after 24 hours offline.
+                 * @description On a launch without `wait` or `dry_run`, `return=minimal` returns only the id and state of each job. With `return=representation`, ending an assignment returns the tenant and its warnings. A server that is created with `ephemeral` expires after 24 hours offline.
                  * @example return=minimal
                  */
                 Prefer?: components["parameters"]["Prefer"];

@@ -24,9 +24,13 @@ export function AssignPlanDialog({
   const done = plan ? `Assigned ${tenant} to ${plan}` : `Unassigned ${tenant}`;
   async function save() {
     const path = tenantPath(quota.name, tenant);
-    if (!plan && !startsOn) return request("DELETE", path);
     const body = plan ? { plan } : { starts_on: startsOn, replace: true };
-    showWarnings(done, (await request<Warned>("PUT", path, body)).data);
+    const prefer = { Prefer: "return=representation" };
+    // A leader on 0.4.0 responds to the removal without a body.
+    const { data } = await (plan || startsOn
+      ? request<Warned>("PUT", path, body)
+      : request<Warned | undefined>("DELETE", path, undefined, prefer));
+    if (data) showWarnings(done, data);
   }
   const plans: Options = planNames(quota).map((name) => [name, name]);
   return (

@@ -137,3 +137,26 @@ async fn check_rejects_invalid_plan_changes() {
         assert_eq!(response.json()["field"], "assignments");
     }
 }
+
+#[tokio::test]
+async fn changes_of_plan_find_an_oversized_job_behind_larger_backlogs() {
+    let limits =
+        |count| json!({"rates": [{"unit": "tokens", "count": count, "per_seconds": 3600}]});
+    let quota = json!({"max": 1, "per_tenant": limits(10), "plans": {"gold": limits(100)}});
+    let node = node_with(quota.clone()).await;
+    let acme = format!("{QUOTA}/tenants/acme");
+    ok(node.put(&acme, json!({"plan": "gold"})).await);
+    let others = (0..140).map(|job| (format!("t{}", job / 2), 1));
+    for (tenant, cost) in others.chain([("acme".to_owned(), 50)]) {
+        let job = json!({"quota": "llm", "tenant": tenant, "executor": "caller", "cost": {"tokens": cost}});
+        assert_eq!(node.post("/v1/jobs", job).await.status, 201);
+    }
+
+    let edit = json!({"quota": quota, "assignments": [{"tenant": "acme"}]});
+    let checked = node.post(&format!("{QUOTA}/check"), edit).await.json();
+    assert_eq!(codes(&checked["warnings"]), ["oversized_job"]);
+    let prefer = [("prefer", "return=representation")];
+    let removed = node.send(Method::DELETE, &acme, &prefer, "").await.json();
+    assert_eq!(removed["warnings"], checked["warnings"]);
+    assert_eq!(node.send(Method::DELETE, &acme, &[], "").await.status, 204);
+}
