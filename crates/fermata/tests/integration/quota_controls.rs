@@ -5,12 +5,13 @@ use serde_json::{Value, json};
 
 use crate::harness::{Cluster, run};
 
-/// Sliding hours, so that no window ends during a test.
+/// Sliding hours, so that no window ends during a test. The budget lasts 31 days at the hourly
+/// rate, so that it is not running out on any date.
 fn cluster() -> Cluster {
     let cluster = Cluster::start();
     ok(
         &cluster,
-        "quota set q --max 20 --rate 500/1h --rate tokens=90k/1h --rate tokens=50M/month",
+        "quota set q --max 20 --rate 500/1h --rate tokens=90k/1h --rate tokens=90M/month",
         "",
     );
     ok(
@@ -51,7 +52,7 @@ fn override_changes_only_the_named_limits() {
     let limits = || rates(&cluster, "/usage", "limit");
     let halved = "tokens/1h: 90000 -> 45000 until it is cleared, by anonymous@127.0.0.1";
     ok(&cluster, "override set q --rate tokens=45k/1h", halved);
-    assert_eq!(limits(), json!([500, 45_000, 50_000_000]));
+    assert_eq!(limits(), json!([500, 45_000, 90_000_000]));
     ok(&cluster, "override set q --max 5", halved);
     ok(&cluster, "override set q --rate 100/1h", "max: 20 -> 5");
     ok(
@@ -80,9 +81,9 @@ fn override_changes_only_the_named_limits() {
             .run_line(&format!("override set {flags}"))
             .assert_exit(code, message);
     }
-    assert_eq!(limits(), json!([100, 45_000, 50_000_000]));
+    assert_eq!(limits(), json!([100, 45_000, 90_000_000]));
     ok(&cluster, "override clear q", "ended max: 20 -> 6");
-    assert_eq!(limits(), json!([500, 90_000, 50_000_000]));
+    assert_eq!(limits(), json!([500, 90_000, 90_000_000]));
 }
 
 #[test]
@@ -108,10 +109,10 @@ fn each_limit_is_overridden_and_cleared_alone() {
     }
     let kept = format!("kept {paused}");
     ok(&cluster, "override clear q --rate tokens/1h", &kept);
-    assert_eq!(limits(), json!([100, 90_000, 50_000_000]));
+    assert_eq!(limits(), json!([100, 90_000, 90_000_000]));
     ok(&cluster, "override clear q --max", "ended max: 20 -> 0");
     ok(&cluster, "override clear q --max", "had no such override");
-    assert_eq!(limits(), json!([100, 90_000, 50_000_000]));
+    assert_eq!(limits(), json!([100, 90_000, 90_000_000]));
     let clear = "override clear q --tenant a --rate tokens/1h";
     ok(&cluster, clear, "ended tokens/1h of a");
 }

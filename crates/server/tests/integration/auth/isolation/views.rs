@@ -289,7 +289,8 @@ async fn conditions_and_warnings_keep_teams_apart_under_a_parent() {
         node.expect(200, ROOT, &format!("PUT /v1/quotas/{name}"), body)
             .await
     };
-    let mut org = json!({"rates": [{"count": 100, "period": "month"}]});
+    // Large enough that one take does not make it run out, even early in a month.
+    let mut org = json!({"rates": [{"count": 10_000, "period": "month"}]});
     put("org", org.clone()).await;
     for name in ["mine", B] {
         put(name, json!({"parents": ["org"], "per_tenant": {"max": 9}})).await;
