@@ -37,6 +37,8 @@ pub(super) async fn slow(testbed: &mut Testbed) {
         disks.push(delay_syncs(testbed, node, Duration::from_millis(sync_ms)).await);
     }
     testbed.count_fault(&format!("syncs took {sync_ms} ms on {whose}"));
+    // A request gets its deadline on arrival, so the nodes must have measured a slow sync by then.
+    testbed.load.wait_for_progress(1).await;
     for round in 1..=2 {
         assert_eq!(
             budget::take_everywhere(&testbed.cluster).await,
