@@ -150,7 +150,10 @@ def test_credit_and_unassign_warn_of_a_spent_budget(each: Each, cluster):
         cluster.cli("quota", "set", org, "--tenant-rate", f"0.20usd/{MONTH}")
         before = admin.log()
         admin.call("assignment", **acme)
-        assert "but has already used" in admin.log().removeprefix(before)
+        (reason,) = admin.call("tenant", **acme)["reasons"]
+        assert reason["code"] == "spent"
+        expected = f'of tenant "acme" of quota "{org}" allows $0.30, but has already used $1'
+        assert expected in admin.log().removeprefix(before)
 
 
 def test_unassign_warns_of_a_job_that_no_longer_fits(each: Each, cluster):
