@@ -138,3 +138,38 @@ async fn dropped_take_is_withdrawn() {
         waiting.headers["idempotency-key"]
     );
 }
+
+#[tokio::test]
+async fn assign_plan_sets_and_ends_an_assignment() {
+    let (mut node, client) = connect().await;
+    let target = "/v1/quotas/a%2Fb/tenants/c%2Fd";
+    let serve = async {
+        let put = node.next_request().await;
+        assert_eq!((&*put.method, &*put.target), ("PUT", target));
+        assert_eq!(put.body, json!({"plan": "pro"}));
+        let tenant = json!({"tenant": "c/d", "running": 0, "queued": 0, "rates": []});
+        put.respond(200, &tenant);
+        let delete = node.next_request().await;
+        assert_eq!((&*delete.method, &*delete.target), ("DELETE", target));
+        delete.respond_text(204, "");
+    };
+    let requests = async {
+        client.assign_plan("a/b", "c/d", Some("pro")).await.unwrap();
+        client.assign_plan("a/b", "c/d", None).await.unwrap();
+    };
+    tokio::join!(serve, Box::pin(requests));
+}
+
+#[tokio::test]
+async fn unassign_tenant_accepts_a_leader_that_returns_no_tenant() {
+    let (mut node, client) = connect().await;
+    let tenant = json!({"tenant": "acme", "running": 0, "queued": 3, "rates": []}).to_string();
+    for (status, body, queued) in [(200, &*tenant, Some(3)), (204, "", None)] {
+        let (usage, ()) = tokio::join!(client.unassign_tenant("q", "acme"), async {
+            let delete = node.next_request().await;
+            assert_eq!(delete.headers["prefer"], "return=representation");
+            delete.respond_text(status, body);
+        });
+        assert_eq!(usage.unwrap().map(|usage| usage.queued), queued);
+    }
+}
