@@ -357,7 +357,7 @@ fn setup() -> impl Strategy<Value = Vec<Command>> {
 }
 
 pub(crate) fn mixed_gates() -> impl Strategy<Value = Scenario> {
-    let operation = prop_oneof![12 => rated_launch(), 2 => launch(), 1 => operation()];
+    let operation = prop_oneof![12 => rated_launch(), 2 => launch(), 1 => operation()].boxed();
     let advance = prop_oneof![
         4 => select(vec![0_i64, 400_000, 1_000_000]).prop_map(Advance::Us),
         1 => Just(Advance::ToDeadline(0)),

@@ -303,9 +303,9 @@ fn random_mixed_gates_match_the_model() {
 
 fn quota_scenario() -> impl Strategy<Value = Scenario> {
     quota_scenarios::with_quotas(proptest::prop_oneof![
-        2 => scenarios::scenario(),
-        4 => contention::scenario(),
-        1 => contention::mixed_gates(),
+        2 => scenarios::scenario().boxed(),
+        4 => contention::scenario().boxed(),
+        1 => contention::mixed_gates().boxed(),
     ])
 }
 

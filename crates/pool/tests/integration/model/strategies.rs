@@ -138,14 +138,16 @@ pub(crate) fn limits(job: f64) -> impl Strategy<Value = Vec<Limit>> {
         list
     });
     let off = prop_oneof![15 => Just(None), 1 => any::<u8>().prop_map(Some)];
-    (kinds.prop_shuffle(), off).prop_map(|(kinds, off)| {
+    let limits = (kinds.prop_shuffle(), off).prop_map(|(kinds, off)| {
         let off = off.map(|off| usize::from(off) % kinds.len().max(1));
         let limit = |(place, kind)| Limit {
             enabled: off != Some(place),
             kind,
         };
         kinds.into_iter().enumerate().map(limit).collect()
-    })
+    });
+    // Scenarios nest this large value tree many times, which overflows an unoptimized test's stack.
+    limits.boxed()
 }
 
 pub(crate) fn targets() -> impl Strategy<Value = Vec<Box<str>>> {
