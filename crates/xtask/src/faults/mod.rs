@@ -15,8 +15,8 @@
 //! Test: node clients/typescript/tests/FILE.test.mjs NAME OF THE TEST
 //! ```
 //!
-//! Each patch is applied to a copy of the tree in `target/faults`. The copy must compile, and the
-//! named test must fail. `tidy` reports patches that no longer apply.
+//! Each patch is applied to a copy of the tree in `target/faults`. The named test must pass without
+//! the patch, and compile and fail with it. `tidy` reports patches that no longer apply.
 //!
 //! The copy reuses the dependencies in the main build directory. Its binaries go to a separate
 //! target directory, so that nobody runs a faulty one by mistake.
@@ -78,6 +78,13 @@ impl Test {
             }
         }
     }
+
+    fn run(&self, root: &Path, copy: &Path) -> io::Result<(Verdict, Output)> {
+        match self {
+            Self::Cargo(test) => run_cargo_test(root, copy, test),
+            Self::Client(test) => test.run(root, copy),
+        }
+    }
 }
 
 impl fmt::Display for Test {
@@ -105,6 +112,10 @@ pub(crate) fn run(root: &Path, filters: &[&str]) -> bool {
     chosen.sort_by_cached_key(|fault| fault.test.to_string());
     if chosen.is_empty() {
         eprintln!("no fault in {DIRECTORY} matches {}", filters.join(", "));
+        return false;
+    }
+    if let Err(reason) = check_baseline(root, &chosen) {
+        eprintln!("{reason}");
         return false;
     }
     let mut missed = 0;
@@ -216,30 +227,35 @@ fn parse(patch: PathBuf) -> io::Result<Fault> {
     })
 }
 
+/// Runs the faults' tests on the unpatched copy, because one that always fails would look like a
+/// catch. They run together, so that each package is built once.
+fn check_baseline(root: &Path, faults: &[&Fault]) -> io::Result<()> {
+    let copy = copy(root)?;
+    let mut tests: Vec<&Test> = faults.iter().map(|fault| &fault.test).collect();
+    tests.dedup_by_key(|test| test.to_string());
+    for test in tests {
+        if let (Verdict::Failed, output) = test.run(root, &copy)? {
+            return Err(failed(&format!("{test} fails without a fault"), &output));
+        }
+        println!("passes without a fault: {test}");
+    }
+    Ok(())
+}
+
 /// Succeeds if the fault's test fails on the patched tree.
 fn check_fault(root: &Path, fault: &Fault) -> io::Result<()> {
     let copy = copy(root)?;
     let (path, text) = patched(&copy, fault)?;
-    // A script compiles nothing, so a missing tool or file would otherwise look like a catch.
-    if let Test::Client(test) = &fault.test
-        && let (Verdict::Failed, output) = test.run(root, &copy)?
-    {
-        return Err(failed(&format!("{test} fails without the fault"), &output));
-    }
     // The next call of `copy` restores the file.
     fs::write(path, text)?;
-    let verdict = match &fault.test {
-        Test::Cargo(test) => run_cargo_test(root, &copy, test)?,
-        Test::Client(test) => test.run(root, &copy)?.0,
-    };
-    match verdict {
+    match fault.test.run(root, &copy)?.0 {
         Verdict::Failed => Ok(()),
         Verdict::Passed => Err(io::Error::other(format!("{} still passes", fault.test))),
     }
 }
 
-fn run_cargo_test(root: &Path, copy: &Path, test: &CargoTest) -> io::Result<Verdict> {
-    // Each build runs one test until it fails, so optimizing the pool costs more than it saves.
+fn run_cargo_test(root: &Path, copy: &Path, test: &CargoTest) -> io::Result<(Verdict, Output)> {
+    // Most builds run one test until it fails, so optimizing the pool costs more than it saves.
     let mut arguments = vec!["test", "--locked", "--profile=dev"];
     // Cargo hashes paths relative to the workspace. Without a distinct profile, faulty artifacts
     // would overwrite those of the main tree in the shared build directory.
@@ -256,14 +272,14 @@ fn run_cargo_test(root: &Path, copy: &Path, test: &CargoTest) -> io::Result<Verd
             .env("CARGO_TARGET_DIR", root.join(COPY_TARGET))
             // A fault changes a few lines, so incremental builds pay off even in CI.
             .env("CARGO_INCREMENTAL", "1")
-            // The failure is expected, so a minimal example is not needed.
+            // Only the verdict matters, so a minimal example is not needed.
             .env("PROPTEST_MAX_SHRINK_TIME", "1")
             .env("CARGO_BUILD_BUILD_DIR", root.join(BUILD_DIRECTORY));
         command
     };
     let built = cargo_test().arg("--no-run").output()?;
     if !built.status.success() {
-        return Err(failed("the patched tree does not compile", &built));
+        return Err(failed("the copy of the tree does not compile", &built));
     }
     let ran = cargo_test()
         .args(["--", "--include-ignored", "--exact", &test.name])
@@ -274,9 +290,9 @@ fn run_cargo_test(root: &Path, copy: &Path, test: &CargoTest) -> io::Result<Verd
         return Err(failed(&reason, &ran));
     }
     if ran.status.success() {
-        return Ok(Verdict::Passed);
+        return Ok((Verdict::Passed, ran));
     }
-    Ok(Verdict::Failed)
+    Ok((Verdict::Failed, ran))
 }
 
 fn failed(description: &str, output: &Output) -> io::Error {
