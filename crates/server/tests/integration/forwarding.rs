@@ -5,8 +5,11 @@ use std::time::Duration;
 use crate::harness::{self, JSON, Node, Response, client, request};
 use axum::body::Body;
 use fermata_api::headers;
+use fermata_server::Config;
+use fermata_server::member::Start;
 use http::Method;
 use serde_json::{Value, json};
+use tokio::runtime::{Handle, Runtime};
 use tokio::time::Instant;
 
 /// Transfers leadership to the node at this index, and waits until all nodes know.
@@ -409,6 +412,27 @@ async fn shutdown_ends_forwarded_polls() {
     nodes[1].stop_serving().await;
     let response = held.await.expect("a response");
     assert_eq!(response.outcome(), (503, "unknown_outcome".to_owned()));
+}
+
+/// A stopping leader's HTTP runtime ends before its replica, which then sends empty responses.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn stopping_leader_leaves_only_writes_with_an_unknown_outcome() {
+    let http_runtime = Runtime::new().expect("a runtime");
+    let leader = http_runtime.spawn(Node::start_on(Handle::current()));
+    let leader = leader.await.expect("a node");
+    leader.until_ready().await;
+    let peers = vec![leader.replica.peer_address().to_string()];
+    let follower = Node::start(2, Start::Join { peers }, Config::default()).await;
+    follower.until_ready().await;
+    assert_eq!(follower.get("/v1/jobs").await.status, 200);
+    let stopped = tokio::task::spawn_blocking(|| drop(http_runtime));
+    stopped.await.expect("a stopped runtime");
+
+    let write = follower.post("/v1/jobs", json!({"id": "j"})).await;
+    assert_eq!(write.outcome(), (503, "unknown_outcome".to_owned()));
+    let with_timeout = [(headers::TIMEOUT_MS, "500")];
+    let read = follower.send(Method::GET, "/v1/jobs", &with_timeout, Body::empty());
+    assert_eq!(read.await.outcome(), (503, "no_leader".to_owned()));
 }
 
 /// The new leader never saw the poll that confirmed the attempt, so the first polls that reach it
