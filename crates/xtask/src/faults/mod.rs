@@ -227,8 +227,8 @@ fn parse(patch: PathBuf) -> io::Result<Fault> {
     })
 }
 
-/// Runs the faults' tests on the unpatched copy, because one that always fails would look like a
-/// catch. They run together, so that each package is built once.
+/// Runs the faults' tests on the unpatched copy, because a test that always fails proves nothing.
+/// All run before the first patch, so that each package needs only one unpatched build.
 fn check_baseline(root: &Path, faults: &[&Fault]) -> io::Result<()> {
     let copy = copy(root)?;
     let mut tests: Vec<&Test> = faults.iter().map(|fault| &fault.test).collect();

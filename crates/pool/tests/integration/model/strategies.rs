@@ -146,7 +146,7 @@ pub(crate) fn limits(job: f64) -> impl Strategy<Value = Vec<Limit>> {
         };
         kinds.into_iter().enumerate().map(limit).collect()
     });
-    // Scenarios nest this large value tree many times, which overflows an unoptimized test's stack.
+    // Without boxing, proptest's nested state overflows the stack in an unoptimized build.
     limits.boxed()
 }
 
