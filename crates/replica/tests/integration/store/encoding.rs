@@ -45,7 +45,7 @@ fn hex(bytes: &[u8]) -> String {
     lines.join("\n") + "\n"
 }
 
-fn unhex(text: &str) -> Vec<u8> {
+pub(super) fn unhex(text: &str) -> Vec<u8> {
     let digits: Vec<u8> = text
         .bytes()
         .filter(|byte| !byte.is_ascii_whitespace())

@@ -10,9 +10,10 @@ use fermata_pool::named_quota::{
     ZoneCalendar,
 };
 use fermata_pool::time::{Instant, Stamp};
+use fermata_replica::format::snapshot::{RowReader, encode_row};
 use fermata_replica::format::{decode_entry, encode_entry};
 
-use super::encoding::{fixture_of, restored_fixture};
+use super::encoding::{fixture_of, restored_fixture, unhex};
 
 #[test]
 fn time_is_set_only_from_format_5() {
@@ -133,4 +134,22 @@ fn ledger_keeps_charges_resets_and_credits() {
         (usage.rates[0].used, usage.rates[0].credit)
     });
     assert_eq!(counts, [(2, 0), (1, 9)]);
+}
+
+/// No small state stays in every step of the migration (S155), so its row is pinned alone.
+#[test]
+fn ledger_migration_row_keeps_its_steps() {
+    let frozen = unhex(include_str!("../../fixtures/v5/rows-migration.hex"));
+    let (mut reader, mut encoded) = (RowReader::default(), Vec::new());
+    reader.push(&frozen);
+    let at = Instant::from_ms(1_780_000_000_123);
+    for step in ["Hours", "Tenants", "Budgets(\"acme\")"] {
+        let row = reader.next_row().unwrap().unwrap();
+        // The fields are private.
+        let fields = format!("raised_at: {at:?}, book: 7, step: {step}");
+        let expected = format!("LedgerMigration(Migration {{ {fields} }})");
+        assert_eq!(format!("{row:?}"), expected);
+        encode_row(&row, &mut encoded).unwrap();
+    }
+    assert_eq!(encoded, frozen);
 }

@@ -11,6 +11,7 @@ const FROZEN: &[(u32, u32)] = &[
     (2, 0xdff5_b327),
     (3, 0x183b_1178),
     (4, 0x3dbe_0370),
+    (5, 0xb8f0_4625),
 ];
 
 fn checksum(directory: &Path) -> u32 {

@@ -32,6 +32,7 @@ mod release_0_1;
 mod release_0_2;
 mod release_0_3;
 mod release_0_4;
+mod release_0_5;
 mod released_data;
 mod snapshots;
 
