@@ -16,8 +16,8 @@ MONTH, STARTS_ON = f"{MONTH_START:%Y-%m}", MONTH_START.day
 
 @pytest.fixture(autouse=True)
 def current_packages(request):
-    if request.config.getoption("--released"):
-        pytest.skip("the released packages know no credits or declared units")
+    if request.config.getoption("--released") in ("0.3.0", "0.4.0"):
+        pytest.skip("releases up to 0.4.0 know no credits or declared units")
 
 
 def monthly(count):

@@ -166,3 +166,19 @@ def test_permits_and_jobs(cluster, example_0_4, tmp_path):
     with Shell(tmp_path, cluster).start("./fermata worker --server w1 -- grep 42"):
         assert example_0_4("submit.py") == "succeeded\n"
         assert example_0_4("submit.mjs") == "succeeded\n"
+
+
+def test_budgets_in_dollars(cluster, installed, node_examples, vendor):
+    sdk = {"OPENAI_BASE_URL": vendor.base_url("openai"), "OPENAI_API_KEY": vendor.account().key}
+    variables = {**cluster.env(), **sdk}
+    price = INPUT_TOKENS * 2.5 + OUTPUT_TOKENS * 10
+    # The examples of 0.4.0 charge the same quota.
+    set_quota(cluster, "llm --rate microusd=500M/month")
+    before = cluster.used("llm")["microusd"]
+    examples = [
+        ([installed.python, "-B", "app.py"], RELEASED / "0.5.0/python"),
+        (["node", "main.mjs"], node_examples["0.5.0"]),
+    ]
+    for calls, (command, directory) in enumerate(examples, start=1):
+        assert output(command, directory, variables) == f"{TEXT}\n"
+        assert cluster.used("llm")["microusd"] == before + calls * price

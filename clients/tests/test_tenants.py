@@ -15,8 +15,8 @@ MONTH = f"month,starts_on={(datetime.now(UTC) - timedelta(days=10)).day}"
 
 @pytest.fixture(autouse=True)
 def current_packages(request):
-    if request.config.getoption("--released"):
-        pytest.skip("the released packages know no tenant() or dollars")
+    if request.config.getoption("--released") in ("0.3.0", "0.4.0"):
+        pytest.skip("releases up to 0.4.0 know no tenant() or dollars")
 
 
 def family(case: Case):

@@ -114,7 +114,7 @@ def test_hopeless_call_raises_the_sdks_rate_limit_error(each: Each, cluster, ven
 
 
 def test_only_a_call_that_finally_fails_is_a_failure(each: Each, cluster, vendor, drivers, request):
-    if request.config.getoption("--released"):
+    if request.config.getoption("--released") in ("0.3.0", "0.4.0"):
         pytest.skip("releases up to 0.4.0 do not recognize an SDK's retries")
 
     @each
