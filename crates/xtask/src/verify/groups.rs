@@ -104,7 +104,10 @@ impl Group {
             Self::MacOs => ("macos", "the binary compiles for macOS (cargo-zigbuild)"),
             Self::Seeds => ("seeds", "500 more simulation seeds"),
             Self::Chaos => ("chaos", "chaos scripts (root, ip, mount, strace, faketime)"),
-            Self::Upgrade => ("upgrade", "upgrades from each release (git history)"),
+            Self::Upgrade => (
+                "upgrade",
+                "replay and upgrade of each release (git history)",
+            ),
             Self::Semver => (
                 "semver",
                 "Rust API breaks (cargo-semver-checks, git history)",

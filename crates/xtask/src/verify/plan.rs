@@ -130,11 +130,7 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
             (command, Kind::Check)
         }
         Group::Seeds => return Ok(seed_jobs(root)),
-        Group::Upgrade => {
-            let mut command = environment::for_build_and_test(root.join("scripts/upgrade-test"));
-            command.env("FERMATA_BIN", build.binary("fermata")?);
-            (command, Kind::Streamed)
-        }
+        Group::Upgrade => return upgrade_jobs(root, build),
         Group::MacOs => {
             let script = root.join("scripts/check-macos");
             (environment::for_build_and_test(script), Kind::Check)
@@ -152,7 +148,7 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
     command.current_dir(root);
     let (load, timeout) = match group {
         Group::Faults => (Load::Exclusive, LONG_GROUP_TIMEOUT),
-        Group::Upgrade | Group::Semver => (Load::Exclusive, GROUP_TIMEOUT),
+        Group::Semver => (Load::Exclusive, GROUP_TIMEOUT),
         Group::Lints | Group::Docs | Group::DocTests => (Load::Cargo, GROUP_TIMEOUT),
         _ => (Load::Background, GROUP_TIMEOUT),
     };
@@ -163,6 +159,22 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
         load,
         timeout,
     }])
+}
+
+fn upgrade_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
+    let binary = build.binary("fermata")?;
+    let job = |name: &str| {
+        let mut command = environment::for_build_and_test(root.join("scripts").join(name));
+        command.current_dir(root).env("FERMATA_BIN", binary);
+        Job {
+            name: name.to_owned(),
+            command,
+            kind: Kind::Streamed,
+            load: Load::Exclusive,
+            timeout: GROUP_TIMEOUT,
+        }
+    };
+    Ok(vec![job("replay-test"), job("upgrade-test")])
 }
 
 fn test_jobs(root: &Path, selection: &Selection, build: &Build) -> io::Result<Vec<Job>> {

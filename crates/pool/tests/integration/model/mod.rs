@@ -42,6 +42,8 @@ mod proposer;
 mod quota_scenarios;
 mod quotas;
 mod receipts;
+mod released_logs;
+mod released_pools;
 mod reservations;
 mod retention;
 mod rewind;

@@ -131,7 +131,7 @@ impl Run {
 }
 
 /// Converts commands to attribute lists from the point where the format supports them.
-fn encode(entry: &Entry, mut format: u32) -> Entry {
+pub(crate) fn encode(entry: &Entry, mut format: u32) -> Entry {
     let mut encoded = entry.clone();
     for command in &mut encoded.commands {
         if let Command::RaiseFormat { to } = command {
