@@ -60,11 +60,12 @@ impl Binary {
             3 => 3,
             _ => FORMAT_LATEST,
         };
-        // Nested permits and overrides are then in use when the newest format changes their rules.
+        // Nested permits, overrides and queues are then in use when one of the two newest formats
+        // changes their rules.
         let has_two_upgrades = scenario == Scenario::Commands && !seed.is_multiple_of(2);
         Binary {
             initial,
-            intermediate: has_two_upgrades.then_some(FORMAT_LATEST - 1),
+            intermediate: has_two_upgrades.then_some(FORMAT_LATEST - 1 - u32::from(seed % 4 == 3)),
             current: Arc::new(AtomicU32::new(initial)),
         }
     }

@@ -54,7 +54,12 @@ impl Pool {
         let was_compact = self.features().compacts_tenants();
         let lent_single_slots = self.features().lends_single_slots();
         let had_ledger = self.features().has_ledger();
+        let had_lanes = self.features().has_lanes();
         self.header.format = self.header.format.max(to);
+        if !had_lanes && self.features().has_lanes() {
+            // The steps below look up the queues of jobs, and none has moved yet.
+            self.begin_lane_migration();
+        }
         self.definitions.order_ancestors(self.features());
         self.access.index_audit_records(self.features());
         if !was_compact && self.features().compacts_tenants() {
@@ -76,6 +81,7 @@ impl Pool {
         if !had_ledger && self.keeps_ledger() {
             self.begin_ledger();
         }
+        self.migrate_lanes();
         Outcome::Done
     }
 }

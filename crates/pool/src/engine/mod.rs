@@ -8,6 +8,7 @@ pub(super) mod context;
 mod fleet;
 mod invariants;
 pub(super) mod jobs;
+mod lane_migration;
 mod ledger;
 mod quotas;
 pub(super) mod restore;

@@ -92,13 +92,7 @@ impl Pool {
             Row::Scope(number, scope) => self.rewind_scope(*number, scope.to_mut(), rewind, to),
             Row::Tenant(_, tenant) => self.rewind_tenant(tenant.to_mut(), rewind, to),
             Row::Job(_, job) => rewind_job(job.to_mut(), rewind),
-            Row::JobAttributes(_, attributes) => {
-                for attribute in Arc::make_mut(attributes) {
-                    if let Attribute::QueueDeadline(at) = attribute {
-                        rewind.shift([at]);
-                    }
-                }
-            }
+            Row::JobAttributes(_, it) => rewind_attributes(Arc::make_mut(it), rewind),
             Row::Server(_, server) => {
                 let server = server.to_mut();
                 rewind.shift([&mut server.heard_at, &mut server.told_until]);
@@ -186,6 +180,9 @@ impl Pool {
             | Row::WindowCredit(..)
             | Row::QuotaUnits(..)
             | Row::BatchGrants(..)
+            | Row::LaneMigration(..)
+            | Row::Flow(..)
+            | Row::Follower(..)
             | Row::BillingDay(..) => {}
         }
     }
@@ -242,6 +239,14 @@ fn rewind_job(job: &mut Job, rewind: Rewind) {
         rewind.shift([&mut line.at]);
         if let Note::Retry { due, .. } = &mut line.note {
             rewind.shift([due]);
+        }
+    }
+}
+
+fn rewind_attributes(attributes: &mut [Attribute], rewind: Rewind) {
+    for attribute in attributes {
+        if let Attribute::QueueDeadline(at) = attribute {
+            rewind.shift([at]);
         }
     }
 }

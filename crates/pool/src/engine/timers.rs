@@ -28,6 +28,7 @@ impl Pool {
         self.fleet.expire_servers(&mut self.header);
         self.time_out_starts(now, context);
         self.enforce_time_limits(now, context);
+        self.migrate_lanes();
         self.wake_dormant_heads();
         self.scheduler().advance_time();
         self.schedule(context);

@@ -41,7 +41,7 @@ impl InternedSpec {
         buckets.any(|(name, rate)| name == bucket && rate != settings)
     }
 
-    fn may_be_skipped(&self) -> bool {
+    pub(super) fn may_be_skipped(&self) -> bool {
         self.rules.skips() || self.rules.mode == Some(Mode::Skip)
     }
 }
@@ -143,14 +143,17 @@ impl Pool {
         specs.any(|(spec, _)| spec.resizes(bucket, rate))
     }
 
-    /// Whether jobs that compete with this one have limits that its own do not describe.
+    /// Whether the jobs of its pool and buckets have limits that the job's own do not describe.
     pub(super) fn others_differ(&self, job: &Applicant) -> bool {
-        let own = &*job.interned;
-        let is_own = |bucket: (&str, Rate)| own.buckets().any(|it| it == bucket);
+        let is_own = |bucket: (&str, Rate)| job.interned.buckets().any(|it| it == bucket);
         let mut specs = self.specs_in(job.pool).take(SCANNED_MAX);
-        let mut buckets = own.buckets();
-        (job.quota.is_none() && self.jobs.members().limits_differ(job.pool, own))
-            || specs.any(|(spec, _)| !spec.buckets().all(is_own))
+        self.sizes_differ(job) || specs.any(|(spec, _)| !spec.buckets().all(is_own))
+    }
+
+    /// Whether other jobs give one of the job's own limits another size.
+    pub(super) fn sizes_differ(&self, job: &Applicant) -> bool {
+        let mut buckets = job.interned.buckets();
+        (job.quota.is_none() && self.jobs.members().limits_differ(job.pool, &job.interned))
             || buckets.any(|(name, rate)| self.bucket_users_differ(name, rate))
     }
 

@@ -17,7 +17,6 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use super::partial_copy::WorkingSet;
-use crate::collections::ranked::Ranked;
 use crate::engine::Pool;
 use crate::engine::jobs::resolve::{PendingSpecs, ResolvedLaunch};
 use crate::engine::restore::RestoreError;
@@ -29,8 +28,6 @@ use crate::model::interned_spec::InternedSpec;
 use crate::model::job::SpecNumber;
 use crate::model::job_spec::JobSpec;
 use crate::model::outcome::{JobStatus, Refusal};
-use crate::model::queue::QueueKey;
-use crate::model::queue_order::job_of;
 use crate::model::quota_controls::QuotaReset;
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant, Stamp};
@@ -338,12 +335,8 @@ impl Pool {
             touched.jobs.extend(waiting());
             touched.jobs.extend(running());
             let managed = waiting().filter(|job| self.waiters.managed().get(*job).is_some());
-            let without_tenant = self.waiters.jobs_in(&QueueKey::without_tenant(pool));
-            let heads = without_tenant
-                .and_then(Ranked::first)
-                .map(job_of)
-                .into_iter()
-                .chain(managed);
+            let plain = self.windows.head(pool).map(|head| head.job);
+            let heads = plain.into_iter().chain(managed);
             let specs = heads.filter_map(|head| Some(self.jobs.get(head)?.terms));
             for spec in specs.collect::<BTreeSet<_>>() {
                 if let Some(interned) = self.jobs.interner().get(spec) {

@@ -95,6 +95,13 @@ impl Pool {
             .any(|other| may_exceed(&other) || may_exceed(job))
     }
 
+    /// Whether managed heads may need the job's buckets. All jobs of a lane need the same as its head.
+    fn meets_managed_heads(&self, contender: Contender<'_>) -> bool {
+        let mut shared = contender.interned.shared.iter();
+        self.waiters.has_managed_heads()
+            && (!self.features().has_lanes() || shared.any(|it| self.waiters.managed().needs(it)))
+    }
+
     fn bucket_has_contenders(&self, pool: ScopeNumber, bucket: &str) -> bool {
         let demand = self.waiters.demand().buckets.get(bucket);
         demand.is_some_and(|demand| demand.pools.has_other(pool))
@@ -109,7 +116,7 @@ impl Pool {
         at: Instant,
         until: Instant,
     ) -> bool {
-        if contender.has_options || self.waiters.has_managed_heads() {
+        if contender.has_options || self.meets_managed_heads(contender) {
             let mut buckets = contender.interned.rules.buckets.iter();
             return buckets.any(|bucket| self.bucket_has_contenders(contender.pool, &bucket.name));
         }
@@ -248,7 +255,10 @@ impl Pool {
                 || order_of(number, other) < contender.order;
         }
         let wants = self.jobs.interned(other);
-        let ends = !has_options && !other.put_back && wants.rules.never_waits();
+        let ends = !has_options
+            && !other.put_back
+            && wants.rules.never_waits()
+            && !wants.waits_for_server(self.features());
         let takes = |bucket: &Bucket| {
             // A job that cannot wait is aborted if the bucket is exhausted when it is due.
             let opens = self.bucket_opens(forecast, &bucket.name, at);

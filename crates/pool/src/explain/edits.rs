@@ -12,7 +12,7 @@ use crate::model::calendar::{Period, split_calendar_name};
 use crate::model::id::QuotaWindow;
 use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
 use crate::model::outcome::Refusal;
-use crate::model::queue::{QueueKey, queues_of};
+use crate::model::queue::QueueKey;
 use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
@@ -88,7 +88,8 @@ impl Pool {
                 let tenants = [None]
                     .into_iter()
                     .chain(others.map(|(tenant, _)| Some(tenant)));
-                tenants.flat_map(move |tenant| queues_of(pool, tenant))
+                tenants
+                    .flat_map(move |tenant| self.waiters.queues_of(pool, tenant).take(SCANNED_MAX))
             });
         let mut jobs = self.oversized_for(quota, moved);
         jobs.extend(self.oversized_in(queues, quota, moved));
@@ -109,7 +110,7 @@ impl Pool {
             .flat_map(|pool| {
                 moved
                     .keys()
-                    .flat_map(move |tenant| queues_of(pool, Some(tenant)))
+                    .flat_map(move |tenant| self.waiters.queues_of(pool, Some(tenant)))
             });
         self.oversized_in(queues.take(QUEUE_LOOKUPS_MAX), quota, moved)
     }

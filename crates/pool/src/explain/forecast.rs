@@ -92,7 +92,7 @@ pub(crate) struct Forecast {
     pub(super) hold: Option<(Blocked, Option<Instant>)>,
     /// The earliest time at which that head may let go before it is woken.
     pub(super) hold_may_end: Option<Instant>,
-    /// The ends of the backoffs during which a queued job waits even at a `skip` rate (S96).
+    /// The ends of the backoffs and pauses during which a queued job waits even in `skip` mode (S96, S175).
     pub(super) backoffs: Vec<(Gate, Instant)>,
     /// Whether the job waits for the closed rate that opens last (S91).
     pub(super) awaits_last: bool,
@@ -154,19 +154,22 @@ impl Forecast {
                 Some(blocked)
                     if blocked.mode == Some(Mode::Skip)
                         && !is_requeued
-                        && !self.backs_off(blocked.gate, at) =>
+                        && !self.spares_head(blocked.gate, at) =>
                 {
-                    return Prediction::Aborted(at, Reason::RateLimited);
+                    return Prediction::Aborted(at, blocked.reason());
                 }
                 Some(blocked) => gate = self.awaited(blocked.gate, at),
             }
         }
     }
 
-    fn backs_off(&self, gate: Gate, at: Instant) -> bool {
-        self.backoffs
-            .iter()
-            .any(|(of, until)| *of == gate && at < *until)
+    /// Whether a queued job waits at this gate although it is in `skip` mode (S96, S175).
+    fn spares_head(&self, gate: Gate, at: Instant) -> bool {
+        let is_slot = |gate| !matches!(gate, Gate::Rate(_) | Gate::Server);
+        let mut closed = self.gates.iter().filter(|(_, opens)| !opens.is_open(at));
+        let mut backoffs = self.backoffs.iter();
+        backoffs.any(|(of, until)| *of == gate && at < *until)
+            || (is_slot(gate) && closed.any(|(other, _)| !is_slot(other.gate)))
     }
 
     /// The gate that a head waits for, given the first that blocks it.

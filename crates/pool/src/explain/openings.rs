@@ -13,7 +13,7 @@ use crate::model::job::ScopeNumber;
 use crate::model::limits::Style;
 use crate::model::rate::RateOverride;
 use crate::model::scope::Gate;
-use crate::model::time::{Calendar, Instant, Stamp};
+use crate::model::time::{Calendar, INSTANT_US_MAX, Instant, Stamp};
 use crate::model::window::Opening;
 use crate::model::window::history::History;
 use crate::model::window::meter::{Charge, Meter};
@@ -81,11 +81,18 @@ impl Pool {
             Gate::Rate(scope) if features.queued_jobs_outlast_backoffs() => {
                 Some((it.gate, self.windows.backoff_of(scope, at)?))
             }
-            _ => None,
+            Gate::Rate(_) => None,
+            gate => {
+                let pool = gate.slots_of(applicant.pool).unwrap_or(applicant.pool);
+                let is_paused = it.mode.is_some() && self.gates().is_stopped(applicant, gate);
+                let ends = || self.windows.override_end(pool, OverriddenLimit::Max);
+                is_paused.then(|| (gate, ends().unwrap_or(Instant::from_us(INSTANT_US_MAX))))
+            }
         });
         let is_managed = applicant.quota.is_some()
             || applicant.queue.tenant.is_some()
-            || !applicant.options().costs.is_empty();
+            || !applicant.options().costs.is_empty()
+            || (features.has_lanes() && applicant.interned.is_heavy());
         Forecast {
             backoffs: backoffs.collect(),
             gates,

@@ -7,12 +7,13 @@ use alloc::string::String;
 
 use crate::collections::ranked::Ranked;
 use crate::engine::Pool;
+use crate::explain::backlog::SCANNED_MAX;
 use crate::explain::workload::POOLS_MAX;
 use crate::model::id::is_bucket_name;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::TenantLimits;
-use crate::model::queue::queues_of;
 use crate::model::queue_order::job_of;
+use crate::model::scope::Gate;
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant};
 use crate::parts::gates::Applicant;
@@ -104,6 +105,8 @@ pub struct JobOutlook<'a> {
     pub turn: Option<(&'a str, Option<&'a str>)>,
     /// Whether its weight exceeds the capacity of every server that it targets.
     pub is_too_heavy: bool,
+    /// The ID of the job, or of the one in front of it, if that waits for a server.
+    pub lacks_server: Option<&'a str>,
 }
 
 impl Pool {
@@ -210,11 +213,7 @@ impl Pool {
         let is_limited = |it: &TenantLimits| it.max.is_some() || !it.rates.is_empty();
         let largest = self.waiters.largest_backlogs(pool, None).next();
         let largest = largest.filter(|_| limits.any(|(_, limits)| is_limited(limits)));
-        let queues = largest.map(|(tenant, _)| queues_of(pool, Some(tenant)));
-        let head = queues
-            .iter()
-            .flatten()
-            .find_map(|it| self.waiters_view().head_of(it));
+        let head = largest.and_then(|(it, _)| self.waiters_view().first_head_of(pool, Some(it)));
         self.gates()
             .applicant(head.or_else(|| self.waiters_view().first_head(pool))?.0)
     }
@@ -282,13 +281,19 @@ impl Pool {
                 .estimate(head, &work.without_inflow(), at, calendar)
                 .drain;
         }
-        let first = self.waiters.managed().first_in(job.pool);
-        let first = first.filter(|first| {
-            first.job.queue != job.queue && first.rank < self.waiters_view().rank_of(head)
-        });
+        let (view, rank) = (self.waiters_view(), self.waiters_view().rank_of(head));
+        let earlier = self.waiters.managed().heads_in(job.pool).take(SCANNED_MAX);
+        let mut earlier = earlier.take_while(|other| other.rank < rank);
+        let first =
+            earlier.find(|other| other.job.queue != job.queue && view.may_compete(&other.job));
+        let lacks_server = view
+            .first_lacking_server(head)
+            .or_else(|| (self.gate_of_head(head) == Gate::Server).then_some(head.order));
         JobOutlook {
             starts_at: match drain {
-                Drain::At(time) if shortage.is_none() => Some(time),
+                Drain::At(time) if shortage.is_none() && self.server_shortage(head).is_none() => {
+                    Some(time)
+                }
                 _ => None,
             },
             turn: first.and_then(|first| {
@@ -296,6 +301,7 @@ impl Pool {
                 Some((id, first.job.queue.tenant.as_deref()))
             }),
             is_too_heavy: matches!(shortage, Some(Stall::TooHeavy { .. })),
+            lacks_server: lacks_server.and_then(|order| Some(&*self.jobs.get(job_of(order))?.id)),
         }
     }
 }

@@ -116,6 +116,7 @@ impl Pool {
     /// The jobs, and the quotas, backoffs and turns that belong to them and to the copied scopes.
     fn dependent_rows(&self, touched: &WorkingSet, scopes: &BTreeSet<ScopeNumber>) -> Vec<Row<'_>> {
         let mut rows = self.waiters.rows_of(&touched.pools, &touched.jobs);
+        rows.extend(self.jobs.lane_migration().cloned().map(Row::LaneMigration));
         rows.extend(
             self.definitions
                 .calendars()

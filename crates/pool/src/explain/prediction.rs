@@ -14,7 +14,6 @@ use crate::explain::forecast::{Forecast, Prediction};
 use crate::explain::report::Why;
 use crate::model::job_spec::next_retry;
 use crate::model::outcome::{JobStatus, Reason};
-use crate::model::queue::QueueOwner;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant};
 use crate::parts::gates::{Applicant, Blocked};
@@ -155,12 +154,9 @@ impl Pool {
             .jobs_in(&job.queue)
             .map_or(0, |jobs| jobs.len());
         let is_queued = self.jobs.get(job.number()).is_some() && subject.due.is_none();
-        let has_neighbours = match job.queue.owner {
-            QueueOwner::Pool(pool)
-            | QueueOwner::Free(pool)
-            | QueueOwner::Takes(pool)
-            | QueueOwner::Borrower(pool, _) => self.waiters.waiting_in(pool) > in_queue,
-            QueueOwner::Spec(_) => in_queue > usize::from(is_queued),
+        let has_neighbours = match job.queue.owner.pool() {
+            Some(pool) => self.waiters.waiting_in(pool) > in_queue,
+            None => in_queue > usize::from(is_queued),
         };
         let head = self.waiters.managed().get(job.number());
         // The jobs ahead may time out at any gate (S88).
@@ -245,7 +241,7 @@ impl Pool {
         {
             return Some((subject.at, 0));
         }
-        let is_skipped = !job.is_requeued && job.interned.rules.skips();
+        let is_skipped = !job.is_requeued && job.interned.may_be_skipped();
         if (is_skipped || forecast.event_is_missing()) && self.others_fall_due(subject) {
             // A delayed job may overtake the head or use its rate, and so abort it at any time.
             return Some((subject.at, 0));

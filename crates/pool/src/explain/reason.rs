@@ -17,6 +17,10 @@ pub struct Reason {
     pub scope: String,
     /// When it ends, or when a budget runs out.
     pub at: Option<Instant>,
+    /// The ID of the job that lacks a server, if that is the cause.
+    pub job: Option<Arc<str>>,
+    /// Whether that job also holds up the jobs that target other servers (S170).
+    pub holds_up_others: bool,
 }
 
 /// The kinds of [`Reason`].
@@ -58,6 +62,8 @@ impl Cause {
             cause: self,
             scope: scope.into(),
             at,
+            job: None,
+            holds_up_others: false,
         }
     }
 }

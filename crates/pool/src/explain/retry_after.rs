@@ -154,7 +154,7 @@ impl Pool {
         }
         let relaunch = self.gates().applicant_in(pool, number, job);
         let forecast = self.forecast(&relaunch, 0, at, calendar);
-        let has_queue = interned.rules.queue.is_some() || interned.names_quota;
+        let has_queue = interned.queue_limit(self.features()).is_some() || interned.names_quota;
         // A job that may time out again is not helped by a place in the queue.
         let may_time_out = find_attribute!(self.jobs.attributes(number), QueueTimeout).is_some();
         let admits = if !may_time_out && !self.waiters_view().is_quota_queue_full(&relaunch) {

@@ -1,5 +1,8 @@
 //! Names what holds up a pool or bucket (S105).
 
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use super::backlog::SCANNED_MAX;
 use super::reason::{Cause, Reason};
 use crate::engine::Pool;
@@ -7,7 +10,6 @@ use crate::explain::outlook::Stall;
 use crate::model::command::Executor;
 use crate::model::id::{QuotaWindow, is_bucket_name};
 use crate::model::job::{JobNumber, ScopeNumber};
-use crate::model::queue::queues_of;
 use crate::model::queue_order::job_of;
 use crate::model::resource::Resource;
 use crate::model::scope::Gate;
@@ -15,9 +17,6 @@ use crate::model::slowdown::Slowdown;
 use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
 use crate::parts::windows::OverriddenLimit;
-
-/// With more matching servers than this, one of them is assumed to be usable.
-const SERVERS_MAX: usize = 256;
 
 impl Pool {
     /// What holds up a pool's first head, or the first job that waits for a bucket. A pause or backoff
@@ -64,8 +63,9 @@ impl Pool {
             self.definitions.subtree(self.windows.number(name)?),
             tenant.into(),
         );
-        let mut queues = pools.flat_map(|pool| queues_of(pool, Some(&tenant)));
-        let (job, _) = queues.find_map(|queue| self.waiters_view().head_of(&queue))?;
+        let mut heads =
+            pools.filter_map(|pool| self.waiters_view().first_head_of(pool, Some(&tenant)));
+        let (job, _) = heads.next()?;
         let head = self.gates().applicant(job)?;
         self.stall_at(
             self.scope_name(head.pool)?,
@@ -93,15 +93,44 @@ impl Pool {
             }
             Gate::TenantSlot => stalled(Stall::TenantSlot, &tenant_in(head.pool)?),
             Gate::ParentTenantSlot(pool) => stalled(Stall::TenantSlot, &tenant_in(pool)?),
-            Gate::Server => stalled(
-                self.server_shortage(&head).unwrap_or(Stall::BusyServers),
-                name,
-            ),
+            Gate::Server => self.server_stall(&head, name),
             Gate::Rate(scope) => self
                 .suspension(scope, at)
                 .or_else(|| self.slowdown_stall(&head, scope, at))
                 .or_else(|| self.rate_stall(&head, scope, at)),
         }
+    }
+
+    fn server_stall(&self, head: &Applicant, scope: &str) -> Option<Reason> {
+        let stall = self.server_shortage(head).unwrap_or(Stall::BusyServers);
+        Some(Reason {
+            job: Some(Arc::clone(&self.jobs.get(head.number())?.id)),
+            holds_up_others: self.waiters_view().holds_up_other_lanes(head),
+            ..Cause::Stalled(stall).of(scope, None)
+        })
+    }
+
+    /// Why a queued job has no server.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn server_reason(&self, job: &str) -> Option<Reason> {
+        let job = self.gates().applicant(self.jobs.number_of_job(job)?)?;
+        self.server_stall(&job, self.scope_name(job.pool)?)
+    }
+
+    /// A head of a pool with several queues that lacks a server. The pool's other work goes on, so
+    /// nothing else would show it. One that no server could run comes before one whose servers are full.
+    pub(super) fn lane_without_server(&self, name: &str) -> Option<Reason> {
+        let managed = self.waiters.managed();
+        let heads = managed
+            .heads_in(self.windows.number(name)?)
+            .take(SCANNED_MAX);
+        let heads = Vec::from_iter(heads.filter(|head| head.job.queue.owner.is_lane()));
+        let heads = || heads.iter().filter(|_| heads.len() > 1);
+        let head = heads()
+            .find(|head| self.server_shortage(&head.job).is_some())
+            .or_else(|| heads().find(|head| head.status.gate() == Gate::Server))?;
+        self.server_stall(&head.job, name)
     }
 
     /// The id of a job at the front of a queue that exceeds a rate, and which others pass (S138).
@@ -197,20 +226,16 @@ impl Pool {
 
     /// Why no server would take a job even if all were idle.
     pub(super) fn server_shortage(&self, job: &Applicant) -> Option<Stall> {
-        if job.interned.spec.executor != Executor::Server {
+        if job.interned.spec.executor != Executor::Server || self.fleet.could_run(&job.interned) {
             return None;
         }
         let weight = job.interned.rules.weight;
-        let (mut is_matched, mut fits) = (false, false);
         let targeted = self.fleet.capacity().targeted(&job.interned.spec.targets);
-        for (seen, number) in targeted.enumerate() {
-            let server = self.fleet.get(number)?;
-            let is_large = server.definition.max_jobs.is_none_or(|max| weight <= max);
-            if seen >= SERVERS_MAX || (is_large && server.is_available()) {
-                return None;
-            }
-            (is_matched, fits) = (true, fits || is_large);
-        }
+        let mut sizes = targeted
+            .filter_map(|number| Some(self.fleet.get(number)?.definition.max_jobs))
+            .peekable();
+        let is_matched = sizes.peek().is_some();
+        let fits = sizes.any(|max_jobs| max_jobs.is_none_or(|max| weight <= max));
         Some(if is_matched && !fits {
             Stall::TooHeavy { weight }
         } else {

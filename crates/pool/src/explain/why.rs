@@ -59,13 +59,15 @@ impl Pool {
         waits: bool,
     ) {
         let queue = self.waiters.jobs_in(&applicant.queue);
-        why.position = waits.then(|| queue.map_or(0, |jobs| jobs.rank(applicant.order) as u64));
         let first = match applicant.quota {
             Some(_) => self.waiters_view().first_ahead(applicant),
             None => queue.and_then(|jobs| jobs.first()),
         };
-        why.behind = first
-            .filter(|first| *first < applicant.order)
+        let in_own_lane = first.filter(|first| *first < applicant.order);
+        let in_other_lane = self.waiters_view().first_lacking_server(applicant);
+        let ahead = queue.map_or(0, |jobs| jobs.rank(applicant.order));
+        why.position = waits.then(|| ahead as u64 + u64::from(in_other_lane.is_some()));
+        why.behind = (in_other_lane.or(in_own_lane))
             .and_then(|first| self.jobs.get(job_of(first)))
             .map(|job| &*job.id);
         let head = self

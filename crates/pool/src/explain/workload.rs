@@ -6,7 +6,7 @@
 use crate::engine::Pool;
 use crate::explain::backlog::SCANNED_MAX;
 use crate::model::job::{JobNumber, ScopeNumber};
-use crate::model::queue::{QueueKey, QueueOwner, queues_of};
+use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::queue_order::{job_of, order};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
@@ -16,6 +16,9 @@ use alloc::vec::Vec;
 
 /// The pools of a bucket that are read.
 pub(super) const POOLS_MAX: usize = 16;
+
+/// The queues of each tenant that are read.
+const LANES_MAX: usize = 16;
 
 /// The jobs that must start, and those that keep coming.
 #[derive(Clone, Debug)]
@@ -52,6 +55,10 @@ impl Pool {
         // Jobs with pools of their own meet only at buckets.
         let before = if has_own_pool { 0 } else { job.order };
         let mut work = self.own_workload(job, pool, before, true);
+        if job.queue.owner.is_lane() {
+            // The keys of other lanes cannot delay it.
+            work.limits_differ = self.sizes_differ(job);
+        }
         let priority = job.priority();
         let rank =
             |queue: &QueueKey, order| self.waiters.jobs_in(queue).map_or(0, |it| it.rank(order));
@@ -59,6 +66,12 @@ impl Pool {
         let turns = (work.own_jobs - higher(&job.queue)).max(1.0);
         let own_share = work.share(|load| load.units / work.own_jobs);
         self.add_other_queues(job, &mut work, |queue, share| {
+            if queue.owner.is_lane() && self.is_stuck_elsewhere(queue, job) {
+                return 0.0;
+            }
+            if queue.owner.is_lane() && queue.flow(priority) == Some(job.flow()) {
+                return rank(queue, job.order) as f64;
+            }
             let through = rank(queue, order(priority.saturating_sub(1), JobNumber(0))) as f64;
             // In a quota, tenants get equal service time instead of equal numbers of starts (S95).
             let by_cost = job.quota.is_some() && share > 0.0 && own_share > 0.0;
@@ -82,6 +95,16 @@ impl Pool {
         work
     }
 
+    /// Whether a lane waits for a server or a bucket that the job does not need.
+    fn is_stuck_elsewhere(&self, lane: &QueueKey, job: &Applicant) -> bool {
+        self.waiters.managed_head_of(lane).is_some_and(|head| {
+            let is_foreign = |scope| self.gates().shared_rates_of(job).all(|own| own != scope);
+            let has_bucket = |scope| !self.gates().is_quota_window(&head.job, scope);
+            matches!(head.status.gate(), Gate::Rate(it) if has_bucket(it) && is_foreign(it))
+                || self.server_shortage(&head.job).is_some()
+        })
+    }
+
     /// All work of the pool of a queued job. At a bucket, the jobs of other pools count if they
     /// precede `until`.
     pub(super) fn workload_of_pool(
@@ -93,10 +116,7 @@ impl Pool {
     ) -> Workload {
         let mut work = match job.queue.owner {
             QueueOwner::Spec(_) => self.own_workload(job, pool, 0, true),
-            QueueOwner::Pool(_)
-            | QueueOwner::Free(_)
-            | QueueOwner::Takes(_)
-            | QueueOwner::Borrower(..) => self.own_workload(job, pool, u64::MAX, false),
+            _ => self.own_workload(job, pool, u64::MAX, false),
         };
         self.add_other_queues(job, &mut work, |queue, _| {
             self.waiters
@@ -127,6 +147,8 @@ impl Pool {
                 window.unit.is_none() && !is_pools && !buckets.any(|(name, _)| window.name == name)
             });
             let exempt: usize = exempt.map(|(_, jobs)| jobs).sum();
+            // All jobs of a lane have the same rates.
+            let exempt = if job.queue.owner.is_lane() { 0 } else { exempt };
             let paying = 1.0 - exempt as f64 / members.max(1) as f64;
             let ahead = self.units_before(&job.queue, &window, order).expected;
             Load {
@@ -168,11 +190,16 @@ impl Pool {
             .largest_backlogs(job.pool, None)
             .take(SCANNED_MAX);
         let tenants = core::iter::once(None).chain(tenants.map(|(tenant, _)| Some(tenant)));
-        let queues = tenants.flat_map(|tenant| queues_of(job.pool, tenant));
-        let queues = Vec::from_iter(queues.filter(|queue| *queue != job.queue && len(queue) > 0));
+        let queues = tenants.flat_map(|tenant| {
+            let queues = self.waiters.queues_of(job.pool, tenant);
+            let others = queues.filter(|queue| *queue != job.queue && len(queue) > 0);
+            others.take(LANES_MAX)
+        });
+        let queues = Vec::from_iter(queues);
         let read = len(&job.queue) + queues.iter().map(len).sum::<usize>();
         let unread = self.waiters.waiting_in(job.pool).saturating_sub(read) as f64;
         let tenants = self.waiters.tenants_in(job.pool);
+        let name = self.scope_name(job.pool).unwrap_or_default();
         let unread_queues = tenants.saturating_sub(SCANNED_MAX as u64).max(1) as f64;
         for (position, queue) in queues.iter().enumerate() {
             let share = work.share(|load| self.mean_cost(queue, &load.window));
@@ -181,7 +208,17 @@ impl Pool {
                 jobs += unread.min(jobs * unread_queues);
             }
             work.jobs += jobs;
-            for load in work.loads.iter_mut().filter(|load| !load.is_tenants) {
+            let lane = self
+                .waiters
+                .managed_head_of(queue)
+                .filter(|_| queue.owner.is_lane());
+            let pays =
+                |load: &Load| lane.is_none_or(|head| head.job.interned.pays(&load.window, name));
+            for load in work
+                .loads
+                .iter_mut()
+                .filter(|load| !load.is_tenants && pays(load))
+            {
                 load.units += jobs * self.mean_cost(queue, &load.window);
             }
         }

@@ -1,18 +1,20 @@
 //! A job spec with the values derived from it, such as its pool's name and its rates.
 
+use crate::collections::digest::hash_of;
 use crate::model::command::{Executor, Parent};
+use crate::model::format::Features;
 use crate::model::id::ScopeId;
 use crate::model::job::Job;
 use crate::model::job_spec::{JobSpec, Rules};
 use crate::model::job_spec::{Source, SourcedLimit};
-use crate::model::limits::Limit;
-use crate::model::limits::LimitKind;
+use crate::model::limits::{Limit, LimitKind, Mode};
 use crate::model::memory::spec_bytes;
-use crate::model::rate::Rate;
+use crate::model::rate::{Rate, saturate};
 use crate::model::resource::Resource;
 use crate::model::retention::RetentionGroup;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -37,6 +39,11 @@ pub(crate) struct InternedSpec {
     /// Whether this is the spec of a take or charge (S86).
     pub(crate) is_take: bool,
     pub(crate) group: RetentionGroup,
+    pub(crate) has_job_limit: bool,
+    /// The `queue` limit, which `rules` has only beside another limit.
+    queue: Option<u32>,
+    /// A hash of the gates that its jobs need, apart from those of every job in their pool (S169).
+    pub(crate) gates: u64,
 }
 
 impl InternedSpec {
@@ -49,12 +56,14 @@ impl InternedSpec {
         };
         let (mut pool_rate, mut bucket_rates) = (None, Vec::new());
         let (mut names_quota, mut is_take) = (false, false);
+        let (mut has_job_limit, mut queue) = (false, None);
         for sourced in &spec.limits {
             match &sourced.limit.kind {
-                LimitKind::Job(job) => pool_rate = Rate::of_pool(job),
+                LimitKind::Job(job) => (has_job_limit, pool_rate) = (true, Rate::of_pool(job)),
                 LimitKind::Rate(rate) => bucket_rates.push(Rate::of_bucket(rate)),
                 LimitKind::Quota(quota) => (names_quota, is_take) = (true, quota.is_take),
-                LimitKind::Queue(_) | LimitKind::Time(_) | LimitKind::Retry(_) => {}
+                LimitKind::Queue(limit) => queue = Some(saturate(limit.amount)),
+                LimitKind::Time(_) | LimitKind::Retry(_) => {}
             }
         }
         let buckets = rules.buckets.iter();
@@ -65,6 +74,10 @@ impl InternedSpec {
             bytes: spec_bytes(&spec),
             group: RetentionGroup::of(&spec),
             shared: buckets.chain(servers).collect(),
+            has_job_limit,
+            queue: queue.filter(|amount| *amount > 0),
+            // A quota's rates replace the job's own.
+            gates: hash_gates(&spec, &rules, pool_rate.is_some() && !names_quota),
             spec,
             rules,
             pool_rate,
@@ -87,6 +100,32 @@ impl InternedSpec {
         }))
     }
 
+    /// The `queue` limit. Before format 6, it counts only beside a limit that could block the job (S4).
+    pub(crate) fn queue_limit(&self, features: Features) -> Option<u32> {
+        if features.waits_for_servers() {
+            self.queue
+        } else {
+            self.rules.queue
+        }
+    }
+
+    /// Whether its jobs wait for a server even without a queue, as they do in Warp (S174).
+    pub(crate) fn waits_for_server(&self, features: Features) -> bool {
+        let is_warp_limit = self.rules.mode.is_some() || !self.rules.buckets.is_empty();
+        features.waits_for_servers() && is_warp_limit
+    }
+
+    /// Whether its jobs need more than one place on a server.
+    pub(crate) fn is_heavy(&self) -> bool {
+        self.rules.weight > 1 && self.spec.executor == Executor::Server
+    }
+
+    /// What its jobs do when no slot is free, if its `job` limit says so (S175).
+    pub(crate) fn slot_mode(&self) -> Option<Mode> {
+        let has_other_use = self.pool_rate.is_some() || self.names_quota;
+        self.rules.mode.filter(|_| !has_other_use)
+    }
+
     /// Whether a job with this parent is in a `job:ID` pool (S9).
     pub(crate) fn has_own_pool(&self, parent: Option<&Parent>) -> bool {
         self.pool_name.is_none() && parent.is_none()
@@ -103,6 +142,14 @@ impl InternedSpec {
         let bucket = self.buckets().find(|(name, _)| *name == scope);
         bucket.map(|(_, rate)| rate).or(self.pool_rate)
     }
+}
+
+/// Hashes the gates of a spec. The order of its keys and targets does not matter.
+fn hash_gates(spec: &JobSpec, rules: &Rules, has_pool_rate: bool) -> u64 {
+    let buckets = BTreeSet::from_iter(rules.buckets.iter().map(|bucket| &bucket.name));
+    let servers = (spec.executor == Executor::Server)
+        .then(|| (BTreeSet::from_iter(&spec.targets), rules.weight));
+    hash_of(&(has_pool_rate, buckets, servers))
 }
 
 /// The name of the pool of a job with this parent and id (S9).

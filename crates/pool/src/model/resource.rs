@@ -1,6 +1,7 @@
 //! The things that jobs compete for, named independently of any one job.
 
 use crate::model::job::ScopeNumber;
+use crate::model::queue::FlowKey;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 
@@ -19,4 +20,16 @@ pub(crate) enum Resource {
     Takes(ScopeNumber),
     /// A tenant's slots in the quota of a pool.
     TenantSlots(ScopeNumber, Arc<str>),
+    /// Any server, for a tenant's jobs under an inline `job` limit. It replaces `Servers` while they
+    /// are in several lanes, so that the first to lack a server keeps the others waiting (S170).
+    Workers(ScopeNumber, Option<Arc<str>>),
+    /// Needed by the heads that move with their flow's position (S171). Nobody holds it.
+    Flow(FlowKey),
+}
+
+impl Resource {
+    /// Whether it stands for a server gate.
+    pub(crate) fn is_servers(&self) -> bool {
+        matches!(self, Self::Servers(..) | Self::Workers(..))
+    }
 }

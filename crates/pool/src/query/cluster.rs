@@ -29,7 +29,10 @@ impl Pool {
     /// expiry, awaited rate or time limit. Returns the state's current time if work is left over.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        if self.waiters.has_leftover_heads() || self.jobs.needs_room(&self.header) {
+        if self.waiters.has_leftover_heads()
+            || self.jobs.needs_room(&self.header)
+            || self.jobs.lane_migration().is_some()
+        {
             return Some(self.now());
         }
         let deadlines = [

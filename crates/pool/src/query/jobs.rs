@@ -7,7 +7,6 @@ use crate::model::job::{Job, JobNumber, State};
 use crate::model::job_spec::JobSpec;
 use crate::model::memory::MemoryUsage;
 use crate::model::outcome::JobStatus;
-use crate::model::queue::QueueKey;
 use crate::model::queue_order::order_of;
 use crate::model::quota::LaunchOptions;
 use crate::model::submission::Submission;
@@ -159,8 +158,7 @@ impl Pool {
     #[must_use]
     pub fn position_of(&self, view: &JobView<'_>) -> Option<u64> {
         let job = Some(view.job).filter(|job| matches!(job.state, State::Queued))?;
-        let queue = self.gates().tenant_queue_of(view.number);
-        let queue = queue.unwrap_or(QueueKey::without_tenant(job.pool?));
+        let queue = self.gates().queue_of(view.number)?;
         Some(
             self.waiters
                 .jobs_in(&queue)?

@@ -9,7 +9,6 @@ use crate::model::definitions::Override;
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
-use crate::model::queue::queues_of;
 use crate::model::time::Instant;
 use crate::parts::windows::OverriddenLimit;
 use crate::query::definitions::Stored;
@@ -151,9 +150,7 @@ impl Pool {
     fn next_tenant(&self, pool: ScopeNumber, quota: &Quota, after: &Arc<str>) -> Option<Arc<str>> {
         let pools = || self.definitions.subtree(pool);
         let running = pools().filter_map(|pool| self.jobs.states().tenant_after(pool, after));
-        let waiting = pools()
-            .flat_map(|pool| queues_of(pool, Some(after)))
-            .filter_map(|from| self.waiters.queues_after(from).next()?.tenant.clone());
+        let waiting = pools().filter_map(|pool| self.waiters.tenant_after(pool, after).cloned());
         let rates = quota.tenant_rates();
         let charged = rates.filter_map(|rate| {
             self.windows

@@ -9,7 +9,6 @@ use core::ops::Range;
 use crate::engine::Pool;
 use crate::model::ledger::{DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
 use crate::model::named_quota::{UNIT_DEFAULT, pool_of};
-use crate::model::queue::queues_of;
 use crate::model::series::Counts;
 use crate::model::time::Instant;
 
@@ -138,9 +137,7 @@ impl Pool {
                     .map_or("", |stored| &stored.quota.name);
                 self.ledger.has_account(name, &tenant)
                     || self.tenant_plan(name, &tenant).is_some()
-                    || queues_of(pool, Some(&tenant))
-                        .into_iter()
-                        .any(|queue| self.waiters.jobs_in(&queue).is_some())
+                    || self.waiters.waiting_of(pool, &tenant) > 0
             })
     }
 

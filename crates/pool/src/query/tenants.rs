@@ -1,11 +1,11 @@
 //! Views of the tenants that wait in a pool (S69).
 
 use crate::engine::Pool;
-use crate::model::queue::{QueueKey, QueueOwner};
+use crate::model::job::ScopeNumber;
 use crate::model::scope::Gate;
 use alloc::sync::Arc;
 
-/// A tenant's queue in a pool.
+/// A tenant's queued work in a pool.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct TenantView<'a> {
@@ -20,7 +20,7 @@ pub struct TenantView<'a> {
 }
 
 impl Pool {
-    /// The number of tenants that have a queue in a pool. A `job:` pool has none.
+    /// The number of tenants that have queued work in a pool. A `job:` pool has none.
     #[must_use]
     pub fn tenant_count(&self, pool: &str) -> u64 {
         let number = self.windows.number(pool);
@@ -44,44 +44,37 @@ impl Pool {
         let after = after.map(|(waiting, tenant)| (waiting, Arc::from(tenant)));
         self.waiters
             .largest_backlogs(pool, after)
-            .filter_map(move |(tenant, waiting)| {
-                let managed = self.waiters.managed();
-                let mut queues = self.waiters.queues_of(pool, Some(tenant));
-                let (head, gate) = queues.find_map(|key| self.waiters_view().head_of(&key))?;
-                Some(TenantView {
-                    tenant,
-                    waiting,
-                    head: &self.jobs.get(head)?.id,
-                    gate: managed
-                        .get(head)
-                        .map_or(gate, |it| managed.awaited_gate(it)),
-                })
-            })
+            .filter_map(move |(tenant, _)| self.tenant_view(pool, tenant))
     }
 
     /// The ID of the first queued job of a pool that has no tenant.
     #[must_use]
     pub fn head_without_tenant(&self, pool: &str) -> Option<&str> {
-        let queue = QueueKey::without_tenant(self.windows.number(pool)?);
-        Some(&self.jobs.get(self.waiters_view().head_of(&queue)?.0)?.id)
+        let pool = self.windows.number(pool)?;
+        let (head, _) = self.waiters_view().first_head_of(pool, None)?;
+        Some(&self.jobs.get(head)?.id)
     }
 
-    /// Lists the tenant queues of a pool after the cursor, in name order.
+    /// Lists the tenants that wait in a pool after the cursor, in name order.
     pub fn tenants(&self, pool: &str, after: &str) -> impl Iterator<Item = TenantView<'_>> {
         // No scope has number 0, so an unknown pool has no queues.
-        let pool = self.windows.number(pool);
-        let owner = QueueOwner::Pool(pool.unwrap_or_default());
-        let tenant = Some(after.into());
-        let queues = self.waiters.queues_after(QueueKey { owner, tenant });
-        queues.filter_map(|key| {
-            let head = self.waiters.managed_head_of(key)?;
-            let managed = self.waiters.managed();
-            Some(TenantView {
-                tenant: key.tenant.as_deref()?,
-                waiting: self.waiters.jobs_in(key)?.len() as u64,
-                head: &self.jobs.get(head.rank.job)?.id,
-                gate: managed.awaited_gate(head),
-            })
+        let pool = self.windows.number(pool).unwrap_or_default();
+        let first = self.waiters.tenant_after(pool, &after.into());
+        core::iter::successors(first, move |last| self.waiters.tenant_after(pool, last))
+            .filter_map(move |tenant| self.tenant_view(pool, tenant))
+    }
+
+    fn tenant_view<'a>(
+        &'a self,
+        pool: ScopeNumber,
+        tenant: &'a Arc<str>,
+    ) -> Option<TenantView<'a>> {
+        let (head, gate) = self.waiters_view().first_head_of(pool, Some(tenant))?;
+        Some(TenantView {
+            tenant,
+            waiting: self.waiters.waiting_of(pool, tenant),
+            head: &self.jobs.get(head)?.id,
+            gate,
         })
     }
 }

@@ -13,7 +13,7 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
-    FORMAT_FIRST, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
+    FORMAT_FIRST, LANES, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
     QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS,
     SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
@@ -28,7 +28,9 @@ use crate::model::ledger::{
 use crate::model::named_quota::QuotaOptions;
 use crate::model::nesting::Nesting;
 use crate::model::pace::Pace;
-use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
+use crate::model::queue::{
+    FlowKey, FlowState, HeadGates, LaneMigration, ManagedQueue, QueueKey, Tagged,
+};
 use crate::model::quota::LaunchOptions;
 use crate::model::receipt::{Grants, Receipt};
 use crate::model::scope::{Gate, Scope, SplitOverride};
@@ -245,4 +247,10 @@ rows! {
     DeferredUsage((u64, u64), Cow<'a, DeferredUsage>) since VENDOR_CALLS;
     /// Which takes of a batch passed, by the number of its receipt, unless all did (S167).
     BatchGrants(u64, Cow<'a, Grants>) since BATCHES;
+    /// The move of queued jobs into lanes, while it lasts (S173).
+    LaneMigration(LaneMigration) since LANES;
+    /// The last start and the position of a flow that has several lanes (S171).
+    Flow(FlowKey, FlowState) since LANES;
+    /// A head whose rank follows its flow's position (S171).
+    Follower(FlowKey, JobNumber) since LANES;
 }

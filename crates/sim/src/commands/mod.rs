@@ -10,6 +10,7 @@ mod billing;
 mod client;
 pub(crate) mod family;
 mod inline;
+pub(crate) mod lanes;
 mod operator;
 mod permits;
 mod takes;
@@ -38,6 +39,7 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(admin::run(admin));
     clients.spawn(inline::run(client("inline")));
     clients.spawn(inline::hold(client("holder")));
+    clients.spawn(lanes::run(client("lanes")));
     clients.spawn(workers::run(client("workers")));
 
     let operator = client("operator");

@@ -127,10 +127,9 @@ impl Pool {
                 .has_own_pool(launch.parent.as_ref())
                 .then_some(spec);
             let order = order(priority, number);
-            let mut arrival = self
-                .gates()
-                .new_applicant(pool, interned, options, own_pool_spec, order)
-                .with_costs_max(submission.attributes);
+            let gates = self.gates();
+            let arrival = gates.new_applicant(pool, interned, options, own_pool_spec, order);
+            let mut arrival = gates.with_costs_max(arrival, submission.attributes);
             arrival.may_wait = timeout_s != Some(0);
             self.consider_now(&arrival, context);
         } else {

@@ -4,6 +4,7 @@ use crate::engine::Pool;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, EventKind, Node, ResolveLimits};
+use crate::model::format::Features;
 use crate::model::interned_spec::{InternedSpec, pool_name};
 use crate::model::job::{JobNumber, State, Unresolved};
 use crate::model::job_spec::{JobSpec, Source, SourcedLimit};
@@ -91,8 +92,8 @@ pub(crate) struct ResolvedLaunch {
     pub(crate) timeout_s: Option<u64>,
 }
 
-/// Rejects too many limits, and a queue limit without a job, rate or quota limit (S4).
-fn check_resolved(limits: &[SourcedLimit]) -> Result<(), Refusal> {
+/// Rejects too many limits, and before format 6 a queue limit without a job, rate or quota limit (S4).
+fn check_resolved(limits: &[SourcedLimit], features: Features) -> Result<(), Refusal> {
     let count = limits
         .iter()
         .filter(|it| it.limit.quota_name().is_none())
@@ -103,6 +104,9 @@ fn check_resolved(limits: &[SourcedLimit]) -> Result<(), Refusal> {
         return Err(Refusal::Invalid(InvalidField::new(
             "limits", given, allowed,
         )));
+    }
+    if features.waits_for_servers() {
+        return Ok(());
     }
     let queue = limits
         .iter()
@@ -310,10 +314,8 @@ impl Pool {
                 .gates()
                 .new_applicant(pool.unwrap_or_default(), interned, options, spec, order)
         };
-        self.gates().with_lender(
-            job.with_costs_max(submission.attributes),
-            submission.attributes,
-        )
+        let job = self.gates().with_costs_max(job, submission.attributes);
+        self.gates().with_lender(job, submission.attributes)
     }
 
     pub(crate) fn definition_of<'a>(
@@ -390,7 +392,7 @@ impl Pool {
             &self.header,
         );
         if !first_start {
-            check_resolved(&limits)?;
+            check_resolved(&limits, self.features())?;
         }
         if let Some(quota) = limits.iter().find_map(|it| it.limit.quota_name()) {
             self.definitions.quota_named(quota)?;

@@ -57,9 +57,9 @@ impl Pool {
                 Verdict::Started
             }
             Err(blocked) if self.gates().skips_head(job, blocked) => {
-                self.header.stats.skipped += 1;
+                self.header.stats.skipped += u64::from(blocked.reason() == Reason::RateLimited);
                 self.record_blocked(blocked, job, RateOutcome::Skipped, context);
-                self.end(number, Err(Reason::RateLimited), "".into(), context);
+                self.end(number, Err(blocked.reason()), "".into(), context);
                 Verdict::Aborted
             }
             Err(blocked) => {

@@ -86,7 +86,7 @@ impl Pool {
         if job.is_take() {
             return self.finish(number, interned, Ok(0), "".into(), None, context);
         }
-        self.windows.count_running(pool, job.needs_slot().into());
+        self.windows.count_running(pool, job.needs_slot.into());
         let server_id = server.and_then(|server| {
             self.fleet.apply(
                 server,

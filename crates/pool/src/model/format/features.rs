@@ -2,7 +2,7 @@
 
 use super::{
     ABANDONED_WORK, API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS,
-    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET,
+    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, LANES, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET,
     MISSED_START, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, SEPARATE_SENDERS,
     SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES,
     USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
@@ -330,5 +330,21 @@ impl Features {
     /// A vendor's responses slow the quota that made the call, instead of pacing rates (S157).
     pub(crate) fn has_slowdowns(self) -> bool {
         self.format >= VENDOR_CALLS
+    }
+
+    /// Jobs that need different gates wait in different queues, and a heavy job reserves a server
+    /// without a quota too (S169–S173).
+    pub(crate) fn has_lanes(self) -> bool {
+        self.format >= LANES
+    }
+
+    /// A mode, a `rate` limit or a `queue` limit alone lets a job wait for a server (S174).
+    pub(crate) fn waits_for_servers(self) -> bool {
+        self.format >= LANES
+    }
+
+    /// The mode of a `job` limit without a rate applies to its slots (S175).
+    pub(crate) fn has_slot_modes(self) -> bool {
+        self.format >= LANES
     }
 }

@@ -22,7 +22,7 @@ pub use features::Features;
 pub const FORMAT_FIRST: u32 = 1;
 
 /// The newest format that this binary supports.
-pub const FORMAT_LATEST: u32 = 5;
+pub const FORMAT_LATEST: u32 = 6;
 
 /// From this format on, audit records hold before and after values instead of text.
 pub const AUDIT_VALUES: u32 = 2;
@@ -130,6 +130,10 @@ const BILLING_KEYS: u32 = 5;
 
 /// From this format on, one command can have many takes or permits (S167, S168).
 pub const BATCHES: u32 = 5;
+
+/// From this format on, jobs wait in lanes, and a job with a mode or a `rate` limit waits for a worker
+/// (S169–S175).
+pub(crate) const LANES: u32 = 6;
 
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;

@@ -30,6 +30,9 @@ use alloc::vec::Vec;
 pub(crate) use capacity::selection::Request;
 pub(crate) use changes::ServerChange;
 
+/// How many servers `could_run` examines. Part of the format.
+const SCANNED_MAX: usize = 256;
+
 /// Invariants:
 /// - `capacity` reflects every server's row, because load, liveness and groups change only in
 ///   [`Fleet::apply`].
@@ -133,6 +136,28 @@ impl Fleet {
             last_pick: None,
             place: 0,
         })
+    }
+
+    /// Whether a server with one of these IDs or groups has room for a job of weight 1.
+    pub(crate) fn has_room_at(&self, targets: &[Box<str>]) -> bool {
+        let request = Request {
+            targets,
+            weight: 1,
+            algo: Algo::FewestJobs,
+            last_pick: None,
+            place: 0,
+        };
+        self.capacity.pick(&request).is_some()
+    }
+
+    /// Whether an available server could run these jobs once it has room. Assumes so if they target many.
+    pub(crate) fn could_run(&self, interned: &InternedSpec) -> bool {
+        let is_suitable = |server: &Server| {
+            let max_jobs = server.definition.max_jobs;
+            server.is_available() && max_jobs.is_none_or(|max| interned.rules.weight <= max)
+        };
+        let mut targeted = self.capacity.targeted(&interned.spec.targets).enumerate();
+        targeted.any(|(seen, it)| seen >= SCANNED_MAX || self.get(it).is_some_and(is_suitable))
     }
 
     pub(crate) fn rebuild_indexes(&mut self) {

@@ -8,7 +8,7 @@ use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Job, JobNumber, ScopeNumber, SpecNumber};
 use crate::model::named_quota::QuotaRate;
 use crate::model::nesting::Slot;
-use crate::model::queue::{QueueKey, QueueOwner};
+use crate::model::queue::{FlowKey, QueueKey, QueueOwner};
 use crate::model::queue_order::{job_of, order_of, priority_of};
 use crate::model::quota::{Cost, LaunchOptions};
 use crate::parts::gates::Gates;
@@ -22,6 +22,8 @@ pub(crate) struct Applicant {
     pub(crate) interned: Arc<InternedSpec>,
     pub(crate) options: Option<Arc<LaunchOptions>>,
     pub(crate) queue: QueueKey,
+    /// False for a take, and for a permit that borrowed a whole slot on format 4.
+    pub(crate) needs_slot: bool,
     /// The job's sort key in its queue.
     pub(crate) order: u64,
     /// Whether the job was requeued or retried, which exempts it from queue limits and `skip` (S15).
@@ -61,15 +63,10 @@ impl Applicant {
         self.interned.is_take
     }
 
-    /// False for a take and for a borrower of format 4, which share the queue of takes.
-    pub(crate) fn needs_slot(&self) -> bool {
-        !matches!(self.queue.owner, QueueOwner::Takes(_))
-    }
-
     /// Whether it needs a free slot of one of its pools, or of a tenant there.
     pub(crate) fn acquires_slot(&self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> bool {
         let mut borrowed = self.borrowed.iter().flat_map(|slots| slots.iter());
-        self.needs_slot() && !borrowed.any(|it| it.pool == pool && it.tenant.as_ref() == tenant)
+        self.needs_slot && !borrowed.any(|it| it.pool == pool && it.tenant.as_ref() == tenant)
     }
 
     /// Whether the job has launch options, such as a cost or tenant, or a quota (S64, S80).
@@ -109,16 +106,21 @@ impl Applicant {
         self.cost_max_of(unit) == Some(0) && self.cost_of_rate(window, unit) == 0
     }
 
-    /// Adds the maximum costs among a launch's attributes.
-    pub(crate) fn with_costs_max(mut self, attributes: &[Attribute]) -> Self {
-        self.costs_max = find_attribute!(attributes, CostsMax).cloned();
-        let mut costs = self.costs_max.iter().flat_map(|costs| costs.iter());
-        if costs.any(|cost| self.is_free_at(&cost.window, &cost.window))
-            && let QueueOwner::Pool(pool) = self.queue.owner
-        {
-            self.queue.owner = QueueOwner::Free(pool);
+    /// The units that it cannot spend.
+    pub(super) fn free_units(&self) -> impl Iterator<Item = &str> {
+        let costs = self.costs_max.iter().flat_map(|costs| costs.iter());
+        costs
+            .map(|cost| &*cost.window)
+            .filter(|unit| self.is_free_at(unit, unit))
+    }
+
+    pub(crate) fn flow(&self) -> FlowKey {
+        FlowKey {
+            pool: self.pool,
+            tenant: self.queue.tenant.clone(),
+            priority: self.priority(),
+            class: self.queue.owner.class(),
         }
-        self
     }
 
     /// The units that a start takes from a pool's or bucket's window, unless it is a quota's (S62).
@@ -140,7 +142,6 @@ impl Gates<'_> {
         let tenant = options.as_ref().and_then(|it| it.tenant.clone());
         let owner = match own_pool_spec.filter(|_| tenant.is_some()) {
             Some(spec) => QueueOwner::Spec(spec),
-            None if interned.is_take => QueueOwner::Takes(pool),
             None => QueueOwner::Pool(pool),
         };
         let ancestors = self.definitions.ancestors_of(pool).iter();
@@ -155,6 +156,7 @@ impl Gates<'_> {
             plan: None,
             ancestors: ancestors.collect(),
             pool,
+            needs_slot: !interned.is_take,
             interned,
             options,
             queue: QueueKey { owner, tenant },
@@ -168,6 +170,16 @@ impl Gates<'_> {
             costs_max: None,
         };
         self.look_up_plans(&mut job);
+        self.choose_queue(&mut job);
+        job
+    }
+
+    /// Adds the maximum costs among a launch's attributes.
+    pub(crate) fn with_costs_max(self, mut job: Applicant, attributes: &[Attribute]) -> Applicant {
+        if let Some(costs) = find_attribute!(attributes, CostsMax) {
+            job.costs_max = Some(Arc::clone(costs));
+            self.choose_queue(&mut job);
+        }
         job
     }
 
@@ -184,6 +196,7 @@ impl Gates<'_> {
         }
         (options.tenant, job.queue.tenant) = (tenant.cloned(), tenant.cloned());
         self.look_up_plans(job);
+        self.choose_queue(job);
     }
 
     fn look_up_plans(self, job: &mut Applicant) {
@@ -210,27 +223,15 @@ impl Gates<'_> {
             .has_own_pool(job.parent.as_deref())
             .then_some(job.terms);
         let attributes = self.jobs.attributes(number);
-        let mut job = Applicant {
+        let job = Applicant {
             is_requeued: job.put_back,
             may_wait: !attributes.contains(&Attribute::QueueTimeout(0)),
             ..self.new_applicant(pool, interned, options, spec, order_of(number, job))
+        };
+        let job = self.with_costs_max(job, attributes);
+        match find_attribute!(attributes, Borrows) {
+            Some(_) => self.with_nesting(job, self.jobs.nesting(number)),
+            None => job,
         }
-        .with_costs_max(attributes);
-        if find_attribute!(attributes, Borrows).is_some() {
-            match self.jobs.nesting(number) {
-                Some(nesting) => return job.with_nesting(nesting),
-                // Behind jobs that wait for a slot, it would wait for its own lender.
-                None => job.queue.owner = QueueOwner::Takes(pool),
-            }
-        }
-        job
-    }
-
-    /// The queue of a job that has a pool, unless that is the pool's queue without a tenant.
-    pub(crate) fn tenant_queue_of(self, number: JobNumber) -> Option<QueueKey> {
-        // Takes, nested permits and jobs with a cost of 0 always have options.
-        self.jobs.options(number)?;
-        let job = self.applicant(number)?;
-        (job.queue != QueueKey::without_tenant(job.pool)).then_some(job.queue)
     }
 }

@@ -17,7 +17,7 @@ use crate::parts::gates::needs::Need;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Blocked {
     pub(crate) gate: Gate,
-    /// The limit's mode, if the gate is a rate.
+    /// The mode of the job's limit at that gate.
     pub(crate) mode: Option<Mode>,
 }
 
@@ -62,6 +62,25 @@ impl<'a> Gates<'a> {
         place: u64,
         at: Instant,
     ) -> Result<Option<ServerNumber>, Blocked> {
+        self.check_buckets(interned, options, at)?;
+        if interned.spec.executor == Executor::Caller {
+            return Ok(None);
+        }
+        match self.pick(interned, place) {
+            Some(server) => Ok(Some(server)),
+            None => Err(Blocked {
+                gate: Gate::Server,
+                mode: None,
+            }),
+        }
+    }
+
+    pub(crate) fn check_buckets(
+        self,
+        interned: &InternedSpec,
+        options: Option<&LaunchOptions>,
+        at: Instant,
+    ) -> Result<(), Blocked> {
         for bucket in &interned.rules.buckets {
             let cost = options.map_or(1, |options| options.cost_of(&bucket.name));
             if let Some(number) = self.windows.number(&bucket.name)
@@ -73,16 +92,7 @@ impl<'a> Gates<'a> {
                 });
             }
         }
-        if interned.spec.executor == Executor::Caller {
-            return Ok(None);
-        }
-        match self.pick(interned, place) {
-            Some(server) => Ok(Some(server)),
-            None => Err(Blocked {
-                gate: Gate::Server,
-                mode: None,
-            }),
-        }
+        Ok(())
     }
 
     /// Checks the per-tenant slots and rates of the job's quota. They come first, so that a tenant at
@@ -231,12 +241,27 @@ impl<'a> Gates<'a> {
         count.is_some_and(|count| count > 0 && self.cost_at(job, number) > Some(count))
     }
 
-    /// Whether a rate in `skip` mode aborts this queued job. It spares a requeued job, and from
-    /// format 3 any job while the rate has a backoff (S15, S20, S96).
+    /// Whether a limit in `skip` mode aborts this queued job. It spares a requeued job. A backoff or
+    /// a paused pool must not empty the queue either (S15, S20, S96, S175).
     pub(crate) fn skips_head(self, job: &Applicant, blocked: Blocked) -> bool {
-        blocked.mode == Some(Mode::Skip)
-            && !job.is_requeued
-            && !(self.header.features().queued_jobs_outlast_backoffs()
-                && self.backs_off(blocked.gate))
+        let is_spared = || match blocked.gate {
+            Gate::Rate(_) => {
+                self.header.features().queued_jobs_outlast_backoffs()
+                    && self.backs_off(blocked.gate)
+            }
+            // The slot may be free again by the time that the job could run.
+            gate => self.is_stopped(job, gate) || !self.lacks_only_slots(job),
+        };
+        blocked.mode == Some(Mode::Skip) && !job.is_requeued && !is_spared()
+    }
+
+    fn lacks_only_slots(self, job: &Applicant) -> bool {
+        let now = self.header.now();
+        let is_callers = job.interned.spec.executor == Executor::Caller;
+        self.closed_tenant_rates(job, now).next().is_none()
+            && self
+                .shared_rates_of(job)
+                .all(|scope| self.is_open_for(job, scope, now))
+            && (is_callers || self.fleet.server_for(&job.interned).is_some())
     }
 }

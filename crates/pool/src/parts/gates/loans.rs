@@ -6,7 +6,6 @@ use super::{Applicant, Gates};
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::JobNumber;
 use crate::model::nesting::{Loan, Nesting, Slot};
-use crate::model::queue::QueueOwner;
 
 /// How many enclosing permits are searched for a slot. Part of the format.
 const DEPTH_MAX: usize = 64;
@@ -18,28 +17,27 @@ impl Applicant {
         self.pools()
             .flat_map(move |pool| tenants().map(move |tenant| Slot { pool, tenant }))
     }
-
-    pub(super) fn with_nesting(mut self, nesting: &Nesting) -> Self {
-        self.borrowed = Some(nesting.borrowed().cloned().collect());
-        if nesting.borrowed().next().is_some() {
-            self.queue.owner = QueueOwner::Borrower(self.pool, self.number());
-        }
-        self
-    }
 }
 
 impl Gates<'_> {
+    /// Adds a nested permit's loans. Without `nesting`, it is a borrower of format 4 and needs no slot.
+    pub(super) fn with_nesting(self, mut job: Applicant, nesting: Option<&Nesting>) -> Applicant {
+        job.needs_slot &= nesting.is_some();
+        job.borrowed = nesting.map(|nesting| nesting.borrowed().cloned().collect());
+        self.choose_queue(&mut job);
+        job
+    }
+
     /// Adds the slots that a launch's job would borrow from its enclosing permits.
-    pub(crate) fn with_lender(self, mut job: Applicant, attributes: &[Attribute]) -> Applicant {
+    pub(crate) fn with_lender(self, job: Applicant, attributes: &[Attribute]) -> Applicant {
         if find_attribute!(attributes, Borrows).is_none() {
             return job;
         }
         if !self.header.features().lends_single_slots() {
-            job.queue.owner = QueueOwner::Takes(job.pool);
-            return job;
+            return self.with_nesting(job, None);
         }
         let nesting = self.nesting_of(&job, self.enclosing_permit(&job, attributes));
-        job.with_nesting(&nesting)
+        self.with_nesting(job, Some(&nesting))
     }
 
     /// The innermost permit around a launch.

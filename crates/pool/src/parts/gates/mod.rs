@@ -13,6 +13,7 @@ mod levels;
 mod loans;
 mod needs;
 mod paces;
+mod queues;
 mod servers;
 mod slots;
 

@@ -345,7 +345,7 @@ impl<'a> Gates<'a> {
         })
     }
 
-    /// The mode of the job's limit at this gate, if it is a rate.
+    /// The mode of the job's limit at this gate.
     pub(crate) fn mode_at(self, job: &Applicant, gate: Gate) -> Option<Mode> {
         let rules = &job.interned.rules;
         match gate {
@@ -358,12 +358,13 @@ impl<'a> Gates<'a> {
                 let bucket = rules.buckets.iter().find(|bucket| bucket.name == *name);
                 bucket.map(|bucket| bucket.mode)
             }
-            Gate::Due
-            | Gate::Slot
-            | Gate::TenantSlot
-            | Gate::ParentSlot(_)
-            | Gate::ParentTenantSlot(_)
-            | Gate::Server => None,
+            Gate::Slot | Gate::TenantSlot | Gate::ParentSlot(_) | Gate::ParentTenantSlot(_) => {
+                // A job that still waits in a queue of format 5 was promised its slot.
+                let applies =
+                    self.header.features().has_slot_modes() && !job.queue.owner.predates_lanes();
+                job.interned.slot_mode().filter(|_| applies)
+            }
+            Gate::Due | Gate::Server => None,
         }
     }
 

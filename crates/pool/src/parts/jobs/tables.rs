@@ -6,6 +6,7 @@ use crate::model::attribute::Attribute;
 use crate::model::job::{Job, JobNumber, Params, PastAttempts, SpecNumber};
 use crate::model::job_spec::JobSpec;
 use crate::model::nesting::Nesting;
+use crate::model::queue::LaneMigration;
 use crate::model::quota::LaunchOptions;
 use crate::parts::jobs::Jobs;
 use crate::schema::tables::tables;
@@ -66,4 +67,8 @@ tables! {
     nestings: Table<JobNumber, Nesting> as Nesting(job, nesting),
         write |job, row| (*job, Cow::Borrowed(row)),
         read (job, nesting.into_owned());
+
+    lane_migration: Table<(), LaneMigration> as LaneMigration(progress),
+        write |(), progress| (progress.clone()),
+        read ((), progress);
 }

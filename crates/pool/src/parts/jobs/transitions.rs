@@ -7,6 +7,7 @@ use crate::model::job::{
     Attempt, End, Failure, Job, JobNumber, Note, RequeueCause, ScopeNumber, SpecNumber, State,
 };
 use crate::model::outcome::{JobStatus, Move, Reason};
+use crate::model::queue::LaneMigration;
 use crate::model::retention::Tier;
 use crate::model::time::Instant;
 use crate::parts::jobs::Jobs;
@@ -212,6 +213,23 @@ impl Jobs {
                 },
             );
         });
+    }
+
+    /// Lets a queued job wait at a limit in `skip` mode, as a requeued job does.
+    pub(crate) fn exempt_from_skip(&mut self, number: JobNumber) {
+        self.tables.jobs.change(&number, |job| job.put_back = true);
+    }
+
+    /// The first queued job that has not moved into its lane since the rise to format 6.
+    pub(crate) fn lane_migration(&self) -> Option<&LaneMigration> {
+        self.tables.lane_migration.get(&())
+    }
+
+    pub(crate) fn set_lane_migration(&mut self, progress: Option<LaneMigration>) {
+        match progress {
+            Some(progress) => self.tables.lane_migration.insert((), progress),
+            None => drop(self.tables.lane_migration.remove(&())),
+        }
     }
 
     /// Ends a job that is neither running nor in a queue. Returns the pool that it left, if it had one.

@@ -44,14 +44,17 @@ impl WaitersView<'_> {
             Ok(server) if ahead.is_none() => return Decision::Start(server),
             found if job.is_requeued => return Decision::Queue(found.err()),
             Err(blocked) if blocked.mode == Some(Mode::Skip) => {
-                return Decision::Abort(Reason::RateLimited);
+                return Decision::Abort(blocked.reason());
             }
             found => found.err(),
         };
         let mut head_blocker = || head_blocker(&self.gates.applicant(job_of(ahead?))?);
-        let own_queue = job.interned.rules.queue;
-        let is_at_wait =
-            |blocked: Blocked| self.gates.mode_at(job, blocked.gate) == Some(Mode::Wait);
+        let features = self.gates.header.features();
+        let own_queue = job.interned.queue_limit(features);
+        let is_at_wait = |blocked: Blocked| match blocked.gate {
+            Gate::Server => job.interned.waits_for_server(features),
+            gate => self.gates.mode_at(job, gate) == Some(Mode::Wait),
+        };
         // The rate may be open for this job but not for a costlier head in front of it, so `wait`
         // mode at the head's gate counts too (S64).
         let chooses_to_wait = own_queue.is_some()

@@ -183,11 +183,15 @@ impl Scheduler<'_> {
         if !self.waiters.has_managed_heads() {
             return;
         }
-        let (pools, waiters) = (self.definitions.subtree(pool), &*self.waiters);
-        let queues = pools.flat_map(|pool| waiters.queues_of(pool, Some(tenant)));
-        let queues = queues.filter_map(|key| waiters.tables.queues.get(&key));
-        let waiting = Vec::from_iter(queues.filter(|it| it.gate != Gate::Due).map(|it| it.head));
-        self.waiters.managed.to_recheck.extend(waiting);
+        for pool in self.definitions.subtree(pool) {
+            let waiters = &*self.waiters;
+            let queues = waiters.queues_of(pool, Some(tenant));
+            let queues = queues.take_while(|key| !key.owner.is_lane());
+            let queues = queues.filter_map(|key| waiters.tables.queues.get(&key));
+            let waiting = queues.filter(|it| it.gate != Gate::Due).map(|it| it.head);
+            let waiting = Vec::from_iter(waiting.chain(waiters.managed.obstructing(pool, tenant)));
+            self.waiters.managed.to_recheck.extend(waiting);
+        }
     }
 
     /// Rechecks the jobs that wait for a quota's slots after it has gained a descendant, whose
@@ -204,8 +208,16 @@ impl Scheduler<'_> {
     /// Call this after a start or charge in a quota, once the job has left its queue.
     pub(crate) fn quota_charged(&mut self, job: &Applicant) {
         if let Some(tenant) = &job.queue.tenant {
-            job.pools()
-                .for_each(|pool| self.recheck_tenant(pool, tenant));
+            for level in job.levels() {
+                let limits = level.tenant_limits();
+                // Released formats recheck anyway, which can wake a head sooner.
+                if limits.max.is_some()
+                    || !limits.rates.is_empty()
+                    || !self.header.features().has_lanes()
+                {
+                    self.recheck_tenant(level.pool, tenant);
+                }
+            }
         }
         self.pace_backlogs(job);
     }

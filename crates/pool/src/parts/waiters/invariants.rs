@@ -7,13 +7,13 @@ use alloc::string::String;
 use super::managed::oversized::Passed;
 use crate::collections::sorted::SortedSet;
 use crate::model::job::{ClassNumber, ScopeNumber, State};
-use crate::model::queue::QueueKey;
 use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::{Gate, Waits};
 use crate::parts::gates::Applicant;
-use crate::parts::waiters::WaitersView;
+use crate::parts::waiters::lanes::listed_queue;
 use crate::parts::waiters::statistics::demand::DemandIndex;
 use crate::parts::waiters::statistics::queue_ages::QueueAges;
+use crate::parts::waiters::{ManagedHead, WaitersView};
 
 impl WaitersView<'_> {
     pub(crate) fn check_invariants(self) -> Result<(), String> {
@@ -23,6 +23,7 @@ impl WaitersView<'_> {
         }
         self.check_classes()?;
         self.check_managed()?;
+        self.check_flows()?;
         self.check_head_rows()
     }
 
@@ -70,21 +71,21 @@ impl WaitersView<'_> {
         let Some(scope) = self.gates.windows.scope(pool) else {
             return Ok(());
         };
-        let managed = self
-            .waiters
-            .tables
-            .queues
-            .get(&QueueKey::without_tenant(pool));
+        let sole = self.waiters.sole_queue(pool);
+        let managed = sole
+            .as_ref()
+            .and_then(|it| self.waiters.tables.queues.get(it));
         let heads = (scope.head.map(|it| it.job), managed.map(|it| it.head));
-        let expected = match self.first_without_tenant(pool) {
-            Some((_, true)) => (
-                None,
-                self.find_head(&QueueKey::without_tenant(pool), &mut Passed::new())
-                    .map(job_of),
-            ),
-            first => (first.map(|(first, _)| job_of(first)), None),
+        let expected = match sole
+            .as_ref()
+            .and_then(|it| Some((it, self.first_of_sole(it)?)))
+        {
+            Some((sole, (_, true))) => (None, self.find_head(sole, &mut Passed::new()).map(job_of)),
+            first => (first.map(|(_, (first, _))| job_of(first)), None),
         };
-        if heads != expected {
+        // A dormant head is chosen again when it wakes.
+        let is_dormant = sole.is_some_and(|it| self.waiters.is_dormant(&it));
+        if heads != expected && !is_dormant {
             return Err(format!(
                 "{}: the head is not the first of the queue",
                 scope.name
@@ -106,7 +107,15 @@ impl WaitersView<'_> {
     }
 
     fn check_is_blocked(self, head: &Applicant) -> Result<(), String> {
-        if self.waiters.has_leftover_heads() || self.check_gates(head, 0, self.now()).is_err() {
+        // A reservation of a later head wakes nobody when it is made.
+        let awaits_offer = self.waiters.managed.get(head.number());
+        let awaits_offer = awaits_offer.is_some_and(ManagedHead::awaits_offer)
+            && self.gates.fleet.server_for(&head.interned).is_none();
+        if self.waiters.has_leftover_heads()
+            || self.check_gates(head, 0, self.now()).is_err()
+            || self.first_lacking_server(head).is_some()
+            || awaits_offer
+        {
             return Ok(());
         }
         Err(format!("{:?} waits although it could start", head.number()))
@@ -125,11 +134,12 @@ impl WaitersView<'_> {
         Ok(())
     }
 
-    /// Each tenant queue has a row, the index matches the rows, and every hold is in force (S64).
+    /// Each queue has a head, the index matches the rows, and every hold is in force (S64).
     fn check_managed(self) -> Result<(), String> {
-        let mut tenant_queues = self.waiters.tenant_queues.iter();
-        if let Some((key, _)) =
-            tenant_queues.find(|(key, _)| self.waiters.tables.queues.get(key).is_none())
+        let others = self.waiters.other_queues.iter().map(|(key, _)| key.clone());
+        let mut queues = others.chain(self.waiters.lanes.iter().map(listed_queue));
+        if let Some(key) =
+            queues.find(|key| self.head_of(key).is_none() && !self.gates.is_being_split(key))
         {
             return Err(format!("{key:?} has no head"));
         }
@@ -150,7 +160,7 @@ impl WaitersView<'_> {
             let first = self.find_head(key, &mut Passed::new());
             let head = managed.get(queue.head).filter(|head| {
                 (&head.job.queue, Some(head.job.order)) == (key, first)
-                    && head.rank == self.rank_of(&head.job)
+                    && managed.lines.rank(head.rank) == self.rank_of(&head.job)
                     && head.status == self.status_at(&head.job, queue.gate)
             });
             let Some(head) = head else {
@@ -167,6 +177,26 @@ impl WaitersView<'_> {
                 return Err(format!("the head of {key:?} must not hold its gates"));
             }
             self.check_is_blocked(&self.current(&head.job))?;
+        }
+        Ok(())
+    }
+
+    /// Only a flow with queued work has a row, and only its due heads follow it (S171).
+    fn check_flows(self) -> Result<(), String> {
+        let (waiters, tables) = (self.waiters, &self.waiters.tables);
+        if let Some((flow, _)) = tables
+            .flows
+            .iter()
+            .find(|(it, _)| !waiters.is_backlogged(it))
+        {
+            return Err(format!("{flow:?} outlived its queued jobs"));
+        }
+        for ((flow, job), ()) in tables.followers.iter() {
+            let queue = self.gates.queue_of(*job);
+            let head = queue.and_then(|queue| self.head_of(&queue));
+            if head != Some((*job, Gate::Due)) || tables.flows.get(flow).is_none() {
+                return Err(format!("{job:?} must not follow {flow:?}"));
+            }
         }
         Ok(())
     }

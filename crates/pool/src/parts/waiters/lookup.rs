@@ -2,17 +2,20 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::ops::Bound;
+use core::ops::{Bound, RangeInclusive};
 
 use crate::collections::merge::merge;
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;
 use crate::model::job::{JobNumber, ScopeNumber};
-use crate::model::queue::{ManagedQueue, QueueKey, QueueOwner, Reservation, queues_of};
+use crate::model::queue::{
+    FlowKey, Lane, ManagedQueue, QueueKey, QueueOwner, Reservation, queues_before_lanes,
+};
 use crate::model::queue_order::{job_of, order, order_of, priority_of};
 use crate::model::scope::{Gate, Head, Waits};
 use crate::model::time::Instant;
+use crate::parts::waiters::lanes::listed_queue;
 use crate::parts::waiters::managed::index::{ManagedHead, ManagedHeads};
 use crate::parts::waiters::{Waiters, WaitersView};
 
@@ -23,63 +26,89 @@ impl Waiters {
 
     /// The sort keys of the jobs in a queue.
     pub(crate) fn jobs_in(&self, queue: &QueueKey) -> Option<&Ranked> {
-        match queue {
-            QueueKey {
-                owner: QueueOwner::Pool(pool),
-                tenant: None,
-            } => self.scopes.get(pool).map(|known| &known.queue),
-            _ => self.tenant_queues.get(queue),
+        let pool = queue.owner.pool().filter(|_| queue.may_be_plain());
+        match pool.and_then(|pool| self.scopes.get(&pool)) {
+            Some(known) if known.is_main(queue) => Some(&known.queue).filter(|it| !it.is_empty()),
+            _ => self.other_queues.get(queue),
         }
     }
 
     /// The number of queued jobs in a pool, of all tenants.
     pub(crate) fn waiting_in(&self, pool: ScopeNumber) -> usize {
         let known = self.scopes.get(&pool);
-        known.map_or(0, |known| known.queue.len() + known.tenant_jobs.len())
+        known.map_or(0, |known| known.queue.len() + known.other_jobs.len())
     }
 
     /// The number of a tenant's jobs and takes that wait in a pool.
     pub(crate) fn waiting_of(&self, pool: ScopeNumber, tenant: &Arc<str>) -> u64 {
-        let queues = self.queues_of(pool, Some(tenant));
-        let lengths = queues.filter_map(|queue| self.jobs_in(&queue));
-        lengths.map(|jobs| jobs.len() as u64).sum()
+        let flows = FlowKey::all_of(pool, Some(tenant), i8::MIN..=i8::MAX);
+        self.flow_sizes.range(flows).map(|(_, jobs)| jobs).sum()
     }
 
-    /// The queues that a tenant, or the work without one, may have in a pool.
+    /// Whether one of a tenant's flows at one priority has queued work.
+    pub(super) fn has_work(&self, flows: RangeInclusive<FlowKey>) -> bool {
+        let first = flows.start();
+        let main =
+            (first.tenant.is_none() && first.class == 0).then(|| self.scopes.get(&first.pool));
+        main.flatten()
+            .is_some_and(|known| has_priority(&known.queue, first.priority))
+            || self.flow_sizes.range(flows).next().is_some()
+    }
+
+    pub(super) fn is_backlogged(&self, flow: &FlowKey) -> bool {
+        self.has_work(flow.clone()..=flow.clone())
+    }
+
+    /// The first tenant after this one that has queued work in a pool.
+    pub(crate) fn tenant_after(&self, pool: ScopeNumber, after: &Arc<str>) -> Option<&Arc<str>> {
+        let (_, last) = FlowKey::all_of(pool, Some(after), i8::MIN..=i8::MAX).into_inner();
+        let mut later = self
+            .flow_sizes
+            .range((Bound::Excluded(last), Bound::Unbounded));
+        let (flow, _) = later.next().filter(|(flow, _)| flow.pool == pool)?;
+        flow.tenant.as_ref()
+    }
+
+    /// The queues that a tenant, or the work without one, may have in a pool. There may be as many as jobs.
     pub(crate) fn queues_of(
         &self,
         pool: ScopeNumber,
         tenant: Option<&Arc<str>>,
-    ) -> impl Iterator<Item = QueueKey> {
-        let own = |job| (pool, tenant.cloned(), JobNumber(job));
-        let borrowers =
-            (!self.borrowers.is_empty()).then(|| self.borrowers.range(own(0)..=own(u64::MAX)));
-        let borrowers = borrowers.into_iter().flatten().map(borrower_queue);
-        queues_of(pool, tenant).into_iter().chain(borrowers)
+    ) -> impl Iterator<Item = QueueKey> + use<'_> {
+        let all = QueueOwner::Pool(pool)..=QueueOwner::Lane(pool, Lane::LAST);
+        let lanes = self.listed_queues(pool, tenant, all);
+        queues_before_lanes(pool, tenant).into_iter().chain(lanes)
     }
 
+    /// Whether work with a tenant, or a take, a borrower or free work, waits in a pool.
     pub(super) fn has_tenant_jobs(&self, pool: ScopeNumber) -> bool {
         let known = self.scopes.get(&pool);
-        known.is_some_and(|known| !known.tenant_jobs.is_empty())
+        known.is_some_and(|known| known.other_jobs.len() > known.other_lane_jobs)
     }
 
     /// Whether a queue has a job of this priority.
     pub(super) fn has_priority(&self, key: &QueueKey, priority: i8) -> bool {
-        let jobs = self.jobs_in(key);
-        let first = jobs.and_then(|jobs| jobs.first_from(order(priority, JobNumber(0))));
-        first.is_some_and(|first| priority_of(first) == priority)
+        self.jobs_in(key)
+            .is_some_and(|jobs| has_priority(jobs, priority))
     }
 
     pub(super) fn has_queued_at(&self, (pool, priority): (ScopeNumber, i8)) -> bool {
-        self.orders_in(pool).any(|jobs| {
-            jobs.first_from(order(priority, JobNumber(0)))
-                .map(priority_of)
-                == Some(priority)
-        })
+        self.orders_in(pool)
+            .any(|jobs| has_priority(jobs, priority))
     }
 
     /// The queues of a tenant in a pool, or else all of the pool's that are not dormant.
     pub(crate) fn queues_in(&self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> Vec<QueueKey> {
+        let mut queues = self.unsorted_queues_in(pool, tenant);
+        // Lanes are listed by their hashes, which must not decide who is ranked first.
+        if queues.iter().any(|queue| queue.owner.is_lane()) {
+            let first = |queue: &QueueKey| self.jobs_in(queue).and_then(Ranked::first);
+            queues.sort_by_cached_key(|queue| (queue.tenant.clone(), first(queue)));
+        }
+        queues
+    }
+
+    fn unsorted_queues_in(&self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> Vec<QueueKey> {
         if tenant.is_some() {
             return self.queues_of(pool, tenant).collect();
         }
@@ -91,12 +120,12 @@ impl Waiters {
             );
         }
         let mut queues = Vec::new();
-        for key in queues_of(pool, None) {
+        for key in queues_before_lanes(pool, None) {
             queues.push(key.clone());
             queues.extend(self.queues_after(key).cloned());
         }
-        let borrowers = self.borrowers.range((pool, None, JobNumber(0))..);
-        queues.extend(borrowers.take_while(|it| it.0 == pool).map(borrower_queue));
+        let lanes = self.lanes.range((pool, None, QueueOwner::Pool(pool))..);
+        queues.extend(lanes.take_while(|it| it.0 == pool).map(listed_queue));
         queues
     }
 
@@ -105,7 +134,7 @@ impl Waiters {
         self.scopes
             .get(&pool)
             .into_iter()
-            .flat_map(|known| [&known.queue, &known.tenant_jobs])
+            .flat_map(|known| [&known.queue, &known.other_jobs])
     }
 
     /// The queued jobs of a pool, of all tenants, by priority and launch order.
@@ -114,7 +143,7 @@ impl Waiters {
     }
 
     /// The non-empty queues of the same owner, for tenants with a greater name.
-    pub(crate) fn queues_after(&self, key: QueueKey) -> impl Iterator<Item = &QueueKey> {
+    fn queues_after(&self, key: QueueKey) -> impl Iterator<Item = &QueueKey> {
         let owner = key.owner;
         let later = self
             .tables
@@ -155,7 +184,9 @@ impl Waiters {
 
     /// Whether an entry reached its limit on evaluations while heads were still due.
     pub(crate) fn has_leftover_heads(&self) -> bool {
-        !self.candidates.is_empty() || self.managed.lines.may_have_next()
+        !self.candidates.is_empty()
+            || self.managed.lines.may_have_next()
+            || self.managed.offers.has_offers()
     }
 
     pub(super) fn has_rate_waiters(&self, scope: ScopeNumber) -> bool {
@@ -202,13 +233,29 @@ impl WaitersView<'_> {
         if let Some(managed) = self.waiters.tables.queues.get(queue) {
             return Some((managed.head, managed.gate));
         }
-        match (queue.owner, &queue.tenant) {
-            (QueueOwner::Pool(pool), None) => {
-                let head = self.gates.windows.scope(pool)?.head?;
-                Some((head.job, self.gate_of(head)))
-            }
-            _ => None,
-        }
+        let pool = queue.owner.pool().filter(|_| queue.may_be_plain())?;
+        // A plain head is in the only queue of its pool.
+        self.waiters.jobs_in(queue)?;
+        let head = self.gates.windows.scope(pool)?.head?;
+        Some((head.job, self.gate_of(head)))
+    }
+
+    /// The first head of a tenant, or of the work without one, and the gate that it waits for.
+    pub(crate) fn first_head_of(
+        self,
+        pool: ScopeNumber,
+        tenant: Option<&Arc<str>>,
+    ) -> Option<(JobNumber, Gate)> {
+        let managed = &self.waiters.managed;
+        let oldest = managed.lane_heads(pool, tenant, 0..u64::MAX).next();
+        let (job, gate) = match oldest {
+            Some(head) => (head.rank.job, head.status.gate()),
+            None => (self.waiters.queues_of(pool, tenant)).find_map(|it| self.head_of(&it))?,
+        };
+        Some((
+            job,
+            managed.get(job).map_or(gate, |it| managed.awaited_gate(it)),
+        ))
     }
 
     /// The first-ranked head of a pool, and the gate that it waits for.
@@ -220,10 +267,7 @@ impl WaitersView<'_> {
         match managed.first_in(pool) {
             Some(head) => Some((head.rank.job, managed.awaited_gate(head))),
             // A tenant's one-job pools share a queue, so its head may be in another pool (S69).
-            None => Some((
-                job_of(self.waiters.scopes.get(&pool)?.tenant_jobs.first()?),
-                Gate::Due,
-            )),
+            None => Some((self.waiters.queued_in(pool).next()?, Gate::Due)),
         }
     }
 
@@ -240,24 +284,34 @@ impl WaitersView<'_> {
         }
     }
 
-    /// The order of the pool's first job without a tenant, and whether it is a managed head (S64).
-    pub(super) fn first_without_tenant(self, pool: ScopeNumber) -> Option<(u64, bool)> {
-        let known = self.waiters.scopes.get(&pool)?;
-        let first = known.queue.first()?;
-        let options = self.gates.jobs.options(job_of(first));
+    /// The order of the first job of a pool's `sole_queue`, and whether it is a managed head (S64).
+    pub(super) fn first_of_sole(self, queue: &QueueKey) -> Option<(u64, bool)> {
+        let (gates, pool) = (self.gates, queue.owner.pool()?);
+        let first = self.waiters.jobs_in(queue)?.first()?;
+        let options = gates.jobs.options(job_of(first));
         let has_costs = options.is_some_and(|options| !options.costs.is_empty());
-        Some((
-            first,
-            has_costs
-                || !known.tenant_jobs.is_empty()
-                || self.gates.definitions.quota_at(pool).is_some(),
-        ))
+        // Only a managed head can reserve a server against lighter jobs.
+        let is_heavy = || {
+            let spec = gates.jobs.get(job_of(first)).map(|job| job.terms);
+            let spec = spec.and_then(|spec| gates.jobs.interner().get(spec));
+            spec.is_some_and(|it| it.is_heavy())
+        };
+        let is_managed = has_costs
+            || self.waiters.has_tenant_jobs(pool)
+            || gates.definitions.quota_at(pool).is_some()
+            || (queue.owner.is_lane() && is_heavy());
+        (!gates.is_being_split(queue)).then_some((first, is_managed))
+    }
+
+    /// Whether a queue goes to the back after a start, because other tenants or quotas compete (S69, S131).
+    pub(super) fn takes_turns(self, pool: ScopeNumber, queue: &QueueKey) -> bool {
+        queue.tenant.is_some()
+            || self.waiters.has_tenant_jobs(pool)
+            || self.gates.definitions.has_relatives(pool)
     }
 }
 
-fn borrower_queue((pool, tenant, job): &(ScopeNumber, Option<Arc<str>>, JobNumber)) -> QueueKey {
-    QueueKey {
-        owner: QueueOwner::Borrower(*pool, *job),
-        tenant: tenant.clone(),
-    }
+fn has_priority(jobs: &Ranked, priority: i8) -> bool {
+    let first = jobs.first_from(order(priority, JobNumber(0)));
+    first.is_some_and(|first| priority_of(first) == priority)
 }

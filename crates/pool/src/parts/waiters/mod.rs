@@ -1,7 +1,7 @@
 //! The queues, and the choice of which queued job to look at next (S19, S20).
 //!
-//! A pool has a queue for each tenant and one for jobs without a tenant. It has the same again for *takes*,
-//! which only use rates. A nested permit that has *borrowed* a slot has a queue to itself.
+//! A pool has a queue, called a *lane*, for each tenant and set of gates that jobs need. Work that can run thus
+//! never waits behind work that cannot. A nested permit that has *borrowed* a slot has a queue to itself.
 //! A tenant's jobs that each have a pool to themselves share one queue for their spec.
 //!
 //! A queue is sorted by *order*, one integer made of priority and launch number. Only its first job, the
@@ -12,13 +12,14 @@
 //!
 //! | Folder | Heads | Across queues |
 //! |---|---|---|
-//! | `managed` | Those with a cost or tenant, and all heads of a pool with a quota or a tenant's queue | By rank. A blocked head *holds* its gate against later jobs of either kind |
+//! | `managed` | Those with a cost, tenant or weight, and all heads of a pool with a quota or several queues | By rank. A blocked head *holds* its gate against later jobs of either kind |
 //! | `plain` | All others | By order. They hold nothing, and those alike move together |
 //!
 //! | File | Job |
 //! |---|---|
 //! | `admission` | Whether an arriving job starts, queues or is aborted |
 //! | `queues` | Adds and removes jobs, and keeps each head up to date |
+//! | `lanes` | Finds a tenant's lanes, and the one case in which a lane waits for another |
 //! | `wakeups`, `changes` | What other parts' changes mean for the heads |
 //! | `pass` | Hands out due heads one at a time. The caller starts or aborts them |
 //!
@@ -40,6 +41,7 @@
 mod admission;
 mod changes;
 mod invariants;
+mod lanes;
 mod lookup;
 mod managed;
 mod pass;
@@ -58,7 +60,7 @@ use alloc::sync::Arc;
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{JobNumber, ScopeNumber};
-use crate::model::queue::QueueKey;
+use crate::model::queue::{FlowKey, Lane, QueueKey, QueueOwner};
 use crate::model::share::AccountKey;
 use crate::model::time::Instant;
 use crate::parts::definitions::Definitions;
@@ -97,11 +99,12 @@ pub(crate) use statistics::OVERTAKING_RATIO;
 pub(crate) struct Waiters {
     tables: WaitersTables,
     scopes: SortedMap<ScopeNumber, Box<ScopeWaiters>>,
-    /// The sort keys of every queue's jobs. A pool's queue of jobs without a tenant is in `scopes`
-    /// instead.
-    tenant_queues: SortedMap<QueueKey, Ranked>,
-    /// The pool and tenant of each permit that waits in a queue of its own.
-    borrowers: SortedSet<(ScopeNumber, Option<Arc<str>>, JobNumber)>,
+    /// The sort keys of every queue's jobs, except for the one queue of each pool that is in `scopes`.
+    other_queues: SortedMap<QueueKey, Ranked>,
+    /// The lanes and borrowers' queues that have jobs, by pool and tenant.
+    lanes: SortedSet<(ScopeNumber, Option<Arc<str>>, QueueOwner)>,
+    /// The number of jobs in `other_queues`.
+    flow_sizes: SortedMap<FlowKey, u64>,
     queued_total: u64,
     /// Queued jobs by the end of their queue timeout.
     queue_deadlines: SortedSet<(Instant, JobNumber)>,
@@ -134,13 +137,18 @@ pub(crate) struct Waiters {
 /// What is known of one pool or bucket. It is created on first use and removed with the scope.
 #[derive(Debug, Default)]
 struct ScopeWaiters {
-    /// The sort keys of queued jobs without a tenant.
+    /// The sort keys of one queue without a tenant, which is the only queue of most pools. No decision
+    /// depends on which one that is.
     queue: Ranked,
-    /// The sort keys of queued jobs with a tenant, of takes, and of jobs that borrow a slot.
-    tenant_jobs: Ranked,
-    /// The number of tenant queues that the pool owns.
+    /// The lane that `queue` is, or `None` for the queue of format 5.
+    lane: Option<Lane>,
+    /// The sort keys of all other queued jobs.
+    other_jobs: Ranked,
+    /// How many of those are in further queues that could be `queue`.
+    other_lane_jobs: usize,
+    /// The number of tenants with queued work.
     tenants: u64,
-    /// The same including its queues of takes and borrowers.
+    /// The number of queues besides `queue`.
     queues: u64,
     /// The scope's entry in `openings`.
     opening: Option<Instant>,

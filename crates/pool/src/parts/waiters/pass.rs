@@ -45,12 +45,20 @@ impl Scheduler<'_> {
             }
             let managed = self.next_managed();
             let plain = self.waiters.candidates.first().map(|(order, ..)| *order);
-            if let Some(rank) = managed
+            let holder = self.next_server_holder();
+            if let Some(rank) = managed.into_iter().chain(holder).min()
                 && plain.is_none_or(|order| rank.order_bound() <= order)
             {
                 self.unpark_all(pass, rank.order_bound());
                 self.visit(budget);
+                if holder == Some(rank) {
+                    self.wake_server_holder(rank.job);
+                    continue;
+                }
                 self.update_job(rank.job);
+                if self.gives_way(rank.job) {
+                    continue;
+                }
                 if let Some(head) = self.waiters.managed.get(rank.job).required() {
                     return Some(DueHead {
                         job: head.job.clone(),

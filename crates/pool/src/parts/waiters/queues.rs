@@ -4,7 +4,7 @@ use crate::collections::violations::Required;
 use crate::model::attribute::find_attribute;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{QueueKey, QueueOwner};
-use crate::model::queue_order::{job_of, order_of};
+use crate::model::queue_order::{job_of, order_of, priority_of};
 use crate::model::scope::{Gate, Head, Waits};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::{Scheduler, Waiters};
@@ -15,33 +15,46 @@ impl Scheduler<'_> {
         let Some((queue, first)) = self.index_queued(number, pool, true).required() else {
             return false;
         };
+        let is_first = first.map(job_of) == Some(number);
+        if is_first && self.waiters.jobs_in(&queue).is_some_and(|it| it.len() == 1) {
+            self.lane_changed(&queue);
+        }
         if self.definitions.quota_at(pool).is_some() {
             // The head of a quota's queue is its first job that fits the rates, which may not be
             // `first`.
-            self.refresh_heads(pool, queue.as_ref(), first);
+            self.refresh_heads(pool, &queue, first);
             return self.waiters.managed.get(number).is_some();
         }
-        let is_first = first.map(job_of) == Some(number);
         // Most jobs queue behind another, which changes no head.
-        if is_first || queue.is_some() {
-            self.refresh_heads(pool, queue.as_ref(), first);
+        if is_first || !queue.may_be_plain() {
+            self.refresh_heads(pool, &queue, first);
         }
-        is_first
+        is_first && !self.gates().is_being_split(&queue)
     }
 
     /// Returns whether the job was in its queue, which one that admission aborts is not.
     pub(crate) fn dequeue(&mut self, number: JobNumber, pool: ScopeNumber) -> bool {
         let left = self.index_queued(number, pool, false);
+        let Some(priority) = self.jobs.get(number).required().map(|job| job.priority) else {
+            return false;
+        };
         if let Some((queue, first)) = &left {
-            self.refresh_heads(pool, queue.as_ref(), *first);
+            if first.is_none() {
+                self.lane_changed(queue);
+            }
+            self.waiters.close_flow(queue, priority);
+            self.refresh_heads(pool, queue, *first);
         }
-        if self.definitions.quota_at(pool).is_some()
-            && let Some(job) = self.jobs.get(number).required()
-        {
+        if self.definitions.quota_at(pool).is_some() {
             let tenant = self.jobs.launch_options(number).tenant.clone();
-            self.close_accounts(number, &(pool, job.priority, tenant));
+            self.close_accounts(number, &(pool, priority, tenant));
         }
         left.is_some()
+    }
+
+    /// Takes a job out of a queue that is being split into lanes. That queue has no head to replace.
+    pub(crate) fn split_off(&mut self, number: JobNumber, pool: ScopeNumber) {
+        self.index_queued(number, pool, false).required();
     }
 
     /// Makes a job that has just become a head wait for the gate that blocked its admission.
@@ -57,21 +70,30 @@ impl Scheduler<'_> {
     }
 
     /// Adds a job to its queue's indexes or removes it, or returns `None` if that changes nothing.
-    /// Returns the queue if it is one of `tenant_queues`, and the order of its first job.
+    /// Returns the queue, and the order of its first job.
     pub(super) fn index_queued(
         &mut self,
         number: JobNumber,
         pool: ScopeNumber,
         waits: bool,
-    ) -> Option<(Option<QueueKey>, Option<u64>)> {
+    ) -> Option<(QueueKey, Option<u64>)> {
         let job = self.jobs.get(number).required()?;
         let order = order_of(number, job);
-        let tenant_queue = self.gates().tenant_queue_of(number);
+        let queue = self.gates().queue_of(number)?;
         let waiters = &mut *self.waiters;
         let known = waiters.scopes.entry(pool).or_default();
-        let orders = match tenant_queue {
-            Some(_) => &mut known.tenant_jobs,
-            None => &mut known.queue,
+        if waits
+            && known.queue.is_empty()
+            && queue.may_be_plain()
+            && (known.other_lane_jobs == 0 || waiters.other_queues.get(&queue).is_none())
+        {
+            known.lane = queue.owner.lane();
+        }
+        let is_main = known.is_main(&queue);
+        let orders = if is_main {
+            &mut known.queue
+        } else {
+            &mut known.other_jobs
         };
         if waits && orders.insert(order) {
             waiters.queued_total += 1;
@@ -88,49 +110,57 @@ impl Scheduler<'_> {
         } else {
             return None;
         }
-        let first = match &tenant_queue {
-            Some(queue) => waiters.index_tenant_job(queue, order, waits),
-            None => orders.first(),
+        let (first, len) = if is_main {
+            (orders.first(), orders.len())
+        } else {
+            waiters.index_other_job(pool, &queue, order, waits)
         };
-        let without_tenant = QueueKey::without_tenant(pool);
-        let queue = tenant_queue.as_ref().unwrap_or(&without_tenant);
+        if len == usize::from(waits)
+            && matches!(queue.owner, QueueOwner::Lane(..) | QueueOwner::Borrower(..))
+        {
+            let lane = (pool, queue.tenant.clone(), queue.owner);
+            waiters.lanes.toggle(lane, waits);
+        }
         if waits {
-            waiters.forget_passed_from(queue, order);
+            waiters.forget_passed_from(&queue, order);
         }
         let interned = self.jobs.interned(job);
         waiters.demand.update(waits, &interned, (order, pool));
         if let Some(options) = self.jobs.options(number) {
-            waiters.costs.update(waits, queue, order, &options.costs);
+            waiters.costs.update(waits, &queue, order, &options.costs);
         }
         if let Some(costs) = find_attribute!(self.jobs.attributes(number), CostsMax) {
             waiters.costs.update_amounts(waits, pool, costs);
         }
-        Some((tenant_queue, first))
+        Some((queue, first))
     }
 
-    /// A tenant's queue also decides whether the head without a tenant is plain or managed.
-    fn refresh_heads(
+    /// Updates the head of a queue. Its jobs also decide whether the pool's other head can be plain.
+    pub(crate) fn refresh_heads(
         &mut self,
         pool: ScopeNumber,
-        tenant_queue: Option<&QueueKey>,
+        queue: &QueueKey,
         first: Option<u64>,
     ) {
-        if let Some(queue) = tenant_queue {
+        if self.waiters.sole_queue(pool).as_ref() != Some(queue) {
             self.refresh_managed(queue, first, true);
         }
         self.refresh_head_without_tenant(pool);
     }
 
-    /// Updates the head of the pool's queue without a tenant. A new head is due for evaluation.
+    /// Updates the head of the pool's jobs without a tenant, if they are in one queue, and otherwise
+    /// makes sure that none is plain. A new head is due for evaluation.
     pub(super) fn refresh_head_without_tenant(&mut self, pool: ScopeNumber) {
-        let (managed, first) = match self.view().first_without_tenant(pool) {
+        let sole = self.waiters.sole_queue(pool);
+        let (managed, first) = match sole.as_ref().and_then(|it| self.view().first_of_sole(it)) {
             Some((first, true)) => (Some(first), None),
             other => (None, other.map(|(first, _)| first)),
         };
-        if managed.is_some() || self.waiters.has_managed_heads() {
-            let has_turns =
-                self.waiters.has_tenant_jobs(pool) || self.definitions.has_relatives(pool);
-            self.refresh_managed(&QueueKey::without_tenant(pool), managed, has_turns);
+        if let Some(sole) = &sole
+            && (managed.is_some() || self.waiters.has_managed_heads())
+        {
+            let has_turns = self.view().takes_turns(pool, sole) || self.waiters.has_flow(pool);
+            self.refresh_managed(sole, managed, has_turns);
         }
         let head = self.windows.head(pool);
         if head.map(|head| head.job) == first.map(job_of) {
@@ -139,47 +169,59 @@ impl Scheduler<'_> {
         if let Some(head) = head {
             self.register(pool, head, false);
         }
-        let head = first.map(|order| Head {
+        let new = first.map(|order| Head {
             job: job_of(order),
             waits: Waits::Alone(Gate::Due),
         });
-        self.windows.set_head(pool, head);
-        if let Some(head) = head {
-            self.register(pool, head, true);
+        self.windows.set_head(pool, new);
+        if let Some(new) = new {
+            self.register(pool, new, true);
+        }
+        if let Some(head) = head.filter(|_| sole.is_none())
+            && let Some(queue) = self.gates().queue_of(head.job).required()
+        {
+            self.refit_queue(&queue);
         }
     }
 }
 
 impl Waiters {
-    /// Adds a job to a tenant's queue or removes it. Returns the order of the first job.
-    fn index_tenant_job(&mut self, queue: &QueueKey, order: u64, waits: bool) -> Option<u64> {
+    /// Adds a job to one of `other_queues` or removes it. Returns the order of the queue's first job,
+    /// and its length.
+    fn index_other_job(
+        &mut self,
+        pool: ScopeNumber,
+        queue: &QueueKey,
+        order: u64,
+        waits: bool,
+    ) -> (Option<u64>, usize) {
+        let added = if waits { 1 } else { -1 };
         self.count_backlog(queue, waits);
-        let jobs = self.tenant_queues.entry(queue.clone()).or_default();
-        let was_empty = jobs.is_empty();
+        if let Some(flow) = queue.flow(priority_of(order)) {
+            let size = self.flow_sizes.entry(flow.clone()).or_default();
+            *size = size.saturating_add_signed(added);
+            if *size == 0 {
+                self.flow_sizes.remove(&flow);
+            }
+        }
+        let jobs = self.other_queues.entry(queue.clone()).or_default();
         if waits {
             jobs.insert(order);
         } else {
             jobs.remove(order);
         }
-        let first = jobs.first();
-        if first.is_none() {
-            self.tenant_queues.remove(queue);
+        let (first, len) = (jobs.first(), jobs.len());
+        if len == 0 {
+            self.other_queues.remove(queue);
         }
-        if let QueueOwner::Borrower(pool, job) = queue.owner {
-            self.borrowers
-                .toggle((pool, queue.tenant.clone(), job), waits);
-        }
-        if let Some(known) = queue
-            .owner
-            .pool()
-            .and_then(|pool| self.scopes.get_mut(&pool))
-        {
-            let added = i64::from(was_empty) - i64::from(first.is_none());
-            known.queues = known.queues.saturating_add_signed(added);
-            if matches!(queue.owner, QueueOwner::Pool(_)) {
-                known.tenants = known.tenants.saturating_add_signed(added);
+        if let Some(known) = queue.owner.pool().and_then(|_| self.scopes.get_mut(&pool)) {
+            if len == usize::from(waits) {
+                known.queues = known.queues.saturating_add_signed(added);
+            }
+            if queue.may_be_plain() {
+                known.other_lane_jobs = known.other_lane_jobs.saturating_add_signed(added as isize);
             }
         }
-        first
+        (first, len)
     }
 }

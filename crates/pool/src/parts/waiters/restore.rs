@@ -45,6 +45,7 @@ impl Scheduler<'_> {
         for server in Vec::from_iter(self.fleet.iter().map(|(number, _)| number)) {
             self.offer_server(server);
         }
+        self.next_server_holder();
         // Every command ends with its rechecks done, and more of them could wake a head earlier.
         self.waiters.managed.to_recheck = SortedSet::default();
     }
@@ -59,6 +60,7 @@ impl Waiters {
     ) -> Vec<Row<'_>> {
         let tables = &self.tables;
         let mut rows = Vec::from_iter(tables.last_turn.get(&()).copied().map(Row::LastTurn));
+        let mut flows = BTreeSet::new();
         for &pool in pools {
             let clocks = tables.share_clocks.range((pool, i8::MIN)..=(pool, i8::MAX));
             rows.extend(clocks.map(|((_, priority), clock)| {
@@ -70,6 +72,15 @@ impl Waiters {
             rows.extend(accounts.map(|(key, balance)| Row::ShareAccount(key.clone(), *balance)));
         }
         for &job in jobs {
+            if let Some(flow) = self.managed.get(job).map(|head| head.job.flow())
+                && let Some(state) = tables.flows.get(&flow)
+            {
+                let follows = tables.followers.get(&(flow.clone(), job));
+                rows.extend(follows.map(|()| Row::Follower(flow.clone(), job)));
+                if flows.insert(flow.clone()) {
+                    rows.push(Row::Flow(flow, *state));
+                }
+            }
             let account = tables.head_accounts.get(&job);
             rows.extend(account.map(|account| Row::HeadAccount(job, account.clone())));
             if let Some(head) = self.managed.get(job)

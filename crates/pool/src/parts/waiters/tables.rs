@@ -4,7 +4,7 @@ use alloc::borrow::Cow;
 
 use crate::collections::table::Table;
 use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
-use crate::model::queue::{HeadGates, ManagedQueue, QueueKey, Tagged};
+use crate::model::queue::{FlowKey, FlowState, HeadGates, ManagedQueue, QueueKey, Tagged};
 use crate::model::scope::Gate;
 use crate::model::share::{AccountKey, ShareClock};
 use crate::model::time::Instant;
@@ -56,4 +56,12 @@ tables! {
     dormant_until: Table<ScopeNumber, Instant> as DormantUntil(pool, until),
         write |pool, until| (*pool, *until),
         read (pool, until);
+
+    flows: Table<FlowKey, FlowState> as Flow(key, state),
+        write |key, state| (key.clone(), *state),
+        read (key, state);
+
+    followers: Table<(FlowKey, JobNumber), ()> as Follower(flow, job),
+        write |(flow, job), ()| (flow.clone(), *job),
+        read ((flow, job), ());
 }

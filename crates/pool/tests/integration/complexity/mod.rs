@@ -5,6 +5,8 @@ mod backlog;
 mod edits;
 mod estimates;
 mod filters;
+mod lane_workload;
+mod lanes;
 mod named_quotas;
 mod tenants;
 mod workload;

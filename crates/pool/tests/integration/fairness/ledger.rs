@@ -26,14 +26,17 @@ pub(super) struct Needs {
 }
 
 impl Needs {
-    pub(super) fn of(work: &Work, quota: &Quota) -> Needs {
+    pub(super) fn of(work: &Work, quotas: &[Quota]) -> Needs {
         let mut needs = Needs::default();
-        if work.is_governed() {
-            let percent = quota.reserve_percent * u64::from(work.priority < 0);
-            needs.add_limits(work, "quota", (quota.max, &quota.rates), percent);
-            if let Some(tenant) = &work.tenant {
-                let limits = (quota.per_tenant.max, &*quota.per_tenant.rates);
-                needs.add_limits(work, &format!("tenant {tenant}"), limits, 0);
+        if let Some(own) = quotas.iter().find(|it| *it.name == work.pool) {
+            let is_level = |it: &&Quota| *it == own || own.options.parents.contains(&it.name);
+            for quota in quotas.iter().filter(is_level) {
+                let percent = quota.reserve_percent * u64::from(work.priority < 0);
+                needs.add_limits(work, &quota.name, (quota.max, &quota.rates), percent);
+                if let Some(tenant) = &work.tenant {
+                    let limits = (quota.per_tenant.max, &*quota.per_tenant.rates);
+                    needs.add_limits(work, &format!("{} of {tenant}", quota.name), limits, 0);
+                }
             }
         } else {
             let rates = Vec::from_iter(work.window.map(|it| it.of_unit("tokens")));
@@ -140,7 +143,7 @@ impl Meter {
 }
 
 pub(super) struct Ledger {
-    quota: Quota,
+    quotas: Vec<Quota>,
     meters: BTreeMap<String, Meter>,
     /// The running jobs under each concurrency limit.
     running: BTreeMap<String, u64>,
@@ -155,10 +158,10 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    pub(super) fn new(quota: &Quota, servers: &[(String, u64)]) -> Ledger {
+    pub(super) fn new(quotas: &[Quota], servers: &[(String, u64)]) -> Ledger {
         let idle = |(id, capacity): &(String, u64)| (id.clone(), (*capacity, 0));
         Ledger {
-            quota: quota.clone(),
+            quotas: quotas.to_vec(),
             meters: BTreeMap::new(),
             running: BTreeMap::new(),
             servers: servers.iter().map(idle).collect(),
@@ -226,7 +229,7 @@ impl Ledger {
     }
 
     fn launch(&mut self, job: usize, work: &Work) {
-        let needs = Needs::of(work, &self.quota);
+        let needs = Needs::of(work, &self.quotas);
         for need in &needs.rates {
             self.meters.entry(need.id.clone()).or_insert(Meter {
                 window: need.window,
@@ -277,12 +280,14 @@ impl Ledger {
         }
     }
 
-    /// The first job of each queue (S19, S69, S86).
+    /// The first job of each lane (S19, S169).
     fn heads(&self, jobs: &[Record]) -> Vec<usize> {
         let mut heads = BTreeMap::new();
         for &job in &self.waiting {
             let work = &jobs[job].work;
-            let queue = (&work.pool, &work.tenant, work.kind == Kind::Job);
+            let keys = BTreeSet::from_iter(work.keys.iter().map(|key| &key.name));
+            let gates = (work.kind == Kind::Job, keys, work.weight, &work.targets);
+            let queue = (&work.pool, &work.tenant, gates);
             let head = heads.entry(queue).or_insert(job);
             if work.priority > jobs[*head].work.priority {
                 *head = job;
@@ -333,16 +338,33 @@ impl Ledger {
             let shared = own.rates.iter().find(|it| it.id == need.id);
             shared.is_some_and(|it| self.opens_at(need, it.cost) > self.opens_at(need, 0))
         };
-        let takes_place = |(server, capacity, left): (&str, u64, u64)| {
-            let mut others = earlier().map(|it| &jobs[*it].work);
-            others.any(|it| targets(it, server) && (left + 1..=capacity).contains(&it.weight))
+        let earlier_heads = Vec::from_iter(earlier().copied());
+        let takes_place = |place| Self::is_claimed(place, &earlier_heads, jobs);
+        // The exception of xyOps (S170).
+        let lacks_worker = |other: &usize| {
+            let other = &jobs[*other].work;
+            (&other.pool, &other.tenant) == (&work.pool, &work.tenant)
+                && !work.is_governed()
+                && work.weight.min(other.weight) > 0
+                && self
+                    .servers_for(other)
+                    .all(|it| Self::is_claimed(it, heads, jobs))
         };
-        earlier().map(|it| &self.needs[*it]).any(|needs| {
-            needs.slots.iter().any(takes_last_slot) || needs.rates.iter().any(delays_rate)
-        }) || (work.weight > 0 && self.servers_for(work).all(takes_place))
+        earlier().any(lacks_worker)
+            || earlier().map(|it| &self.needs[*it]).any(|needs| {
+                needs.slots.iter().any(takes_last_slot) || needs.rates.iter().any(delays_rate)
+            })
+            || (work.weight > 0 && self.servers_for(work).all(takes_place))
+    }
+
+    /// Whether one of the `heads` could run on a server, but not in the room that a job would leave there.
+    fn is_claimed(place: (&str, u64, u64), heads: &[usize], jobs: &[Record]) -> bool {
+        let (server, capacity, left) = place;
+        let mut others = heads.iter().map(|it| &jobs[*it].work);
+        others.any(|it| targets(it, server) && (left + 1..=capacity).contains(&it.weight))
     }
 }
 
 fn targets(work: &Work, server: &str) -> bool {
-    work.target.as_ref().is_none_or(|it| it == server)
+    work.targets.is_empty() || work.targets.iter().any(|it| it == server)
 }

@@ -6,6 +6,7 @@
 mod backfill;
 pub(crate) mod driver;
 mod gates;
+mod lanes;
 mod ledger;
 mod mixed;
 mod properties;

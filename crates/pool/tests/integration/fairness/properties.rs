@@ -12,7 +12,7 @@ use fermata_pool::format::FORMAT_LATEST;
 const STEPS_PER_SNAPSHOT: u64 = 61;
 
 /// Runs a check on each seed.
-fn for_each_seed(test: &str, count: u64, check: impl Fn(&mut Random)) {
+pub(super) fn for_each_seed(test: &str, count: u64, check: impl Fn(&mut Random)) {
     struct Reproduction<'a>(&'a str, u64);
     impl Drop for Reproduction<'_> {
         fn drop(&mut self) {
@@ -20,7 +20,7 @@ fn for_each_seed(test: &str, count: u64, check: impl Fn(&mut Random)) {
             if std::thread::panicking() {
                 eprintln!(
                     "Reproduce with:\nFERMATA_MODEL_SEED={seed} FERMATA_MODEL_CASES=1 \
-                     cargo test -p fermata-pool --test integration fairness::properties::{test}"
+                     cargo test -p fermata-pool --test integration fairness::{test}"
                 );
             }
         }
@@ -42,11 +42,9 @@ struct Run {
 
 impl Run {
     fn new(workload: &Workload) -> Run {
-        let mut driver = Driver::with_quota(workload.quota.clone());
-        workload.start(&mut driver);
         Run {
-            driver,
-            ledger: Ledger::new(&workload.quota, &workload.servers),
+            driver: workload.driver(),
+            ledger: Ledger::new(&workload.quotas, &workload.servers),
             steps: 0,
         }
     }
@@ -63,10 +61,20 @@ impl Run {
 
 #[test]
 fn no_waste() {
-    for_each_seed("no_waste", 30, |random| {
+    check_no_waste("properties::no_waste", Workload::new);
+}
+
+/// The law of S169, with parents, tenants, keys, targets, weights and permits together.
+#[test]
+fn open_lanes_wait_only_for_what_earlier_jobs_hold() {
+    check_no_waste("properties::open_lanes", Workload::with_lanes);
+}
+
+fn check_no_waste(test: &str, workload: fn(&mut Random, &[i8]) -> Workload) {
+    for_each_seed(test, 30, |random| {
         // The ledger knows all ranks where the priorities differ.
         let priorities = random.pick(&[&[0][..], &[-1, 0], &[-4, -3, -2, -1, 0, 1, 2, 3, 4]]);
-        let mut run = Run::new(&Workload::new(random, priorities));
+        let mut run = Run::new(&workload(random, priorities));
         while run.driver.now < 20 * SECOND && run.steps < 1_000 {
             // The last instant before the next entry shows a missing deadline.
             let next_at = run.driver.next_at();
@@ -83,7 +91,7 @@ fn no_waste() {
 
 /// The longest wait of a head that ranks first: three waits for each of its gates.
 fn bound_when_first(work: &Work, workload: &Workload) -> i64 {
-    let Needs { rates, slots } = Needs::of(work, &workload.quota);
+    let Needs { rates, slots } = Needs::of(work, &workload.quotas);
     let for_rates: i64 = rates.iter().map(|it| it.window.length_us()).sum();
     let for_jobs = (slots.len() as i64 + i64::from(work.weight > 0)) * RUN_US_MAX;
     3 * (for_rates + for_jobs)
@@ -112,7 +120,7 @@ fn bound(work: &Work, workload: &Workload) -> i64 {
 
 #[test]
 fn no_starvation() {
-    for_each_seed("no_starvation", 40, |random| {
+    for_each_seed("properties::no_starvation", 40, |random| {
         let top = random.pick(&[-2, 0]);
         let workload = Workload::new(random, &[top - 1, top]);
         let mut run = Run::new(&workload);
@@ -140,8 +148,8 @@ fn no_starvation() {
 }
 
 #[test]
-fn jobs_without_costs_or_tenants_start_as_on_format_2() {
-    let test = "jobs_without_costs_or_tenants_start_as_on_format_2";
+fn plain_jobs_start_as_on_format_2() {
+    let test = "properties::plain_jobs_start_as_on_format_2";
     for_each_seed(test, 20, |random| {
         let mut workload = Workload::new(random, &[0, 0, 1]);
         workload.make_plain();

@@ -11,7 +11,7 @@ pub(crate) const SECOND: i64 = 1_000_000;
 
 pub(crate) const STYLES: [Style; 3] = [Style::Fixed, Style::Sliding, Style::TokenBucket];
 
-/// The name of the only quota.
+/// The name of the usual quota. Only the pools of quotas begin with it.
 pub(crate) const QUOTA: &str = "q";
 
 /// The settings of a rate. A token bucket's burst is its count.
@@ -91,7 +91,7 @@ pub(crate) struct Work {
     pub(crate) priority: i8,
     /// The weight on a server; 0 if the caller executes the job.
     pub(crate) weight: u64,
-    pub(crate) target: Option<String>,
+    pub(crate) targets: Vec<String>,
     /// How long the job runs, or how long the client of a take pauses afterwards.
     pub(crate) run_us: i64,
 }
@@ -111,7 +111,7 @@ impl Work {
             tenant: None,
             priority: 0,
             weight: 0,
-            target: None,
+            targets: Vec::new(),
             run_us: MS,
         }
     }
@@ -151,7 +151,7 @@ impl Work {
     }
 
     pub(crate) fn is_governed(&self) -> bool {
-        self.pool == QUOTA
+        self.pool.starts_with(QUOTA)
     }
 
     pub(crate) fn command(&self, id: &str) -> Command {
@@ -162,7 +162,7 @@ impl Work {
                 cost: self.keys[0].cost,
             })),
             Kind::Take | Kind::WaitingTake => {
-                let mut take = Box::new(QuotaUse::new(QUOTA));
+                let mut take = Box::new(QuotaUse::new(&self.pool));
                 take.costs = vec![self.token_cost(self.tokens)];
                 take.tenant = self.tenant.as_deref().map(Into::into);
                 take.priority = self.priority;
@@ -186,7 +186,10 @@ impl Work {
             id: id.into(),
             priority: Some(self.priority),
             limits: self.limits(),
-            targets: self.target.as_deref().map(|it| vec![it.into()]),
+            targets: Some(Vec::from_iter(
+                self.targets.iter().map(|it| it.as_str().into()),
+            ))
+            .filter(|it| !it.is_empty()),
             executor: (self.weight == 0).then_some(Executor::Caller),
             ..Launch::default()
         });
@@ -222,7 +225,7 @@ impl Work {
             ..JobLimit::default()
         });
         let queue = match self.is_governed() {
-            true => Limit::quota(QUOTA).kind,
+            true => Limit::quota(&self.pool).kind,
             false => LimitKind::Queue(QueueLimit { amount: 100_000 }),
         };
         let keys = self.keys.iter().map(|it| self.rate_limit(it));

@@ -2,7 +2,11 @@
 
 use super::driver::{Driver, Pace, Random};
 use super::work::{Kind, MS, STYLES, Window, Work};
+use fermata_pool::command::Command;
+use fermata_pool::format::FORMAT_LATEST;
+use fermata_pool::limits::Style;
 use fermata_pool::named_quota::Quota;
+use std::collections::BTreeSet;
 
 /// The longest that a job runs.
 pub(super) const RUN_US_MAX: i64 = 900 * MS;
@@ -15,7 +19,8 @@ pub(super) const TOKENS_MIN: u64 = 4;
 
 #[derive(Clone, Debug)]
 pub(super) struct Workload {
-    pub(super) quota: Quota,
+    /// The first is the one whose rates bound the costs. A parent follows its children.
+    pub(super) quotas: Vec<Quota>,
     pub(super) servers: Vec<(String, u64)>,
     /// A job without costs for each pool that has no quota.
     pools: Vec<Work>,
@@ -28,7 +33,9 @@ pub(super) struct Client {
     pub(super) work: Work,
     pub(super) in_flight: u64,
     /// Whether each request has a new tenant.
-    changes_tenant: bool,
+    pub(super) changes_tenant: bool,
+    /// Its jobs take turns at this many further keys, which never block.
+    lanes: u64,
 }
 
 fn window(random: &mut Random, (least, most): (u64, u64)) -> Window {
@@ -75,7 +82,7 @@ impl Workload {
         });
         let mut workload = Workload {
             pools: pools.collect(),
-            quota: quota(random),
+            quotas: vec![quota(random)],
             servers,
             keys,
             clients: Vec::new(),
@@ -86,20 +93,62 @@ impl Workload {
                 work: workload.request(random, priority),
                 in_flight: random.between(1, 4),
                 changes_tenant: random.one_in(8),
+                lanes: 0,
             };
             workload.clients.push(client);
         }
         workload
     }
 
-    /// Removes all costs, tenants and takes, and the clients of the quota.
+    /// Like `new`, with more lanes for each tenant, and often with two quotas under a parent.
+    pub(super) fn with_lanes(random: &mut Random, priorities: &[i8]) -> Workload {
+        let mut workload = Workload::new(random, priorities);
+        // Pacing delays jobs whose gates are open, and a token bucket is never paced (S135).
+        for rate in &mut workload.quotas[0].rates {
+            *rate = Window::new(rate.count, 1, Style::TokenBucket).of_unit(&rate.unit);
+        }
+        if random.one_in(2) {
+            let [mut sibling, mut parent] = [0, 1].map(|_| workload.quotas[0].clone());
+            (sibling.name, parent.name) = ("q-sibling".into(), "q-parent".into());
+            parent.max = random.pick(&[None, Some(2), Some(3)]);
+            sibling.options.parents = vec![parent.name.clone()];
+            workload.quotas[0].options.parents = vec![parent.name.clone()];
+            workload.quotas.extend([sibling, parent]);
+        }
+        let tenants = [None, Some("a".to_owned()), Some("b".to_owned())];
+        for client in &mut workload.clients {
+            if client.work.is_governed() {
+                client.work.pool = random.pick(&workload.quotas).name.into();
+            }
+            if client.work.kind == Kind::Job {
+                client.work.tenant = random.pick(&tenants);
+                client.lanes = random.pick(&[0, 0, 3, 40]);
+                client.in_flight = client.in_flight.max(client.lanes / 2);
+            }
+        }
+        workload
+    }
+
+    /// A driver with the quotas, servers and clients.
+    pub(super) fn driver(&self) -> Driver {
+        let mut driver = Driver::new(FORMAT_LATEST);
+        for quota in self.quotas.iter().rev().cloned() {
+            driver.apply(Command::put_quota(quota, None, Vec::new(), Vec::new()));
+        }
+        self.start(&mut driver);
+        driver
+    }
+
+    /// Removes all costs, tenants, takes and weights, and leaves one client in each pool without a quota.
     pub(super) fn make_plain(&mut self) {
         let is_job = |work: &Work| work.kind == Kind::Job && !work.is_governed();
-        self.clients.retain(|it| is_job(&it.work));
+        let mut pools = BTreeSet::new();
+        self.clients
+            .retain(|it| is_job(&it.work) && pools.insert(it.work.pool.clone()));
         for client in &mut self.clients {
             client.changes_tenant = false;
             (client.work.tenant, client.work.tokens) = (None, 1);
-            client.work.actual = None;
+            (client.work.actual, client.work.weight) = (None, client.work.weight.min(1));
             client.work.keys.iter_mut().for_each(|key| key.cost = 1);
         }
     }
@@ -126,7 +175,7 @@ impl Workload {
         if random.one_in(odds) {
             let (server, capacity) = random.pick(&self.servers);
             work.weight = cost(random, 1, capacity);
-            work.target = random.one_in(2).then_some(server);
+            work.targets = Vec::from_iter(random.one_in(2).then_some(server));
         }
         work.tenant = tenant(random);
         work.runs(random.between(50_000, RUN_US_MAX as u64) as i64)
@@ -145,15 +194,20 @@ impl Workload {
                 if client.changes_tenant && work.kind != Kind::KeyTake {
                     work = work.tenant(&format!("new{number}-{sent}"));
                 }
+                if client.lanes > 0 {
+                    let window = Window::new(1_000_000, 1, Style::Fixed);
+                    work = work.key(&format!("lane{}", sent % client.lanes), window, 1);
+                }
                 work.runs(random.between(longest / 2, longest) as i64)
             });
         }
     }
 
     fn governed(&self, random: &mut Random, priority: i8) -> Work {
-        let shared = self.quota.rates[0].count;
-        let unreserved = shared - self.quota.reserve(shared, priority);
-        let own = self.quota.per_tenant.rates.iter().map(|it| it.count);
+        let quota = &self.quotas[0];
+        let shared = quota.rates[0].count;
+        let unreserved = shared - quota.reserve(shared, priority);
+        let own = quota.per_tenant.rates.iter().map(|it| it.count);
         let most = own.fold(unreserved, u64::min);
         Work::in_quota(cost(random, TOKENS_MIN, most)).priority(priority)
     }

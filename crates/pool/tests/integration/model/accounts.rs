@@ -11,6 +11,7 @@ use super::coverage::Case;
 use super::families::lineage;
 use super::history::{Fact, Job, Model, Number, Scope};
 use super::job_spec;
+use super::lanes::{Position, lane_of};
 use super::named_quotas::{pool_id, rates_of, settings_of};
 use super::turns::{Head, Place, Queue, queue_of};
 
@@ -39,6 +40,8 @@ pub(crate) enum Booking {
     Closed(Tenant),
     /// The account is at most this (S136).
     Lowered(Tenant, i64),
+    /// A stalled tenant's account is at least the clock (S171).
+    Resumed(Tenant),
     /// Only a start has a tag.
     Added {
         tenant: Tenant,
@@ -51,11 +54,11 @@ pub(crate) enum Booking {
 /// A head's tag, and the place that it got for a turn.
 #[derive(Clone, Debug)]
 pub(crate) struct Placement {
-    job: Number,
-    ledger: Ledger,
-    tag: i64,
+    pub(crate) job: Number,
+    pub(crate) ledger: Ledger,
+    pub(crate) tag: i64,
     turn: Place,
-    place: Place,
+    pub(crate) place: Place,
 }
 
 /// A ledger as derived from the history.
@@ -91,6 +94,7 @@ impl Balances {
             Booking::ClockStarted | Booking::ClockStopped => {}
             Booking::Opened(tenant) => self.set(tenant, self.of(tenant), true),
             Booking::Lowered(tenant, most) => self.set(tenant, self.of(tenant).min(*most), true),
+            Booking::Resumed(tenant) => self.set(tenant, self.of(tenant).max(self.clock), true),
             Booking::Closed(tenant) => self.set(tenant, self.of(tenant), false),
             Booking::Added {
                 tenant,
@@ -245,7 +249,7 @@ impl Model {
         found
     }
 
-    fn placements(&self) -> Vec<&Placement> {
+    pub(crate) fn placements(&self) -> Vec<&Placement> {
         let mut placements: Vec<&Placement> = Vec::new();
         for fact in &self.facts {
             match fact {
@@ -267,18 +271,74 @@ impl Model {
     }
 
     fn placement(&self, job: &Job<'_>, turn: Place, starting: Option<Number>) -> Placement {
-        let mut others = self.placements();
-        let (ledger, tag) = match others.iter().find(|it| it.job == job.number) {
+        let (ledger, tag) = match self.placements().iter().find(|it| it.job == job.number) {
             Some(own) if own.turn == turn => return (*own).clone(),
             Some(own) => (own.ledger.clone(), own.tag),
-            None => {
-                let (ledger, tenant) = account_in(job, &self.account_pool(job, starting));
-                let balances = self.ledgers().remove(&ledger).unwrap_or_default();
-                let is_new = self.has_format(4) && !balances.accounts.contains_key(&tenant);
-                let share_us = self.share_us(job, &ledger.0, &[]) - i64::from(is_new);
-                (ledger, balances.of(&tenant) + share_us.max(1))
-            }
+            None => self.new_tag(job, &self.account_pool(job, starting), false),
         };
+        self.placed(job, (ledger, tag), turn)
+    }
+
+    /// Like `placement`, with the corrections of S171. `deposed` are the heads that have just left.
+    pub(crate) fn placement_in_flow(
+        &self,
+        job: &Job<'_>,
+        turn: Place,
+        starting: Option<Number>,
+        deposed: &[Number],
+    ) -> Placement {
+        let mut own = self.placement(job, turn, starting);
+        if lane_of(job).is_none() || self.placements().iter().any(|it| it.job == job.number) {
+            return own;
+        }
+        if own.ledger.0 == job_spec::pool_of(job) && self.is_stalled(job, deposed) {
+            own = self.placed(job, self.new_tag(job, &own.ledger.0, true), turn);
+        }
+        let ahead = self.position_ahead(job, &own.ledger, starting);
+        let behind = self.position_behind(job, &own.ledger, deposed);
+        let position = ahead.into_iter().fold((own.place, own.tag), Ord::max);
+        (own.place, own.tag) = behind.into_iter().fold(position, Ord::min);
+        own
+    }
+
+    /// The tag that a job would get from its tenant's account in this pool.
+    fn new_tag(&self, job: &Job<'_>, pool: &Scope, is_stalled: bool) -> (Ledger, i64) {
+        let (ledger, tenant) = account_in(job, pool);
+        let balances = self.ledgers().remove(&ledger).unwrap_or_default();
+        let is_new = self.has_format(4) && (is_stalled || !balances.accounts.contains_key(&tenant));
+        let share_us = self.share_us(job, pool, &[]) - i64::from(is_new);
+        let floor = if is_stalled { balances.clock } else { 0 };
+        (ledger, balances.of(&tenant).max(floor) + share_us.max(1))
+    }
+
+    /// The placement of a head under its flow's turn: a new one if its tenant has spent its tag (S171).
+    pub(crate) fn placement_after_start(&self, job: &Job<'_>, turn: Place) -> Placement {
+        let own = self.placement(job, self.turn(job), None);
+        let balances = self.ledgers().remove(&own.ledger).unwrap_or_default();
+        if own.tag > balances.of(&account_in(job, &own.ledger.0).1) {
+            return own;
+        }
+        self.placed(job, self.new_tag(job, &own.ledger.0, false), turn)
+    }
+
+    /// Gives a head its flow's position.
+    pub(crate) fn retag(&mut self, number: Number, (place, tag, clock): Position) {
+        let job = self.job(number);
+        let (ledger, tenant) = account_in(&job, &clock);
+        let placement = Placement {
+            job: number,
+            ledger: ledger.clone(),
+            tag,
+            turn: self.turn(&job),
+            place,
+        };
+        let opened = Fact::Booked(ledger, Booking::Opened(tenant));
+        self.facts.extend([opened, Fact::Placed(placement)]);
+        self.close_accounts();
+    }
+
+    fn placed(&self, job: &Job<'_>, (ledger, tag): (Ledger, i64), turn: Place) -> Placement {
+        let mut others = self.placements();
         others.retain(|it| it.ledger == ledger);
         others.sort_by_key(|it| (it.tag, it.place));
         let lower = others.iter().rfind(|it| it.tag < tag);
@@ -360,7 +420,8 @@ impl Model {
         heads.sort_by_cached_key(|head| {
             let queue = queue_of(&jobs[head.job]);
             let position = turned.iter().position(|it| *it == queue);
-            (position, self.creation_of(&queue.0), queue.1)
+            let age = queue.3.map(|_| jobs[head.job].order());
+            (position, self.creation_of(&queue.0), queue.1, age)
         });
         let (_, mut clocks) = self.accounts_in_use();
         clocks.retain(|ledger| !ledgers.contains_key(ledger));
@@ -368,10 +429,11 @@ impl Model {
         let mut facts = Vec::from_iter(clocks.into_iter().map(started));
         let placed = self.placements().into_iter().map(|it| it.job);
         let deposed = placed.filter(|job| heads.iter().all(|head| head.job != *job));
-        facts.extend(deposed.map(Fact::Deposed));
+        let deposed = Vec::from_iter(deposed);
+        facts.extend(deposed.iter().copied().map(Fact::Deposed));
         self.facts.extend(facts);
         for head in heads {
-            let facts = self.place(&self.job(head.job), starting);
+            let facts = self.place(&self.job(head.job), starting, &deposed);
             self.facts.extend(facts);
         }
         // A new head may continue the account of the job that has left.
@@ -394,13 +456,13 @@ impl Model {
     }
 
     /// The facts that fix the tag and place of a head, if it is new or has a new turn.
-    fn place(&self, job: &Job<'_>, starting: Option<Number>) -> Vec<Fact> {
+    fn place(&self, job: &Job<'_>, starting: Option<Number>, deposed: &[Number]) -> Vec<Fact> {
         let turn = self.turn(job);
         let is_current = |it: &&Placement| it.job == job.number && it.turn == turn;
         if job.quota.is_none() || self.placements().iter().any(is_current) {
             return Vec::new();
         }
-        let placement = self.placement(job, turn, starting);
+        let placement = self.placement_in_flow(job, turn, starting, deposed);
         let (ledger, tenant) = account_in(job, &placement.ledger.0);
         let balances = &self.ledgers()[&ledger];
         let has_debt =
@@ -413,6 +475,13 @@ impl Model {
         ];
         let cases = cases.into_iter().filter(|it| it.0);
         let mut facts: Vec<Fact> = cases.map(|it| Fact::Reached(it.1)).collect();
+        let is_new = self.placements().iter().all(|it| it.job != job.number);
+        if is_new && ledger.0 == job_spec::pool_of(job) && self.is_stalled(job, deposed) {
+            facts.push(Fact::Booked(
+                ledger.clone(),
+                Booking::Resumed(tenant.clone()),
+            ));
+        }
         facts.push(Fact::Booked(ledger, Booking::Opened(tenant)));
         facts.push(Fact::Placed(placement));
         facts

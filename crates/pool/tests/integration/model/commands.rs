@@ -3,6 +3,7 @@
 use super::families::with_options;
 use super::history::{Fact, Job, Lease, Model, Number, Phase, Plan};
 use super::job_spec;
+use super::lanes::Migration;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Algo, Command, EventKind, Executor, Holder, Launch, ResolveLimits};
 use fermata_pool::limits::{DURATION_S_MAX, Limit};
@@ -169,7 +170,7 @@ impl Model {
         }
         let queue_alone =
             job_spec::non_zero_queue(&limits).is_some() && job_spec::queue(&limits).is_none();
-        if queue_alone && !plan.first_start {
+        if queue_alone && !plan.first_start && !self.has_format(6) {
             return Err("invalid_request");
         }
         let number = self.jobs().len();
@@ -206,6 +207,9 @@ impl Model {
     ) -> Job<'a> {
         let mut job = Job::launched(self.jobs().len(), launch, plan, Lease::default());
         job.limits = Some(limits);
+        if self.has_format(6) {
+            job.migration = Migration::Done;
+        }
         job.govern(&self.facts, &self.quotas(), self.has_format(5));
         job
     }

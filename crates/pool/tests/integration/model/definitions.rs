@@ -108,6 +108,7 @@ impl Model {
                 self.configure(command);
                 // Ancestors get their clocks on format 5 (S144).
                 self.update_accounts(&[], None);
+                self.migrate_to_lanes();
                 Response::Done
             }
             other => self.presence_command(other),

@@ -12,6 +12,7 @@ use super::history::{
 };
 use super::holds::Hold;
 use super::job_spec;
+use super::lanes::{Migration, slot_mode, waits_for_server};
 use super::named_quotas::{
     is_tenant_backoff, is_tenant_window, pool_id, reserve_at, tenant_backoff_id,
 };
@@ -39,7 +40,9 @@ pub(crate) fn blocked_at(job: &Job<'_>, gate: Gate) -> Blocked {
     let rate = rates.find(|(scope, ..)| gate == Gate::Rate(scope.clone()));
     let is_backoff = job.quota.is_some()
         && (gate == Gate::Rate(job_spec::pool_of(job)) || is_tenant_backoff(&gate));
+    let is_slot = matches!(gate, Gate::Slot(_) | Gate::TenantSlot(_));
     let mode = match rate {
+        None if is_slot => slot_mode(job).filter(|_| job.migration == Migration::Done),
         None if is_backoff => job_spec::pool_mode(job.limits.expect("resolved")),
         rate => rate.and_then(|(_, _, mode)| mode),
     };
@@ -145,7 +148,7 @@ impl Model {
             .is_none_or(|max| self.slots_of_tenant(job, pool) < max)
     }
 
-    fn has_server(&self, job: &Job<'_>) -> bool {
+    pub(crate) fn has_server(&self, job: &Job<'_>) -> bool {
         job.plan.executor == Executor::Caller || !self.eligible(job).is_empty()
     }
 
@@ -281,9 +284,16 @@ impl Model {
             self.wake_holders();
             let (jobs, holds) = (self.jobs(), self.holds());
             let is_candidate = |head: &Head| self.is_candidate(head, &jobs[head.job], &holds);
-            match self.heads().into_iter().find(is_candidate) {
-                Some(head) => self.consider_head(head),
-                None => return,
+            let head = self.heads().into_iter().find(is_candidate);
+            let offer = self.first_offer();
+            match (
+                head,
+                offer.filter(|it| head.is_none_or(|head| *it < head.rank)),
+            ) {
+                (_, Some((.., job))) => self.accept_offer(job),
+                (Some(head), None) if self.gives_way(head) => {}
+                (Some(head), None) => self.consider_head(head),
+                (None, None) => return,
             }
         }
     }
@@ -312,10 +322,14 @@ impl Model {
                 // A backoff aborts no queued job (S96).
                 let backs_off =
                     matches!(&blocked.gate, Gate::Rate(it) if self.backoff(it).is_some());
-                if skips && !(backs_off && self.is_fair()) {
-                    return self.end(number, Err(Reason::RateLimited));
+                let is_spared = match &blocked.gate {
+                    Gate::Rate(_) => backs_off && self.is_fair(),
+                    gate => !skips || self.waits_for_slot_anyway(&self.job(number), gate),
+                };
+                if skips && !is_spared {
+                    return self.end(number, Err(blocked.reason()));
                 }
-                self.reach_if(skips, Case::SkipDuringBackoff);
+                self.reach_if(skips && backs_off, Case::SkipDuringBackoff);
                 self.throttle(Some(&blocked));
                 self.block(number, blocked.gate);
             }
@@ -366,6 +380,9 @@ impl Model {
                 && queue_of(other) == queue_of(job)
                 && !self.is_passed_over(other)
         });
+        if ahead.is_empty() {
+            ahead.extend(self.first_lacking_server(job));
+        }
         ahead
     }
 
@@ -373,16 +390,21 @@ impl Model {
     pub(crate) fn refusal(&self, job: &Job<'_>) -> Option<Reason> {
         let limits = job.limits.expect("resolved");
         let own = self.blocked(job);
-        if own.as_ref().is_some_and(|it| it.mode == Some(Mode::Skip)) {
-            return Some(Reason::RateLimited);
+        if let Some(skipped) = own.as_ref().filter(|it| it.mode == Some(Mode::Skip)) {
+            return Some(skipped.reason());
         }
         let head = || self.first_blocked(self.ahead_of(job)[0]);
         let gate = own.or_else(head).map(|blocked| blocked.gate);
         let blocked = || blocked_at(job, gate.clone().expect("the head cannot start"));
-        let own_max = job_spec::queue(limits).map(u64::from);
+        let own_max = match self.has_format(6) {
+            true => job_spec::non_zero_queue(limits),
+            false => job_spec::queue(limits),
+        };
+        let own_max = own_max.map(u64::from);
         let waits = own_max.is_some()
             || job_spec::quota_name(limits).is_some()
-            || blocked().mode == Some(Mode::Wait);
+            || blocked().mode == Some(Mode::Wait)
+            || self.has_format(6) && blocked().gate == Gate::Server && waits_for_server(job);
         let levels = self.queue_levels(job);
         let own_max = own_max.filter(|_| job.quota.is_none());
         if !waits || own_max == Some(0) || levels.iter().any(|level| level.quota.queue == 0) {

@@ -19,8 +19,9 @@ use super::accounts::{Booking, Ledger, Placement};
 use super::coverage::Case;
 use super::families::Level;
 use super::job_spec;
+use super::lanes::{Flow, FlowState, Migration};
 use super::reservations::Reservation;
-use super::turns::Queue;
+use super::turns::{Place, Queue};
 use super::windows::Window;
 
 /// A job's place in launch order.
@@ -146,6 +147,16 @@ pub(crate) enum Fact {
     /// Queues took one new turn at a priority (S69, S70).
     Turn(Vec<Queue>, i8),
     TurnLost(Queue, i8),
+    /// A head gave way outside a quota, and its lane took the flow's turn (S171).
+    TurnJoined(Queue, i8, Place),
+    /// A flow's state changed, or the flow became empty (S171).
+    Flow(Flow, Option<FlowState>),
+    /// A job that was queued at the rise to format 6 made progress toward its lane (S173).
+    Migrated(Number, Migration),
+    /// A job's mode does not abort it, as if it had been requeued (S173).
+    Exempted(Number),
+    /// From here on, a head may be managed because of its lane or weight (S169).
+    LanesCompete,
     /// A backoff's end changed, or it was cleared (S66).
     Backoff(Scope, Option<Instant>),
     /// An overrun of a job, or a take (S65, S72).
@@ -247,6 +258,7 @@ pub(crate) struct Job<'a> {
     /// That quota, and then its ancestors (S131).
     pub(crate) levels: Vec<Level<'a>>,
     pub(crate) has_relatives: bool,
+    pub(crate) migration: Migration,
     pub(crate) phase: Phase,
     /// When its queue timeout ends, unless it has been active (S88).
     pub(crate) queue_deadline: Option<Instant>,
@@ -310,6 +322,7 @@ impl<'a> Job<'a> {
             quota: None,
             levels: Vec::new(),
             has_relatives: false,
+            migration: Migration::Pending,
             phase: Phase::Queued,
             queue_deadline: plan.queue_timeout_s.map(|timeout_s| due.plus_s(timeout_s)),
             was_requeued: false,
@@ -473,7 +486,15 @@ impl Model {
                         job.lease.take_over(now, takeovers);
                     }
                 }
-                Fact::Configured(Command::RaiseFormat { to }) => format = format.max(*to),
+                Fact::Configured(Command::RaiseFormat { to }) => {
+                    if format < 6 && *to >= 6 {
+                        let others = jobs.iter_mut().filter(|job| !job.in_queue);
+                        others.for_each(|job| job.migration = Migration::Done);
+                    }
+                    format = format.max(*to);
+                }
+                Fact::Migrated(job, migration) => jobs[*job].migration = *migration,
+                Fact::Exempted(job) => jobs[*job].was_requeued = true,
                 Fact::Configured(command) => update_quotas(&mut quotas, command),
                 Fact::CallerSeen(job) => jobs[*job].lease.hear(now, takeovers),
                 Fact::Launched { job, request, plan } => {
@@ -482,6 +503,9 @@ impl Model {
                         seen_under: takeovers,
                     };
                     jobs.push(Job::launched(*job, request, plan, heard));
+                    if format >= 6 {
+                        jobs[*job].migration = Migration::Done;
+                    }
                 }
                 Fact::Resolved { job, limits } => jobs[*job].limits = Some(limits),
                 Fact::Warned {

@@ -7,6 +7,7 @@ use super::coverage::Case;
 use super::gates::{blocked_at, gates_of, wakes};
 use super::history::{Fact, Gate, Job, Model, Number, Wait, override_change};
 use super::job_spec;
+use super::lanes::{awaits_offer, obstructs_nobody};
 use super::named_quotas::{is_tenant_backoff, is_tenant_window, reserve_at};
 use super::turns::{Head, queue_of};
 use super::windows::Opening;
@@ -39,7 +40,10 @@ impl Model {
     fn shares(&self, holder: &Job<'_>, gate: &Gate, other: &Job<'_>) -> bool {
         let servers = |job: &Job<'_>| (job.plan.executor, job.plan.targets.clone(), job.weight());
         match gate {
-            Gate::Server => servers(holder) == servers(other),
+            Gate::Server => match (self.workers_of(holder), self.workers_of(other)) {
+                (None, None) => servers(holder) == servers(other),
+                (ours, theirs) => ours == theirs,
+            },
             // Only a hold blocks a take here (S86).
             Gate::Slot(pool) => other.is_under(pool) && holder.is_take() == other.is_take(),
             Gate::TenantSlot(pool) => {
@@ -225,6 +229,9 @@ impl Model {
 
     /// The gate that a head waits for, given the first that blocks it (S91).
     fn awaited(&self, job: &Job<'_>, first: &Gate) -> Gate {
+        if self.awaits_server_first(job) {
+            return Gate::Server;
+        }
         let Gate::Rate(scope) = first else {
             return first.clone();
         };
@@ -307,10 +314,16 @@ impl Model {
         let has_closed =
             |own: &Gate| is_tenant_gate(own) && !cleared.contains(own) && !self.is_open(job, own);
         let backs_off = matches!(&wait.gate, Gate::Rate(scope) if self.backoff(scope).is_some());
-        !is_tenant_gate(&wait.gate) && gates_of(job).iter().any(has_closed)
+        let is_harmless = obstructs_nobody(job, wait)
+            || wait.gate == Gate::Server && self.awaits_server_first(job);
+        !is_tenant_gate(&wait.gate) && !is_harmless && gates_of(job).iter().any(has_closed)
             || backs_off && (!wait.kept.is_empty() || wait.reservation.is_some())
             || self.is_paused_below(job, &wait.gate)
             || self.is_fair() && self.reservation_is_stale(job, wait)
+    }
+
+    fn has_opened(&self, job: &Job<'_>, gate: &Gate) -> bool {
+        !awaits_offer(job, gate) && self.is_open(job, gate)
     }
 
     /// Makes holders due, in launch order. The end of a reservation may open the server gate for the next one.
@@ -321,13 +334,13 @@ impl Model {
             let woken = waits.into_iter().find(|(head, wait)| {
                 let job = self.job(head.job);
                 !self.is_oversized(&job, &wait.gate)
-                    && (self.is_open(&job, &wait.gate) || self.must_reconsider(&job, wait))
+                    && (self.has_opened(&job, &wait.gate) || self.must_reconsider(&job, wait))
             });
             let Some((head, wait)) = woken else {
                 return;
             };
             let (job, gate) = (self.job(head.job), wait.gate.clone());
-            let has_opened = self.is_open(&job, &gate);
+            let has_opened = self.has_opened(&job, &gate);
             let clears = self.is_fair()
                 && match gate {
                     Gate::TenantSlot(_) => false,

@@ -3,6 +3,7 @@
 use super::gates::gates_of;
 use super::history::{Fact, Gate, Model, Number, Phase, Scope, Start, override_change};
 use super::job_spec;
+use super::lanes::awaits_offer;
 use super::turns::queue_of;
 use super::windows::Opening;
 use fermata_pool::limits::Style;
@@ -46,7 +47,14 @@ fn no_job_is_lost(model: &Model) -> Check {
         }
     }
     for head in model.heads() {
-        if model.first_blocked(head.job).is_none() {
+        let job = &jobs[head.job];
+        let awaits_offer = model
+            .waits_for(head.job)
+            .is_some_and(|it| awaits_offer(job, &it));
+        if model.first_blocked(head.job).is_none()
+            && model.first_lacking_server(job).is_none()
+            && !(awaits_offer && model.unreserved(job).is_empty())
+        {
             return Err(format!("{} waits, but could start", jobs[head.job].id()));
         }
     }

@@ -37,7 +37,7 @@ fn to_u32(number: u64) -> u32 {
     number.try_into().expect("a limit within its bounds")
 }
 
-fn job_limit(limits: &[Limit]) -> Option<&JobLimit> {
+pub(crate) fn job_limit(limits: &[Limit]) -> Option<&JobLimit> {
     limits.iter().find_map(|limit| match &limit.kind {
         LimitKind::Job(job) => Some(job),
         _ => None,

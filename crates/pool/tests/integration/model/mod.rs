@@ -5,13 +5,13 @@
 //! second pool is periodically restored from a snapshot and must stay byte-identical.
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
-//! [`turns`], [`holds`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
+//! [`turns`], [`lanes`], [`holds`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
 //! [`families`], [`sharing`], [`overrides`], [`apply`], [`retention`], [`commands`] and [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`],
 //! [`named_quota_scenarios`], [`family_scenarios`], [`override_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
 //! [`proposer`] turns them into entries, and [`run`] applies those. [`compare`], [`invariants`] and
 //! [`predictions`] check the results, and [`coverage`] checks that rare cases occurred.
 //!
-//! Generated scenarios start on format 1 or 2, and [`Upgrade`] takes two thirds of those that reach
+//! Generated scenarios start on format 1 or 2, and [`Upgrade`] takes most of those that reach
 //! format 2 on to the newest format. Those with families start on format 4 or the newest.
 //!
 //! `FERMATA_MODEL_CASES` sets the number of scenarios and `FERMATA_MODEL_SEED` their seed. A
@@ -33,6 +33,7 @@ mod history;
 mod holds;
 mod invariants;
 mod job_spec;
+mod lanes;
 mod named_quota_scenarios;
 mod named_quotas;
 mod override_scenarios;
@@ -98,31 +99,40 @@ enum Upgrade {
     AtOnce,
     /// In the second half, when the state holds rows of this format.
     Midway(u32),
+    /// At once to the format before the newest, and to the newest in the second half.
+    InTwoSteps,
 }
 
-const UPGRADES: [Upgrade; 3] = [Upgrade::Never, Upgrade::AtOnce, Upgrade::Midway(2)];
+const UPGRADES: [Upgrade; 5] = [
+    Upgrade::Never,
+    Upgrade::AtOnce,
+    Upgrade::Midway(2),
+    Upgrade::InTwoSteps,
+    Upgrade::AtOnce,
+];
 const FAMILY_UPGRADES: [Upgrade; 4] = [
     Upgrade::AtOnce,
     Upgrade::Midway(4),
-    Upgrade::AtOnce,
+    Upgrade::InTwoSteps,
     Upgrade::Never,
 ];
 
 impl Upgrade {
     /// Edits the entry at `position` of `length`, which is applied to a state on `format`.
     fn edit(self, commands: &mut Vec<Command>, format: u32, position: usize, length: usize) {
-        match self {
-            Upgrade::AtOnce => {
-                for command in commands.iter_mut() {
-                    if let Command::RaiseFormat { to: to @ 2.. } = command {
-                        *to = FORMAT_LATEST;
-                    }
-                }
+        let (at_once, midway_from) = match self {
+            Upgrade::Never => (None, None),
+            Upgrade::AtOnce => (Some(FORMAT_LATEST), None),
+            Upgrade::Midway(from) => (None, Some(from)),
+            Upgrade::InTwoSteps => (Some(FORMAT_LATEST - 1), Some(FORMAT_LATEST - 1)),
+        };
+        for command in commands.iter_mut() {
+            if let (Command::RaiseFormat { to: to @ 2.. }, Some(newer)) = (command, at_once) {
+                *to = newer;
             }
-            Upgrade::Midway(from) if format == from && position > length / 2 => {
-                commands.push(Command::RaiseFormat { to: FORMAT_LATEST });
-            }
-            Upgrade::Never | Upgrade::Midway(_) => {}
+        }
+        if midway_from == Some(format) && position > length / 2 {
+            commands.push(Command::RaiseFormat { to: FORMAT_LATEST });
         }
         if !matches!(self, Upgrade::Never) {
             commands.iter_mut().for_each(replace_budgets);
@@ -167,6 +177,9 @@ fn run_scenario(
         upgrade.edit(&mut entry.commands, run.pool.format(), position, length);
         workers::add_attributes(&mut entry.commands, run.pool.format(), position);
         run.apply(entry)?;
+        if run.is_paced() {
+            break;
+        }
         run.check_predictions(check_interval, &|at| proposer.stamp(at).boundaries)?;
     }
     coverage.add(&run.model);

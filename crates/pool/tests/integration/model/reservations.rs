@@ -14,7 +14,7 @@ pub(crate) struct Reservation {
 
 impl Model {
     /// The available servers that the job targets, by ID, with their load.
-    fn targeted(&self, job: &Job<'_>) -> Vec<(&ServerDefinition, u64)> {
+    pub(crate) fn targeted(&self, job: &Job<'_>) -> Vec<(&ServerDefinition, u64)> {
         let jobs = self.jobs();
         let load = |id: &str| {
             let held = jobs.iter().filter(|other| other.server() == Some(id));
@@ -68,9 +68,22 @@ impl Model {
             return free;
         }
         let last = others.iter().rfind(|(head, id)| {
-            self.rank(job) < head.rank && servers.iter().any(|it| *it.0.id == **id)
+            let yields = || self.would_abort(job) && !self.job(head.job).is_ranked();
+            (self.rank(job) < head.rank || yields()) && servers.iter().any(|it| *it.0.id == **id)
         });
         Vec::from_iter(last.map(|it| it.1.into()))
+    }
+
+    /// The servers that have room for a job, without what heads have reserved.
+    pub(crate) fn unreserved(&self, job: &Job<'_>) -> Vec<&ServerDefinition> {
+        let reservations = self.reservations();
+        let fits = |(server, load): &(&ServerDefinition, u64)| {
+            let reserver = reservations.iter().find(|it| *it.1 == *server.id);
+            let reserved = reserver.map_or(0, |(head, _)| self.job(head.job).weight());
+            let needed = load + reserved + job.weight();
+            server.max_jobs.is_none_or(|max| needed <= u64::from(max))
+        };
+        Vec::from_iter(self.targeted(job).into_iter().filter(fits).map(|it| it.0))
     }
 
     /// The servers that are large enough for a job and have a limit, by ID.

@@ -8,6 +8,7 @@ use fermata_pool::format::ATTRIBUTES;
 use fermata_pool::outcome::JobStatus;
 use fermata_pool::snapshot::{Restore, Row};
 use std::fmt::Write;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// How often the second pool is restored from a snapshot.
 const ENTRIES_PER_SNAPSHOT: usize = 7;
@@ -45,7 +46,10 @@ impl Run {
             0 => (&entry, &encoded),
             _ => (&encoded, &entry),
         };
-        let applied = self.pool.apply(index, for_pool);
+        // The pool asserts its own invariants, and such a failure needs the log too.
+        let apply = AssertUnwindSafe(|| self.pool.apply(index, for_pool));
+        let applied = catch_unwind(apply)
+            .map_err(|_| format!("the pool panicked at {entry:?}\n{}", self.transcript()))?;
         let predicted = predictions::matches_dry_run(&dry_run, &applied);
         self.restored.apply(index, for_restored);
         self.log.push(entry);
@@ -66,6 +70,15 @@ impl Run {
             .and_then(|()| compare::moves(&applied.moves, &self.pool))
             .and_then(|()| compare::openings(&mut self.openings, &self.model, &self.pool))
             .map_err(|error| format!("{error}\n{}", self.transcript()))
+    }
+
+    /// Whether a long queue has made the pool pace a rate (S135), which the model cannot follow.
+    pub(crate) fn is_paced(&mut self) -> bool {
+        let mut is_paced = false;
+        self.pool.begin_walk().expect("no other snapshot");
+        let mut note = |row: &Row<'_>| is_paced |= matches!(row, Row::Pace(..));
+        while self.pool.walk(usize::MAX, &mut note) {}
+        is_paced
     }
 
     /// Checks the pool's predictions.

@@ -98,7 +98,9 @@ impl Model {
             }
             Gate::Slot(pool) if !self.lacks_rates(&job) => {
                 let lightest = self.lightest_rival(holder, pool)?;
-                Some(self.move_before(&self.job(lightest), holder))
+                let mut facts = self.move_before(&self.job(lightest), holder);
+                facts.extend(self.exemption_from_flow(lightest));
+                Some(facts)
             }
             _ => None,
         }
@@ -131,6 +133,7 @@ impl Model {
             let is_relative = spans_children && other.is_under(pool);
             other.plan.priority == job.plan.priority
                 && !other.is_take()
+                && self.can_compete(other)
                 && self.waits_for(other.number).is_none()
                 && (other.quota == job.quota || (is_relative && can_use_slot(other)))
         };

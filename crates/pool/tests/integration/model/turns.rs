@@ -6,9 +6,10 @@ use fermata_pool::command::{Command, Executor};
 
 use super::history::{Fact, Gate, Job, Model, Number, Scope, override_change};
 use super::job_spec;
+use super::lanes::{Lane, Migration, flow_of, has_several_lanes, lane_of};
 
-/// A pool or a snapshot, a tenant, and whether the queue is that of takes (S86).
-pub(crate) type Queue = (Scope, Option<Arc<str>>, bool);
+/// A pool or a snapshot, a tenant, whether the queue is that of takes (S86), and a lane's gates (S169).
+pub(crate) type Queue = (Scope, Option<Arc<str>>, bool, Option<Lane>);
 
 /// How many jobs and turns there had been once a turn was taken. Without a turn, the job stands for
 /// itself.
@@ -27,7 +28,7 @@ fn turn_of(turns: &[Turn], job: &Job<'_>) -> Place {
 }
 
 /// Whether the job shares its queue with jobs of other pools.
-fn queues_by_snapshot(job: &Job<'_>) -> bool {
+pub(crate) fn queues_by_snapshot(job: &Job<'_>) -> bool {
     job.plan.options.tenant.is_some() && job_spec::pool_of(job).starts_with("job:")
 }
 
@@ -39,7 +40,12 @@ pub(crate) fn queue_of(job: &Job<'_>) -> Queue {
     } else {
         job_spec::pool_of(job)
     };
-    (owner, job.plan.options.tenant.clone(), job.is_take())
+    (
+        owner,
+        job.plan.options.tenant.clone(),
+        job.is_take(),
+        lane_of(job),
+    )
 }
 
 fn uses(job: &Job<'_>, scope: &str) -> bool {
@@ -53,14 +59,30 @@ fn tenants_wait_in(jobs: &[Job<'_>], pool: &Scope) -> bool {
     waiting.any(|job| job_spec::pool_of(job) == *pool)
 }
 
-/// Whether a queue can have a turn at this priority.
-fn takes_turns(jobs: &[Job<'_>], queue: &Queue, priority: i8) -> bool {
-    let mut waiting = jobs.iter().filter(|job| job.in_queue);
-    waiting
-        .find(|job| job.plan.priority == priority && queue_of(job) == *queue)
-        .is_some_and(|job| {
-            job.has_relatives || queue.1.is_some() || tenants_wait_in(jobs, &queue.0)
-        })
+/// Whether a job's queue goes to the back after a start.
+fn takes_turns(jobs: &[Job<'_>], job: &Job<'_>) -> bool {
+    job.has_relatives || job.tenant().is_some() || tenants_wait_in(jobs, &job_spec::pool_of(job))
+}
+
+/// The first job of a queue at this priority.
+fn first_at<'a>(jobs: &'a [Job<'a>], queue: &Queue, priority: i8) -> Option<&'a Job<'a>> {
+    let mut waiting = jobs.iter().filter(|job| job.is_waiting());
+    waiting.find(|job| job.plan.priority == priority && queue_of(job) == *queue)
+}
+
+fn is_managed(jobs: &[Job<'_>], job: &Job<'_>) -> bool {
+    let is_heavy = job.plan.executor == Executor::Server && job.weight() > 1;
+    !job.plan.options.costs.is_empty()
+        || job.quota.is_some()
+        || tenants_wait_in(jobs, &job_spec::pool_of(job))
+        || lane_of(job).is_some() && (is_heavy || has_several_lanes(jobs, job))
+}
+
+impl Job<'_> {
+    /// Whether it is queued, and could become a head.
+    fn is_waiting(&self) -> bool {
+        self.in_queue && self.migration != Migration::Splitting
+    }
 }
 
 /// The first job of a queue.
@@ -76,12 +98,14 @@ impl Model {
     pub(crate) fn has_options(&self) -> bool {
         self.facts.iter().any(|fact| match fact {
             Fact::Launched { plan, .. } => !plan.options.is_default(),
+            Fact::LanesCompete => true,
             other => matches!(other, Fact::Configured(Command::PutQuota { .. })),
         })
     }
 
     /// Records a fact, and what it means for turns and holds.
     pub(crate) fn push(&mut self, fact: Fact) {
+        self.note_competing_lanes(&fact);
         if !self.has_options() {
             return self.facts.push(fact);
         }
@@ -93,6 +117,8 @@ impl Model {
                 | Fact::Retried { .. }
                 | Fact::Ended { .. }
                 | Fact::Turn(..)
+                | Fact::TurnJoined(..)
+                | Fact::Migrated(..)
         );
         if !moves_jobs && override_change(&fact).is_none() {
             return self.push_waking(fact);
@@ -106,7 +132,9 @@ impl Model {
             _ => None,
         };
         let (before, queued) = (self.heads(), self.queued_pools());
+        let lanes = self.lanes();
         self.push_waking(fact);
+        self.follow_lanes(&lanes);
         let still_queued = self.queued_pools();
         let size = |pools: &[Scope], pool: &Scope| pools.iter().filter(|it| *it == pool).count();
         self.drop_lost_turns(|pool| size(&queued, pool) != size(&still_queued, pool));
@@ -131,11 +159,43 @@ impl Model {
         let (jobs, mut lost) = (self.jobs(), self.turns());
         let is_quota = |pool: &Scope| self.bucket_prefix_of_pool(pool).is_some();
         lost.retain(|((pool, ..), ..)| has_changed(pool) || !self.has_format(5) || !is_quota(pool));
-        lost.retain(|(queue, priority, ..)| !takes_turns(&jobs, queue, *priority));
+        lost.retain(|turn| !self.keeps_turn(&jobs, turn));
+        // A quota's edit or override may have made another job the head of a lane.
+        lost.extend(
+            self.turns()
+                .into_iter()
+                .filter(|it| self.is_outgrown(&jobs, it)),
+        );
         self.facts.extend(
             lost.into_iter()
                 .map(|(queue, priority, ..)| Fact::TurnLost(queue, priority)),
         );
+    }
+
+    fn keeps_turn(&self, jobs: &[Job<'_>], (queue, priority, _): &Turn) -> bool {
+        let Some(job) = first_at(jobs, queue, *priority) else {
+            return false;
+        };
+        let is_kept_by_lane = || {
+            let head = self.head_of_queue(jobs, queue).expect("a waiting job");
+            has_several_lanes(jobs, job) || is_managed(jobs, head) && self.has_flow(&queue.0)
+        };
+        takes_turns(jobs, job) || queue.3.is_some() && is_kept_by_lane()
+    }
+
+    /// Whether a lane's head was launched after its turn (S169).
+    fn is_outgrown(&self, jobs: &[Job<'_>], (queue, priority, (launched, _)): &Turn) -> bool {
+        let head = self
+            .head_of_queue(jobs, queue)
+            .filter(|_| queue.3.is_some());
+        head.is_some_and(|head| head.plan.priority == *priority && head.number >= *launched)
+    }
+
+    fn head_of_queue<'a>(&self, jobs: &'a [Job<'a>], queue: &Queue) -> Option<&'a Job<'a>> {
+        let waiting = jobs
+            .iter()
+            .filter(|job| job.is_waiting() && queue_of(job) == *queue);
+        waiting.min_by_key(|job| (self.is_passed_over(job), job.order()))
     }
 
     pub(crate) fn turn(&self, job: &Job<'_>) -> Place {
@@ -144,7 +204,13 @@ impl Model {
 
     /// The rank that a job has as a head, or would get.
     pub(crate) fn rank(&self, job: &Job<'_>) -> Rank {
-        self.rank_at(self.turn(job), job)
+        match job.quota {
+            Some(_) => {
+                let placement = self.placement_in_flow(job, self.turn(job), None, &[]);
+                (job.order().0, placement.place, placement.tag, job.number)
+            }
+            None => self.rank_at(self.turn(job), job),
+        }
     }
 
     fn rank_at(&self, turn: Place, job: &Job<'_>) -> Rank {
@@ -162,10 +228,14 @@ impl Model {
             match fact {
                 Fact::Launched { job, .. } => launched = *job + 1,
                 Fact::Turn(queues, priority) => {
-                    place += usize::from(!queues.is_empty());
+                    place += 1;
                     turns.retain(|it| !(queues.contains(&it.0) && it.1 == *priority));
                     let taken = queues.iter().cloned();
                     turns.extend(taken.map(|queue| (queue, *priority, (launched, place))));
+                }
+                Fact::TurnJoined(queue, priority, place) => {
+                    turns.retain(|it| (&it.0, it.1) != (queue, *priority));
+                    turns.push((queue.clone(), *priority, *place));
                 }
                 Fact::TurnLost(queue, priority) => {
                     turns.retain(|it| (&it.0, it.1) != (queue, *priority));
@@ -179,7 +249,7 @@ impl Model {
     /// The head of every queue, by rank.
     pub(crate) fn heads(&self) -> Vec<Head> {
         let jobs = self.jobs();
-        let mut waiting: Vec<&Job<'_>> = jobs.iter().filter(|job| job.in_queue).collect();
+        let mut waiting: Vec<&Job<'_>> = jobs.iter().filter(|job| job.is_waiting()).collect();
         waiting.sort_by_cached_key(|job| (self.is_passed_over(job), job.order()));
         let (turns, mut queues, mut heads) = (self.turns(), Vec::new(), Vec::new());
         for job in waiting {
@@ -189,9 +259,7 @@ impl Model {
                 heads.push(Head {
                     rank: self.rank_at(turn_of(&turns, job), job),
                     job: job.number,
-                    is_managed: !job.plan.options.costs.is_empty()
-                        || job.quota.is_some()
-                        || tenants_wait_in(&jobs, &job_spec::pool_of(job)),
+                    is_managed: is_managed(&jobs, job),
                 });
             }
         }
@@ -232,7 +300,8 @@ impl Model {
             if own.1.is_none() || queue.1 != own.1 || other.plan.priority != priority {
                 continue;
             }
-            if self.is_fair() && head.rank < first.rank {
+            let is_same_flow = queue.3.is_some() && flow_of(other) == flow_of(started);
+            if is_same_flow || self.is_fair() && head.rank < first.rank {
                 continue;
             }
             let contended = self.contended_by(started, other);
@@ -241,9 +310,19 @@ impl Model {
                 queues.push(queue);
             }
         }
-        if !queues.contains(&own) && takes_turns(&jobs, &own, priority) {
+        let has_turns = takes_turns(&jobs, started);
+        if !queues.contains(&own) && has_turns && first_at(&jobs, &own, priority).is_some() {
             queues.push(own);
         }
-        self.push(Fact::Turn(queues, priority));
+        let is_tracked = self.tracks_flow(&jobs, started);
+        let takes_turn = !queues.is_empty() || has_turns && is_tracked;
+        if is_tracked {
+            let taken = self.facts.iter().filter(|it| matches!(it, Fact::Turn(..)));
+            let turn = has_turns.then(|| (jobs.len(), taken.count() + 1));
+            self.record_start(first.job, turn);
+        }
+        if takes_turn {
+            self.push(Fact::Turn(queues, priority));
+        }
     }
 }

@@ -32,8 +32,15 @@ fn run(cluster: &mut Cluster, count: usize) -> String {
 #[test]
 fn a_tenant_that_waits_for_its_own_rate_blocks_nobody() {
     on_each_format(|formats| {
-        for (has_tenants, expected) in [(false, &["a0"][..]), (true, &["a0", "b0"])] {
+        for has_tenants in [false, true] {
             let mut cluster = Cluster::new(formats);
+            // Before lanes, only a tenant separated the jobs of one pool.
+            let is_separate = has_tenants || cluster.pool.format() >= 6;
+            let expected = if is_separate {
+                &["a0", "b0"][..]
+            } else {
+                &["a0"]
+            };
             cluster.define("e", slots(amount(10)));
             for (tenant, count) in [("a", 2), ("b", 1)] {
                 launch(&mut cluster, tenant, count, |_, mut job| {

@@ -75,8 +75,14 @@ fn assert_jobs(pool: &Pool, prefix: &str) {
     for name in ["acme-1", "acme-2", "bolt-1", "core-1"] {
         assert_eq!(standing(name), Standing::Queued, "{name}");
     }
-    for name in ["mixed-1", "mixed-2", "mixed-3", "mixed-4", "mixed-5"] {
-        assert_eq!(standing(name), Standing::Queued, "{name}");
+    let mixed = ["mixed-1", "mixed-2", "mixed-3", "mixed-4", "mixed-5"].into_iter();
+    let started = Vec::from_iter(mixed.filter(|name| standing(name) != Standing::Queued));
+    if pool.format() == RELEASE.format {
+        assert_eq!(started, [""; 0]);
+    } else {
+        // In their own lanes, they no longer wait for the key of the first (S169).
+        assert_eq!(started, ["mixed-2", "mixed-5"]);
+        assert!(started.iter().all(|name| !standing(name).is_final()));
     }
 
     let inner = pool.job_attributes(pool.job(&id("inner")).unwrap().number);

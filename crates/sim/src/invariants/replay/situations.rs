@@ -9,11 +9,12 @@ use fermata_pool::outcome::{JobStatus, Reason};
 
 use super::readings::{Start, Step, lender_of};
 use crate::commands::family::{self, PARENT, TENANTS};
+use crate::commands::lanes;
 
 type Test = fn(&Step, &Pool) -> bool;
 
 /// Each situation's name, and whether an entry has it.
-const SITUATIONS: [(&str, Test); 10] = [
+const SITUATIONS: [(&str, Test); 11] = [
     ("full", |step, _| {
         let mut readings = step.after.values();
         readings.any(|it| it.queued > 0 && it.slots > 0 && it.max == Some(it.slots))
@@ -63,6 +64,14 @@ const SITUATIONS: [(&str, Test); 10] = [
         let scopes = TENANTS.map(|tenant| family::tenant_scope(family::CHAT, tenant));
         let mut scopes = scopes.iter();
         scopes.any(|scope| pool.backoff_until(scope, step.applied.at).is_some())
+    }),
+    ("passed-stuck-lanes", |step, pool| {
+        let mut moves = step.applied.moves.iter();
+        let is_queued = |job: &&str| pool.standing(job) == Some(JobStatus::Queued);
+        moves.any(|moved| {
+            lanes::is_passer(pool, &moved.job)
+                && matches!(moved.standing, JobStatus::Starting { .. })
+        }) && lanes::STUCK.iter().all(is_queued)
     }),
 ];
 

@@ -4,7 +4,7 @@
 //! descendant quota also *pins* the account from which its finish tag was computed.
 
 use crate::model::job::{JobNumber, ScopeNumber};
-use crate::model::queue::ManagedQueue;
+use crate::model::queue::{FlowKey, FlowPosition, ManagedQueue, Tagged};
 use crate::model::quota::Cost;
 use crate::model::share::{AccountKey, SHARE_US_MAX, ShareClock};
 use crate::parts::gates::Applicant;
@@ -18,13 +18,29 @@ impl Scheduler<'_> {
         let tagged = self
             .view()
             .tagged_at(job, &account, queue.turn_at(job.priority()));
-        let waiters = &mut *self.waiters;
-        waiters.tables.head_tags.insert(queue.head, tagged);
-        if account.0 != job.pool && waiters.account_pins.insert((account.clone(), queue.head)) {
-            waiters
-                .tables
-                .head_accounts
-                .insert(queue.head, account.clone());
+        if let Some(resumed) = self.view().resumed_balance(job, &account) {
+            let accounts = &mut self.waiters.tables.share_accounts;
+            accounts.change(&account, |balance| *balance = resumed);
+        }
+        self.store_tag(job, account, tagged);
+    }
+
+    /// Gives a head another tag, which may come from its tenant's account in another quota.
+    pub(super) fn retag_head(&mut self, job: &Applicant, position: FlowPosition) {
+        let (number, account) = (job.number(), job.account_in(position.clock));
+        let pinned = self.waiters.tables.head_accounts.remove(&number);
+        if let Some(pinned) = &pinned {
+            self.waiters.account_pins.remove(&(pinned.clone(), number));
+        }
+        self.store_tag(job, account, position.tagged);
+        pinned.inspect(|pinned| self.close_account(pinned));
+    }
+
+    fn store_tag(&mut self, job: &Applicant, account: AccountKey, tagged: Tagged) {
+        let (waiters, number) = (&mut *self.waiters, job.number());
+        waiters.tables.head_tags.insert(number, tagged);
+        if account.0 != job.pool && waiters.account_pins.insert((account.clone(), number)) {
+            waiters.tables.head_accounts.insert(number, account.clone());
         }
         if waiters.tables.share_accounts.get(&account).is_none() {
             let balance = waiters.balance_of(&account);
@@ -87,11 +103,8 @@ impl Scheduler<'_> {
 
     fn close_account(&mut self, account: &AccountKey) {
         let (waiters, (pool, priority, tenant)) = (&mut *self.waiters, account);
-        if waiters.first_pinned_from(account) == Some(account)
-            || waiters
-                .queues_of(*pool, tenant.as_ref())
-                .any(|it| waiters.has_priority(&it, *priority))
-        {
+        let flows = FlowKey::all_of(*pool, tenant.as_ref(), *priority..=*priority);
+        if waiters.first_pinned_from(account) == Some(account) || waiters.has_work(flows) {
             return;
         }
         if let Some(balance) = waiters.tables.share_accounts.remove(account) {
@@ -136,6 +149,16 @@ impl Scheduler<'_> {
 }
 
 impl WaitersView<'_> {
+    /// Where a tenant resumes if all that it has waiting cannot start. Like an idle tenant, it saves up
+    /// no credit meanwhile (S171).
+    pub(super) fn resumed_balance(self, job: &Applicant, account: &AccountKey) -> Option<u64> {
+        let tables = &self.waiters.tables;
+        let balance = *tables.share_accounts.get(account)?;
+        let clock = || tables.share_clocks.get(&(account.0, account.1));
+        (account.0 == job.pool && self.is_tenant_stalled(job))
+            .then(|| balance.max(clock().map_or(0, |clock| clock.now)))
+    }
+
     /// Whether a quota needs a virtual clock at this priority: it has a backlog, or a descendant's
     /// job pins one of its accounts.
     pub(in crate::parts::waiters) fn has_clock(self, pool: ScopeNumber, priority: i8) -> bool {

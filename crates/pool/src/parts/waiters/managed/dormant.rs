@@ -23,6 +23,11 @@ const HEADS_PER_STEP: usize = 250;
 /// An edit of a quota with more awake heads than this is worth preparing.
 const AWAKE_HEADS_MAX: usize = 2 * HEADS_PER_STEP;
 
+/// Before lanes, only the queues of tenants could be many.
+fn may_sleep(queue: &QueueKey) -> bool {
+    queue.tenant.is_some() || queue.owner.is_lane()
+}
+
 #[derive(Debug, Default)]
 pub(in crate::parts::waiters) struct DormantHeads {
     by_pool: SortedSet<(ScopeNumber, Rank)>,
@@ -85,7 +90,7 @@ impl WaitersView<'_> {
         let pools = self.gates.definitions.subtree(quota);
         let heads = pools.flat_map(|pool| self.waiters.managed.heads_in(pool));
         heads
-            .filter(|head| head.job.queue.tenant.is_some())
+            .filter(|head| may_sleep(&head.job.queue))
             .nth(AWAKE_HEADS_MAX)
             .is_some()
     }
@@ -100,7 +105,7 @@ impl WaitersView<'_> {
 }
 
 impl Scheduler<'_> {
-    /// Puts the last-ranked heads with a tenant in a quota and its descendants to sleep, and returns their queues.
+    /// Puts the last-ranked heads of a quota and its descendants to sleep, and returns their queues.
     pub(crate) fn put_to_sleep(&mut self, quota: ScopeNumber) -> Vec<QueueKey> {
         let (managed, pools) = (&self.waiters.managed, self.definitions.subtree(quota));
         let ranks =
@@ -108,7 +113,7 @@ impl Scheduler<'_> {
         let queues = ranks.filter_map(|Reverse(rank)| Some(&managed.get(rank.job)?.job.queue));
         let queues = Vec::from_iter(
             queues
-                .filter(|key| key.tenant.is_some())
+                .filter(|key| may_sleep(key))
                 .take(HEADS_PER_STEP)
                 .cloned(),
         );
@@ -121,7 +126,7 @@ impl Scheduler<'_> {
 
     /// Puts a dormant head back in the index. Its tenant's windows must already be in scopes.
     pub(crate) fn wake(&mut self, job: JobNumber) {
-        if let Some(key) = self.gates().tenant_queue_of(job).required() {
+        if let Some(key) = self.gates().queue_of(job).required() {
             self.waiters.tables.dormant_queues.remove(&key);
             self.reindex_as_due(&key);
             self.refit_queue(&key);
@@ -141,7 +146,7 @@ impl Scheduler<'_> {
         }
     }
 
-    fn reindex_as_due(&mut self, key: &QueueKey) {
+    pub(in crate::parts::waiters) fn reindex_as_due(&mut self, key: &QueueKey) {
         self.waiters.passed.remove(key);
         let queue = self.waiters.tables.queues.change(key, |queue| {
             queue.gate = Gate::Due;

@@ -24,16 +24,21 @@ impl Scheduler<'_> {
         first: Option<u64>,
         has_turns: bool,
     ) {
-        let Some(first) = self.pass_oversized(key, first) else {
+        let first = self.pass_oversized(key, first);
+        let Some(first) = first.filter(|_| !self.gates().is_being_split(key)) else {
             if let Some(queue) = self.waiters.tables.queues.remove(key) {
                 self.waiters.tables.dormant_queues.remove(key);
-                self.remove_head(queue.head);
+                self.remove_head(key, queue.head);
             }
             return;
         };
         let old = self.waiters.tables.queues.get(key).filter(|_| has_turns);
         let mut turns = old.map(|queue| queue.turns.clone()).unwrap_or_default();
         turns.retain(|(priority, _)| self.waiters.has_priority(key, *priority));
+        if key.owner.is_lane() {
+            // A lane that no longer takes turns must not bring its last one to jobs launched after it.
+            turns.retain(|(at, turn)| *at != priority_of(first) || job_of(first) <= turn.after);
+        }
         let queue = ManagedQueue {
             head: job_of(first),
             gate: Gate::Due,
@@ -48,7 +53,7 @@ impl Scheduler<'_> {
         if let Some(old) = self.waiters.tables.queues.get(key) {
             let head = self.waiters.managed.get(old.head);
             if old.head != queue.head {
-                self.remove_head(old.head);
+                self.remove_head(key, old.head);
             } else if head.is_none_or(|head| self.keeps_rank(head, old, &queue)) {
                 if old.turns != queue.turns {
                     let queues = &mut self.waiters.tables.queues;
@@ -93,6 +98,7 @@ impl Scheduler<'_> {
             self.view().resources_of(&job),
             self.view().status_at(&job, queue.gate),
         );
+        let position = self.waiters.followed_position(&job);
         let head = ManagedHead {
             job,
             rank,
@@ -101,7 +107,7 @@ impl Scheduler<'_> {
             kept,
             next_fit: None,
         };
-        self.waiters.managed.insert(head, needs);
+        self.waiters.managed.insert(head, needs, position);
         reservation.inspect(|it| self.index_reservation(rank, it.server));
     }
 
@@ -115,8 +121,9 @@ impl Scheduler<'_> {
     }
 
     /// Forgets a job that is no longer the head.
-    fn remove_head(&mut self, job: JobNumber) {
+    fn remove_head(&mut self, key: &QueueKey, job: JobNumber) {
         self.unindex_head(job);
+        self.stop_following(key, job);
         self.waiters.tables.head_gates.remove(&job);
         self.waiters.tables.head_tags.remove(&job);
     }
@@ -134,6 +141,22 @@ impl Scheduler<'_> {
                 self.refresh_rate(scope);
             }
         }
+    }
+
+    /// Indexes a head again, because another resource is behind its server gate now. It loses no progress
+    /// toward its start, since its tenant's other lanes could otherwise starve it by coming and going.
+    pub(in crate::parts::waiters) fn reindex_server_need(&mut self, key: &QueueKey) {
+        let Some(queue) = self.waiters.tables.queues.get(key).cloned().required() else {
+            return;
+        };
+        if queue.gate == Gate::Server {
+            // Another head may hold the new resource.
+            self.clear_gate(queue.head, Gate::Server);
+            return self.reindex_as_due(key);
+        }
+        self.waiters.managed.remove(queue.head);
+        self.index_head(&queue);
+        self.waiters.managed.to_recheck.insert(queue.head);
     }
 
     /// Computes the finish tag and rank of a quota's head that is new, or whose queue has moved to

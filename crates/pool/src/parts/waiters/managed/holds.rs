@@ -47,7 +47,7 @@ impl Scheduler<'_> {
             gate == Gate::Server && self.view().reserves_while_waiting(applicant);
         let mut kept = Vec::new();
         for resource in self.resources_to_keep(applicant, rank, gate) {
-            if !matches!(resource, Resource::Servers(..)) {
+            if !resource.is_servers() {
                 self.take_over_hold(&resource);
             }
             match &resource {
@@ -57,8 +57,8 @@ impl Scheduler<'_> {
                     Gate::Rate(self.windows.ensure_scope(name, self.header)),
                     resource,
                 )),
-                Resource::Servers(..) => needs_server = true,
-                Resource::Takes(_) | Resource::TenantSlots(..) => {}
+                Resource::Servers(..) | Resource::Workers(..) => needs_server = true,
+                Resource::Takes(_) | Resource::TenantSlots(..) | Resource::Flow(_) => {}
             }
         }
         if !kept.is_empty() {
@@ -80,6 +80,9 @@ impl Scheduler<'_> {
 
     /// The closed rate that opens last, if the first blocked gate is a rate (S91).
     fn gate_to_await(&mut self, job: &Applicant, first: Gate) -> Gate {
+        if self.view().awaits_server_first(job) {
+            return Gate::Server;
+        }
         if !matches!(first, Gate::Rate(_)) || !self.header.features().schedules_fairly() {
             return first;
         }
@@ -141,7 +144,7 @@ impl Scheduler<'_> {
         };
         let is_free = |resource: &Resource| {
             let holder = self.waiters.managed.lines.holder(resource);
-            matches!(resource, Resource::Servers(..)) || holder.is_none_or(|it| it > rank)
+            resource.is_servers() || holder.is_none_or(|it| it > rank)
         };
         let resources = self.view().resources_of(job).into_iter().map(|(it, _)| it);
         let resources =
@@ -245,7 +248,7 @@ impl Scheduler<'_> {
         has_woken
     }
 
-    fn clear_gate(&mut self, job: JobNumber, gate: Gate) {
+    pub(super) fn clear_gate(&mut self, job: JobNumber, gate: Gate) {
         if self.header.features().schedules_fairly()
             && let Some(id) = self.view().gate_id(gate)
         {
@@ -273,7 +276,8 @@ impl WaitersView<'_> {
             Status::Holds(Gate::Rate(scope), _) => {
                 self.gates.is_open_for(&head.job, scope, self.now())
             }
-            Status::Holds(Gate::Server, _) => self.has_server(&head.job),
+            // `server_offers` wakes the others, one at a time.
+            Status::Holds(Gate::Server, _) => !head.awaits_offer() && self.has_server(&head.job),
             Status::Holds(Gate::Due, _) | Status::Due | Status::Aside(_) => false,
         }
     }
@@ -310,9 +314,12 @@ impl WaitersView<'_> {
     }
 
     /// Whether a head waits for a gate of all tenants while one of its tenant's is closed (S84).
-    fn is_at_own_limit(self, ManagedHead { job, status, .. }: &ManagedHead) -> bool {
+    fn is_at_own_limit(self, head: &ManagedHead) -> bool {
+        let ManagedHead { job, status, .. } = head;
         if job.quota.is_none()
             || job.queue.tenant.is_none()
+            || (head.obstructs_nobody() && !self.waiters.keeps_gates(job.number()))
+            || (status.gate() == Gate::Server && self.awaits_server_first(job))
             || matches!(status.gate(), Gate::TenantSlot | Gate::ParentTenantSlot(_))
         {
             return false;

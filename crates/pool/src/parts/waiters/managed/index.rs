@@ -3,17 +3,20 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use crate::collections::merge::merge;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber};
-use crate::model::queue::{Place, Rank};
+use crate::model::queue::{Place, Rank, Tagged};
+use crate::model::queue_order::job_of;
 use crate::model::resource::Resource;
 use crate::model::scope::Gate;
 use crate::model::server::{Server, job_targets};
 use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::lines::Lines;
+use crate::parts::waiters::managed::server_offers::ServerOffers;
 use crate::parts::waiters::managed::spare::{Hold, Size, Spare};
 
 /// What a managed head is doing.
@@ -52,6 +55,29 @@ impl ManagedHead {
         awaited.into_iter().chain(kept)
     }
 
+    /// Whether it waits for any free place on a server, which `server_offers` hands out.
+    pub(crate) fn awaits_offer(&self) -> bool {
+        self.status.gate() == Gate::Server
+            && self.job.queue.owner.is_lane()
+            && self.job.interned.rules.weight == 1
+    }
+
+    /// Whether a lane's head holds only a gate that is closed for every job while it is closed for this one.
+    pub(super) fn obstructs_nobody(&self) -> bool {
+        let job = &self.job;
+        let needs_one_unit = matches!(&self.status, Status::Holds(_, held @ Resource::Bucket(name))
+            if job.interned.shared.contains(held) && job.cost_of(name) == 1);
+        job.queue.owner.is_lane() && self.kept.is_empty() && (needs_one_unit || self.awaits_offer())
+    }
+
+    /// Its key among the heads of lanes.
+    fn lane_key(&self) -> Option<LaneHeadKey> {
+        let Applicant {
+            pool, queue, order, ..
+        } = &self.job;
+        (queue.owner.is_lane()).then(|| (*pool, queue.tenant.clone(), *order))
+    }
+
     fn by_tag(&self) -> Option<((ScopeNumber, i8), u64, Rank)> {
         let key = (self.clock, self.rank.priority());
         self.job
@@ -61,6 +87,9 @@ impl ManagedHead {
     }
 }
 
+/// A pool, a tenant and a queue order.
+type LaneHeadKey = (ScopeNumber, Option<Arc<str>>, u64);
+
 #[derive(Debug, Default)]
 pub(crate) struct ManagedHeads {
     heads: SortedMap<JobNumber, Box<ManagedHead>>,
@@ -68,8 +97,13 @@ pub(crate) struct ManagedHeads {
     by_tenant: SortedSet<(Arc<str>, Rank)>,
     /// The heads of quotas, by the pool and priority of their clock.
     by_tag: SortedSet<((ScopeNumber, i8), u64, Rank)>,
+    /// The heads of lanes.
+    by_age: SortedSet<LaneHeadKey>,
+    /// Those with a tenant that hold what other tenants could use.
+    obstructing: SortedSet<LaneHeadKey>,
     rate_holders: SortedMap<ScopeNumber, JobNumber>,
-    /// Holders of the server gate: by target, then weight.
+    pub(in crate::parts::waiters) offers: ServerOffers,
+    /// The other holders of the server gate: by target, then weight.
     server_holders: SortedMap<Box<str>, SortedSet<(u32, JobNumber)>>,
     aside: SortedSet<(ScopeNumber, JobNumber)>,
     reservers: SortedMap<ServerNumber, Rank>,
@@ -92,14 +126,14 @@ pub(crate) struct Contended {
 
 impl Contended {
     pub(crate) fn insert(&mut self, resource: Resource) {
-        self.servers |= matches!(resource, Resource::Servers(..));
+        self.servers |= resource.is_servers();
         if matches!(resource, Resource::Bucket(_) | Resource::Window(_)) {
             self.rates.insert(resource);
         }
     }
 
     pub(crate) fn contains(&self, resource: &Resource) -> bool {
-        self.rates.contains(resource) || (self.servers && matches!(resource, Resource::Servers(..)))
+        self.rates.contains(resource) || (self.servers && resource.is_servers())
     }
 }
 
@@ -119,13 +153,28 @@ impl ManagedHeads {
         self.lines.holder(resource)
     }
 
+    /// Whether any head needs a resource.
+    pub(crate) fn needs(&self, resource: &Resource) -> bool {
+        self.lines.is_needed(resource)
+    }
+
     pub(crate) fn get(&self, job: JobNumber) -> Option<&ManagedHead> {
         self.heads.get(&job).map(|head| &**head)
     }
 
-    pub(crate) fn insert(&mut self, head: ManagedHead, needs: Vec<(Resource, Size)>) {
+    /// `position` is that of its flow, if it follows that.
+    pub(crate) fn insert(
+        &mut self,
+        head: ManagedHead,
+        needs: Vec<(Resource, Size)>,
+        position: Option<Tagged>,
+    ) {
         let ManagedHead { job, rank, .. } = &head;
         self.lines.add(*rank, needs);
+        if let Some(position) = position {
+            self.lines.follow(rank.job, job.flow(), position);
+        }
+        self.by_age.extend(head.lane_key());
         self.by_pool.insert((job.pool, *rank));
         let tenant = job.queue.tenant.clone();
         self.by_tenant.extend(tenant.map(|tenant| (tenant, *rank)));
@@ -139,6 +188,7 @@ impl ManagedHeads {
         let head = self.heads.remove(&job)?;
         self.leave(&head);
         self.lines.remove(head.rank);
+        head.lane_key().map(|key| self.by_age.remove(&key));
         self.by_pool.remove(&(head.job.pool, head.rank));
         head.by_tag().map(|key| self.by_tag.remove(&key));
         if let Some(tenant) = head.job.queue.tenant.clone() {
@@ -174,6 +224,9 @@ impl ManagedHeads {
             }
             Status::Holds(..) => {
                 self.lines.stale.insert(holder.job);
+                if head.job.queue.tenant.is_some() && !head.obstructs_nobody() {
+                    self.obstructing.extend(head.lane_key());
+                }
             }
         }
         for (gate, resource) in head.holds() {
@@ -189,13 +242,8 @@ impl ManagedHeads {
             if let Gate::Rate(scope) = gate {
                 self.rate_holders.insert(scope, holder.job);
             }
-            if let Resource::Servers(targets, weight) = resource {
-                for target in job_targets(targets) {
-                    let holders = self.server_holders.entry(target.into()).or_default();
-                    holders.insert((*weight, holder.job));
-                }
-            }
         }
+        self.index_server_holder(head, true);
     }
 
     fn leave(&mut self, head: &ManagedHead) {
@@ -204,19 +252,65 @@ impl ManagedHeads {
             Status::Aside(scope) => {
                 self.aside.remove(&(scope, head.rank.job));
             }
-            Status::Holds(..) => {}
+            Status::Holds(..) => {
+                head.lane_key().map(|key| self.obstructing.remove(&key));
+            }
         }
         for (gate, resource) in head.holds() {
             self.lines.set_hold(resource, None);
             if let Gate::Rate(scope) = gate {
                 self.rate_holders.remove(&scope);
             }
-            if let Resource::Servers(targets, weight) = resource {
-                for target in job_targets(targets) {
-                    self.forget_server_holder(target, (*weight, head.rank.job));
-                }
+        }
+        self.index_server_holder(head, false);
+    }
+
+    fn index_server_holder(&mut self, head: &ManagedHead, waits: bool) {
+        if head.status.gate() != Gate::Server {
+            return;
+        }
+        let holder = (head.job.interned.rules.weight, head.rank.job);
+        for target in job_targets(&head.job.interned.spec.targets) {
+            if head.awaits_offer() {
+                self.offers
+                    .update(target, &head.job.flow(), head.rank, waits);
+                continue;
+            }
+            let holders = self.server_holders.entry(target.into()).or_default();
+            holders.toggle(holder, waits);
+            if holders.is_empty() {
+                self.server_holders.remove(target);
             }
         }
+    }
+
+    /// Call this when a holder reserves a server.
+    pub(super) fn mark_obstructing(&mut self, job: JobNumber) {
+        let key = self.get(job).and_then(ManagedHead::lane_key);
+        self.obstructing.extend(key);
+    }
+
+    /// The heads of a tenant's lanes that must let go of their gates if the tenant is at its limit (S84).
+    pub(in crate::parts::waiters) fn obstructing(
+        &self,
+        pool: ScopeNumber,
+        tenant: &Arc<str>,
+    ) -> impl Iterator<Item = JobNumber> {
+        let at = |order| (pool, Some(Arc::clone(tenant)), order);
+        let heads = self.obstructing.range(at(0)..at(u64::MAX));
+        heads.map(|(.., order)| job_of(*order))
+    }
+
+    /// The heads of a tenant's lanes whose queue order is in this range, in that order.
+    pub(crate) fn lane_heads(
+        &self,
+        pool: ScopeNumber,
+        tenant: Option<&Arc<str>>,
+        orders: Range<u64>,
+    ) -> impl DoubleEndedIterator<Item = &ManagedHead> + use<'_> {
+        let at = |order| (pool, tenant.cloned(), order);
+        let heads = self.by_age.range(at(orders.start)..at(orders.end));
+        heads.filter_map(|(.., order)| self.get(job_of(*order)))
     }
 
     pub(super) fn set_next_fit(&mut self, job: JobNumber, at: Option<Instant>) {
@@ -273,15 +367,6 @@ impl ManagedHeads {
         (lower.and_then(place), higher.and_then(place))
     }
 
-    fn forget_server_holder(&mut self, target: &str, holder: (u32, JobNumber)) {
-        if let Some(holders) = self.server_holders.get_mut(target) {
-            holders.remove(&holder);
-            if holders.is_empty() {
-                self.server_holders.remove(target);
-            }
-        }
-    }
-
     /// The head that waits for a rate and is not oversized, or keeps it.
     pub(crate) fn rate_holder(&self, scope: ScopeNumber) -> Option<&ManagedHead> {
         self.get(*self.rate_holders.get(&scope)?)
@@ -297,6 +382,7 @@ impl ManagedHeads {
 
     /// Schedules a recheck of the holders that fit on a server, or could reserve it (S94).
     pub(crate) fn offer_server(&mut self, server: &Server, may_reserve: bool) {
+        self.offers.offer(server.target_names());
         if self.server_holders.is_empty() {
             return;
         }
@@ -372,7 +458,7 @@ impl ManagedHeads {
     pub(crate) fn awaited_gate(&self, head: &ManagedHead) -> Gate {
         match head.status {
             Status::Due => {
-                let hold = self.lines.held_back_by(head.rank);
+                let hold = self.lines.held_back_by(self.lines.rank(head.rank));
                 hold.map_or(Gate::Due, |(resource, hold)| {
                     head.job.gate_for(hold.gate, resource)
                 })

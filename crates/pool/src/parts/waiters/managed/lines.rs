@@ -11,6 +11,9 @@
 //! this resource too. A signature has the resources that many heads need. It has a tenant's own
 //! bucket or pool only while that is held.
 //!
+//! Heads that follow their flow's position (S171) have that flow in their signature. Such a group is
+//! sorted by job, and takes the new position in one step when it is next looked at.
+//!
 //! The grouping affects only the cost of [`Lines::next`], never its result. Snapshots omit it.
 
 use crate::collections::digest::hash_of;
@@ -18,7 +21,7 @@ use crate::collections::min_tree::MinTree;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
-use crate::model::queue::Rank;
+use crate::model::queue::{FlowKey, Rank, Tagged};
 use crate::model::resource::Resource;
 use crate::parts::waiters::managed::spare::{Hold, Size, Spare};
 use alloc::sync::Arc;
@@ -36,6 +39,8 @@ struct Head {
     needs: Vec<(Resource, Size)>,
     /// `None` unless the head is due.
     group: Option<Signature>,
+    /// The flow whose position it follows.
+    flow: Option<FlowKey>,
 }
 
 /// The heads that need a resource.
@@ -51,6 +56,8 @@ struct Group {
     /// Each head, with the amount that it needs of each resource in the signature.
     heads: MinTree<Rank, Size>,
     state: GroupState,
+    /// The position of all its heads, if they follow a flow. It may be earlier than the flow's.
+    position: Option<Tagged>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,6 +90,8 @@ pub(crate) struct Lines {
     holds: SortedMap<Resource, Hold>,
     groups: SortedMap<Signature, Group>,
     lines: SortedMap<Resource, Line>,
+    /// The position of each flow that has followers, and their number.
+    positions: SortedMap<FlowKey, (Tagged, u32)>,
     /// The heads to look at: one for each ready or searched group, and the first of each wait queue
     /// if it ranks before the resource's holder.
     unblocked: SortedSet<Rank>,
@@ -102,13 +111,53 @@ impl Lines {
                 self.mark_stale(resource);
             }
         }
-        self.heads.insert(head.job, Head { needs, group: None });
+        let (group, flow) = (None, None);
+        self.heads.insert(head.job, Head { needs, group, flow });
+    }
+
+    /// Makes a head that was just added follow a flow, which has this position.
+    pub(super) fn follow(&mut self, job: JobNumber, flow: FlowKey, position: Tagged) {
+        self.positions
+            .entry(flow.clone())
+            .or_insert((position, 0))
+            .1 += 1;
+        if let Some(head) = self.heads.get_mut(&job).required() {
+            head.needs
+                .push((Resource::Flow(flow.clone()), Size::Nothing));
+            head.flow = Some(flow);
+        }
+    }
+
+    /// Moves a flow's followers to a position that is no earlier than their present one.
+    pub(super) fn move_flow(&mut self, flow: &FlowKey, position: Tagged) {
+        if let Some((old, _)) = self.positions.get_mut(flow) {
+            *old = position;
+        }
+    }
+
+    /// The position that a head follows, if any.
+    pub(super) fn position_of(&self, job: JobNumber) -> Option<Tagged> {
+        let head = (!self.positions.is_empty()).then(|| self.heads.get(&job))??;
+        Some(self.positions.get(head.flow.as_ref()?)?.0)
+    }
+
+    /// The rank by which a head competes, given its own.
+    pub(crate) fn rank(&self, own: Rank) -> Rank {
+        moved_to(self.position_of(own.job), own)
     }
 
     /// Removes a head that is no longer due or a holder.
     pub(crate) fn remove(&mut self, head: Rank) {
-        let needs = self.heads.remove(&head.job).map(|it| it.needs);
-        for (resource, size) in needs.into_iter().flatten() {
+        let Some(Head { needs, flow, .. }) = self.heads.remove(&head.job) else {
+            return;
+        };
+        if let Some(flow) = flow {
+            match self.positions.get_mut(&flow) {
+                Some((_, followers @ 2..)) => *followers -= 1,
+                _ => drop(self.positions.remove(&flow)),
+            }
+        }
+        for (resource, size) in needs {
             let Some(demand) = self.demand.get_mut(&resource).filter(|it| it.heads > 1) else {
                 self.demand.remove(&resource);
                 continue;
@@ -142,6 +191,10 @@ impl Lines {
         let sizes = &self.demand.get(resource)?.sizes;
         let ((low, size), _) = sizes.range((from, Bound::Unbounded)).next()?;
         (*low == is_low).then_some(*size)
+    }
+
+    pub(super) fn is_needed(&self, resource: &Resource) -> bool {
+        self.demand.get(resource).is_some()
     }
 
     pub(super) fn has_holders(&self) -> bool {
@@ -206,13 +259,13 @@ impl Lines {
 
     fn is_common(&self, resource: &Resource) -> bool {
         let demand = self.demand.get(resource);
-        demand.is_some_and(|it| it.heads > FEW_HEADS)
+        matches!(resource, Resource::Flow(_)) || demand.is_some_and(|it| it.heads > FEW_HEADS)
     }
 
     pub(super) fn remove_due(&mut self, head: Rank) {
         if let Some(signature) = self.heads.get_mut(&head.job).and_then(|it| it.group.take()) {
             self.change_group(&signature, |group| {
-                group.heads.remove(&head);
+                group.heads.remove(&group.key(head));
                 if matches!(group.state, GroupState::Searched(_)) {
                     group.state = GroupState::Ready;
                 }
@@ -230,6 +283,14 @@ impl Lines {
         loop {
             let head = *self.unblocked.first()?;
             let signature = self.heads.get(&head.job)?.group.clone()?;
+            if let Some(position) = self.position_of(head.job)
+                && position != head.position()
+            {
+                self.change_group(&signature, |group| {
+                    (group.position, group.state) = (Some(position), GroupState::Ready);
+                });
+                continue;
+            }
             let holds = self.holds_ahead(head);
             let holds = holds.filter(|(_, size, hold)| !hold.admits(head, *size));
             let blocking: Vec<&Resource> = holds.map(|(it, ..)| it).collect();
@@ -252,13 +313,19 @@ impl Lines {
 
     /// Where a group waits whose first head is held back.
     fn state_behind_holds(&self, signature: &Signature, first: Rank) -> Option<GroupState> {
-        let heads = &self.groups.get(signature)?.heads;
+        let Group {
+            heads, position, ..
+        } = self.groups.get(signature)?;
         let holds: Vec<Option<&Hold>> = signature.iter().map(|it| self.hold(it)).collect();
-        let fits = |head, at: usize, size| holds[at].is_none_or(|hold| hold.admits(head, size));
+        let fits = |head, at: usize, size| {
+            holds[at].is_none_or(|hold| hold.admits(moved_to(*position, head), size))
+        };
         let stops_all = |at: &usize| heads.least(*at).is_some_and(|it| !fits(first, *at, it));
         Some(match (0..holds.len()).find(stops_all) {
             Some(at) => GroupState::InLine(at),
-            None => GroupState::Searched(heads.first_fitting(&fits)),
+            None => {
+                GroupState::Searched(heads.first_fitting(&fits).map(|it| moved_to(*position, it)))
+            }
         })
     }
 
@@ -266,7 +333,8 @@ impl Lines {
         resources.sort_unstable();
         let known = self.groups.get_key_value(&*resources);
         let signature = known.map_or_else(|| resources.into(), |(it, _)| Arc::clone(it));
-        let Some(Head { needs, group }) = self.heads.get_mut(&head.job).required() else {
+        let position = self.position_of(head.job);
+        let Some(Head { needs, group, .. }) = self.heads.get_mut(&head.job).required() else {
             return;
         };
         *group = Some(Arc::clone(&signature));
@@ -277,9 +345,11 @@ impl Lines {
             .map(|it| it.1)
             .collect();
         self.change_group(&signature, |group| {
+            group.position = position;
+            let key = group.key(head);
             group
                 .heads
-                .insert(head, hash_of(&head.job), sizes.into_iter());
+                .insert(key, hash_of(&head.job), sizes.into_iter());
             group.state = GroupState::Ready;
         });
     }
@@ -335,13 +405,26 @@ impl Lines {
 /// A group's state, its first head, and its smallest request for the resource that it waits for.
 type Listing = (GroupState, Rank, Size);
 
+fn moved_to(position: Option<Tagged>, head: Rank) -> Rank {
+    position.map_or(head, |position| Rank::tagged(position, head.job))
+}
+
 impl Group {
+    /// Where a head is in `heads`, which for a follower must not depend on the position.
+    fn key(&self, head: Rank) -> Rank {
+        moved_to(self.position.map(|_| Tagged::default()), head)
+    }
+
     fn listing(&self) -> Option<Listing> {
         let least = match self.state {
             GroupState::InLine(at) => self.heads.least(at)?,
             GroupState::Ready | GroupState::Searched(_) => Size::Nothing,
         };
-        Some((self.state, self.heads.first()?, least))
+        Some((
+            self.state,
+            moved_to(self.position, self.heads.first()?),
+            least,
+        ))
     }
 }
 

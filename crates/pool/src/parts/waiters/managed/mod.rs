@@ -25,12 +25,15 @@
 //!
 //! Tags, passing and keeping began with format 3 (`schedules_fairly`). Before it, a hold stops every later job.
 //!
+//! A tenant has a head in each of its lanes. `flows` keeps them in launch order, and within one tenant's share.
+//!
 //! `heads` stores the heads, `index` finds them, `lines` skips those that are held back, and `dormant`
 //! keeps most of a large backlog out of the index during an edit.
 
 mod accounts;
 mod backfill;
 pub(super) mod dormant;
+mod flows;
 mod heads;
 pub(super) mod holds;
 pub(super) mod index;
@@ -38,6 +41,7 @@ mod lines;
 pub(super) mod oversized;
 mod reservations;
 mod resources;
+mod server_offers;
 mod shares;
 mod sharing;
 mod spare;

@@ -67,9 +67,14 @@ impl WaitersView<'_> {
             .any(|name| self.waiters.costs.largest(pool, name) > usable)
     }
 
-    /// The order of the head that a job may not overtake (S17). Jobs with their own pools share a queue only
-    /// to take turns.
+    /// The order of the head that a job may not overtake (S17, S170).
     pub(crate) fn first_ahead(self, job: &Applicant) -> Option<u64> {
+        self.first_in_own_queue(job)
+            .or_else(|| self.first_lacking_server(job))
+    }
+
+    /// Jobs with their own pools share a queue only to take turns, so they may overtake.
+    fn first_in_own_queue(self, job: &Applicant) -> Option<u64> {
         let mut first = self.waiters.jobs_in(&job.queue)?.first()?;
         if let Some(head) = job
             .quota
@@ -113,7 +118,7 @@ impl Scheduler<'_> {
         }
     }
 
-    pub(super) fn refit_queue(&mut self, key: &QueueKey) {
+    pub(in crate::parts::waiters) fn refit_queue(&mut self, key: &QueueKey) {
         self.waiters.passed.remove(key);
         let first = self.waiters.jobs_in(key).and_then(|jobs| jobs.first());
         self.refresh_managed(key, first, true);

@@ -62,11 +62,26 @@ impl<'a> WaitersView<'a> {
 
     /// A server with room for the job that the job itself or a later head has reserved.
     pub(crate) fn reserved_server_for(self, job: &Applicant) -> Option<ServerNumber> {
-        let mut reservations = self.waiters.managed.reservations().rev().peekable();
+        let managed = &self.waiters.managed;
+        let mut reservations = managed.reservations().rev().peekable();
         reservations.peek()?;
         let rank = self.rank_of(job);
-        let later = reservations.take_while(|(reserver, _)| *reserver >= rank);
-        later.take(SCANNED_MAX).map(|(_, it)| it).find(|number| {
+        // Under inline limits, a reservation delays other jobs but must not get them aborted.
+        let features = self.gates.header.features();
+        let would_abort = features.has_lanes()
+            && !job.is_requeued
+            && !job.interned.names_quota
+            && !job.interned.waits_for_server(features)
+            && job.interned.queue_limit(features).is_none();
+        let yields = |reserver: &Rank| {
+            let head = managed.get(reserver.job);
+            *reserver >= rank || head.is_some_and(|head| !head.job.is_ranked())
+        };
+        let later = reservations.take_while(|(reserver, _)| *reserver >= rank || would_abort);
+        let later = later
+            .take(SCANNED_MAX)
+            .filter(|(reserver, _)| yields(reserver));
+        later.map(|(_, it)| it).find(|number| {
             let server = self.gates.fleet.get(*number);
             server.is_some_and(|server| {
                 server.room() >= job.interned.rules.weight
@@ -87,6 +102,7 @@ impl Scheduler<'_> {
         let head = self.waiters.managed.get(rank.job);
         let weight = head.map(|head| head.job.interned.rules.weight);
         self.waiters.managed.set_reserver(number, Some(rank));
+        self.waiters.managed.mark_obstructing(rank.job);
         self.fleet.set_reserved(number, weight);
     }
 

@@ -67,11 +67,18 @@ impl WaitersView<'_> {
                 }
             }
         }
-        needs.extend(job.interned.shared.iter().map(|resource| match resource {
-            Resource::Bucket(name) => (resource.clone(), cost(name)),
-            _ => (resource.clone(), Size::Nothing),
+        needs.extend(job.interned.shared.iter().filter_map(|it| match it {
+            Resource::Bucket(name) => Some((it.clone(), cost(name))),
+            _ => None,
         }));
+        needs.extend(self.servers_of(job).map(|it| (it, Size::Nothing)));
         needs
+    }
+
+    /// The resource behind the job's server gate, if it needs a server.
+    fn servers_of(self, job: &Applicant) -> Option<Resource> {
+        let servers = job.interned.shared.last().filter(|it| it.is_servers())?;
+        Some(self.workers_of(job).unwrap_or_else(|| servers.clone()))
     }
 
     /// The resource behind one of the job's gates.
@@ -86,7 +93,7 @@ impl WaitersView<'_> {
             }
             Gate::Slot => return Some(job.slot_resource(job.pool)),
             Gate::ParentSlot(pool) => return Some(job.slot_resource(pool)),
-            Gate::Server => return job.interned.shared.last().cloned(),
+            Gate::Server => return self.servers_of(job),
             Gate::Rate(scope) => scope,
         };
         if scope == job.pool && !self.gates.header.features().schedules_fairly() {
@@ -127,10 +134,10 @@ impl WaitersView<'_> {
     pub(super) fn resource_id(self, job: &Applicant, resource: &Resource) -> Option<GateId> {
         match resource {
             Resource::Slots(pool) => self.gate_id(job.slot_gate(*pool)),
-            Resource::Servers(..) => Some(GateId::Server),
+            Resource::Servers(..) | Resource::Workers(..) => Some(GateId::Server),
             Resource::Window(scope) => self.gate_id(Gate::Rate(*scope)),
             Resource::Bucket(name) => Some(GateId::Rate((**name).into())),
-            Resource::Takes(_) | Resource::TenantSlots(..) => None,
+            Resource::Takes(_) | Resource::TenantSlots(..) | Resource::Flow(_) => None,
         }
     }
 }

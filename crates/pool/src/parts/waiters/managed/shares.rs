@@ -122,6 +122,9 @@ impl WaitersView<'_> {
     /// The job's rank among heads, or the one that it would get as a head (S64).
     pub(crate) fn rank_of(self, job: &Applicant) -> Rank {
         let tables = &self.waiters.tables;
+        if let Some(position) = self.waiters.managed.lines.position_of(job.number()) {
+            return Rank::tagged(position, job.number());
+        }
         if let Some(tagged) = job
             .quota
             .as_ref()
@@ -150,7 +153,27 @@ impl WaitersView<'_> {
         account: &AccountKey,
         turn: Option<Turn>,
     ) -> Tagged {
-        let tag = self.tag_of(job, account);
+        let own = self.placed(job, account, self.tag_of(job, account), turn);
+        if !job.queue.owner.is_lane() || self.waiters.tables.head_tags.get(&job.number()).is_some()
+        {
+            return own;
+        }
+        let (ahead, behind) = (
+            self.position_ahead(job, account.0),
+            self.position_behind(job, account.0),
+        );
+        let position = ahead.map_or(own, |ahead| ahead.max(own));
+        behind.map_or(position, |behind| behind.min(position))
+    }
+
+    /// Finds the place of a head with this tag among the other heads of its clock.
+    pub(super) fn placed(
+        self,
+        job: &Applicant,
+        account: &AccountKey,
+        tag: u64,
+        turn: Option<Turn>,
+    ) -> Tagged {
         let (lower, higher) = self
             .waiters
             .managed
@@ -162,16 +185,19 @@ impl WaitersView<'_> {
     }
 
     pub(super) fn tag_of(self, job: &Applicant, account: &AccountKey) -> u64 {
+        let stored = self.waiters.tables.head_tags.get(&job.number());
+        stored.map_or_else(|| self.new_tag(job, account), |tagged| tagged.tag)
+    }
+
+    /// The tag that the job would get from this account now.
+    pub(super) fn new_tag(self, job: &Applicant, account: &AccountKey) -> u64 {
         let tables = &self.waiters.tables;
-        if let Some(tagged) = tables.head_tags.get(&job.number()) {
-            return tagged.tag;
-        }
+        let resumed = self.resumed_balance(job, account);
         // A tenant that had nothing waiting wins a tie with a backlog, which halves its wait.
         let is_new = self.gates.header.features().shares_evenly()
-            && tables.share_accounts.get(account).is_none();
+            && (resumed.is_some() || tables.share_accounts.get(account).is_none());
         let share_us = self.share_us(job, account.0, &[]) - u64::from(is_new);
-        self.waiters
-            .balance_of(account)
-            .saturating_add(share_us.max(1))
+        let balance = resumed.unwrap_or_else(|| self.waiters.balance_of(account));
+        balance.saturating_add(share_us.max(1))
     }
 }

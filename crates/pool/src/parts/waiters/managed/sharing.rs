@@ -68,9 +68,15 @@ impl Scheduler<'_> {
     fn other_backlog(&self, job: &Applicant, pool: ScopeNumber) -> Option<Rank> {
         let (managed, pools) = (&self.waiters.managed, self.definitions.subtree(pool));
         let is_long = |head: &&ManagedHead| {
-            let jobs = self.waiters.jobs_in(&head.job.queue);
+            let queue = &head.job.queue;
+            let mut jobs = self.waiters.jobs_in(queue).map_or(0, |jobs| jobs.len());
+            if queue.owner.is_lane() {
+                let lanes = self.waiters.other_lanes(queue).take(BACKLOG_MIN);
+                jobs += lanes.count();
+            }
             !matches!(head.status, Status::Aside(_))
-                && jobs.is_some_and(|jobs| jobs.len() >= BACKLOG_MIN)
+                && jobs >= BACKLOG_MIN
+                && self.view().may_compete(&head.job)
         };
         let is_other = |head: &&ManagedHead| {
             let is_other_pool = head.job.pool != job.pool;
@@ -143,6 +149,7 @@ impl Scheduler<'_> {
         let account = self.view().account_of(job);
         let share_us = self.view().share_us(job, account.0, &[]);
         self.unindex_head(job.number());
+        self.exempt_from_flow(job);
         let tables = &mut self.waiters.tables;
         if account.0 == clock {
             let (place, tag) = (rank.place, rank.tag.saturating_sub(1));
@@ -213,7 +220,10 @@ impl WaitersView<'_> {
             // A job of a related quota cannot use the slot while its own limits block it.
             let can_use_slot =
                 || !self.lacks_rates(&job) && gates.check_own_gates(&job, self.now()).is_ok();
-            if is_lighter && (job.pool == holder.job.pool || can_use_slot()) {
+            if is_lighter
+                && (job.pool == holder.job.pool || can_use_slot())
+                && self.may_compete(&job)
+            {
                 (fewest, lightest) = (held(&job), job);
             }
         }

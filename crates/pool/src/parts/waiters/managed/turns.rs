@@ -6,6 +6,7 @@ use crate::model::job::JobNumber;
 use crate::model::queue::{QueueKey, Rank, Turn};
 use crate::model::queue_order::priority_of;
 use crate::model::resource::Resource;
+use crate::model::scope::Gate;
 use crate::model::server::{Server, is_targeted};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::Scheduler;
@@ -18,28 +19,32 @@ impl Scheduler<'_> {
     pub(in crate::parts::waiters) fn take_turn(&mut self, started: &Applicant, rank: Rank) {
         let priority = priority_of(started.order);
         let mut queues = self.queues_sharing_turn(started, rank).unwrap_or_default();
-        let has_turns = started.queue.tenant.is_some()
-            || self.waiters.has_tenant_jobs(started.pool)
-            || self.definitions.has_relatives(started.pool);
+        let has_turns = self.view().takes_turns(started.pool, &started.queue);
         if has_turns && self.waiters.has_priority(&started.queue, priority) {
             queues.push(started.queue.clone());
         }
-        if queues.is_empty() {
-            return;
+        let has_lanes = self.waiters.tracks_flow(started);
+        let turn = (!queues.is_empty() || (has_turns && has_lanes)).then(|| self.new_turn());
+        if has_lanes {
+            self.waiters
+                .record_start(started, turn.filter(|_| has_turns));
         }
+        for key in queues {
+            if let Some(mut queue) = self.waiters.tables.queues.get(&key).cloned() {
+                queue.set_turn(priority, turn);
+                self.store_queue(&key, queue);
+            }
+        }
+    }
+
+    fn new_turn(&mut self) -> Turn {
         let last = self.waiters.tables.last_turn.get(&());
         let turn = Turn {
             after: JobNumber(self.header.last.job),
             sequence: last.map_or(1, |last| last + 1),
         };
         self.waiters.tables.last_turn.insert((), turn.sequence);
-        for key in queues {
-            if let Some(mut queue) = self.waiters.tables.queues.get(&key).cloned() {
-                queue.turns.retain(|(other, _)| *other != priority);
-                queue.turns.push((priority, turn));
-                self.store_queue(&key, queue);
-            }
-        }
+        turn
     }
 
     /// The tenant's other queues that compete for a scarce bucket or server that the start used. They
@@ -59,14 +64,20 @@ impl Scheduler<'_> {
             used.any(|used| overlaps(need, used, server))
         };
         let competes = |head: &&Applicant| {
+            // The other lanes of its own pool move back with their flow.
+            let is_same_flow = head.queue.owner.is_lane() && head.flow() == started.flow();
             head.queue != started.queue
+                && !is_same_flow
                 && head.interned.shared.iter().any(is_contended)
                 && self
                     .view()
                     .check_gates(&self.view().current(head), 0, self.header.now())
                     .err()
                     .is_none_or(|it| {
-                        let blocking = self.view().resource_at(head, it.gate);
+                        let blocking = match it.gate {
+                            Gate::Server => head.interned.shared.last().cloned(),
+                            gate => self.view().resource_at(head, gate),
+                        };
                         blocking.as_ref().is_some_and(is_contended)
                     })
         };

@@ -30,12 +30,12 @@ impl Waiters {
         &self.costs
     }
 
-    /// The number of tenants that have a queue of jobs in a pool.
+    /// The number of tenants that have queued work in a pool.
     pub(crate) fn tenants_in(&self, pool: ScopeNumber) -> u64 {
         self.scopes.get(&pool).map_or(0, |known| known.tenants)
     }
 
-    /// The number of a pool's queues of jobs, takes and borrowers, other than its jobs without a tenant.
+    /// The number of a pool's queues, apart from one without a tenant.
     pub(crate) fn waiting_queues(&self, pool: ScopeNumber) -> u64 {
         self.scopes.get(&pool).map_or(0, |known| known.queues)
     }
@@ -107,7 +107,7 @@ impl Waiters {
             starts.then_some(0)
         };
         let known = self.scopes.entry(job.pool).or_default();
-        let waiting = known.queue.len() + known.tenant_jobs.len();
+        let waiting = known.queue.len() + known.other_jobs.len();
         let Some(traffic) = known.traffic.for_event(now) else {
             return;
         };
@@ -140,5 +140,8 @@ impl Waiters {
         self.backlogs.remove(&(pool, before, Arc::clone(tenant)));
         self.backlogs
             .extend((after > 0).then(|| (pool, after, Arc::clone(tenant))));
+        if let Some(known) = self.scopes.get_mut(&pool) {
+            known.tenants = known.tenants + u64::from(before == 0) - u64::from(after == 0);
+        }
     }
 }

@@ -1,0 +1,118 @@
+//! Wakes the heads of lanes that wait for a server one at a time, while a server has room (S172).
+//!
+//! Each set of targets has its own holder, and many sets may include one server. Waking all of them for each
+//! free place would make a start as slow as their number.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::slice;
+
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::job::JobNumber;
+use crate::model::queue::{FlowKey, Rank};
+use crate::model::scope::Gate;
+use crate::parts::waiters::Scheduler;
+
+/// How many holders one search compares. Part of the format.
+const COMPARED_MAX: usize = 64;
+
+/// The holders that name one server or group.
+#[derive(Debug, Default)]
+struct Target {
+    holders: SortedMap<(FlowKey, JobNumber), Rank>,
+    /// The oldest holder of each flow.
+    oldest: SortedSet<Rank>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ServerOffers {
+    targets: SortedMap<Box<str>, Target>,
+    /// The targets that may have a server with room, by their first holder. Empty between commands, unless
+    /// the entry has used up its budget.
+    offered: SortedSet<(Rank, Box<str>)>,
+}
+
+impl Target {
+    fn oldest_of(&self, flow: &FlowKey) -> Option<Rank> {
+        let mut holders = self.holders.range((flow.clone(), JobNumber(0))..);
+        let ((of, _), rank) = holders.next()?;
+        (of == flow).then_some(*rank)
+    }
+}
+
+impl ServerOffers {
+    /// Adds or removes a holder. A new one is offered the target, which may have gained room meanwhile.
+    pub(super) fn update(&mut self, name: &str, flow: &FlowKey, holder: Rank, waits: bool) {
+        let target = self.targets.entry(name.into()).or_default();
+        let first = target.oldest.first();
+        let was_offered = first.is_some_and(|first| self.offered.remove(&(*first, name.into())));
+        target.oldest_of(flow).map(|it| target.oldest.remove(&it));
+        if waits {
+            target.holders.insert((flow.clone(), holder.job), holder);
+        } else {
+            target.holders.remove(&(flow.clone(), holder.job));
+        }
+        let oldest = target.oldest_of(flow);
+        target.oldest.extend(oldest);
+        if target.holders.is_empty() {
+            self.targets.remove(name);
+        } else if waits || was_offered {
+            self.offer([name]);
+        }
+    }
+
+    /// Notes that these targets may have room.
+    pub(super) fn offer<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
+        if self.targets.is_empty() {
+            return;
+        }
+        for name in names {
+            let first = self.targets.get(name).and_then(|it| it.oldest.first());
+            self.offered
+                .extend(first.map(|first| (*first, name.into())));
+        }
+    }
+
+    pub(crate) fn has_offers(&self) -> bool {
+        !self.offered.is_empty()
+    }
+}
+
+impl Scheduler<'_> {
+    /// The rank with which the first holder that a server has room for would compete.
+    pub(in crate::parts::waiters) fn next_server_holder(&mut self) -> Option<Rank> {
+        let offers = &self.waiters.managed.offers;
+        if !offers.has_offers() {
+            return None;
+        }
+        let (mut best, mut full, mut compared) = (None::<Rank>, Vec::new(), 0);
+        for offer @ (first, name) in offers.offered.iter() {
+            if best.is_some_and(|best| best <= *first) || compared >= COMPARED_MAX {
+                break;
+            }
+            let target = offers.targets.get(name);
+            let Some(target) = target.filter(|_| self.fleet.has_room_at(slice::from_ref(name)))
+            else {
+                full.push(offer.clone());
+                continue;
+            };
+            for holder in target.oldest.iter() {
+                if best.is_some_and(|best| best <= *holder) || compared >= COMPARED_MAX {
+                    break;
+                }
+                let rank = self.waiters.rank_after_wake(*holder);
+                best = Some(best.map_or(rank, |best| best.min(rank)));
+                compared += 1;
+            }
+        }
+        for offer in full {
+            self.waiters.managed.offers.offered.remove(&offer);
+        }
+        best
+    }
+
+    pub(in crate::parts::waiters) fn wake_server_holder(&mut self, job: JobNumber) {
+        self.clear_gate(job, Gate::Server);
+        self.wake_managed(job, Gate::Server);
+    }
+}

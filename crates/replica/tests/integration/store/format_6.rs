@@ -1,0 +1,91 @@
+//! Pins the rows of format 6.
+
+use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Claim, Command, Entry, Executor, Launch};
+use fermata_pool::limits::{Limit, LimitKind, Mode, RateLimit};
+use fermata_pool::snapshot::Row;
+use fermata_pool::time::{Instant, Stamp};
+use fermata_replica::format::snapshot::{RowReader, encode_row};
+
+use super::encoding::{fixture_of, restored_fixture};
+use super::format_5_parents::{permit, put};
+
+/// A pool of this format with the quota `q`, which has one slot, after these commands.
+fn pool_after(format: u32, more: impl IntoIterator<Item = Command>) -> Pool {
+    let mut commands = vec![
+        Command::Takeover,
+        Command::RaiseFormat { to: format },
+        put("q", |quota| quota.max = Some(1)),
+    ];
+    commands.extend(more);
+    let entry = Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
+        commands,
+    };
+    let mut pool = Pool::new();
+    pool.apply(1, &entry);
+    pool
+}
+
+/// The encoding of the rows that pass a test.
+fn encoded_rows(pool: &mut Pool, is_wanted: fn(&Row) -> bool) -> Vec<u8> {
+    let mut encoded = Vec::new();
+    pool.begin_walk().expect("no other snapshot");
+    while pool.walk(100, &mut |row| {
+        if is_wanted(row) {
+            encode_row(row, &mut encoded).expect("a row");
+        }
+    }) {}
+    encoded
+}
+
+fn permit_with_key(key: u32) -> Command {
+    let kind = LimitKind::Rate(RateLimit {
+        key: format!("k{key}").into(),
+        count: 9,
+        per_seconds: 60,
+        style: None,
+        burst: None,
+        mode: Some(Mode::Wait),
+    });
+    let enabled = true;
+    let launch = Launch {
+        id: format!("p{key}").into(),
+        limits: vec![Limit::quota("q"), Limit { enabled, kind }],
+        executor: Some(Executor::Caller),
+        ..Launch::default()
+    };
+    Command::Launch(Box::new(launch)).with(vec![Attribute::Confirm, Attribute::Tenant("a".into())])
+}
+
+/// The stored lanes include their hashes, so this also pins the hash function.
+#[test]
+fn lanes_flows_and_followers_are_restored() {
+    let complete = |job: &str| Command::Completed {
+        job: job.into(),
+        attempt: 1,
+        code: 0,
+        description: "".into(),
+        from: None,
+    };
+    let commands = (0..22).map(permit_with_key);
+    let pool = pool_after(6, commands.chain([complete("p0"), complete("p1")]));
+    let mut pool = restored_fixture(6, "snapshot-lanes", pool);
+    assert_eq!(pool.job_counts().queued, 19);
+    assert!(!encoded_rows(&mut pool, |row| matches!(row, Row::Flow(..))).is_empty());
+    assert!(!encoded_rows(&mut pool, |row| matches!(row, Row::Follower(..))).is_empty());
+}
+
+/// The migration outlasts an entry only in a large state, so its row is pinned alone.
+#[test]
+fn lane_migration_row_keeps_its_position() {
+    let permits = (0..2_010).map(|number| permit(&format!("p{number}"), "q", &[]));
+    let mut pool = pool_after(5, permits.chain([Command::RaiseFormat { to: 6 }]));
+    let encoded = encoded_rows(&mut pool, |row| matches!(row, Row::LaneMigration(_)));
+    let mut reader = RowReader::default();
+    reader.push(&fixture_of(6, "rows-migration", &encoded));
+    let row = reader.next_row().unwrap();
+    assert!(matches!(row, Some(Row::LaneMigration(_))), "{row:?}");
+}
