@@ -50,10 +50,11 @@ pub struct Explanation {
     /// The pool (S9). Absent until the job's limits are resolved (S8).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<String>,
-    /// The number of jobs ahead of it in the queue; 0 for the head.
+    /// The number of jobs that must start before it; 0 for the head of a queue. Jobs with other rate keys
+    /// or targets wait in other queues (S169).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<u64>,
-    /// The head of the queue, if that is another job (S17, S20).
+    /// The head of the queue if that is another job, or the pool's first job if that lacks a worker (S17, S170).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behind: Option<String>,
     /// The earliest possible start, taking override expiry into account. Absent if time alone
@@ -99,7 +100,7 @@ pub struct Explanation {
     /// Whether the launch of a dry run would join a waiting job, which this then explains (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
-    /// The rate, backoff or slowdown that holds a queued job.
+    /// The rate, backoff, slowdown or lack of a worker that holds a queued job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Reason>,
 }

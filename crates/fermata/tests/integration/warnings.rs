@@ -192,3 +192,16 @@ fn charge_to_a_child_names_the_exceeded_limits_of_its_parent() {
         "of quota org is now at $501 of $500",
     );
 }
+
+#[test]
+fn apply_notices_a_target_that_no_worker_has() {
+    let cluster = Cluster::start();
+    let _worker = cluster.worker("w1", &["--group", "cpu"], "true");
+    let apply = |targets: &str| {
+        let event = format!(r#"{{"events": [{{"id": "e", "targets": {targets}}}]}}"#);
+        format!("apply -f {}", cluster.file("events.json", &event))
+    };
+    silent(&cluster, &apply(r#"["w1", "cpu"]"#));
+    let warning = r#"targets "gpu", but no worker has that ID or group"#;
+    ok(&cluster, &apply(r#"["cpu", "gpu"]"#), warning);
+}

@@ -100,7 +100,37 @@ pub(crate) fn convert(
         shown.at = Some(time(at.plus_us((-at.us()).rem_euclid(60_000_000))));
     }
     shown.message = message(pool, reason);
+    let job = reason.job.as_deref().and_then(|id| pool.job(id));
+    if let Some(job) = job.filter(|job| visibility.sees_job(pool, job)) {
+        shown.job = Some(job.job.id.to_string());
+        shown.targets = Vec::from_iter(job.terms.targets.iter().map(ToString::to_string));
+        if !shown.targets.is_empty() || reason.holds_up_others {
+            shown.message = lacks_worker(reason, &job.job.id, &shown.targets);
+        }
+    }
     (status, shown)
+}
+
+fn lacks_worker(reason: &Reason, job: &str, targets: &[String]) -> String {
+    let names = Vec::from_iter(targets.iter().map(|target| format!("{target:?}")));
+    let place = if names.is_empty() {
+        String::new()
+    } else {
+        format!(" in {}", names.join(" or "))
+    };
+    let lack = match reason.cause {
+        Cause::Stalled(Stall::TooHeavy { weight }) => {
+            format!("none is large enough for its weight of {weight}")
+        }
+        Cause::Stalled(Stall::BusyServers) => "all are full".to_owned(),
+        _ => "none is available".to_owned(),
+    };
+    let others = if reason.holds_up_others {
+        "; under a job limit, later jobs wait behind it"
+    } else {
+        ""
+    };
+    format!("job {job:?} needs a worker{place}, and {lack}{others}")
 }
 
 /// Why the sender's own request was denied.

@@ -33,6 +33,8 @@ impl Visibility {
         let sees = |id: &String| own.contains(id) || self.sees_job_id(pool, id);
         let redact = |id: &mut String| redact_unless(sees(id), id);
         view.behind.iter_mut().for_each(redact);
+        view.cause
+            .take_if(|cause| cause.job.as_ref().is_some_and(|job| !sees(job)));
         view.turn.take_if(|turn| !sees(&turn.job));
         for gate in &mut view.gates {
             gate.reserved_by.iter_mut().for_each(redact);

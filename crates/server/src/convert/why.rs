@@ -144,7 +144,8 @@ fn explain(
         let cause = pool
             .denial(&subject.rates, whose, seen.0, seen.1)
             .filter(|_| is_held);
-        // The cause names only the job's own limits, so it needs no redaction.
+        let cause = cause.or_else(|| pool.server_reason(outlook.lacks_server?));
+        // The cause names the job's own limits, or a job that `redact_why` checks.
         shown.cause = cause.map(|reason| reasons::convert(pool, &reason, &Visibility::ALL).1);
     }
     shown

@@ -343,10 +343,11 @@ async fn category_in_use_cannot_be_deleted() {
     assert_eq!(node.delete("/v1/categories/c").await.status, 204);
 }
 
-/// The launch did not set the invalid limit (S4), so the error names its source.
+/// The launch did not set the limit that is invalid before format 6 (S4), so the error names its source.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lone_queue_limit_error_names_its_source() {
-    let node = harness::single_node().await;
+    let node = harness::Node::start_held(1, fermata_replica::Start::Bootstrap, 5).await;
+    node.until_ready().await;
     let queue = json!({"universal_limits": {"default": [{"type": "queue", "amount": 3}]}});
     assert_eq!(node.put("/v1/settings", queue).await.status, 200);
     let rejected = node.post("/v1/jobs", json!({"executor": "caller"})).await;

@@ -258,3 +258,59 @@ async fn override_warnings_are_the_same_before_and_after() {
         node.delete(&format!("/v1/overrides/{id}")).await;
     }
 }
+
+async fn add_worker(node: &Node, id: &str, group: &str) {
+    put(node, &format!("servers/{id}"), json!({"groups": [group]})).await;
+    let poll = json!({"incarnation": 1, "wait_ms": 0});
+    let response = node.post(&format!("/v1/servers/{id}/poll"), poll).await;
+    assert_eq!(response.status, 200);
+}
+
+#[tokio::test]
+async fn quota_names_the_group_without_a_worker_and_runs_the_rest() {
+    let node = node().await;
+    add_worker(&node, "w", "cpu").await;
+    put(&node, "quotas/q", json!({"max": 10})).await;
+    launch(&node, "lost", 1, json!({"quota": "q", "targets": ["gpu"]})).await;
+    launch(&node, "j", 5, json!({"quota": "q", "targets": ["cpu"]})).await;
+    launch(&node, "permit", 1, json!({"quota": "q"})).await;
+
+    let message = r#"job "lost0" needs a worker in "gpu", and none is available"#;
+    let (pool, quota) = (
+        get(&node, "pools/cap:q").await,
+        get(&node, "quotas/q").await,
+    );
+    for shown in [&pool, &quota["usage"]] {
+        let reason = &shown["condition"]["reasons"][0];
+        assert_eq!(reason["message"], message, "{shown}");
+        let named = json!([reason["job"], reason["targets"]]);
+        assert_eq!(named, json!(["lost0", ["gpu"]]));
+    }
+    assert_eq!(json!([pool["running"], pool["queued"]]), json!([6, 1]));
+    assert_eq!(
+        get(&node, "jobs/lost0/why").await["cause"]["message"],
+        message
+    );
+}
+
+#[tokio::test]
+async fn job_limit_names_the_first_job_that_holds_up_the_others() {
+    let node = node().await;
+    add_worker(&node, "w", "cpu").await;
+    let job = |group| json!({"limits": slots("k", 5), "targets": [group]});
+    launch(&node, "lost", 1, job("gpu")).await;
+    launch(&node, "j", 2, job("cpu")).await;
+
+    let message = "job \"lost0\" needs a worker in \"gpu\", and none is available; under a job \
+                   limit, later jobs wait behind it";
+    let pool = get(&node, "pools/cap:k").await;
+    assert_eq!(
+        pool["condition"]["reasons"][0]["message"], message,
+        "{pool}"
+    );
+    for (job, position) in [("j0", 1), ("j1", 2)] {
+        let why = get(&node, &format!("jobs/{job}/why")).await;
+        let shown = json!([why["behind"], why["position"], why["cause"]["message"]]);
+        assert_eq!(shown, json!(["lost0", position, message]), "{why}");
+    }
+}

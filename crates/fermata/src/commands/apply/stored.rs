@@ -22,6 +22,8 @@ pub(super) struct Stored {
     pub(super) quotas: BTreeSet<String>,
     pub(super) params_bytes_max: u64,
     keys: Keys,
+    /// The IDs and groups of all workers. `None` if they were not read.
+    targets: Option<BTreeSet<String>>,
     pub(super) parents: Parents,
     pub(super) assignments: Assignments,
 }
@@ -68,6 +70,17 @@ impl Stored {
         for_each_item(categories, |it| add(Definition::Category(it))).await?;
         let events = async |page: PageQuery| client.list_events(&page).await;
         for_each_item(events, |it| add(Definition::Event(it))).await?;
+        if entries
+            .iter()
+            .any(|it| !targets_of(&it.definition).is_empty())
+        {
+            let targets = stored.targets.insert(BTreeSet::new());
+            let servers = async |page: PageQuery| client.servers(&page).await;
+            for_each_item(servers, |it| {
+                targets.extend(it.groups.into_iter().chain([it.id]))
+            })
+            .await?;
+        }
         stored.assignments.read(client, entries).await?;
         Ok(stored)
     }
@@ -88,7 +101,24 @@ impl Stored {
                 );
                 warn(format, &message);
             }
+            let is_unknown =
+                |it: &&String| self.targets.as_ref().is_some_and(|all| !all.contains(*it));
+            for target in targets_of(definition).iter().filter(is_unknown) {
+                let message = format!(
+                    "{}: {name} targets {target:?}, but no worker has that ID or group; check its \
+                     spelling, or start one with `fermata worker --group`",
+                    origin.place
+                );
+                warn(format, &message);
+            }
         }
+    }
+}
+
+fn targets_of(definition: &Definition) -> &[String] {
+    match definition {
+        Definition::Event(event) => &event.targets,
+        _ => &[],
     }
 }
 

@@ -134,6 +134,7 @@ fn queue_position(why: &Explanation) -> String {
         Some((job, Some(tenant))) => {
             format!("{position}; it is the turn of tenant {tenant} ({job})")
         }
+        Some((job, None)) if why.tenant.is_none() => format!("{position}; it is the turn of {job}"),
         Some((job, None)) => format!("{position}; it is the turn of {job}, which has no tenant"),
         None => position,
     }

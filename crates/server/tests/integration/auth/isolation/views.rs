@@ -122,6 +122,27 @@ async fn a_shared_pool_shows_its_totals_but_not_the_other_teams_names() {
 }
 
 #[tokio::test]
+async fn another_teams_job_without_a_worker_is_not_named() {
+    let node = populated().await;
+    let reader = node.create_key("all", json!({"role": "viewer"})).await;
+    let limits = json!([
+        {"type": "job", "amount": 9, "cap_key": "alpha-rate"},
+        {"type": "queue", "amount": 9},
+    ]);
+    let foreign = json!({"id": format!("{B}-lost"), "targets": [format!("{B}-gone")],
+        "tenant": "alpha-tenant", "limits": limits});
+    node.expect(201, ROOT, "POST /v1/jobs", foreign).await;
+    let own = json!({"id": "alpha-held", "event": "alpha-solo", "limits": limits});
+    node.expect(201, &submitter(A), "POST /v1/jobs", own).await;
+    for path in ["pools/cap:alpha-rate", "jobs/alpha-held/why"] {
+        let all = read(&node, &reader, path).await.to_string();
+        assert!(all.contains(&format!("{B}-gone")), "{path}: {all}");
+        let own = read(&node, &submitter(A), path).await.to_string();
+        assert!(!own.contains(B), "{path}: {own}");
+    }
+}
+
+#[tokio::test]
 async fn errors_name_nothing_of_another_team() {
     let node = populated().await;
     let unlimited = node.create_key("all", json!({"role": "submitter"})).await;
