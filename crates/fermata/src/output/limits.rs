@@ -54,7 +54,9 @@ pub(crate) fn length(window_s: u64, period: Option<Period>) -> String {
 fn job(limit: &JobLimit) -> String {
     let mut parts = Vec::new();
     if limit.amount > 0 {
-        parts.push(format!("{} concurrent", limit.amount));
+        let mode = limit.mode.as_ref().filter(|_| limit.rate == 0);
+        let mode = parenthesized([mode.map(json_name)]);
+        parts.push(format!("{} concurrent{mode}", limit.amount));
     }
     if limit.rate > 0 {
         let window = limit.window.map_or_else(String::new, |s| format!(" {s} s"));

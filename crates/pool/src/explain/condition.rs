@@ -36,11 +36,8 @@ impl Pool {
             Some(tenant) => self.tenant_stall(id, tenant, at),
             None => self.first_stall(id, at),
         });
-        if tenant.is_none()
-            && let Some(other) = self.lane_without_server(id)
-            && reasons.iter().all(|known| known.cause != other.cause)
-        {
-            reasons.push(other);
+        if tenant.is_none() {
+            self.add_lanes_without_server(id, &mut reasons);
         }
         if let Some(quota) = self.definitions.quota_of_pool(id) {
             self.add_quota_reasons(id, (quota, tenant), at, &mut reasons);

@@ -154,7 +154,13 @@ impl Pool {
             .orders_in(number)
             .filter_map(Ranked::last)
             .max()?;
-        self.flow_behind(&head, last, at, calendar)
+        let mut flow = self.flow_behind(&head, last, at, calendar)?;
+        if head.queue.owner.is_lane() && self.server_shortage(&head).is_some() {
+            // This head starts nothing, but the pool's other lanes may.
+            let traffic = self.waiters.traffic_of(number);
+            flow.starts_per_s = traffic.map_or(0.0, |it| it.recent_starts_per_s(0, at));
+        }
+        Some(flow)
     }
 
     fn flow_behind(
@@ -224,7 +230,14 @@ impl Pool {
     pub fn backlog_has_mixed_limits(&self, pool: &str) -> bool {
         let number = self.windows.number(pool);
         let head = number.and_then(|number| self.slowest_head(number));
-        head.is_some_and(|head| self.others_differ(&head))
+        head.is_some_and(|head| {
+            // Jobs with different keys are in different lanes, which is no mistake.
+            if head.queue.owner.is_lane() {
+                self.sizes_differ(&head)
+            } else {
+                self.others_differ(&head)
+            }
+        })
     }
 
     /// When time alone lets the first head of a pool start, at the earliest.

@@ -18,6 +18,9 @@ use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
 use crate::parts::windows::OverriddenLimit;
 
+/// How many sets of targets without a server the status of one pool names.
+const TARGET_SETS_MAX: usize = 4;
+
 impl Pool {
     /// What holds up a pool's first head, or the first job that waits for a bucket. A pause or backoff
     /// counts even while nothing waits.
@@ -118,19 +121,31 @@ impl Pool {
         self.server_stall(&job, self.scope_name(job.pool)?)
     }
 
-    /// A head of a pool with several queues that lacks a server. The pool's other work goes on, so
-    /// nothing else would show it. One that no server could run comes before one whose servers are full.
-    pub(super) fn lane_without_server(&self, name: &str) -> Option<Reason> {
-        let managed = self.waiters.managed();
-        let heads = managed
-            .heads_in(self.windows.number(name)?)
-            .take(SCANNED_MAX);
+    /// Adds the heads of a pool with several lanes that lack a server, one for each set of targets. The pool's
+    /// other work goes on, so nothing else would show them. Full servers count only if nothing is worse.
+    pub(super) fn add_lanes_without_server(&self, name: &str, reasons: &mut Vec<Reason>) {
+        let pool = self.windows.number(name).into_iter();
+        let heads = pool.flat_map(|pool| self.waiters.managed().heads_in(pool).take(SCANNED_MAX));
         let heads = Vec::from_iter(heads.filter(|head| head.job.queue.owner.is_lane()));
-        let heads = || heads.iter().filter(|_| heads.len() > 1);
-        let head = heads()
-            .find(|head| self.server_shortage(&head.job).is_some())
-            .or_else(|| heads().find(|head| head.status.gate() == Gate::Server))?;
-        self.server_stall(&head.job, name)
+        if heads.len() < 2 {
+            return;
+        }
+        let targets_of = |reason: &Reason| Some(&self.job(reason.job.as_ref()?)?.terms.targets);
+        let mut named = Vec::from_iter(reasons.iter().filter_map(targets_of));
+        for head in &heads {
+            let targets = &head.job.interned.spec.targets;
+            if named.len() < TARGET_SETS_MAX
+                && !named.contains(&targets)
+                && self.server_shortage(&head.job).is_some()
+            {
+                named.push(targets);
+                reasons.extend(self.server_stall(&head.job, name));
+            }
+        }
+        let waiting = heads.iter().find(|head| head.status.gate() == Gate::Server);
+        if let Some(head) = waiting.filter(|_| named.is_empty()) {
+            reasons.extend(self.server_stall(&head.job, name));
+        }
     }
 
     /// The id of a job at the front of a queue that exceeds a rate, and which others pass (S138).

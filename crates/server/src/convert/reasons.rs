@@ -122,7 +122,9 @@ fn lacks_worker(reason: &Reason, job: &str, targets: &[String]) -> String {
         Cause::Stalled(Stall::TooHeavy { weight }) => {
             format!("none is large enough for its weight of {weight}")
         }
-        Cause::Stalled(Stall::BusyServers) => "all are full".to_owned(),
+        Cause::Stalled(Stall::BusyServers) => {
+            "all are full, or reserved for an earlier job".to_owned()
+        }
         _ => "none is available".to_owned(),
     };
     let others = if reason.holds_up_others {

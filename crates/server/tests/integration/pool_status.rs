@@ -272,6 +272,7 @@ async fn quota_names_the_group_without_a_worker_and_runs_the_rest() {
     add_worker(&node, "w", "cpu").await;
     put(&node, "quotas/q", json!({"max": 10})).await;
     launch(&node, "lost", 1, json!({"quota": "q", "targets": ["gpu"]})).await;
+    launch(&node, "typo", 1, json!({"quota": "q", "targets": ["cup"]})).await;
     launch(&node, "j", 5, json!({"quota": "q", "targets": ["cpu"]})).await;
     launch(&node, "permit", 1, json!({"quota": "q"})).await;
 
@@ -285,8 +286,13 @@ async fn quota_names_the_group_without_a_worker_and_runs_the_rest() {
         assert_eq!(reason["message"], message, "{shown}");
         let named = json!([reason["job"], reason["targets"]]);
         assert_eq!(named, json!(["lost0", ["gpu"]]));
+        assert_eq!(shown["condition"]["reasons"][1]["targets"], json!(["cup"]));
+        assert!(
+            shown["flow"]["starts_per_s"].as_f64() > Some(0.0),
+            "{shown}"
+        );
     }
-    assert_eq!(json!([pool["running"], pool["queued"]]), json!([6, 1]));
+    assert_eq!(json!([pool["running"], pool["queued"]]), json!([6, 2]));
     assert_eq!(
         get(&node, "jobs/lost0/why").await["cause"]["message"],
         message
@@ -313,4 +319,18 @@ async fn job_limit_names_the_first_job_that_holds_up_the_others() {
         let shown = json!([why["behind"], why["position"], why["cause"]["message"]]);
         assert_eq!(shown, json!(["lost0", position, message]), "{why}");
     }
+}
+
+#[tokio::test]
+async fn a_key_for_each_customer_is_no_disagreement() {
+    let node = node().await;
+    put(&node, "events/e", json!({"limits": slots("k", 5)})).await;
+    for key in ["acme", "globex"] {
+        let rate = json!({"type": "rate", "key": key, "count": 1, "per_seconds": 3600,
+            "style": "sliding", "mode": "wait"});
+        launch(&node, key, 2, json!({"event": "e", "limits": [rate]})).await;
+    }
+    let pool = get(&node, "pools/cap:k").await;
+    assert_eq!(json!([pool["running"], pool["queued"]]), json!([2, 2]));
+    assert_eq!(column(&pool["condition"]["reasons"], "code"), ["rate"]);
 }

@@ -48,7 +48,13 @@ impl WaitersView<'_> {
             }
             found => found.err(),
         };
-        let mut head_blocker = || head_blocker(&self.gates.applicant(job_of(ahead?))?);
+        let mut head_blocker = || {
+            let head = self.gates.applicant(job_of(ahead?))?;
+            // A head whose own gates are open waits for another lane's first job to get a server (S170).
+            let behind = || self.first_lacking_server(&head);
+            head_blocker(&head)
+                .or_else(|| behind().map(|_| self.gates.blocked_at(job, Gate::Server)))
+        };
         let features = self.gates.header.features();
         let own_queue = job.interned.queue_limit(features);
         let is_at_wait = |blocked: Blocked| match blocked.gate {

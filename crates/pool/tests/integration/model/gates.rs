@@ -393,7 +393,11 @@ impl Model {
         if let Some(skipped) = own.as_ref().filter(|it| it.mode == Some(Mode::Skip)) {
             return Some(skipped.reason());
         }
-        let head = || self.first_blocked(self.ahead_of(job)[0]);
+        let head = || {
+            let head = self.ahead_of(job)[0];
+            let behind = || self.first_lacking_server(&self.job(head));
+            (self.first_blocked(head)).or_else(|| behind().map(|_| blocked_at(job, Gate::Server)))
+        };
         let gate = own.or_else(head).map(|blocked| blocked.gate);
         let blocked = || blocked_at(job, gate.clone().expect("the head cannot start"));
         let own_max = match self.has_format(6) {

@@ -4002,6 +4002,8 @@ export interface components {
              * @description The number of failures or denials.
              */
             count?: number | null;
+            /** @description The job that lacks a worker. */
+            job?: string | null;
             /** @description The name of the limit. */
             limit?: string | null;
             /** @description For humans. The wording may change. */
@@ -4012,6 +4014,8 @@ export interface components {
             severity: components["schemas"]["Severity"];
             /** @description The state that it alone would give. */
             state: components["schemas"]["ConditionState"];
+            /** @description That job's targets, if it has any. */
+            targets?: string[];
             /** @description The tenant, if it concerns only one. */
             tenant?: string | null;
         };
@@ -4995,7 +4999,7 @@ export interface components {
              * @description The current or predicted attempt.
              */
             attempt?: number | null;
-            /** @description The head of the queue, if that is another job (S17, S20). */
+            /** @description The head of the queue if that is another job, or the pool's first job if that lacks a worker (S17, S170). */
             behind?: string | null;
             cause?: components["schemas"]["Reason"] | null;
             /**
@@ -5029,7 +5033,8 @@ export interface components {
             pool?: string | null;
             /**
              * Format: int64
-             * @description The number of jobs ahead of it in the queue; 0 for the head.
+             * @description The number of jobs that must start before it; 0 for the head of a queue. Jobs with other rate keys
+             *     or targets wait in other queues (S169).
              */
             position?: number | null;
             /** @description The quota that governs its pool (S80). */
