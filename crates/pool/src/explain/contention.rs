@@ -255,10 +255,8 @@ impl Pool {
                 || order_of(number, other) < contender.order;
         }
         let wants = self.jobs.interned(other);
-        let ends = !has_options
-            && !other.put_back
-            && wants.rules.never_waits()
-            && !wants.waits_for_server(self.features());
+        let awaits_slot = self.features().has_slot_modes() && wants.slot_mode() == Some(Mode::Wait);
+        let ends = !has_options && !other.put_back && wants.rules.never_waits() && !awaits_slot;
         let takes = |bucket: &Bucket| {
             // A job that cannot wait is aborted if the bucket is exhausted when it is due.
             let opens = self.bucket_opens(forecast, &bucket.name, at);

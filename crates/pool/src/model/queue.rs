@@ -171,6 +171,9 @@ pub(crate) enum GateId {
     Server,
     Rate(Box<str>),
     ParentSlot(ScopeNumber),
+    /// Since format 6, like the next.
+    TenantSlot,
+    ParentTenantSlot(ScopeNumber),
 }
 
 /// A reserved server, as it was when it was reserved.

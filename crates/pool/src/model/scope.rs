@@ -115,6 +115,15 @@ impl Gate {
             _ => None,
         }
     }
+
+    /// The same for the slots of the job's tenant.
+    pub(crate) fn tenant_slots_of(self, own: ScopeNumber) -> Option<ScopeNumber> {
+        match self {
+            Gate::TenantSlot => Some(own),
+            Gate::ParentTenantSlot(pool) => Some(pool),
+            _ => None,
+        }
+    }
 }
 
 impl Scope {

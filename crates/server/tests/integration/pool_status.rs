@@ -292,7 +292,7 @@ async fn quota_names_the_group_without_a_worker_and_runs_the_rest() {
             "{shown}"
         );
     }
-    assert_eq!(json!([pool["running"], pool["queued"]]), json!([6, 2]));
+    assert_eq!(json!([pool["running"], pool["waiting"]]), json!([6, 2]));
     assert_eq!(
         get(&node, "jobs/lost0/why").await["cause"]["message"],
         message
@@ -331,6 +331,6 @@ async fn a_key_for_each_customer_is_no_disagreement() {
         launch(&node, key, 2, json!({"event": "e", "limits": [rate]})).await;
     }
     let pool = get(&node, "pools/cap:k").await;
-    assert_eq!(json!([pool["running"], pool["queued"]]), json!([2, 2]));
+    assert_eq!(json!([pool["running"], pool["waiting"]]), json!([2, 2]));
     assert_eq!(column(&pool["condition"]["reasons"], "code"), ["rate"]);
 }

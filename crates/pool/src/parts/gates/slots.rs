@@ -7,6 +7,7 @@ use super::applicant::Applicant;
 use crate::model::job::ScopeNumber;
 use crate::model::nesting::Slot;
 use crate::model::rate::saturate;
+use crate::model::scope::Gate;
 
 impl Applicant {
     /// At this priority, the job may start while fewer jobs than this run in one of its pools, given the
@@ -37,6 +38,12 @@ impl Applicant {
             .as_ref()
             .filter(|tenant| self.acquires_slot(pool, Some(tenant)))?;
         Some((tenant, self.level(pool)?.tenant_limits().max?))
+    }
+
+    /// The number of its tenant's slots at a gate, if the gate is one of those.
+    pub(crate) fn tenant_max_at(&self, gate: Gate) -> Option<u64> {
+        let (_, max) = self.tenant_slots(gate.tenant_slots_of(self.pool)?)?;
+        Some(max)
     }
 }
 

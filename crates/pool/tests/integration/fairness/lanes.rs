@@ -106,7 +106,8 @@ fn lanes_of_one_tenant_start_by_age_whatever_they_cost() {
         let has_rival = random.one_in(2);
         let jobs = Vec::from_iter((0..300).map(|_| {
             let mut job = vary(work.clone(), random.between(1, lanes));
-            if job.is_governed() {
+            // A job without a free worker cannot compete, so cheaper ones may rank before it.
+            if matches!(bottleneck, Bottleneck::Slots | Bottleneck::Rate) {
                 job.tokens = random.pick(&[1, 10, 10, 100]);
             }
             driver.launch(job)
@@ -171,13 +172,14 @@ fn spent_window() -> Window {
     Window::new(1, 604_800, Style::Fixed)
 }
 
-/// A waiting job keeps its tenant's account open, which can change the order of two tenants or related quotas
-/// (S95). The stuck jobs therefore have a tenant of their own, unless there is only one account.
+/// A waiting job keeps its tenant's account open and bounds the places of other heads (S95), which can swap two
+/// tenants or related quotas. So there is one quota, and the stuck jobs have a tenant of their own or the only one.
 #[test]
 fn jobs_that_cannot_start_change_no_other_start() {
     for_each_seed("lanes::jobs_that_cannot_start", 40, |random| {
         let mut workload = Workload::with_lanes(random, &[0, 0, 1]);
-        let is_shared = workload.quotas.len() == 1 && random.one_in(2);
+        workload.merge_quotas();
+        let is_shared = random.one_in(2);
         let clients = workload.clients.iter_mut();
         for client in clients.filter(|it| it.work.kind != Kind::KeyTake) {
             client.changes_tenant &= !is_shared;
@@ -189,6 +191,15 @@ fn jobs_that_cannot_start_change_no_other_start() {
         let [without, with] = [false, true].map(|adds_stuck_jobs| {
             let (mut driver, mut random) = (workload.driver(), Random(seed));
             driver.launch(Work::in_pool("other", 0).key("spent", spent_window(), 1));
+            // A quota's virtual clock runs only while something waits, so both runs have such a job.
+            for priority in [0, 1] {
+                driver.launch(
+                    Work::in_quota(1)
+                        .tenant("first")
+                        .priority(priority)
+                        .weight(100),
+                );
+            }
             let mut stuck = Vec::new();
             for _ in 0..20 {
                 let client = random.pick(&workload.clients);

@@ -129,6 +129,15 @@ impl Workload {
         workload
     }
 
+    /// Leaves only the first quota, with the clients of all.
+    pub(super) fn merge_quotas(&mut self) {
+        self.quotas.truncate(1);
+        self.quotas[0].options.parents.clear();
+        for client in self.clients.iter_mut().filter(|it| it.work.is_governed()) {
+            client.work.pool = self.quotas[0].name.to_string();
+        }
+    }
+
     /// A driver with the quotas, servers and clients.
     pub(super) fn driver(&self) -> Driver {
         let mut driver = Driver::new(FORMAT_LATEST);

@@ -356,8 +356,19 @@ impl Model {
     pub(crate) fn booking_of_start(&self, job: &Job<'_>) -> Option<Fact> {
         job.quota?;
         let is_charge = job.plan.take.as_ref().is_some_and(|it| it.is_charge);
-        let tag = (!is_charge).then(|| self.rank(job).2);
         let pool = self.account_pool(job, None);
+        // The positions of its siblings only rank a job that starts on arrival (S171).
+        let tag =
+            (!is_charge).then(
+                || match self.placements().iter().find(|it| it.job == job.number) {
+                    Some(placed) => placed.tag,
+                    None => {
+                        let is_stalled =
+                            pool == job_spec::pool_of(job) && self.is_stalled(job, &[]);
+                        self.new_tag(job, &pool, is_stalled).1
+                    }
+                },
+            );
         Some(self.added(job, &pool, tag, self.share_us(job, &pool, &[])))
     }
 

@@ -145,7 +145,12 @@ impl Model {
                 let amount = self.effective_amount(holder, pool).map(u64::from);
                 amount.is_none_or(|amount| running + reserve_at(holder, pool, amount) < amount)
             }
-            Gate::TenantSlot(_) | Gate::Server => false,
+            Gate::TenantSlot(pool) => {
+                let max = holder.level(pool).and_then(|level| level.limits().max);
+                matches!(self.waits_for(holder.number), Some(Gate::Rate(_)))
+                    && max.is_none_or(|max| self.slots_of_tenant(holder, pool) + 1 < max)
+            }
+            Gate::Server => false,
         }
     }
 
@@ -274,6 +279,8 @@ impl Model {
         let mut kept = self.cleared(job.number);
         let waits_again = kept.contains(awaited) && kept.last() != Some(awaited);
         let ahead = self.holds_ahead(holds, job);
+        let tenant_max = |pool: &str| job.level(pool).and_then(|level| level.limits().max);
+        kept.retain(|gate| !matches!(gate, Gate::TenantSlot(pool) if tenant_max(pool).is_none()));
         kept.retain(|gate| {
             let is_allowed = match awaited {
                 Gate::Rate(scope) => {
@@ -285,7 +292,12 @@ impl Model {
                         && (*gate == Gate::Server
                             || matches!(gate, Gate::Slot(kept) if is_older(kept)))
                 }
-                Gate::Server | Gate::TenantSlot(_) => false,
+                Gate::TenantSlot(pool) => {
+                    *gate == Gate::Server
+                        && tenant_max(pool) > Some(0)
+                        && self.effective_amount(job, &job_spec::pool_of(job)) != Some(0)
+                }
+                Gate::Server => false,
             };
             waits_again
                 && is_allowed
@@ -311,8 +323,11 @@ impl Model {
     /// Whether a head must be evaluated again although its gate is still closed (S84, S93, S94).
     fn must_reconsider(&self, job: &Job<'_>, wait: &Wait) -> bool {
         let cleared = self.cleared(job.number);
+        let has_had_slot = cleared.iter().any(|it| matches!(it, Gate::TenantSlot(_)));
+        let is_spared =
+            |own: &Gate| cleared.contains(own) || has_had_slot && !is_tenant_backoff(own);
         let has_closed =
-            |own: &Gate| is_tenant_gate(own) && !cleared.contains(own) && !self.is_open(job, own);
+            |own: &Gate| is_tenant_gate(own) && !is_spared(own) && !self.is_open(job, own);
         let backs_off = matches!(&wait.gate, Gate::Rate(scope) if self.backoff(scope).is_some());
         let is_harmless = obstructs_nobody(job, wait)
             || wait.gate == Gate::Server && self.awaits_server_first(job);
@@ -343,7 +358,7 @@ impl Model {
             let has_opened = self.has_opened(&job, &gate);
             let clears = self.is_fair()
                 && match gate {
-                    Gate::TenantSlot(_) => false,
+                    Gate::TenantSlot(_) => has_opened && self.has_format(6),
                     Gate::Rate(_) if is_tenant_backoff(&gate) => false,
                     Gate::Server => has_opened || self.reservation_is_stale(&job, wait),
                     Gate::Slot(_) | Gate::Rate(_) => has_opened,

@@ -80,7 +80,7 @@ const QUOTA_SCENARIOS: u64 = 200;
 /// Default number of scenarios with named quotas.
 const NAMED_QUOTA_SCENARIOS: u64 = 120;
 /// Default number of scenarios in which heads compete for several gates.
-const FAIR_SCENARIOS: u64 = 35;
+const FAIR_SCENARIOS: u64 = 40;
 /// Default number of scenarios with parents and plans.
 const FAMILY_SCENARIOS: u64 = 40;
 /// Default number of scenarios with jobs that keep failing.
@@ -361,7 +361,7 @@ fn random_named_quotas_match_the_model() {
 #[test]
 fn fixed_seed_fair_scheduling_matches_the_model() {
     let scenarios = fair_scenarios::scenario();
-    run_scenarios("random_fair_scheduling", &scenarios, 1, FAIR_SCENARIOS).assert_complete();
+    run_scenarios("random_fair_scheduling", &scenarios, 4, FAIR_SCENARIOS).assert_complete();
 }
 
 #[test]

@@ -90,6 +90,12 @@ impl<'a> WaitersView<'a> {
                 let has_two = slots.is_none_or(|slots| u64::from(running) + 1 < slots);
                 Some(if has_two { Size::ANY } else { Size::Nothing })
             }
+            (Gate::TenantSlot | Gate::ParentTenantSlot(_), Gate::Rate(_)) => {
+                let (tenant, pool) = (job.queue.tenant.as_ref(), gate.tenant_slots_of(job.pool)?);
+                let running = self.gates.slots_of(pool, tenant);
+                let has_two = job.tenant_max_at(gate).is_none_or(|max| running + 1 < max);
+                has_two.then_some(Size::ANY)
+            }
             _ => None,
         }
     }
@@ -128,6 +134,9 @@ impl<'a> WaitersView<'a> {
     /// The largest request of this priority that one of the holder's gates has capacity for now.
     pub(super) fn room(self, job: &Applicant, gate: Gate, priority: i8) -> Option<Size> {
         let now = self.now();
+        if let Some(pool) = gate.tenant_slots_of(job.pool) {
+            return self.gates.has_tenant_slot(job, pool).then_some(Size::ANY);
+        }
         let Gate::Rate(number) = gate else {
             let pool = gate.slots_of(job.pool)?;
             let running = self.gates.running_in(pool);

@@ -58,7 +58,10 @@ impl Scheduler<'_> {
                     resource,
                 )),
                 Resource::Servers(..) | Resource::Workers(..) => needs_server = true,
-                Resource::Takes(_) | Resource::TenantSlots(..) | Resource::Flow(_) => {}
+                Resource::TenantSlots(pool, _) => {
+                    kept.push((applicant.tenant_slot_gate(*pool), resource));
+                }
+                Resource::Takes(_) | Resource::Flow(_) => {}
             }
         }
         if !kept.is_empty() {
@@ -134,6 +137,7 @@ impl Scheduler<'_> {
         }
         let may_keep = |id: GateId| {
             let is_in_order = match (gate.slots_of(job.pool), &id) {
+                (None, GateId::Server) if job.tenant_max_at(gate) > Some(0) => true,
                 (None, _) => matches!(gate, Gate::Rate(_)) && id != awaited,
                 // All heads acquire the slots of several quotas in the same order.
                 (Some(pool), GateId::Slot) => job.pool < pool,
@@ -327,16 +331,16 @@ impl WaitersView<'_> {
         if matches!(status.gate(), Gate::Rate(scope) if self.gates.tenant_at(scope).is_some()) {
             return false;
         }
-        // Otherwise the tenant's takes could send the head back to this rate for ever.
+        // Otherwise the tenant's takes or other lanes could send the head back to its limit for ever.
         let stored = self.waiters.tables.head_gates.get(&job.number());
-        let is_cleared = |window: &str| {
-            stored.is_some_and(|it| it.cleared.contains(&GateId::Rate(window.into())))
-        };
+        let cleared = stored.map_or(&[][..], |it| &it.cleared);
+        let is_tenant_slot =
+            |id: &_| matches!(id, GateId::TenantSlot | GateId::ParentTenantSlot(_));
         let mut closed = self.gates.closed_tenant_rates(job, self.now());
-        job.pools()
-            .any(|pool| !self.gates.has_tenant_slot(job, pool))
-            || self.gates.tenant_backoff(job, self.now()).is_some()
-            || closed.any(|need| !is_cleared(&need.window()))
+        let is_at_limit = (job.pools()).any(|pool| !self.gates.has_tenant_slot(job, pool))
+            || closed.any(|need| !cleared.contains(&GateId::Rate((*need.window()).into())));
+        self.gates.tenant_backoff(job, self.now()).is_some()
+            || (is_at_limit && !cleared.iter().any(is_tenant_slot))
     }
 }
 

@@ -122,11 +122,15 @@ impl WaitersView<'_> {
     }
 
     pub(super) fn gate_id(self, gate: Gate) -> Option<GateId> {
+        let has_lanes = self.gates.header.features().has_lanes();
         match gate {
             Gate::Slot => Some(GateId::Slot),
             Gate::Server => Some(GateId::Server),
             Gate::Rate(scope) => Some(GateId::Rate(self.gates.windows.scope(scope)?.name.clone())),
             Gate::ParentSlot(pool) => Some(GateId::ParentSlot(pool)),
+            // Before lanes, no other queue of the pool competed for a tenant's slots.
+            Gate::TenantSlot if has_lanes => Some(GateId::TenantSlot),
+            Gate::ParentTenantSlot(pool) if has_lanes => Some(GateId::ParentTenantSlot(pool)),
             Gate::Due | Gate::TenantSlot | Gate::ParentTenantSlot(_) => None,
         }
     }
@@ -137,7 +141,8 @@ impl WaitersView<'_> {
             Resource::Servers(..) | Resource::Workers(..) => Some(GateId::Server),
             Resource::Window(scope) => self.gate_id(Gate::Rate(*scope)),
             Resource::Bucket(name) => Some(GateId::Rate((**name).into())),
-            Resource::Takes(_) | Resource::TenantSlots(..) | Resource::Flow(_) => None,
+            Resource::TenantSlots(pool, _) => self.gate_id(job.tenant_slot_gate(*pool)),
+            Resource::Takes(_) | Resource::Flow(_) => None,
         }
     }
 }
