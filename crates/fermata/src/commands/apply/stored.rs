@@ -77,7 +77,7 @@ impl Stored {
             let targets = stored.targets.insert(BTreeSet::new());
             let servers = async |page: PageQuery| client.servers(&page).await;
             for_each_item(servers, |it| {
-                targets.extend(it.groups.into_iter().chain([it.id]))
+                targets.extend(it.groups.into_iter().chain([it.id]));
             })
             .await?;
         }
