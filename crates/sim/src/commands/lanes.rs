@@ -15,7 +15,8 @@ const BLOCKED_KEY: &str = "blocked";
 const KEYS: [&str; 3] = ["one", "two", "three"];
 const LEASE_S: u64 = 3_600;
 
-/// Whether a job is one of the permits that only lanes let past the stuck jobs. A tenant's pass anyway.
+/// Whether a job is one of this client's permits without a tenant. Before format 6, those share a queue
+/// with the stuck jobs.
 pub(crate) fn is_passer(pool: &Pool, job: &str) -> bool {
     job.starts_with(NAME)
         && pool

@@ -36,7 +36,7 @@ impl Scheduler<'_> {
         let mut turns = old.map(|queue| queue.turns.clone()).unwrap_or_default();
         turns.retain(|(priority, _)| self.waiters.has_priority(key, *priority));
         if key.owner.is_lane() {
-            // A lane that no longer takes turns must not bring its last one to jobs launched after it.
+            // A job launched after the lane's last turn ranks by its own age, not by that earlier turn.
             turns.retain(|(at, turn)| *at != priority_of(first) || job_of(first) <= turn.after);
         }
         let queue = ManagedQueue {

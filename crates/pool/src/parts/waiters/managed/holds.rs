@@ -280,7 +280,7 @@ impl WaitersView<'_> {
             Status::Holds(Gate::Rate(scope), _) => {
                 self.gates.is_open_for(&head.job, scope, self.now())
             }
-            // `server_offers` wakes the others, one at a time.
+            // Heads that await an offer are woken one at a time, by `server_offers`.
             Status::Holds(Gate::Server, _) => !head.awaits_offer() && self.has_server(&head.job),
             Status::Holds(Gate::Due, _) | Status::Due | Status::Aside(_) => false,
         }
