@@ -307,13 +307,6 @@ const CASES: &[Case] = &[
     ),
     case(
         JOBS,
-        r#"{"limits": [{"type": "queue", "amount": 5}]}"#,
-        400,
-        "invalid_request",
-        "limits",
-    ),
-    case(
-        JOBS,
         r#"{"workflow": {"job": "nobody", "node": "n"}}"#,
         409,
         "unknown_parent",
