@@ -47,13 +47,16 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Estimate {
+        let traffic = self.waiters.traffic_of(head.pool);
         let Some(from) = self.resumes_at(head, at, calendar) else {
+            // A head without a server starts nothing, but the pool's other lanes may.
+            let others_run = head.queue.owner.is_lane() && self.server_shortage(head).is_some();
+            let traffic = traffic.filter(|_| others_run);
             return Estimate {
                 drain: Drain::Never,
-                starts_per_s: 0.0,
+                starts_per_s: traffic.map_or(0.0, |it| it.recent_starts_per_s(0, at)),
             };
         };
-        let traffic = self.waiters.traffic_of(head.pool);
         let pace = traffic.and_then(|it| it.starts.pace_per_s(it.backlog_since, at));
         let (by_rates, binding) = self.estimate_by_rates(head, work, (at, from), calendar);
         let allowed = binding.filter(|(load, _)| !work.limits_differ && !load.is_tenants);

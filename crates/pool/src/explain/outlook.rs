@@ -154,13 +154,7 @@ impl Pool {
             .orders_in(number)
             .filter_map(Ranked::last)
             .max()?;
-        let mut flow = self.flow_behind(&head, last, at, calendar)?;
-        if head.queue.owner.is_lane() && self.server_shortage(&head).is_some() {
-            // This head starts nothing, but the pool's other lanes may.
-            let traffic = self.waiters.traffic_of(number);
-            flow.starts_per_s = traffic.map_or(0.0, |it| it.recent_starts_per_s(0, at));
-        }
-        Some(flow)
+        self.flow_behind(&head, last, at, calendar)
     }
 
     fn flow_behind(

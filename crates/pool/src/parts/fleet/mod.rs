@@ -30,8 +30,8 @@ use alloc::vec::Vec;
 pub(crate) use capacity::selection::Request;
 pub(crate) use changes::ServerChange;
 
-/// How many servers `could_run` examines. Part of the format.
-const SCANNED_MAX: usize = 256;
+/// Maximum number of servers or reservations that one decision examines. Part of the format.
+pub(crate) const SCANNED_MAX: usize = 256;
 
 /// Invariants:
 /// - `capacity` reflects every server's row, because load, liveness and groups change only in
@@ -129,25 +129,22 @@ impl Fleet {
 
     /// Returns any server with enough capacity.
     pub(crate) fn server_for(&self, interned: &InternedSpec) -> Option<ServerNumber> {
+        self.server_with_room(&interned.spec.targets, interned.rules.weight)
+    }
+
+    /// Returns any server with one of these IDs or groups that has room for this weight.
+    pub(crate) fn server_with_room(
+        &self,
+        targets: &[Box<str>],
+        weight: u32,
+    ) -> Option<ServerNumber> {
         self.capacity.pick(&Request {
-            targets: &interned.spec.targets,
-            weight: interned.rules.weight,
+            targets,
+            weight,
             algo: Algo::FewestJobs,
             last_pick: None,
             place: 0,
         })
-    }
-
-    /// Whether a server with one of these IDs or groups has room for a job of weight 1.
-    pub(crate) fn has_room_at(&self, targets: &[Box<str>]) -> bool {
-        let request = Request {
-            targets,
-            weight: 1,
-            algo: Algo::FewestJobs,
-            last_pick: None,
-            place: 0,
-        };
-        self.capacity.pick(&request).is_some()
     }
 
     /// Whether an available server could run these jobs once it has room. Assumes so if they target many.

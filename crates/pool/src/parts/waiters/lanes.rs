@@ -132,9 +132,9 @@ impl WaitersView<'_> {
             .then(|| Resource::Workers(job.pool, job.queue.tenant.clone()))
     }
 
-    /// Whether a head skips its other closed gates, because it could not use what it would hold there.
-    /// Under the exception of xyOps, it would hold up other lanes instead.
-    pub(super) fn awaits_server_first(self, head: &Applicant) -> bool {
+    /// Whether no available server could run a head, which then holds none of its other gates. That does
+    /// not apply under the exception of xyOps, where waiting for a server would hold up other lanes.
+    pub(super) fn has_no_usable_server(self, head: &Applicant) -> bool {
         head.queue.owner.is_lane()
             && head.interned.spec.executor == Executor::Server
             && !head.keeps_worker_order()

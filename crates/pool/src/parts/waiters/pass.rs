@@ -56,7 +56,7 @@ impl Scheduler<'_> {
                     continue;
                 }
                 self.update_job(rank.job);
-                if self.gives_way(rank.job) {
+                if self.defer_to_flow(rank.job) {
                     continue;
                 }
                 if let Some(head) = self.waiters.managed.get(rank.job).required() {

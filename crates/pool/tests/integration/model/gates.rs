@@ -291,7 +291,7 @@ impl Model {
                 offer.filter(|it| head.is_none_or(|head| *it < head.rank)),
             ) {
                 (_, Some((.., job))) => self.accept_offer(job),
-                (Some(head), None) if self.gives_way(head) => {}
+                (Some(head), None) if self.defer_to_flow(head) => {}
                 (Some(head), None) => self.consider_head(head),
                 (None, None) => return,
             }

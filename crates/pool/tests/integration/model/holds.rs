@@ -234,7 +234,7 @@ impl Model {
 
     /// The gate that a head waits for, given the first that blocks it (S91).
     fn awaited(&self, job: &Job<'_>, first: &Gate) -> Gate {
-        if self.awaits_server_first(job) {
+        if self.has_no_usable_server(job) {
             return Gate::Server;
         }
         let Gate::Rate(scope) = first else {
@@ -330,7 +330,7 @@ impl Model {
             |own: &Gate| is_tenant_gate(own) && !is_spared(own) && !self.is_open(job, own);
         let backs_off = matches!(&wait.gate, Gate::Rate(scope) if self.backoff(scope).is_some());
         let is_harmless = obstructs_nobody(job, wait)
-            || wait.gate == Gate::Server && self.awaits_server_first(job);
+            || wait.gate == Gate::Server && self.has_no_usable_server(job);
         !is_tenant_gate(&wait.gate) && !is_harmless && gates_of(job).iter().any(has_closed)
             || backs_off && (!wait.kept.is_empty() || wait.reservation.is_some())
             || self.is_paused_below(job, &wait.gate)

@@ -237,7 +237,7 @@ impl Model {
             .then_some(head.job)
     }
 
-    pub(crate) fn awaits_server_first(&self, job: &Job<'_>) -> bool {
+    pub(crate) fn has_no_usable_server(&self, job: &Job<'_>) -> bool {
         let mut sizes = self.targeted(job).into_iter().map(|(it, _)| it.max_jobs);
         lane_of(job).is_some()
             && job.plan.executor == Executor::Server
@@ -419,7 +419,7 @@ impl Model {
     }
 
     /// Moves a head that is about to be evaluated to its flow's position, if it must (S171).
-    pub(crate) fn gives_way(&mut self, head: Head) -> bool {
+    pub(crate) fn defer_to_flow(&mut self, head: Head) -> bool {
         let job = self.job(head.job);
         let (flow, queue) = (flow_of(&job), queue_of(&job));
         let state = self.flow(&flow).filter(|it| it.last_start < head.job);

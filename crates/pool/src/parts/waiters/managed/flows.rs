@@ -28,7 +28,7 @@ const SIBLINGS_MAX: usize = 16;
 
 impl Scheduler<'_> {
     /// Call this before evaluating a due head. Returns whether it has moved back instead.
-    pub(in crate::parts::waiters) fn gives_way(&mut self, number: JobNumber) -> bool {
+    pub(in crate::parts::waiters) fn defer_to_flow(&mut self, number: JobNumber) -> bool {
         if self.waiters.tables.flows.len() == 0 {
             return false;
         }

@@ -83,7 +83,7 @@ impl Scheduler<'_> {
 
     /// The closed rate that opens last, if the first blocked gate is a rate (S91).
     fn gate_to_await(&mut self, job: &Applicant, first: Gate) -> Gate {
-        if self.view().awaits_server_first(job) {
+        if self.view().has_no_usable_server(job) {
             return Gate::Server;
         }
         if !matches!(first, Gate::Rate(_)) || !self.header.features().schedules_fairly() {
@@ -135,9 +135,11 @@ impl Scheduler<'_> {
         if !is_blocked_again || self.gates().is_stopped(job, gate) {
             return Vec::new();
         }
+        // A tenant with a `max` of 0 is paused, and its head would keep the server idle for good.
+        let awaits_tenant_slot = job.tenant_max_at(gate) > Some(0);
         let may_keep = |id: GateId| {
             let is_in_order = match (gate.slots_of(job.pool), &id) {
-                (None, GateId::Server) if job.tenant_max_at(gate) > Some(0) => true,
+                (None, GateId::Server) if awaits_tenant_slot => true,
                 (None, _) => matches!(gate, Gate::Rate(_)) && id != awaited,
                 // All heads acquire the slots of several quotas in the same order.
                 (Some(pool), GateId::Slot) => job.pool < pool,
@@ -319,16 +321,19 @@ impl WaitersView<'_> {
 
     /// Whether a head waits for a gate of all tenants while one of its tenant's is closed (S84).
     fn is_at_own_limit(self, head: &ManagedHead) -> bool {
-        let ManagedHead { job, status, .. } = head;
-        if job.quota.is_none()
-            || job.queue.tenant.is_none()
-            || (head.obstructs_nobody() && !self.waiters.keeps_gates(job.number()))
-            || (status.gate() == Gate::Server && self.awaits_server_first(job))
-            || matches!(status.gate(), Gate::TenantSlot | Gate::ParentTenantSlot(_))
-        {
+        let (job, gate) = (&head.job, head.status.gate());
+        if job.quota.is_none() || job.queue.tenant.is_none() {
             return false;
         }
-        if matches!(status.gate(), Gate::Rate(scope) if self.gates.tenant_at(scope).is_some()) {
+        let awaits_own_gate = match gate {
+            Gate::TenantSlot | Gate::ParentTenantSlot(_) => true,
+            Gate::Rate(scope) => self.gates.tenant_at(scope).is_some(),
+            _ => false,
+        };
+        // Letting go would help no other job, and a tenant may have thousands of such heads.
+        let stops_nobody = head.obstructs_nobody() && !self.waiters.keeps_gates(job.number());
+        let would_return_at_once = || gate == Gate::Server && self.has_no_usable_server(job);
+        if awaits_own_gate || stops_nobody || would_return_at_once() {
             return false;
         }
         // Otherwise the tenant's takes or other lanes could send the head back to its limit for ever.

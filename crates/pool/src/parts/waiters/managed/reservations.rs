@@ -8,12 +8,10 @@ use crate::model::job::{JobNumber, ServerNumber};
 use crate::model::queue::{HeadGates, Rank, Reservation};
 use crate::model::scope::Gate;
 use crate::model::server::{Server, is_targeted};
+use crate::parts::fleet::SCANNED_MAX;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::index::ManagedHead;
 use crate::parts::waiters::{Scheduler, WaitersView};
-
-/// Maximum number of servers or reservations that one decision examines. Part of the format.
-const SCANNED_MAX: usize = 256;
 
 impl<'a> WaitersView<'a> {
     /// Whether the job reserves a server while it waits for one, since lighter jobs could otherwise
@@ -66,7 +64,7 @@ impl<'a> WaitersView<'a> {
         let mut reservations = managed.reservations().rev().peekable();
         reservations.peek()?;
         let rank = self.rank_of(job);
-        // Under inline limits, a reservation delays other jobs but must not get them aborted.
+        // xyOps starts a job that fits, so an inline reservation delays jobs but aborts none.
         let features = self.gates.header.features();
         let would_abort = features.has_lanes()
             && !job.is_requeued

@@ -90,9 +90,8 @@ impl Scheduler<'_> {
             if best.is_some_and(|best| best <= *first) || compared >= COMPARED_MAX {
                 break;
             }
-            let target = offers.targets.get(name);
-            let Some(target) = target.filter(|_| self.fleet.has_room_at(slice::from_ref(name)))
-            else {
+            let server = self.fleet.server_with_room(slice::from_ref(name), 1);
+            let Some(target) = server.and_then(|_| offers.targets.get(name)) else {
                 full.push(offer.clone());
                 continue;
             };
