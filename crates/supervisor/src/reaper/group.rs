@@ -19,7 +19,7 @@ use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::time::{Instant, sleep};
 
 use super::args::ProcessGroup;
-use crate::sys::procfs::{KILL_TIMEOUT, POLL_INTERVAL};
+use crate::sys::procfs::{self, KILL_TIMEOUT, POLL_INTERVAL};
 
 /// When the pipe closes, passes its last line to `kill`, unless that line is empty.
 const GUARD_SCRIPT: &str = r#"
@@ -60,10 +60,11 @@ impl GuardedGroup {
         self.id = (process_group == ProcessGroup::New).then_some(command);
     }
 
-    /// Whether a process that can be signalled remains.
+    /// Whether a live process that can be signalled remains.
     pub(super) fn has_members(&self) -> bool {
+        // Unlike macOS, Linux counts zombies, and init may take seconds to reap an orphan.
         self.id
-            .is_some_and(|id| test_kill_process_group(id).is_ok())
+            .is_some_and(|id| test_kill_process_group(id).is_ok() && !procfs::has_only_zombies(id))
     }
 
     /// Kills the members. Returns false if some remain after [`KILL_TIMEOUT`].
@@ -73,6 +74,7 @@ impl GuardedGroup {
         while self
             .id
             .is_some_and(|id| kill_process_group(id, Signal::KILL).is_ok())
+            && self.has_members()
         {
             if Instant::now() >= until {
                 return false;

@@ -115,6 +115,12 @@ pub(crate) fn descendants(
     found
 }
 
+/// Whether a process group has members, and all of them are zombies.
+pub(crate) fn has_only_zombies(group: Pid) -> bool {
+    let mut members = all().filter(|(_, it)| it.group == group).peekable();
+    members.peek().is_some() && members.all(|(_, member)| member.is_dead)
+}
+
 fn all() -> impl Iterator<Item = (i32, Process)> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| {
@@ -143,6 +149,24 @@ pub(crate) fn kill_descendants(roots: impl IntoIterator<Item = Pid>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn unreaped_child_leaves_a_group_of_zombies() {
+        use rustix::process::{WaitId, WaitIdOptions, waitid};
+        use std::os::unix::process::CommandExt;
+
+        let mut command = std::process::Command::new("sleep");
+        let mut child = command.arg("600").process_group(0).spawn().unwrap();
+        let group = Pid::from_child(&child);
+        assert!(!has_only_zombies(group));
+        child.kill().unwrap();
+        let unreaped = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(group), unreaped).unwrap();
+        assert!(has_only_zombies(group));
+        child.wait().unwrap();
+        assert!(!has_only_zombies(group));
+    }
 
     #[test]
     fn parses_stat_with_any_process_name() {
