@@ -26,10 +26,30 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub struct Watchdog {
     connection: Arc<Mutex<Connection>>,
-    /// The latest deadline set for all commands.
-    deadline: Arc<Mutex<Option<Instant>>>,
+    deadline: Arc<Mutex<SharedDeadline>>,
     /// The helper processes and the registered reapers.
     children: Children,
+}
+
+/// The deadline of all commands that have none of their own.
+#[derive(Debug, Default)]
+struct SharedDeadline {
+    end: Option<Instant>,
+    /// When a deadline that had already passed was last replaced.
+    expired_until: Option<Instant>,
+}
+
+impl SharedDeadline {
+    fn set(&mut self, end: Instant, now: Instant) {
+        if self.was_expired_between(now, now) {
+            self.expired_until = Some(now);
+        }
+        self.end = Some(end);
+    }
+
+    fn was_expired_between(&self, since: Instant, now: Instant) -> bool {
+        self.end.is_some_and(|end| end <= now) || self.expired_until > Some(since)
+    }
 }
 
 impl Watchdog {
@@ -53,7 +73,7 @@ impl Watchdog {
 
     /// Sets or replaces the deadline for all commands that have none of their own.
     pub fn set_deadline(&self, end: Instant) {
-        *self.deadline() = Some(end);
+        self.deadline().set(end, Instant::now());
         self.send(Message {
             target: None,
             lifetime: Lifetime::until(end),
@@ -62,7 +82,13 @@ impl Watchdog {
 
     /// Whether the shared deadline has passed, in which case the watchdog kills those commands.
     pub fn is_expired(&self) -> bool {
-        self.deadline().is_some_and(|end| Instant::now() >= end)
+        self.has_expired_since(Instant::now())
+    }
+
+    /// Like [`Self::is_expired`], but also if a new deadline has replaced the expired one since then.
+    #[doc(hidden)]
+    pub fn has_expired_since(&self, since: Instant) -> bool {
+        self.deadline().was_expired_between(since, Instant::now())
     }
 
     /// Registers a command or updates its deadline. With `None` it may run as long as this process.
@@ -150,7 +176,7 @@ impl Watchdog {
         }
     }
 
-    fn deadline(&self) -> MutexGuard<'_, Option<Instant>> {
+    fn deadline(&self) -> MutexGuard<'_, SharedDeadline> {
         self.deadline.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -188,4 +214,23 @@ fn spawn(children: &Children, sent: &BTreeMap<i32, Message>) -> io::Result<Child
         return Err(error);
     }
     Ok(process)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_renewal_does_not_hide_an_expiry() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut deadline = SharedDeadline::default();
+        deadline.set(at(10), at(0));
+        deadline.set(at(15), at(5));
+        assert!(!deadline.was_expired_between(at(1), at(14)));
+        assert!(deadline.was_expired_between(at(1), at(15)));
+        deadline.set(at(30), at(20));
+        assert!(deadline.was_expired_between(at(1), at(21)));
+        assert!(!deadline.was_expired_between(at(20), at(21)));
+    }
 }

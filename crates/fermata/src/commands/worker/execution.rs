@@ -128,6 +128,7 @@ impl Execution {
             input,
             output,
         } = process;
+        let started_at = Instant::now();
         let mut tail = Tail::new(output);
         let report_file = ReportFile::new();
         let request = request(&self.server, run, &report_file);
@@ -161,7 +162,9 @@ impl Execution {
             Ok(status) => {
                 let mut killed = stopping.killed;
                 let is_killed = exit_code(status) == CODE_SIGKILL;
-                if killed.is_none() && is_killed && self.spawner.watchdog().is_expired() {
+                // A resumed worker may renew its lease before it sees what the watchdog has killed.
+                let has_expired = self.spawner.watchdog().has_expired_since(started_at);
+                if killed.is_none() && is_killed && has_expired {
                     killed = Some(Stop::LeaseExpired);
                 }
                 let killed = killed
