@@ -93,3 +93,14 @@ fn rate_that_jobs_wait_for_is_listed_and_shown() {
     let overridden = cluster.run_line("pool show rate:gh");
     overridden.assert_exit(0, "count 7");
 }
+
+#[test]
+fn pool_list_names_the_targets_without_a_worker() {
+    let cluster = Cluster::start();
+    let event = r#"{"id": "e", "targets": ["gpu"], "limits": [{"type": "queue", "amount": 5}]}"#;
+    let file = cluster.file("events.json", &format!(r#"{{"events": [{event}]}}"#));
+    output(&cluster, &format!("apply -f {file}"));
+    output(&cluster, "job submit e");
+    let pools = output(&cluster, "pool list");
+    assert!(pools.contains("a worker in gpu"), "{pools}");
+}

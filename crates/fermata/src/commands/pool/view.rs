@@ -189,7 +189,8 @@ fn tenant_row(queue: &TenantView) -> [Cell; 4] {
     ]
 }
 
-/// Leaves out a time that says "now" while larger jobs wait, since it is for a cost of 1.
+/// Leaves out a time that says "now" while larger jobs wait, since it is for a cost of 1. The cluster's
+/// "now" may be a little ahead of this machine's.
 pub(super) fn next_at(window: &Window) -> Option<Timestamp> {
     let has_waiters = matches!(
         window.status,
@@ -197,7 +198,7 @@ pub(super) fn next_at(window: &Window) -> Option<Timestamp> {
     );
     window
         .next_at
-        .filter(|at| !has_waiters || at.unix_ms() > after_s(0).unix_ms())
+        .filter(|at| !has_waiters || at.unix_ms() > after_s(1).unix_ms())
 }
 
 fn window_row(window: &Window) -> [Cell; 9] {
@@ -229,7 +230,7 @@ fn row(pool: &Pool) -> [Cell; 12] {
         arrivals,
         starts,
         drain,
-        gate(pool.waits_for.as_ref(), pool.waits_for_tenant_slot).unwrap_or_default(),
+        waits_for(pool).unwrap_or_default(),
     ]
 }
 
@@ -261,13 +262,25 @@ fn window_count(window: &Window) -> Cell {
     }
 }
 
+fn waits_for(pool: &Pool) -> Option<Cell> {
+    let mut reasons = pool.condition.iter().flat_map(|it| &it.reasons);
+    let of_head = reasons.find(|reason| reason.job == pool.head && !reason.targets.is_empty());
+    match (&pool.waits_for, of_head) {
+        (Some(Gate::Server), Some(reason)) => Some(Cell::new(
+            Tone::Busy,
+            format!("a worker in {}", reason.targets.join(" or ")),
+        )),
+        (awaited, _) => gate(awaited.as_ref(), pool.waits_for_tenant_slot),
+    }
+}
+
 fn gate(gate: Option<&Gate>, is_tenant_slot: bool) -> Option<Cell> {
     let text = match gate? {
         Gate::Slot if is_tenant_slot => "a slot of its tenant",
         Gate::Slot => "a slot",
         Gate::Window => "its rate",
         Gate::Rate { id } => id,
-        Gate::Server => "a server",
+        Gate::Server => "a worker",
     };
     Some(Cell::new(Tone::Busy, text))
 }
@@ -305,10 +318,7 @@ fn details(pool: &Pool, impact: Option<&ImpactView>, printer: Printer) -> String
         drain,
         ("rate", rate.map(|rate| cell(rate_in_force(&rate, pool)))),
         ("head", pool.head.as_ref().map(cell)),
-        (
-            "waits for",
-            gate(pool.waits_for.as_ref(), pool.waits_for_tenant_slot),
-        ),
+        ("waits for", waits_for(pool)),
         ("override", set.map(cell)),
         ("backoff until", pool.backoff_until.map(cell)),
         (
