@@ -1,6 +1,14 @@
 // What `failOpen` does to running work, and to callers that give up early.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { connect } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { pipeline } from "node:stream";
 import { test } from "node:test";
+import { createServer } from "node:tls";
 import { Fermata, LeaseLost } from "fermata-client";
 import { eventually, HANG, node, problem, QUEUED, serve } from "./stand-in.mjs";
 
@@ -137,4 +145,44 @@ test("one call that fails open does not release the queue", async (t) => {
   state.respond = () => undefined;
   cluster.report({ id, state: "active", attempt: 1, start_index: { index: 7, ordinal: 0 } });
   assert.equal((await waiter).index, 7);
+});
+
+/** A self-signed certificate for 127.0.0.1. */
+function certificate(t) {
+  const directory = mkdtempSync(join(tmpdir(), "fermata-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const [keyFile, file] = ["key.pem", "cert.pem"].map((name) => join(directory, name));
+  const options = "-x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=node";
+  const more = ["-addext", "subjectAltName=IP:127.0.0.1", "-keyout", keyFile, "-out", file];
+  execFileSync("openssl", ["req", ...options.split(" "), ...more], { stdio: "ignore" });
+  return { file, key: readFileSync(keyFile), cert: readFileSync(file) };
+}
+
+test("a running client does not fail open on a bad certificate", async (t) => {
+  const [trusted, other] = [certificate(t), certificate(t)];
+  const { port } = new URL((await node(t)).url);
+  const sockets = [];
+  const server = createServer(trusted, (socket) => {
+    sockets.push(socket);
+    pipeline(socket, connect(port, "127.0.0.1"), socket, () => {});
+  });
+  const disconnect = () => sockets.forEach((socket) => socket.destroy());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const stop = () => {
+    server.close();
+    disconnect();
+  };
+  t.after(stop);
+  const url = `https://127.0.0.1:${server.address().port}`;
+  const options = { failOpen: true, unavailableTimeoutMs: 2000, logger: { warn() {} } };
+  const quota = new Fermata({ url, caCert: trusted.file, ...options }).quota("q");
+  await quota.take();
+
+  server.setSecureContext(other);
+  disconnect();
+  for (let call = 0; call < 2; call++) await assert.rejects(quota.take(), /TLS handshake failed/);
+
+  // A node that is down is an outage again.
+  stop();
+  await quota.take();
 });

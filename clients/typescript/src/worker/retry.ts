@@ -1,5 +1,5 @@
 // How long an attempt may take, and what a failed one leaves for the next.
-import type { Unavailable } from "../errors";
+import type { FermataError } from "../errors";
 
 /** How long a node has to respond before another is tried, after the end of a long poll. */
 export const RESPONSE_MS = 3000;
@@ -18,7 +18,7 @@ export const pauseMs = (failures: number) =>
 /** An attempt after which a retry may help. */
 export class Failure {
   /** The error of the calls that give up here. */
-  error: Unavailable | undefined;
+  error: FermataError | undefined;
   /** The epoch of the cluster that may have applied the request. */
   epoch: number | undefined;
 

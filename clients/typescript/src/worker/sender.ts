@@ -67,8 +67,8 @@ export class Sender {
   readonly #http: Http;
   readonly #attempts = new Table<Attempt>();
   #lastAttempt = 0;
-  /** The nodes whose TLS handshake failed before any node had responded. */
-  readonly #untrusted = new Set<string>();
+  /** The configured nodes whose last TLS handshake failed, since any node last responded. */
+  readonly #untrusted = new Map<string, string>();
   readonly #addressProbes = new Set<string>();
   #apiKey: string | undefined;
   #isProbing = false;
@@ -145,8 +145,11 @@ export class Sender {
     return new QuotaTimeout(`quota "${quota}" had no room before the timeout`);
   }
 
-  unavailable(cause = this.#failure?.message ?? TIMED_OUT.message): Unavailable {
-    return unavailable(cause);
+  /** A bad certificate is not an outage, so it must not fail open. */
+  unavailable(cause = this.#failure?.message ?? TIMED_OUT.message): FermataError {
+    const [handshake] = this.#untrusted.values();
+    if (!handshake) return unavailable(cause);
+    return new FermataError(`TLS handshake failed; check the URL and the CA: ${handshake}`);
   }
 
   /** Starts a call's retry timeout, which includes any outage while it waited in this process. */
@@ -159,7 +162,7 @@ export class Sender {
   }
 
   /** Counts a failure against a call, and returns an error if the call must give up. */
-  charge(retry: Retry, failure: Failure): Unavailable | undefined {
+  charge(retry: Retry, failure: Failure): FermataError | undefined {
     retry.failedMs += this.#countedSince(retry.countedAt);
     retry.countedAt = now();
     retry.failures++;
@@ -267,6 +270,7 @@ export class Sender {
   #responded(): void {
     this.#respondedAt = now();
     this.#failure = undefined;
+    this.#untrusted.clear();
   }
 
   /** Records a failure and moves on to another node. An outage would count from `since`. */
@@ -274,16 +278,16 @@ export class Sender {
     const message = `${url}: ${messageOf(error).trim()}`;
     this.#nodes.failed(url, error === TIMED_OUT);
     this.#nodes.probeOthers();
-    if (error instanceof HandshakeError && this.#respondedAt === -Infinity) {
-      // A wrong CA is not an outage, so it must not fail open.
-      this.#untrusted.add(url);
-      if (this.#nodes.seeds.every((seed) => this.#untrusted.has(seed))) {
-        this.outage?.end();
-        throw new FermataError(`TLS handshake failed; check the URL and the CA: ${message}`);
-      }
-    }
+    const { seeds } = this.#nodes;
+    if (error instanceof HandshakeError && seeds.includes(url)) this.#untrusted.set(url, message);
+    else this.#untrusted.delete(url);
+    if (this.#untrusted.size > 0) this.outage?.end();
+    else this.outage?.requestFailed(message, now() - this.#countedSince(since));
+    // A running client keeps trying, because the nodes may be in the middle of a renewal.
+    const isFutile =
+      this.#respondedAt === -Infinity && seeds.every((it) => this.#untrusted.has(it));
+    if (isFutile) throw this.unavailable();
     this.#failure = { message, firstAt: this.#failure?.firstAt ?? now(), lastAt: now() };
-    this.outage?.requestFailed(message, now() - this.#countedSince(since));
     return new Failure(message);
   }
 
