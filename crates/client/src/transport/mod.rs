@@ -290,6 +290,14 @@ impl Client {
     fn explains_more(&self, earlier: &Cause, latest: &Cause) -> bool {
         match (earlier, latest) {
             (_, Cause::Busy) => true,
+            // A lost quorum is why the other nodes do not respond.
+            (
+                Cause::Answered {
+                    code: Some(ErrorCode::NoLeader),
+                    ..
+                },
+                Cause::Connect { .. } | Cause::Timeout { .. },
+            ) => true,
             // The start action was still running, and the last attempt just ran out of time.
             (_, Cause::Timeout { .. }) => earlier.is_start_action_pending(),
             // Certificates are to blame only on configured nodes, and if no other node responds.

@@ -7,7 +7,7 @@ use fermata_api::jobs::{Batch, Job, JobState, Launch, Wait};
 use fermata_api::params::Params;
 use fermata_api::problem::ErrorCode;
 use fermata_api::servers::WorkerPoll;
-use fermata_client::{Client, ClientError, ClientOptions, split_batches};
+use fermata_client::{Cause, Client, ClientError, ClientOptions, split_batches};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
@@ -164,8 +164,14 @@ async fn no_leader_returns_unavailable_at_deadline() {
         }
     };
     assert!(
-        matches!(result, Err(ClientError::Unavailable { .. })),
-        "{result:?}"
+        matches!(
+            &result,
+            Err(ClientError::Unavailable {
+                cause: Cause::Answered { .. },
+                ..
+            })
+        ),
+        "the lost quorum is the cause, not the dead node: {result:?}"
     );
     assert!(began.elapsed() < DEADLINE / 2, "{:?}", began.elapsed());
 }

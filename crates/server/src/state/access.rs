@@ -159,5 +159,8 @@ impl AppState {
 
 /// A 503, because a worker that gets a 401 gives up.
 pub(crate) fn unverifiable() -> ApiError {
-    ApiError::no_leader("without a leader, this node can verify only the bootstrap key")
+    ApiError::no_leader(
+        "this node reaches no leader with a quorum, so it can verify only the bootstrap key; start the \
+         nodes that are down",
+    )
 }
