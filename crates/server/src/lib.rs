@@ -23,6 +23,7 @@
 
 mod compat;
 mod config;
+mod connection_slots;
 mod convert;
 mod dashboard;
 mod handlers;

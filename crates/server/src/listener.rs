@@ -9,18 +9,21 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use fermata_api::bounds::SERVER_IDLE_MS_MAX;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use futures_util::future::BoxFuture;
-use http::Request;
+use fermata_api::routes::{LIVEZ, READYZ};
+use futures_util::future::{BoxFuture, Either};
+use http::header::CONNECTION;
+use http::{HeaderValue, Request};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::config::{Options, OverTls};
+use crate::connection_slots::{Slot, Slots};
 use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
 use crate::routes::Router;
@@ -56,20 +59,28 @@ pub(crate) async fn listen(
     mut shutdown: BoxFuture<'_, ()>,
     close: watch::Sender<bool>,
 ) -> Result<(), ServeError> {
-    let slots = Arc::new(Semaphore::new(connections_max));
+    let mut slots = Slots::new(connections_max);
     let acceptor = Arc::new(ClientAcceptor::new(options));
     let mut connections = JoinSet::new();
     let served = loop {
         let accepted = tokio::select! {
             () = &mut shutdown => break Ok(()),
-            accepted = accept(&listener, &slots) => accepted,
+            accepted = accept(&listener) => accepted,
             Some(_) = connections.join_next() => continue,
         };
         match accepted {
-            Ok(Some((stream, from, slot))) => {
+            Ok(Some((stream, from))) => {
+                let Some(slot) = slots.assign().await else {
+                    continue;
+                };
                 let (acceptor, router) = (Arc::clone(&acceptor), router.clone());
                 let closing = close.subscribe();
-                connections.spawn(connection(stream, from, acceptor, router, closing, slot));
+                connections.spawn(async move {
+                    tokio::select! {
+                        () = connection(stream, from, acceptor, router, closing, &slot) => {}
+                        () = slot.wait_or_close() => {}
+                    }
+                });
             }
             Ok(None) => {}
             Err(error) => break Err(error),
@@ -88,16 +99,10 @@ pub(crate) async fn listen(
     served
 }
 
-/// Accepts a connection when a slot is free. Returns `None` after a transient error.
-async fn accept(
-    listener: &TcpListener,
-    slots: &Arc<Semaphore>,
-) -> Result<Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)>, ServeError> {
-    let Ok(slot) = Arc::clone(slots).acquire_owned().await else {
-        return Ok(None);
-    };
+/// Returns `None` after a transient error.
+async fn accept(listener: &TcpListener) -> Result<Option<(TcpStream, SocketAddr)>, ServeError> {
     match listener.accept().await {
-        Ok((stream, from)) => Ok(Some((stream, from, slot))),
+        Ok(accepted) => Ok(Some(accepted)),
         Err(error) if is_fatal(&error) => Err(ServeError::Accept(error)),
         Err(error) => {
             tracing::warn!(%error, "cannot accept a connection");
@@ -121,7 +126,7 @@ async fn connection(
     acceptor: Arc<ClientAcceptor>,
     router: Router,
     mut closing: watch::Receiver<bool>,
-    _place: OwnedSemaphorePermit,
+    slot: &Slot,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
@@ -158,7 +163,17 @@ async fn connection(
         if protocol == Protocol::Https {
             request.extensions_mut().insert(OverTls);
         }
-        let responding = (protocol != Protocol::RejectedHttp).then(|| router.handle(request));
+        let responding = (protocol != Protocol::RejectedHttp).then(|| {
+            if slot.is_admitted() || [LIVEZ, READYZ].contains(&request.uri().path()) {
+                Either::Left(router.handle(request))
+            } else {
+                Either::Right(Box::pin(handle_when_admitted(
+                    slot,
+                    router.clone(),
+                    request,
+                )))
+            }
+        });
         async move {
             Ok::<_, Infallible>(match responding {
                 Some(responding) => responding.await,
@@ -179,6 +194,16 @@ async fn connection(
         // The client is gone, so the error can only be logged.
         tracing::debug!(%error, "connection failed");
     }
+}
+
+async fn handle_when_admitted(slot: &Slot, router: Router, request: Request<Body>) -> Response {
+    if slot.admission().await {
+        return router.handle(request).await;
+    }
+    let mut response = ApiError::overloaded("this node is at its connection limit").into_response();
+    let close = HeaderValue::from_static("close");
+    response.headers_mut().insert(CONNECTION, close);
+    response
 }
 
 fn tls_required() -> Response {

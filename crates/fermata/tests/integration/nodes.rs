@@ -190,9 +190,17 @@ fn idle_connections_do_not_exhaust_file_descriptors() {
     node.process.wait_for_log("reducing the connection limit");
     let client = TcpStream::connect(&node.address).expect("a connection");
     let address = node.address.parse().expect("an address");
-    // Connecting fails once the listen backlog is full.
     let connect = |_| TcpStream::connect_timeout(&address, Duration::from_secs(3)).ok();
-    let _idle: Vec<_> = (0..2_000).map_while(connect).collect();
+    let _idle: Vec<_> = (0..700).map_while(connect).collect();
+    let get = |path: &str| {
+        let stream = TcpStream::connect(&node.address).expect("a connection");
+        write!(&stream, "GET {path} HTTP/1.1\r\nhost: n\r\n\r\n").expect("a write");
+        BufReader::new(stream)
+    };
+    let mut waiting = get("/v1/stats");
+    assert_eq!(status(&mut get("/livez")), 200);
+    let _more: Vec<_> = (0..500).map_while(connect).collect();
+    assert_eq!(status(&mut waiting), 503);
 
     // Enough data to fill more than one log segment.
     let params = "x".repeat(60_000);

@@ -11,7 +11,7 @@ pub use auth::{Auth, AuthConfigError, AuthMode, PublicUrl};
 /// Resource limits of the HTTP server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Maximum open connections. Further ones wait to be accepted.
+    /// Maximum open connections. A few further ones wait, and the others get 503. Probes are exempt.
     pub connections_max: usize,
     /// Maximum requests in progress. Further ones get 503 `overloaded`.
     pub calls_max: usize,
