@@ -18,6 +18,34 @@ env:
   RUSTUP_TOOLCHAIN: "1.95"
 
 jobs:
+  advisories:
+    name: Advisories
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - name: Install Rust
+        run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
+      - run: cargo install --locked cargo-audit
+      # Fails on a vulnerability. Unmaintained crates, such as bincode, are warnings.
+      - run: cargo audit
+
+  minimum-rust:
+    name: Minimum Rust version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - name: Build with the rust-version of Cargo.toml
+        run: |
+          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+          rustup toolchain install "$version" --profile minimal --no-self-update
+          cargo "+$version" build --locked --package fermata
+
   package:
     name: Package (${{ matrix.platform }})
     strategy:
@@ -67,7 +95,7 @@ jobs:
 
   gather:
     name: Gather
-    needs: package
+    needs: [advisories, minimum-rust, package]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:
