@@ -1,12 +1,13 @@
 //! A node's simulated disk, which loses unsynced writes in a crash.
 //!
 //! Writes are ordered, as in a write-ahead log, and become durable when a later sync completes. A
-//! crash keeps the durable writes and a random prefix of the rest. A failed disk rejects every
+//! crash keeps the durable writes, and tears the rest ([`torn_write`]). A failed disk rejects every
 //! sync.
 //!
 //! Snapshot writes are durable at once. The tests of the real store cover interrupted ones.
 
 use crate::log::Log;
+use crate::torn_write;
 use crate::trace::{EventKind, Trace};
 use fermata_replica::ReplicaError;
 use fermata_replica::format::snapshot::{Arriving, Manifest};
@@ -99,6 +100,8 @@ struct State {
     live: Contents,
     /// The part that survives every crash.
     durable: Contents,
+    /// The writes that the last sync made durable.
+    last_synced: Vec<Write>,
     /// Unsynced writes, in order.
     pending: VecDeque<Write>,
     /// The number of writes since the last crash, and how many of them are durable.
@@ -125,6 +128,7 @@ impl Disk {
             cluster: None,
             live: Contents::default(),
             durable: Contents::default(),
+            last_synced: Vec::new(),
             pending: VecDeque::new(),
             written: 0,
             synced: 0,
@@ -198,13 +202,11 @@ impl Disk {
     /// Simulates a power failure.
     pub(crate) fn crash(&self) {
         let mut state = self.lock();
-        let pending = state.pending.len();
-        let survives = state.random.random_range(0..=pending);
-        let survivors: Vec<Write> = state.pending.drain(..survives).collect();
-        for write in survivors {
+        let state = &mut *state;
+        let unsynced = Vec::from_iter(state.pending.drain(..));
+        for write in torn_write::survivors(&state.last_synced, unsynced, &mut state.random) {
             state.durable.apply(write);
         }
-        state.pending.clear();
         state.live = state.durable.clone();
         state.written = 0;
         state.synced = 0;
@@ -261,10 +263,14 @@ impl State {
         if self.has_failed {
             return Err(io::Error::other("the simulated disk fails"));
         }
+        if self.synced < upto {
+            self.last_synced.clear();
+        }
         while self.synced < upto {
             let Some(write) = self.pending.pop_front() else {
                 break;
             };
+            self.last_synced.push(write.clone());
             self.durable.apply(write);
             self.synced += 1;
         }

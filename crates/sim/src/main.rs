@@ -36,6 +36,7 @@ mod quotas;
 mod reader;
 mod run;
 mod scenario;
+mod torn_write;
 mod trace;
 mod users;
 mod variants;

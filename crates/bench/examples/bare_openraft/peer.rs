@@ -7,7 +7,8 @@ use openraft::error::{
 };
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, VoteRequest,
+    VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend};
 use serde::de::DeserializeOwned;
@@ -117,9 +118,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
+    ) -> Rpc<AppendResult<TypeConfig>> {
         let question = Question::Append(rpc);
-        self.ask(RPCTypes::AppendEntries, &question, &option).await
+        let result: Result<_, StreamAppendError<TypeConfig>> = self
+            .ask(RPCTypes::AppendEntries, &question, &option)
+            .await?;
+        Ok(result.map_err(Into::into))
     }
 
     async fn vote(
@@ -159,7 +163,7 @@ pub(crate) async fn answer_peer(raft: Raft, mut stream: TcpStream) -> io::Result
         match receive(&mut stream).await? {
             Question::Append(rpc) => {
                 let answer = raft.append_entries(rpc).await.map_err(io::Error::other)?;
-                send(&mut stream, &answer).await?;
+                send(&mut stream, &answer.map_err(StreamAppendError::from)).await?;
             }
             Question::Vote(rpc) => {
                 let answer = raft.vote(rpc).await.map_err(io::Error::other)?;

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::output::table::{cell, fields};
+use crate::process::panics;
 use crate::process::runtime::block_on;
 
 #[derive(Debug, clap::Args)]
@@ -19,7 +20,7 @@ Verifies the checksum of every log record and snapshot chunk, rebuilds the state
 invariants. The data directory is not modified: the command works on a temporary copy of the same
 size. The directory is locked meanwhile, so its node cannot start.
 
-A log record torn by a crash is reported, but is not corruption; the node truncates it on startup.
+A write torn by a power cut is reported, but is not corruption; the node cuts it off on startup.
 Entries after the commit index are counted but not applied, since only a leader can commit them.
 Nodes that have applied the same entries have the same digest.
 
@@ -42,6 +43,7 @@ pub(crate) struct InspectArgs {
 
 pub(crate) fn run(args: &InspectArgs, printer: Printer) -> Result<(), CommandError> {
     let scratch = scratch(args)?;
+    panics::report_as_damage(&args.data, Some(scratch.path().into()), printer.format);
     let inspection = async {
         let found = inspect_with(&args.data, scratch.path(), |pool| pool.quotas("").count()).await;
         found.map_err(|error| refused(error, args))
@@ -163,7 +165,7 @@ fn details(found: &Inspection, quotas: usize, args: &InspectArgs, printer: Print
     let jobs = &state.jobs;
     let torn = (log.torn_bytes > 0).then(|| {
         format!(
-            "{} bytes of a record torn by a crash; the node truncates them on startup",
+            "{} bytes of a write torn by a crash; the node cuts them off on startup",
             log.torn_bytes
         )
     });

@@ -13,6 +13,7 @@ use crate::config::arguments::number;
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::output::table::{cell, fields};
+use crate::process::panics;
 use crate::process::runtime::block_on;
 
 #[derive(Debug, clap::Args)]
@@ -41,13 +42,14 @@ pub(crate) struct RestoreArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Use this only if a majority of the disks is lost for good. Stop all remaining nodes, and run it on
-the one with the newest log (see `fermata inspect`), as the user that runs the node. Then start that
-node as usual, and the others with empty data directories. If the old majority ever returns, both
-clusters start jobs, and together they exceed your limits.
+Use this only if a majority of the disks is lost or damaged for good. Stop all remaining nodes, and
+run it on the one with the newest log (see `fermata inspect`), as the user that runs the node. Then
+start that node as usual, and the others with empty data directories. If the old majority ever
+returns, both clusters start jobs, and together they exceed your limits.
 
-Writes that had not reached this node are lost. The command needs free space for a second copy of
-the directory. If it is interrupted, repeat it.
+Writes that had not reached this node are lost. If its log is damaged, so is all that follows the
+damage, and the damaged files are kept. The command needs free space for a second copy of the
+directory. If it is interrupted, repeat it.
 
 Example:
   fermata recover /var/lib/fermata --accept-data-loss")]
@@ -102,6 +104,7 @@ pub(crate) fn recover(args: &RecoverArgs, printer: Printer) -> Result<(), Comman
             allowed: format!("expected the data directory of a stopped node, but {why}"),
         }
     };
+    panics::report_as_damage(&args.data, None, printer.format);
     let recovering = Box::pin(backup::recover(&args.data, args.fencing.after_index));
     let rebuilt = block_on(async { recovering.await.map_err(refused) })?;
     let caveat = "The last requests that reached this node took effect, even if they timed out.";
@@ -150,16 +153,28 @@ fn report(
         "API keys revoked since then are valid again.".to_owned(),
     ];
     warnings.extend(caveat.map(str::to_owned));
+    let last_index = state.applied.map(|id| id.index);
+    let dropped = rebuilt.dropped_log_bytes.map(|bytes| {
+        let kept = rebuilt.damaged_files(data).display().to_string();
+        let warning = format!(
+            "The log is damaged. Its last {bytes} bytes were dropped, with all entries after {}. \
+             The damaged files are kept in {kept}.",
+            last_index.unwrap_or(0)
+        );
+        warnings.insert(0, warning);
+        json!({"bytes": bytes, "kept_in": kept})
+    });
     let summary = json!({
         "cluster_id": cluster,
         "node": node,
         "index": index,
         "source": {
             "cluster_id": old_cluster,
-            "index": state.applied.map(|id| id.index),
+            "index": last_index,
             "at": at,
             "digest": format!("{:016x}", state.digest),
         },
+        "dropped_log": dropped,
         "jobs": {"waiting": waiting, "active": jobs.active, "finished": jobs.finished},
         "events": state.events,
         "windows": state.windows,

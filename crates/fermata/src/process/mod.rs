@@ -3,5 +3,6 @@
 pub(crate) mod node;
 pub(crate) mod notify;
 pub(crate) mod open_files;
+pub(crate) mod panics;
 pub(crate) mod report_file;
 pub(crate) mod runtime;

@@ -27,10 +27,11 @@ use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
 use super::notify;
-use super::open_files;
 use super::runtime::block_on;
+use super::{open_files, panics};
 use crate::config::settings::Settings;
 use crate::error::CommandError;
+use crate::output::printer::Format;
 use crate::text::error_chain;
 
 const TRANSFER_TIMEOUT_MIN: Duration = Duration::from_secs(2);
@@ -65,6 +66,7 @@ where
     B: Future<Output = Result<(), CommandError>>,
 {
     settings.log_warnings();
+    panics::report_as_damage(&settings.data, None, Format::Text);
     let http = http_runtime()?;
     let ended = block_on(async {
         let mut signals = match hangup {

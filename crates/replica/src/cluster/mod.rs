@@ -4,6 +4,7 @@ pub(crate) mod announce;
 pub(crate) mod divergence;
 pub(crate) mod failover;
 pub(crate) mod formation;
+pub(crate) mod hazards;
 pub(crate) mod health;
 pub(crate) mod join;
 pub(crate) mod membership;

@@ -1,5 +1,6 @@
 //! The faults that degrade a cluster although its nodes respond (S140).
 
+use super::hazards;
 use super::vitals::ClusterVitals;
 use crate::core::Core;
 use crate::format::raft::NodeId;
@@ -27,11 +28,18 @@ pub enum ProblemKind {
     PeerUnreachable,
     /// Cluster time differs from the clocks of a majority.
     WrongTime,
+    /// The node's disk has little or no room left for new work.
+    DiskAlmostFull,
 }
 
 impl ProblemKind {
     /// Every type.
-    pub const ALL: &[ProblemKind] = &[Self::DiskStalled, Self::PeerUnreachable, Self::WrongTime];
+    pub const ALL: &[ProblemKind] = &[
+        Self::DiskStalled,
+        Self::PeerUnreachable,
+        Self::WrongTime,
+        Self::DiskAlmostFull,
+    ];
 
     /// The name used in the API, metrics and logs.
     #[must_use]
@@ -40,6 +48,7 @@ impl ProblemKind {
             Self::DiskStalled => "disk_stalled",
             Self::PeerUnreachable => "peer_unreachable",
             Self::WrongTime => "wrong_time",
+            Self::DiskAlmostFull => "disk_almost_full",
         }
     }
 }
@@ -48,7 +57,19 @@ pub(crate) fn find(core: &Core) -> Vec<Problem> {
     let vitals = ClusterVitals::of(core);
     let mut problems = Vec::new();
     let mut add = |kind, node, detail| problems.push(Problem { kind, node, detail });
+    let hazards = hazards::of_members(core);
     for (&node, own) in &vitals.nodes {
+        let disk = hazards.get(&node).and_then(|it| it.disk);
+        if let Some(disk) = disk.filter(|it| it.is_almost_full || it.headroom_bytes <= 0) {
+            let detail = format!(
+                "the disk of node {node} ({}) is almost full: {} MiB are free, and {} MiB of that are left \
+                 for new work",
+                own.data_dir,
+                disk.available_bytes >> 20,
+                disk.headroom_bytes.max(0) >> 20,
+            );
+            add(ProblemKind::DiskAlmostFull, Some(node), detail);
+        }
         if vitals.is_stalled(node) {
             let (path, seconds) = (&own.data_dir, own.disk_wait_us / 1_000_000);
             let detail =

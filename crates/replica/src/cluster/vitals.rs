@@ -3,9 +3,10 @@
 //! A probe opens a new connection, because an old one says nothing about whether others can connect.
 //! The peer reports its disk, its clocks and the nodes that its own probes fail to reach.
 
+use super::hazards;
 use crate::core::Core;
 use crate::format::raft::{Node, NodeId};
-use crate::format::wire::{Answer, Purpose, Request, Vitals};
+use crate::format::wire::{Answer, Hazards, Purpose, Request, Vitals};
 use crate::peer::connection::PeerError;
 use crate::peer::elections::is_quorum;
 use crate::platform::time::{from_us, to_us};
@@ -17,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// The first format whose binaries understand `Request::Vitals`.
 const VITALS_REQUEST_SINCE: u32 = 5;
+const HAZARDS_REQUEST_SINCE: u32 = 6;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Halves the age of a report without doubling the handshakes.
 const REQUESTS_PER_PROBE: u32 = 2;
@@ -64,11 +66,21 @@ async fn probe(core: &Core, node: NodeId, addresses: &[String]) -> Result<(), Pe
         .open_any(addresses, node, Purpose::Votes)
         .await?;
     core.probes().entry(node).or_default().unanswered = 0;
-    if core.state.summary().format < VITALS_REQUEST_SINCE {
-        let status = connection.ask(&Request::Standing, &[]).await?;
-        if !matches!(status, Answer::Stands(it) if it.format_max >= VITALS_REQUEST_SINCE) {
-            return Ok(());
-        }
+    let mut format_max = core.state.summary().format;
+    if format_max < HAZARDS_REQUEST_SINCE
+        && let Answer::Stands(status) = connection.ask(&Request::Standing, &[]).await?
+    {
+        format_max = status.format_max;
+    }
+    let (mut reported, demand) = (Hazards::default(), core.state.disk_demand());
+    if format_max >= HAZARDS_REQUEST_SINCE
+        && let Answer::Hazards(found) = connection.ask(&Request::Hazards, &[]).await?
+    {
+        reported = found;
+    }
+    hazards::record(core, node, reported, demand);
+    if format_max < VITALS_REQUEST_SINCE {
+        return Ok(());
     }
     for _ in 0..REQUESTS_PER_PROBE {
         let sent = Instant::now();

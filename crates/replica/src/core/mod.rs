@@ -18,7 +18,7 @@ use self::read_index::ReadIndexQueue;
 use self::staleness::Staleness;
 use self::timekeeping::ClockState;
 use crate::format::raft::{LogId, NodeId, StoredMembership, TypeConfig, Vote};
-use crate::format::wire::Vitals;
+use crate::format::wire::{Hazards, Vitals};
 use crate::model::config::{Member, UpgradePolicy};
 use crate::model::status::{Health, Leadership, Report};
 use crate::model::timers::Timers;
@@ -101,6 +101,9 @@ pub(crate) struct Core {
     /// Set while the disk hangs. The node then refuses Raft's requests.
     pub(crate) is_withdrawn: watch::Sender<bool>,
     probes: Mutex<BTreeMap<NodeId, Probe>>,
+    hazards: Mutex<HazardReports>,
+    /// The demand of the state at which a majority has no disk space left for new work.
+    pub(crate) disk_demand_max: AtomicI64,
     /// Notified when a new leader makes contact, or the old one after a timeout.
     pub(crate) leader_is_back: Notify,
     /// The last vote whose leader this node considered dead.
@@ -109,6 +112,9 @@ pub(crate) struct Core {
     /// The last health check and when it began. Locked while one runs.
     pub(crate) health: Arc<tokio::sync::Mutex<Option<(tokio::time::Instant, Health)>>>,
 }
+
+/// Each node's latest report, with its arrival time and the demand of the local state then.
+pub(crate) type HazardReports = BTreeMap<NodeId, (tokio::time::Instant, Hazards, i64)>;
 
 /// Leader leases without contact after which the leader counts as unknown.
 const LEADER_SILENT_LEASES_MAX: u32 = 2;
@@ -196,6 +202,8 @@ impl Core {
             newest_leader: parts.newest_leader,
             is_withdrawn: watch::Sender::new(false),
             probes: Mutex::default(),
+            hazards: Mutex::default(),
+            disk_demand_max: AtomicI64::new(i64::MAX),
             leader_is_back: Notify::new(),
             waived_lease: Mutex::new(None),
             staleness: Staleness::default(),
@@ -359,6 +367,10 @@ impl Core {
 
     pub(crate) fn probes(&self) -> MutexGuard<'_, BTreeMap<NodeId, Probe>> {
         self.probes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn hazards(&self) -> MutexGuard<'_, HazardReports> {
+        self.hazards.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a peer's status as received at the local `monotonic_us`.

@@ -28,7 +28,27 @@ impl Core {
 
     /// Reads the timestamp clock, in Unix microseconds.
     pub(crate) fn clock_us(&self) -> i64 {
-        self.with_clock(|clock, readings| clock.read(readings))
+        let (now_us, new_downtime) = self.with_clock(|clock, readings| {
+            let known = clock.downtime(readings);
+            let now_us = clock.read(readings);
+            (
+                now_us,
+                clock.downtime(readings).filter(|it| Some(*it) != known),
+            )
+        });
+        if let Some((from_us, to_us)) = new_downtime {
+            tracing::warn!(
+                node = self.node,
+                "{}",
+                clock::describe_downtime(from_us, to_us)
+            );
+        }
+        now_us
+    }
+
+    /// See [`Clock::downtime`].
+    pub(crate) fn downtime(&self) -> Option<(i64, i64)> {
+        self.with_clock(|clock, readings| clock.downtime(readings))
     }
 
     pub(crate) fn with_readings<R>(&self, read: impl FnOnce(&Readings<'_>) -> R) -> R {

@@ -185,6 +185,26 @@ pub enum Request {
     Auth,
     /// Requests the state of the peer's disk, clocks and connections. Since format 5.
     Vitals,
+    /// Asks whether the peer's disk is filling up, or its date is suspicious. Since format 6.
+    Hazards,
+}
+
+/// Conditions that stop no node yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Hazards {
+    pub(crate) disk: Option<DiskReport>,
+    /// The ends of a long gap in time that it recently took for downtime, in Unix microseconds.
+    pub(crate) downtime: Option<(i64, i64)>,
+}
+
+/// The space on a node's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskReport {
+    pub(crate) available_bytes: u64,
+    /// How much of it new work may still use.
+    pub(crate) headroom_bytes: i64,
+    pub(crate) is_almost_full: bool,
 }
 
 /// What a node knows about its ability to work. Times are in microseconds.
@@ -396,6 +416,8 @@ pub enum Answer {
     },
     /// The response to [`Request::Vitals`].
     Vitals(Vitals),
+    /// The response to [`Request::Hazards`].
+    Hazards(Hazards),
 }
 
 impl Request {

@@ -34,8 +34,9 @@ pub enum ReplicaError {
     #[error("snapshot transfer was superseded by a newer connection")]
     ArrivesAnew,
     /// The log and snapshots do not match, or one of them is missing.
-    #[error("{}: {why}. A node with incomplete data must not vote: remove it from the cluster, then \
-         rejoin with an empty data directory and a new node id", file.display())]
+    #[error("{}: {why}. A node with incomplete data must not vote: if the others have a quorum, \
+         remove it from the cluster, then rejoin with an empty data directory and a new node id. \
+         Otherwise keep the directory, and {}", file.display(), last_copy_remedy(file))]
     NotWhole {
         /// The affected path.
         file: PathBuf,
@@ -43,8 +44,9 @@ pub enum ReplicaError {
         why: String,
     },
     /// Corruption that a crash cannot explain.
-    #[error("{} is corrupt: {why}. Remove the node from \
-         the cluster, then rejoin with an empty data directory and a new node id", file.display())]
+    #[error("{} is corrupt: {why}. If the other nodes have a quorum, remove this one from the \
+         cluster, then rejoin with an empty data directory and a new node id. Otherwise keep the \
+         directory, and {}", file.display(), last_copy_remedy(file))]
     Damaged {
         /// The affected path.
         file: PathBuf,
@@ -159,6 +161,14 @@ pub enum ReplicaError {
     /// Encoding or decoding failed.
     #[error(transparent)]
     Format(#[from] FormatError),
+}
+
+fn last_copy_remedy(file: &Path) -> &'static str {
+    if file.extension().is_some_and(|end| end == "wal") {
+        "run `fermata recover --accept-data-loss` on the node with the newest data"
+    } else {
+        "recover another node or restore a backup"
+    }
 }
 
 fn foreign_remedy(what: &str) -> &'static str {

@@ -2,7 +2,8 @@
 
 use super::replica::Replica;
 use crate::cluster::problems::{self, Problem};
-use crate::cluster::{health, optional_auth};
+use crate::cluster::warnings::Warning;
+use crate::cluster::{hazards, health, optional_auth};
 use crate::format::raft::NodeId;
 use crate::model::status::Health;
 use crate::store::DiskMonitor;
@@ -46,6 +47,20 @@ impl Replica {
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         problems::find(&self.inner.core)
+    }
+
+    /// Whether no majority of the voters has disk space for new work (S177).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn are_disks_full(&self) -> bool {
+        hazards::are_disks_full(&self.inner.core)
+    }
+
+    /// Warns for a day after the cluster has started with a date far ahead of its last write.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn downtime_warning(&self) -> Option<Warning> {
+        hazards::downtime_warning(&self.inner.core)
     }
 
     /// For how long this node's syncs have been pending without one completing.

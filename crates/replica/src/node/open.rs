@@ -23,6 +23,7 @@ use crate::store::data_dir::Owner;
 use crate::store::state_machine::StateMachine;
 use crate::store::{Disk, DiskMonitor, Folder};
 use openraft::async_runtime::WatchReceiver;
+use openraft::error::RaftError;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -147,8 +148,11 @@ pub(crate) async fn open<D: Disk>(
     core.tasks.spawn(disk_watch::probe::<D>(kept.clone()));
     let measured = kept.clone();
     let log_bytes = move || D::log_bytes(&measured);
-    core.tasks
-        .spawn(snapshots::run(Arc::clone(&core), log_bytes));
+    core.tasks.spawn(snapshots::run(
+        Arc::clone(&core),
+        D::monitor(&kept),
+        log_bytes,
+    ));
     if let Some(formation) = formation.filter(|_| found.is_some()) {
         let own = Arc::clone(&core);
         core.tasks
@@ -246,7 +250,12 @@ async fn assemble<D: Disk>(
     let halted = state.halted();
     let raft = raft.await.map_err(|error| {
         let cause = halted.borrow().clone();
-        cause.unwrap_or_else(|| core_error(error))
+        cause.unwrap_or_else(|| match error {
+            RaftError::Fatal(cause) => core_error(cause),
+            RaftError::APIError(invalid) => ReplicaError::Invalid {
+                why: invalid.to_string(),
+            },
+        })
     })?;
     network.metrics.get_or_init(|| raft.data_metrics());
     let newest_leader = watch::Sender::new(None);

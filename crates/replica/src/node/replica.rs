@@ -11,6 +11,7 @@
 
 use super::backup::BACKUPS_MAX;
 use super::open::{Flush, Opened, open, spawn_open};
+use super::snapshots;
 use super::threads::Threads;
 use crate::cluster::upgrade::{self, FormatBlocker};
 use crate::cluster::{membership, peer_status, progress};
@@ -33,7 +34,9 @@ use fermata_pool::outcome::Outcome;
 use fermata_pool::time::{Boundaries, Instant};
 use openraft::async_runtime::WatchReceiver;
 use std::future::Future;
+use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -379,7 +382,7 @@ impl Replica {
     /// everything applied before the call.
     ///
     /// # Errors
-    /// Raft has stopped.
+    /// Raft has stopped, or the disk has no room for the snapshot.
     pub async fn take_snapshot(&self) -> Result<SnapshotTaken, ReplicaError> {
         let core = &self.inner.core;
         let wanted = core.state.applied_index();
@@ -389,6 +392,14 @@ impl Replica {
             if let Some(index) = taken.filter(|index| *index >= wanted) {
                 let bytes = core.state.growth().snapshot_bytes;
                 return Ok(SnapshotTaken { index, bytes });
+            }
+            let space = snapshots::measure(core, self.disk_monitor()).await;
+            if let Some(space) = space.filter(|space| !space.fits_snapshot()) {
+                let (needed, available) = (space.snapshot_needs_bytes(), space.available_bytes);
+                let why = format!("it needs {needed} bytes, but {available} are available");
+                let cause = io::Error::new(io::ErrorKind::StorageFull, why);
+                let directory = Path::new(&core.data_dir);
+                return Err(ReplicaError::io("writing a snapshot in", directory)(cause));
             }
             // The trigger is ignored during an earlier build, hence the loop.
             let asked = core.raft.trigger().snapshot().await;

@@ -1,8 +1,13 @@
 //! Stops a node, and reports why one has failed.
 
 use super::replica::Replica;
+use super::snapshots;
+use crate::core::Core;
 use crate::model::error::ReplicaError;
+use crate::store::DiskMonitor;
+use crate::store::state_machine::StateMachine;
 use openraft::async_runtime::WatchReceiver;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,9 +15,36 @@ use tokio::time::timeout;
 
 /// A hung disk must not keep the node from stopping. What it has acknowledged is durable already.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(15);
+/// Docker kills a container 10 s after asking it to stop.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Saves the state, so that the next start need not replay the log. Nothing is lost if this fails.
+async fn save_state(core: &Core, monitor: Option<&DiskMonitor>) {
+    if core.state.halted().borrow().is_some() {
+        return;
+    }
+    let save = async {
+        let space = snapshots::measure(core, monitor).await;
+        if space.is_some_and(|space| !space.fits_snapshot()) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        let machine = StateMachine::of(Arc::clone(&core.state), core.recovery.clone());
+        machine.save().await
+    };
+    let saved = timeout(SAVE_TIMEOUT, save).await;
+    match saved.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        Ok(()) => {
+            let index = core.state.applied_index();
+            tracing::info!(index, "saved the recovery state");
+        }
+        Err(error) => {
+            tracing::warn!(%error, "did not save the recovery state; the next start replays the log");
+        }
+    }
+}
 
 impl Replica {
-    /// Transfers leadership if necessary, stops Raft and syncs the log (S43).
+    /// Transfers leadership if necessary, stops Raft, syncs the log and saves a snapshot (S43).
     ///
     /// # Errors
     /// The log could not be synced.
@@ -25,6 +57,7 @@ impl Replica {
             tracing::debug!(%error, "leadership transfer failed");
         }
         let flushed = (self.inner.flush)();
+        let monitor = self.disk_monitor().cloned();
         let stopping = self.inner.runtime.spawn(async move {
             core.tasks.stop().await;
             let stopped = async {
@@ -32,7 +65,9 @@ impl Replica {
                 let _ = core.raft.shutdown().await;
                 flushed.await
             };
-            timeout(FLUSH_TIMEOUT, stopped).await?
+            timeout(FLUSH_TIMEOUT, stopped).await??;
+            save_state(&core, monitor.as_ref()).await;
+            Ok(())
         });
         let flushed = stopping.await;
         // The handler usually holds a clone of this replica, which would keep its threads alive.

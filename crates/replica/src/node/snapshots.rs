@@ -2,7 +2,10 @@
 //!
 //! Every node decides for itself, from its own state and disk.
 
+use crate::cluster::hazards;
 use crate::core::Core;
+use crate::store::DiskMonitor;
+use crate::store::disk_space::DiskSpace;
 use crate::store::log::CHUNK_BYTES;
 use crate::store::state_machine::{Growth, Shrinkage};
 use openraft::async_runtime::WatchReceiver;
@@ -19,12 +22,18 @@ const FREED_BYTES_MIN: u64 = 4 << 20;
 const PURGE_DELAY: Duration = Duration::from_secs(3);
 
 /// Runs until Raft stops. `log_bytes` measures the log's files.
-pub(super) async fn run(core: Arc<Core>, log_bytes: impl Fn() -> u64) {
+pub(super) async fn run(
+    core: Arc<Core>,
+    monitor: Option<DiskMonitor>,
+    log_bytes: impl Fn() -> u64,
+) {
     let metrics = core.raft.metrics();
     let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     let (mut newest, mut seen_at) = (None, Instant::now());
+    let mut was_postponed = false;
     loop {
         ticks.tick().await;
+        let space = measure(&core, monitor.as_ref()).await;
         let (snapshot, purged) = {
             let metrics = metrics.borrow_watched();
             (metrics.snapshot, metrics.purged)
@@ -41,12 +50,38 @@ pub(super) async fn run(core: Arc<Core>, log_bytes: impl Fn() -> u64) {
         {
             return;
         }
-        if needs_snapshot(growth, core.state.shrinkage())
-            && core.raft.trigger().snapshot().await.is_err()
-        {
+        let is_due = needs_snapshot(growth, core.state.shrinkage())
+            || space.is_some_and(|space| frees_scarce_space(growth, space));
+        let lacking = space.filter(|space| is_due && !space.fits_snapshot());
+        if let Some(space) = lacking.filter(|_| !was_postponed) {
+            let (needed, available) = (space.snapshot_needs_bytes(), space.available_bytes);
+            tracing::warn!(
+                needed,
+                available,
+                "postponing a snapshot until the disk has room"
+            );
+        }
+        was_postponed = lacking.is_some();
+        if is_due && !was_postponed && core.raft.trigger().snapshot().await.is_err() {
             return;
         }
     }
+}
+
+/// Measures the disk and records the result. `None` if it is simulated or cannot be measured.
+pub(super) async fn measure(core: &Core, monitor: Option<&DiskMonitor>) -> Option<DiskSpace> {
+    let (monitor, demand) = (monitor?.clone(), core.state.disk_demand());
+    let usage = tokio::task::spawn_blocking(move || monitor.usage()).await;
+    let space = DiskSpace::of(usage.ok()?.ok()?, &core.state);
+    hazards::record_own(core, space, demand);
+    Some(space)
+}
+
+/// A small disk could fill up with log long before the usual threshold.
+fn frees_scarce_space(growth: Growth, space: DiskSpace) -> bool {
+    space.is_almost_full()
+        && growth.log_bytes > FREED_BYTES_MIN
+        && space.gains_from_snapshot(growth.log_bytes)
 }
 
 /// Whether the log has outgrown the last snapshot, or most of the jobs on disk are gone. Both

@@ -3,10 +3,8 @@
 //! On a fast link, an append follows the response to the previous one. It carries all entries
 //! proposed meanwhile, so they share a sync. On a slow link, a few appends overlap.
 //!
-//! **A response proves leadership only as of its own request.** openraft credits a response to the
-//! newest append that it has produced with the same last entry, and reads rely on that time. So an
-//! overlapping append is requested only when there is a new entry. If it is empty all the same, the
-//! earlier response is withheld.
+//! Reads rely on a response proving leadership only as of its own request. openraft ensures that: of the
+//! appends with the same last entry, it credits the earliest.
 
 use super::channel::APPENDS_IN_FLIGHT_MAX;
 use super::commit_delay::{Append, next_merged};
@@ -14,7 +12,7 @@ use crate::format::raft::{LogId, TypeConfig};
 use futures_util::stream::{self, Fuse};
 use futures_util::{Stream, StreamExt};
 use openraft::error::RPCError;
-use openraft::raft::{AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::AppendResult;
 use std::collections::VecDeque;
 use std::pin::Pin;
 
@@ -22,7 +20,7 @@ pub(super) type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 /// Resolves with the response to an append that is under way. Its timeout starts when it is first
 /// polled, so it excludes the wait for earlier appends.
 pub(super) type Response<'a> =
-    Pin<Box<dyn Future<Output = Rpc<AppendEntriesResponse<TypeConfig>>> + Send + 'a>>;
+    Pin<Box<dyn Future<Output = Rpc<AppendResult<TypeConfig>>> + Send + 'a>>;
 
 /// The link to a follower. Tests replace it.
 pub(super) trait Follower: Sync {
@@ -37,7 +35,7 @@ pub(super) trait Follower: Sync {
 pub(super) fn stream_appends<'a>(
     follower: &'a impl Follower,
     appends: impl Stream<Item = Append> + Send + Unpin + 'a,
-) -> impl Stream<Item = Rpc<StreamAppendResult<TypeConfig>>> + Send + 'a {
+) -> impl Stream<Item = Rpc<AppendResult<TypeConfig>>> + Send + 'a {
     let session = Session {
         follower,
         appends: appends.fuse(),
@@ -60,14 +58,13 @@ struct Session<'a, F, S> {
 }
 
 struct InFlight<'a> {
-    previous: Option<LogId>,
-    /// Equals `previous` if the append is empty.
+    /// The preceding entry if the append is empty.
     last: Option<LogId>,
     response: Response<'a>,
 }
 
 impl<F: Follower, S: Stream<Item = Append> + Unpin> Session<'_, F, S> {
-    async fn next_result(&mut self) -> Rpc<Option<StreamAppendResult<TypeConfig>>> {
+    async fn next_result(&mut self) -> Rpc<Option<AppendResult<TypeConfig>>> {
         while !self.has_ended {
             let newest = self.in_flight.back().and_then(|newest| newest.last);
             let has_room = self.in_flight.len() < APPENDS_IN_FLIGHT_MAX;
@@ -78,12 +75,12 @@ impl<F: Follower, S: Stream<Item = Append> + Unpin> Session<'_, F, S> {
                 }
                 continue;
             };
-            let (previous, last) = (oldest.previous, oldest.last);
+            let last = oldest.last;
             let further = async {
                 self.follower.may_overlap(newest).await;
                 self.appends.next().await
             };
-            let response = tokio::select! {
+            let result = tokio::select! {
                 biased;
                 response = &mut oldest.response => response?,
                 Some(append) = further, if has_room => {
@@ -92,25 +89,20 @@ impl<F: Follower, S: Stream<Item = Append> + Unpin> Session<'_, F, S> {
                 }
             };
             self.in_flight.pop_front();
-            let result = response.into_stream_result(previous, last);
             self.has_ended = !matches!(result, Ok(matched) if matched == last);
-            let is_superseded = self.in_flight.front().is_some_and(|next| next.last == last);
-            if self.has_ended || !is_superseded {
-                return Ok(Some(result));
-            }
+            return Ok(Some(result));
         }
         Ok(None)
     }
 
     async fn send(&mut self, append: Append) -> Rpc<()> {
-        let previous = append.prev_log_id;
-        let last = append.entries.last().map(|it| it.log_id).or(previous);
+        let last = append
+            .entries
+            .last()
+            .map(|it| it.log_id)
+            .or(append.prev_log_id);
         let response = self.follower.send(append).await?;
-        self.in_flight.push_back(InFlight {
-            previous,
-            last,
-            response,
-        });
+        self.in_flight.push_back(InFlight { last, response });
         Ok(())
     }
 }
@@ -120,6 +112,7 @@ mod tests {
     use super::*;
     use crate::format::raft::{LogEntry, Vote};
     use openraft::entry::RaftEntry;
+    use openraft::raft::AppendError;
     use std::time::Duration;
     use tokio::time::{Instant, sleep, sleep_until};
 
@@ -138,9 +131,11 @@ mod tests {
             let due = Instant::now() + ROUND_TRIP;
             Ok(Box::pin(async move {
                 sleep_until(due).await;
-                Ok(match append.prev_log_id.unwrap().index < self.lacks {
-                    true => AppendEntriesResponse::Success,
-                    false => AppendEntriesResponse::Conflict,
+                let log_id = append.prev_log_id.unwrap();
+                Ok(if log_id.index < self.lacks {
+                    Ok(Some(append.entries.last().map_or(log_id, |it| it.log_id)))
+                } else {
+                    Err(AppendError::Conflict { log_id, hint: None })
                 })
             }))
         }
@@ -187,12 +182,6 @@ mod tests {
             [20, 22, 24, 26]
         );
         assert!(slow[4].1 >= 40, "the fifth waits for the first response");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_response_is_not_credited_to_a_later_empty_append() {
-        let results = results(true, u64::MAX, &[1, 0, 1]).await;
-        assert_eq!(results, [(Some(1), 22), (Some(2), 24)]);
     }
 
     #[tokio::test(start_paused = true)]

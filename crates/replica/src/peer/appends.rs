@@ -10,7 +10,7 @@ use crate::store::sync_tracker::STALL_TIME;
 use openraft::async_runtime::WatchReceiver;
 use openraft::error::{NetworkError, RPCError};
 use openraft::network::RPCTypes;
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::{AppendError, AppendResult};
 use std::time::Duration;
 
 /// The slowest supported link: 1 MiB per second.
@@ -68,26 +68,28 @@ impl PeerClient {
         vote: &Vote,
         previous: Option<LogId>,
         last: Option<LogId>,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
+    ) -> Rpc<AppendResult<TypeConfig>> {
         let (acknowledged, peer) = (&self.network.acknowledged, self.bulk.to);
         match answer {
             Answer::Appended => {
                 acknowledged.record(peer, vote, last);
-                Ok(AppendEntriesResponse::Success)
+                Ok(Ok(last))
             }
             Answer::AppendedUpTo(last) => {
                 let last = last.map(Into::into);
                 acknowledged.record(peer, vote, last);
-                Ok(AppendEntriesResponse::PartialSuccess(last))
+                Ok(Ok(last))
             }
             Answer::AppendConflict => {
                 if let Err(error) = acknowledged.check_conflict(peer, vote, previous) {
                     self.notify_rollback(vote, &error).await;
                     return Err(to_rpc(&error));
                 }
-                Ok(AppendEntriesResponse::Conflict)
+                // An append at the start of the log cannot conflict.
+                let log_id = previous.ok_or_else(|| unexpected(&Answer::AppendConflict))?;
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
-            Answer::AppendHigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
+            Answer::AppendHigherVote(vote) => Ok(Err(AppendError::HigherVote(vote.into()))),
             other => Err(unexpected(&other)),
         }
     }

@@ -6,7 +6,7 @@ use super::snapshot::receive_snapshots;
 use super::{forward, raft, rollback};
 use crate::cluster::probe::LoggedReason;
 use crate::cluster::{
-    divergence, health, join, optional_auth, peer_status, progress, upgrade, vitals,
+    divergence, hazards, health, join, optional_auth, peer_status, progress, upgrade, vitals,
 };
 use crate::core::Core;
 use crate::format::wire::{self, Answer, Greeting, Hello, Purpose, Request};
@@ -173,6 +173,7 @@ async fn dispatch(
             }
         }
         Request::Vitals => Ok(Answer::Vitals(vitals::own(core))),
+        Request::Hazards => Ok(Answer::Hazards(hazards::own(core))),
         Request::Standing => Ok(Answer::Stands(peer_status::local_status(core))),
         Request::Format => Ok(Answer::Format(upgrade::own_support(core))),
         Request::Seek { format_max } => Ok(join::handle_seek(core, from, format_max).await),

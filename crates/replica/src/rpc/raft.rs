@@ -6,8 +6,8 @@ use crate::format::raft::{NodeId, TypeConfig};
 use crate::format::wire::{Answer, Candidacy};
 use crate::peer::connection::{PeerError, stopped};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use std::sync::atomic::Ordering;
 use tokio::time::{Instant, sleep, timeout};
@@ -36,7 +36,7 @@ fn waiting_for_disk() -> Answer {
 
 pub(super) async fn vote(core: &Core, candidacy: &Candidacy) -> Handled {
     unless_withdrawn(core, async {
-        let response = core.raft.vote(vote_request(candidacy)).await;
+        let response = core.raft.vote(vote_request(core, candidacy)).await;
         Ok(voted(&response.map_err(stopped)?))
     })
     .await
@@ -44,7 +44,7 @@ pub(super) async fn vote(core: &Core, candidacy: &Candidacy) -> Handled {
 
 pub(super) async fn pre_vote(core: &Core, from: NodeId, candidacy: &Candidacy) -> Handled {
     unless_withdrawn(core, async {
-        let response = core.raft.pre_vote(vote_request(candidacy)).await;
+        let response = core.raft.pre_vote(vote_request(core, candidacy)).await;
         let mut response = response.map_err(stopped)?;
         if response.vote_granted {
             let tie_breaker = &core.network.tie_breaker;
@@ -82,12 +82,10 @@ pub(super) async fn append(core: &Core, request: Append, sent_us: i64) -> Handle
     let committed = request.leader_commit;
     unless_withdrawn(core, async {
         let answer = match core.raft.append_entries(request).await.map_err(stopped)? {
-            AppendEntriesResponse::Success => Answer::Appended,
-            AppendEntriesResponse::PartialSuccess(last) => {
-                Answer::AppendedUpTo(last.map(Into::into))
-            }
-            AppendEntriesResponse::Conflict => Answer::AppendConflict,
-            AppendEntriesResponse::HigherVote(vote) => {
+            // A node accepts all of an append or none of it.
+            Ok(_) => Answer::Appended,
+            Err(AppendError::Conflict { .. }) => Answer::AppendConflict,
+            Err(AppendError::HigherVote(vote)) => {
                 return Ok(Answer::AppendHigherVote((&vote).into()));
             }
         };
@@ -97,7 +95,7 @@ pub(super) async fn append(core: &Core, request: Append, sent_us: i64) -> Handle
     .await
 }
 
-/// Responds without waiting for the disk, whereas openraft would wait for every earlier append.
+/// Responds without waiting for the disk, whereas openraft waits until the preceding entry is synced.
 ///
 /// The leader takes the response only as proof that this node has voted for no successor, and the
 /// vote in memory is never older than the one on disk. Only appends advance the commit index.
@@ -126,9 +124,14 @@ pub(super) async fn heartbeat(core: &Core, request: Append, sent_us: i64) -> Han
     answer.unwrap_or_else(|_| Ok(waiting_for_disk()))
 }
 
-fn vote_request(candidacy: &Candidacy) -> VoteRequest<TypeConfig> {
+fn vote_request(core: &Core, candidacy: &Candidacy) -> VoteRequest<TypeConfig> {
     let mut request = VoteRequest::new(candidacy.vote.into(), candidacy.last.map(Into::into));
-    request.leadership_transfer = candidacy.transfer;
+    // The message does not name the leader that asked for the election, but a term has only one, and
+    // its successor campaigns in the next.
+    let leader = *core.newest_leader.borrow();
+    request.leadership_transfer_from = leader.filter(|leader| {
+        candidacy.transfer && leader.leader_id.term.checked_add(1) == Some(candidacy.vote.term)
+    });
     request
 }
 

@@ -1,7 +1,9 @@
 //! Locks, validates, creates and opens the data directory.
 
 use super::database::{self, Database};
+use super::durable::{sync, write_durably};
 use super::log::{self, LogStore};
+use super::log_file;
 use super::snapshot::Recovery;
 use super::state_machine::StateMachine;
 use crate::format::raft::NodeId;
@@ -9,7 +11,7 @@ use crate::format::snapshot::Identity;
 use crate::model::error::ReplicaError;
 use crate::platform::runtime::random;
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -253,17 +255,7 @@ impl Subdirectories {
     }
 
     fn first_log_file(&self) -> Result<Option<PathBuf>, ReplicaError> {
-        let failed = |cause| ReplicaError::io("reading", &self.log)(cause);
-        let mut first = None;
-        for entry in fs::read_dir(&self.log).map_err(failed)? {
-            let path = entry.map_err(failed)?.path();
-            if path.extension().is_some_and(|end| end == "wal")
-                && first.as_ref().is_none_or(|first| path < *first)
-            {
-                first = Some(path);
-            }
-        }
-        Ok(first)
+        Ok(log_file::list(&self.log)?.into_iter().next())
     }
 
     /// The error for a log and snapshot database that were not created together.
@@ -334,27 +326,4 @@ pub(super) fn ensure_directory(path: &Path) -> Result<(), ReplicaError> {
 
 fn hex(id: u128) -> String {
     format!("{id:032x}")
-}
-
-/// Writes a file atomically and durably.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the file is synced before it, the directory after"
-)]
-fn write_durably(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), ReplicaError> {
-    let partial = folder.join(format!("{name}.partial"));
-    let path = folder.join(name);
-    let mut file = File::create(&partial).map_err(ReplicaError::io("creating", &partial))?;
-    file.write_all(bytes)
-        .and_then(|()| file.sync_all())
-        .map_err(ReplicaError::io("writing", &partial))?;
-    fs::rename(&partial, &path).map_err(ReplicaError::io("renaming", &partial))?;
-    sync(folder)
-}
-
-/// Syncs a file or directory.
-pub(super) fn sync(path: &Path) -> Result<(), ReplicaError> {
-    File::open(path)
-        .and_then(|file| file.sync_all())
-        .map_err(ReplicaError::io("syncing", path))
 }

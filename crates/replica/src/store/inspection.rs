@@ -10,6 +10,7 @@
 
 use super::data_dir::{self, Owner, Store};
 use super::database::{self, Database};
+use super::log_file;
 use super::state_machine::StateMachine;
 use crate::format::log::{LogId, MembershipRecord, Vote};
 use crate::format::raft::LogEntry;
@@ -58,7 +59,7 @@ pub struct LogFound {
     pub files: u64,
     /// Total size of the log files.
     pub bytes: u64,
-    /// Size of a torn final record, which startup truncates.
+    /// Size of a torn final write, which startup cuts off.
     pub torn_bytes: u64,
 }
 
@@ -230,15 +231,8 @@ fn copy_file(from: &Path, to: &Path) -> Result<(), ReplicaError> {
 fn log_files(folder: &Path) -> Result<BTreeMap<PathBuf, u64>, ReplicaError> {
     let folder = folder.join(data_dir::LOG);
     let mut files = BTreeMap::new();
-    let entries = match fs::read_dir(&folder) {
-        Ok(entries) => entries,
-        Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(files),
-        Err(cause) => return Err(ReplicaError::io("reading", &folder)(cause)),
-    };
-    for entry in entries {
-        let entry = entry.map_err(ReplicaError::io("reading", &folder))?;
-        let path = entry.path();
-        if path.extension().is_some_and(|end| end == "wal") {
+    if folder.exists() {
+        for path in log_file::list(&folder)? {
             let length = length(&path)?.unwrap_or(0);
             files.insert(path, length);
         }
@@ -331,6 +325,10 @@ pub(super) async fn replay(
     while next < end {
         let entries = store.log.limited_get_log_entries(next, end).await?;
         let Some(last) = entries.last() else {
+            // A salvaged log may end before the record of its last purge.
+            if state.last_log_id <= applied {
+                break;
+            }
             return Err(io::Error::other(format!("entry {next} is missing")));
         };
         next = last.log_id.index + 1;

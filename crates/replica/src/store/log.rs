@@ -11,15 +11,20 @@
 //! A failed write or sync ends the writer thread and fails all later calls, which openraft treats
 //! as fatal. There is no retry, because the state of the kernel's pages is unknown.
 //!
-//! Limitations: a cache miss reads from disk under the read lock, up to [`READ_BYTES_MAX`] for
-//! replication. On power loss, a disk that reorders writes may leave a hole among unsynced records,
-//! which is rejected as corruption.
+//! Limitation: a cache miss reads from disk under the read lock, up to [`READ_BYTES_MAX`] for
+//! replication.
+
+pub use super::group_sync::Flushed;
+pub use super::log_file::{CHUNK_BYTES, LogTypes};
 
 use super::data_dir::DirectoryLock;
-use super::monitor::{DiskMonitor, SyncTimer};
-use super::sync_tracker::{PendingSync, SyncTracker};
+use super::group_sync::{GroupSync, Recipient, SyncRequest, stopped};
+use super::log_file::{ENTRY_OVERHEAD_BYTES, Record};
+use super::log_repair;
+use super::monitor::DiskMonitor;
+use super::sync_tracker::SyncTracker;
 use super::write_behind::WriteBehind;
-use crate::format::log::{LogId, StoredPayload, Vote, payload_bytes};
+use crate::format::log::{LogId, StoredPayload, payload_bytes};
 use crate::format::raft::{self, LogEntry, TypeConfig};
 use crate::model::error::ReplicaError;
 use futures_util::{Stream, TryStreamExt, stream};
@@ -27,9 +32,9 @@ use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::type_config::alias;
+use raft_log::RaftLog;
 use raft_log::api::raft_log_writer::RaftLogWriter;
 use raft_log::codeq::Decode;
-use raft_log::{RaftLog, RaftWalTypes};
 use std::fmt::Debug;
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -39,8 +44,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Size of a log file. Small, because space is reclaimed one file at a time.
-pub const CHUNK_BYTES: usize = 16 << 20;
 /// Cache size for lagging followers, excluding the last file. A purge frees it all on the Raft
 /// task; 64 MiB, nearly a million launches, took 44 ms.
 pub const CACHE_BYTES_MAX: usize = 8 << 20;
@@ -50,78 +53,16 @@ pub const CACHE_ENTRIES_MAX: usize = 100_000;
 pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Maximum size of a read for replication or applying, unless a single entry is larger.
 pub const READ_BYTES_MAX: u64 = 1 << 20;
-/// An entry's size without its payload.
-const ENTRY_OVERHEAD_BYTES: u64 = 32;
 /// Read buffer size at startup.
 const REPLAY_BUFFER_BYTES: usize = 1 << 20;
 /// From this sync time on, handing writes to another thread costs nothing in comparison.
 const SLOW_SYNC_MIN: Duration = Duration::from_millis(20);
 
-/// The type configuration of the write-ahead log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogTypes;
-
-impl raft_log::Types for LogTypes {
-    type LogId = LogId;
-    type LogPayload = StoredPayload;
-    type Vote = Vote;
-    type Callback = Flushed;
-    type UserData = ();
-
-    fn log_index(log_id: &LogId) -> u64 {
-        log_id.index
-    }
-
-    fn payload_size(payload: &StoredPayload) -> u64 {
-        payload_bytes(&payload.0) + ENTRY_OVERHEAD_BYTES
-    }
-}
-
-/// A flush callback that fires exactly once; with an error if the writer thread dies first.
-#[derive(Default)]
-pub struct Flushed(Option<(Waiting, PendingSync)>);
-
-enum Waiting {
-    Raft(IOFlushed<TypeConfig>, Option<SyncTimer>),
-    Call(oneshot::Sender<io::Result<()>>),
-}
-
-impl Flushed {
-    fn respond(&mut self, result: io::Result<()>) {
-        match self.0.take().map(|(waiting, _)| waiting) {
-            Some(Waiting::Raft(callback, timer)) => {
-                if let Some(timer) = timer {
-                    timer.finish();
-                }
-                callback.io_completed(result);
-            }
-            // The receiver may have been dropped.
-            Some(Waiting::Call(sender)) => drop(sender.send(result)),
-            None => {}
-        }
-    }
-}
-
-impl raft_log::Callback for Flushed {
-    fn send(mut self, result: io::Result<()>) {
-        self.respond(result);
-    }
-}
-
-impl Drop for Flushed {
-    fn drop(&mut self) {
-        self.respond(Err(stopped()));
-    }
-}
-
-fn stopped() -> io::Error {
-    io::Error::other("the log writer stopped after a disk failure")
-}
-
 /// A shared handle to the Raft log.
 #[derive(Clone, Debug)]
 pub struct LogStore {
     log: Arc<WriteBehind<RaftLog<LogTypes>>>,
+    group: Arc<GroupSync>,
     pub(super) monitor: DiskMonitor,
     pub(super) syncs: SyncTracker,
     pub(super) lock: Arc<DirectoryLock>,
@@ -134,8 +75,9 @@ fn wal_config(folder: &Path) -> raft_log::Config {
             read_buffer_size: Some(REPLAY_BUFFER_BYTES),
             chunk_max_records: None,
             chunk_max_size: Some(CHUNK_BYTES),
-            truncate_incomplete_record: Some(true),
-            // The leader already batches, so waiting would only add latency.
+            // `log_repair` does it, and keeps the bytes.
+            truncate_incomplete_record: Some(false),
+            // `group_sync` batches without a delay. Sync markers also rely on one write for each request.
             flush_batch_wait: Some(Duration::ZERO),
             flush_batch_max_items: None,
             flush_queue_max_bytes: Some(QUEUE_BYTES_MAX),
@@ -146,20 +88,15 @@ fn wal_config(folder: &Path) -> raft_log::Config {
 }
 
 impl LogStore {
-    /// Opens the log in an existing directory and syncs it, since the previous process may have
-    /// died between write and sync.
+    /// Opens the log in an existing directory, and repairs a torn write.
     ///
     /// # Errors
     /// A file is corrupt or inaccessible.
     pub(super) fn open(folder: &Path, lock: &Arc<DirectoryLock>) -> Result<LogStore, ReplicaError> {
-        let config = wal_config(folder);
-        let mut log = RaftLog::open(Arc::new(config.clone()))
-            .map_err(|cause| diagnose(folder, &config.wal, cause))?;
-        log.flush(true, None)
-            .and_then(|()| log.wait_worker_idle())
-            .map_err(ReplicaError::io("syncing", folder))?;
+        let log = log_repair::open(folder, &Arc::new(wal_config(folder)))?;
         Ok(LogStore {
             log: WriteBehind::new(log),
+            group: Arc::default(),
             monitor: DiskMonitor::new(folder),
             syncs: SyncTracker::default(),
             lock: Arc::clone(lock),
@@ -189,8 +126,7 @@ impl LogStore {
     /// The disk failed.
     pub async fn flush(&self) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
-        let flushed = self.callback(Waiting::Call(sender));
-        self.write(|log| log.flush(true, Some(flushed)))?;
+        self.sync(self.request(Recipient::Call(sender)))?;
         receiver.await.unwrap_or_else(|_| Err(stopped()))
     }
 
@@ -204,8 +140,31 @@ impl LogStore {
         self.write(move |log| log.save_vote(vote).map(drop))
     }
 
-    fn callback(&self, waiting: Waiting) -> Flushed {
-        Flushed(Some((waiting, self.syncs.start())))
+    fn request(&self, recipient: Recipient) -> SyncRequest {
+        SyncRequest::new(recipient, self.syncs.start())
+    }
+
+    /// Syncs all writes so far, at once or after the sync in flight.
+    fn sync(&self, request: SyncRequest) -> io::Result<()> {
+        if let Some(flushed) = self.group.join(request) {
+            return self.start_sync(flushed);
+        }
+        let store = self.clone();
+        tokio::spawn(async move {
+            if let Some(flushed) = store.group.next().await {
+                // The requests get the error.
+                let _ = store.start_sync(flushed);
+            }
+        });
+        Ok(())
+    }
+
+    fn start_sync(&self, flushed: Flushed) -> io::Result<()> {
+        self.write(|log| {
+            // Writes a checkpoint record, which serves as the sync marker (see `log_file`).
+            log.save_user_data(None)?;
+            log.flush(true, Some(flushed))
+        })
     }
 
     fn write(
@@ -220,8 +179,6 @@ impl LogStore {
 /// Checks the first record of the oldest log file. The log deletes a last file without one as
 /// half-created, but the oldest file was durable before anything was acknowledged.
 pub(super) fn check_first_record(file: &Path) -> Result<(), ReplicaError> {
-    type Record = raft_log::WALRecord<RaftWalTypes<LogTypes>>;
-
     let reader = File::open(file).map_err(ReplicaError::io("opening", file))?;
     match Record::decode(&mut BufReader::new(reader)) {
         Ok(_) => Ok(()),
@@ -230,37 +187,6 @@ pub(super) fn check_first_record(file: &Path) -> Result<(), ReplicaError> {
             why: why.to_string(),
         }),
     }
-}
-
-/// Finds the file that made opening fail.
-fn diagnose(
-    folder: &Path,
-    config: &raft_log::chunked_wal::Config,
-    cause: io::Error,
-) -> ReplicaError {
-    type Wal = raft_log::chunked_wal::ChunkedWal<RaftWalTypes<LogTypes>>;
-
-    let repairable = !matches!(
-        cause.kind(),
-        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof | io::ErrorKind::Other
-    );
-    if repairable {
-        return ReplicaError::io("opening the log in", folder)(cause);
-    }
-    let mut found = None;
-    if let Ok(lock) = Wal::acquire_lock(config) {
-        // Best effort: the scan stops at the first corrupt record or unreadable file.
-        let _ = Wal::dump_records(config, &lock, |chunk, _ordinal, record| match record {
-            Ok(_) => Ok(()),
-            Err(why) => {
-                let file = config.chunk_path(chunk).into();
-                found.get_or_insert((file, why.to_string()));
-                Ok(())
-            }
-        });
-    }
-    let (file, why) = found.unwrap_or_else(|| (folder.to_path_buf(), cause.to_string()));
-    ReplicaError::Damaged { file, why }
 }
 
 fn entry((id, payload): (LogId, StoredPayload)) -> LogEntry {
@@ -385,13 +311,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let flushed = self.callback(Waiting::Raft(callback, self.monitor.start_sync()));
+        let request = self.request(Recipient::Raft(callback, self.monitor.start_sync()));
         let stored = |entry: LogEntry| (entry.log_id.into(), StoredPayload(entry.payload));
         let entries = Vec::from_iter(entries.into_iter().map(stored));
-        self.write(|log| {
-            log.append(entries)?;
-            log.flush(true, Some(flushed))
-        })
+        self.write(|log| log.append(entries).map(drop))?;
+        self.sync(request)
     }
 
     async fn truncate_after(&mut self, last: Option<raft::LogId>) -> io::Result<()> {
@@ -405,9 +329,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: raft::LogId) -> io::Result<()> {
-        self.write(move |log| {
-            log.purge(upto.into())?;
-            log.flush(true, None)
-        })
+        self.write(move |log| log.purge(upto.into()).map(drop))?;
+        self.sync(self.request(Recipient::Nobody))
     }
 }

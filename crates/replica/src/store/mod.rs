@@ -4,8 +4,10 @@
 //! DIR/LOCK            locked by the running process, which also writes it to probe the disk
 //! DIR/log/IDENTITY    cluster, node and store ids
 //! DIR/log/r-*.wal     vote, entries, committed, purged: one ordered write-ahead log
+//! DIR/log/torn-tail   the bytes that the latest repair cut from the log, if any
 //! DIR/state/          sled: a copy of the identity, complete and partial snapshots
 //! DIR/state.partial/  exists only while `state` is being compacted
+//! DIR/damaged-*/      log files that a recovery could not read
 //! ```
 //!
 //! **Durable before acknowledged** is enforced in two places: `log` syncs votes and appends, and
@@ -18,12 +20,18 @@
 //! If interrupted it starts over, since nothing can have been acknowledged.
 
 pub mod log;
+#[doc(hidden)]
+pub mod log_file;
 pub mod snapshot;
 pub mod state_machine;
 
 pub(crate) mod data_dir;
 mod database;
+pub(crate) mod disk_space;
+mod durable;
+mod group_sync;
 mod inspection;
+mod log_repair;
 mod monitor;
 mod partial_snapshot;
 pub(crate) mod rebuild;

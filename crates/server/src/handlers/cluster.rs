@@ -191,6 +191,7 @@ impl AppState {
             warnings: status
                 .warnings()
                 .into_iter()
+                .chain(self.replica.downtime_warning())
                 .map(warning)
                 .chain(holds)
                 .collect(),

@@ -308,7 +308,9 @@ impl<'a> Runner<'a> {
 
     async fn propose(&self, mut commands: Vec<Command>) -> Result<Vec<Outcome>, ApiError> {
         let share = self.reserve_commands(commands.iter().map(Command::items).sum())?;
-        if commands.len() > 1 && self.app.replica.applied_format() >= BATCHES {
+        let replica = &self.app.replica;
+        // With full disks, the launches of a batch are refused and its completions are not.
+        if commands.len() > 1 && replica.applied_format() >= BATCHES && !replica.are_disks_full() {
             commands = PermitBatch::combine(commands);
         }
         self.app

@@ -6,6 +6,7 @@ pub(crate) mod capacity;
 mod certificates;
 pub(crate) mod denials;
 pub(crate) mod format;
+mod full_disks;
 pub(crate) mod metrics;
 pub(crate) mod notifications;
 pub(crate) mod polls;
@@ -160,10 +161,8 @@ impl AppState {
         command: Command,
         explain: impl FnOnce(Refusal) -> ProblemDetails,
     ) -> Result<Outcome, ApiError> {
-        self.require_format(command.format_min()).await?;
-        let proposal = self.metrics.time_commit(self.replica.propose(command));
-        let proposal = timeout_at(deadline.at, proposal);
-        match proposal.await.map_err(|_| ApiError::unknown())?? {
+        let mut outcomes = self.propose_all(deadline, vec![command]).await?;
+        match outcomes.pop().ok_or_else(ApiError::unknown)? {
             Outcome::Refused(refusal) => Err(explain(refusal).into()),
             outcome => Ok(outcome),
         }
@@ -209,6 +208,17 @@ impl AppState {
 
     /// Commits and applies commands in order, returning one outcome each.
     pub(crate) async fn propose_all(
+        &self,
+        deadline: Deadline,
+        commands: Vec<Command>,
+    ) -> Result<Vec<Outcome>, ApiError> {
+        if self.replica.are_disks_full() {
+            return Box::pin(self.commit_except_new_work(deadline, commands)).await;
+        }
+        self.commit(deadline, commands).await
+    }
+
+    async fn commit(
         &self,
         deadline: Deadline,
         commands: Vec<Command>,

@@ -168,6 +168,7 @@ fn bad_input_changes_nothing() {
         .into_keys()
         .find(|it| it.extension() == Some("wal".as_ref()));
     fs::write(log.expect("a log"), "damaged").expect("a file");
+    fs::write(directory.join("log/IDENTITY"), "damaged").expect("a file");
     let before = contents(directory);
     run(&["restore", &file, "--data", &data]).assert_exit(2, "expected an empty directory");
     run(&recover).assert_exit(1, "is corrupt");

@@ -28,7 +28,10 @@ const STEP_WAIT_US_MIN: i64 = 60_000_000;
 const SLEW_DIVISOR: i64 = 50;
 const SLEWED_US_MAX: i64 = 60_000_000;
 /// A longer gap since the last entry is more likely a wrong date, and counts as a step.
-const DOWNTIME_US_MAX: i64 = 180 * 86_400_000_000;
+const DOWNTIME_US_MAX: i64 = 180 * DAY_US;
+/// A shorter gap is believed, but reported from this length on, and for this long.
+const DOWNTIME_REPORTED_US: i64 = DAY_US;
+const DAY_US: i64 = 86_400_000_000;
 
 /// All clock readings at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -100,6 +103,8 @@ pub(crate) struct Clock {
     /// The last reading and its monotonic time.
     last: Option<(ClusterTime, i64)>,
     step: Option<Step>,
+    /// The last long gap that was taken for downtime: its start, and the reading after it.
+    downtime: Option<(i64, ClusterTime)>,
 }
 
 impl Clock {
@@ -137,7 +142,10 @@ impl Clock {
             && let Some(clocks_us) = agreed_us.or_else(|| readings.slowest_us())
             && (0..=DOWNTIME_US_MAX).contains(&clocks_us.saturating_sub(time.us))
         {
-            time.us = clocks_us;
+            let from_us = std::mem::replace(&mut time.us, clocks_us);
+            if clocks_us - from_us >= DOWNTIME_REPORTED_US {
+                self.downtime = Some((from_us, time));
+            }
         }
         time.us = self
             .corrected_us(readings, agreed_us, time.us)
@@ -145,6 +153,14 @@ impl Clock {
         time.is_confirmed |= agreed_us.is_some_and(|us| readings.agree(us, time.us));
         self.last = Some((time, readings.monotonic_us));
         time.us
+    }
+
+    /// The ends of a long gap that was recently taken for downtime, unless the time has been set since.
+    pub(crate) fn downtime(&self, readings: &Readings<'_>) -> Option<(i64, i64)> {
+        let (from_us, to) = self.downtime?;
+        let now = self.estimate(readings)?;
+        let is_recent = now.changes == to.changes && now.us - to.us < DOWNTIME_REPORTED_US;
+        is_recent.then_some((from_us, to.us))
     }
 
     fn corrected_us(
@@ -180,6 +196,16 @@ impl Clock {
         readings.monotonic_us - step.seen_at_monotonic_us
             >= STEP_WAIT_US_MIN.max(ahead_us / STEP_WAIT_DIVISOR)
     }
+}
+
+/// Tells an operator about a gap that may be a wrong date instead of downtime.
+pub(crate) fn describe_downtime(from_us: i64, to_us: i64) -> String {
+    let [from, to] = [from_us, to_us].map(Instant::from_us);
+    let days = to_us.saturating_sub(from_us) as f64 / DAY_US as f64;
+    format!(
+        "cluster time advanced by {days:.1} days at startup, from the last write at {from} to the \
+         nodes' clocks at {to}: if that date is wrong, correct the clocks and run `fermata cluster set-time`"
+    )
 }
 
 /// Builds a timestamp with the local boundaries of that same instant (S24).

@@ -165,6 +165,23 @@ fn an_implausible_date_at_startup_is_ignored_until_it_is_corrected() {
 }
 
 #[test]
+fn long_downtime_is_reported_for_a_day_or_until_the_time_is_set() {
+    let is_reported = |node: &mut Node| node.with(&[0], |clock, it| clock.downtime(it)).is_some();
+    let [mut short, mut long, mut corrected] = [1, 1, 1].map(Node::restarted);
+    short.read(0, &[DAY_S - 1]);
+    assert!(!is_reported(&mut short));
+    for node in [&mut long, &mut corrected] {
+        node.read(0, &[60 * DAY_S]);
+        node.read(DAY_S - 1, &[60 * DAY_S]);
+        assert!(is_reported(node));
+    }
+    long.read(1, &[60 * DAY_S]);
+    corrected.time_changes += 1;
+    corrected.read(0, &[0]);
+    assert!(!is_reported(&mut long) && !is_reported(&mut corrected));
+}
+
+#[test]
 fn setting_the_time_outdates_what_any_node_knew() {
     let [mut node, mut peer] = [3, 3].map(Node::restarted);
     assert_eq!(

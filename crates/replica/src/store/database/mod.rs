@@ -22,7 +22,7 @@ mod worker;
 
 pub(super) use compaction::discard_copy;
 
-use super::data_dir;
+use super::durable;
 use super::restore::restore_in_parallel;
 use crate::format::record::{Kind, open, seal};
 use crate::format::snapshot::{
@@ -473,10 +473,10 @@ fn sync_tree(path: &Path) -> Result<(), ReplicaError> {
         if inner.is_dir() {
             sync_tree(&inner)?;
         } else {
-            data_dir::sync(&inner)?;
+            durable::sync(&inner)?;
         }
     }
-    data_dir::sync(path)
+    durable::sync(path)
 }
 
 fn sled_error(folder: &Path, cause: sled::Error) -> ReplicaError {

@@ -4,20 +4,21 @@
 //! since the data directory may be a mount point, and moved into place. After a crash, a node
 //! refuses to start until the same command has been run again.
 
+mod salvage;
 mod seed;
 mod source;
 
 use self::source::Source;
 use super::data_dir::{self, DirectoryLock, LOCK, LOG, Owner, RECOVERED, RESTORING, Store};
-use super::database;
 use super::inspection::{self, StateFound};
+use super::{database, durable};
 use crate::format::log::LogId;
 use crate::format::raft::NodeId;
 use crate::model::error::ReplicaError;
 use crate::platform::environment::Environment;
 use crate::platform::runtime::random;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Working space of a recovery. The old store is intact while this exists.
@@ -41,6 +42,16 @@ pub struct Rebuilt {
     pub index: u64,
     /// The state, at its position in the old cluster's log.
     pub state: StateFound,
+    /// The size of the damaged part of the log and of all that followed it, if [`recover`] found any.
+    pub dropped_log_bytes: Option<u64>,
+}
+
+impl Rebuilt {
+    /// Where [`recover`] keeps the damaged log file of a data directory, and the later ones.
+    #[must_use]
+    pub fn damaged_files(&self, directory: &Path) -> PathBuf {
+        directory.join(format!("damaged-{:032x}", self.old_cluster))
+    }
 }
 
 /// Restores a backup into an empty or missing directory. New log indexes exceed `after_index`.
@@ -76,12 +87,12 @@ pub async fn restore(
     Ok(rebuilt)
 }
 
-/// Replaces a stopped node's store with that of a new cluster, keeping its state and node id. New
-/// log indexes exceed `after_index`. Blocks the thread.
+/// Replaces a stopped node's store with that of a new cluster, keeping its state and node id. Of a
+/// damaged log, it keeps the part before the damage. New log indexes exceed `after_index`. Blocks the thread.
 ///
 /// # Errors
-/// The node is running, its data is missing or damaged, or the clock is wrong, and nothing was
-/// changed; or the disk failed.
+/// The node is running, no state can be read or the clock is wrong, and nothing was changed; or the
+/// disk failed.
 pub async fn recover(directory: &Path, after_index: Option<u64>) -> Result<Rebuilt, ReplicaError> {
     let identity = || {
         let folder = directory.to_path_buf();
@@ -100,12 +111,18 @@ pub async fn recover(directory: &Path, after_index: Option<u64>) -> Result<Rebui
     remove(&working)?;
     let built = async {
         let (copy, new) = (working.join("old"), working.join("new"));
-        let source = source::read_directory(directory, &copy, identity).await?;
+        let damaged = working.join("damaged");
+        let source = source::read_directory(directory, (&copy, &damaged), identity).await?;
         remove(&copy)?;
         let rebuilt = plan(&source, identity.node, after_index)?;
         seed::write(&new, source, rebuilt.owner, rebuilt.index).await?;
         // The old store is about to be deleted, and may be the last copy.
         seed::verify(&new, rebuilt.owner, rebuilt.state.digest)?;
+        if rebuilt.dropped_log_bytes.is_some() {
+            let kept = rebuilt.damaged_files(directory);
+            remove(&kept)?;
+            rename(&damaged, &kept)?;
+        }
         rename(&new, &staging)?;
         Ok::<_, ReplicaError>(rebuilt)
     };
@@ -128,6 +145,7 @@ fn plan(source: &Source, node: NodeId, after_index: Option<u64>) -> Result<Rebui
         state_at_us: source.at_us,
         index: first_index(source.last, source.at_us, now_us, after_index)?,
         state: inspection::counted(&source.pool, Some(source.last)),
+        dropped_log_bytes: source.dropped_log_bytes,
     })
 }
 
@@ -197,7 +215,7 @@ fn install(staging: &Path, directory: &Path) -> Result<(), ReplicaError> {
         }
     }
     remove(staging)?;
-    data_dir::sync(directory)
+    durable::sync(directory)
 }
 
 fn create(directory: &Path) -> Result<(), ReplicaError> {
@@ -210,7 +228,7 @@ fn create(directory: &Path) -> Result<(), ReplicaError> {
         .mode(0o700)
         .create(directory)
         .map_err(ReplicaError::io("creating", directory))?;
-    data_dir::sync(&directory.join(".."))
+    durable::sync(&directory.join(".."))
 }
 
 #[expect(
@@ -219,7 +237,7 @@ fn create(directory: &Path) -> Result<(), ReplicaError> {
 )]
 fn rename(from: &Path, to: &Path) -> Result<(), ReplicaError> {
     fs::rename(from, to).map_err(ReplicaError::io("renaming", from))?;
-    data_dir::sync(&to.join(".."))
+    durable::sync(&to.join(".."))
 }
 
 fn remove(directory: &Path) -> Result<(), ReplicaError> {

@@ -1,5 +1,6 @@
 //! Reads and verifies the state that a new cluster starts from.
 
+use super::salvage::salvage;
 use crate::format::backup::{Verifier, damaged};
 use crate::format::log::LogId;
 use crate::format::snapshot::{Identity, stream_format};
@@ -23,6 +24,7 @@ pub(super) struct Source {
     /// When the state was current, in Unix microseconds.
     pub(super) at_us: i64,
     pub(super) pool: Box<Pool>,
+    pub(super) dropped_log_bytes: Option<u64>,
 }
 
 /// Reads the file once, so it may be a pipe.
@@ -58,24 +60,32 @@ fn decode(file: &File) -> Result<Source, Box<dyn std::error::Error>> {
         last: header.last,
         at_us: header.taken_at_us,
         pool: Box::new(pool),
+        dropped_log_bytes: None,
     })
 }
 
-/// Works on a copy, because opening a store writes to it.
+/// Works on a copy, because opening a store writes to it. Damaged log files go to `damaged`.
 pub(super) async fn read_directory(
     directory: &Path,
-    copy: &Path,
+    (copy, damaged): (&Path, &Path),
     identity: Identity,
 ) -> Result<Source, ReplicaError> {
     for name in [LOG, database::FOLDER] {
         inspection::copy(&directory.join(name), &copy.join(name))?;
     }
-    let source = replay(copy, identity).await;
+    let source = match salvage(copy, damaged) {
+        Ok(dropped) => replay(copy, identity, dropped).await,
+        Err(error) => Err(error),
+    };
     database::await_closed(&copy.join(database::FOLDER))?;
     source.map_err(|error| inspection::of_original(error, directory, copy))
 }
 
-async fn replay(copy: &Path, identity: Identity) -> Result<Source, ReplicaError> {
+async fn replay(
+    copy: &Path,
+    identity: Identity,
+    dropped_log_bytes: Option<u64>,
+) -> Result<Source, ReplicaError> {
     let Identity { cluster, node, .. } = identity;
     let mut store = Store::open(copy, Owner { cluster, node })?;
     // The stored commit index lags, so later entries may have been acknowledged too.
@@ -83,11 +93,14 @@ async fn replay(copy: &Path, identity: Identity) -> Result<Source, ReplicaError>
         .await
         .map_err(ReplicaError::io("reading the log in", copy))?;
     let (last, pool) = store.machine.into_state();
-    let last = last.ok_or_else(|| ReplicaError::Invalid {
-        why: format!(
-            "node {node} never received any data: recover another node, or restore a backup"
-        ),
-    })?;
+    let Some(last) = last else {
+        let found = match dropped_log_bytes {
+            Some(_) => "has no snapshot, and its log is damaged before the first entry",
+            None => "never received any data",
+        };
+        let why = format!("node {node} {found}: recover another node, or restore a backup");
+        return Err(ReplicaError::Invalid { why });
+    };
     check(&pool).map_err(|why| ReplicaError::Damaged {
         file: copy.to_path_buf(),
         why,
@@ -97,6 +110,7 @@ async fn replay(copy: &Path, identity: Identity) -> Result<Source, ReplicaError>
         last: last.into(),
         at_us: pool.stamp().at.us(),
         pool: Box::new(pool),
+        dropped_log_bytes,
     })
 }
 

@@ -10,15 +10,19 @@
 //! pools are in memory meanwhile.
 
 mod digest_history;
+mod growth;
 mod snapshot_builder;
 pub(crate) mod spans;
 mod summary;
 
+pub use growth::Growth;
+pub(crate) use growth::Shrinkage;
 pub use snapshot_builder::SnapshotBuilder;
 
 use self::digest_history::DigestHistory;
 use self::summary::Summary;
 use super::database::Recovered;
+use super::disk_space::demand_bytes;
 use super::restore::RowRestore;
 use super::snapshot::{READ_BYTES_MAX, Recovery, SnapshotReader};
 use crate::format::FormatError;
@@ -33,6 +37,7 @@ use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use std::io;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{broadcast, watch};
 
@@ -59,6 +64,7 @@ pub struct Shared {
     machine: Mutex<Machine>,
     /// Updated before `machine` is unlocked, so it is never older than an earlier read.
     summary: Mutex<Summary>,
+    disk_demand: AtomicI64,
     applied: watch::Sender<u64>,
     events: broadcast::Sender<CopyEvent>,
     /// The fatal error, once there is one.
@@ -76,6 +82,10 @@ struct Machine {
     growth: Growth,
     /// The largest size of the jobs since the last snapshot began.
     peak_bytes: u64,
+    /// The size of the jobs in the last snapshot.
+    snapshot_used_bytes: u64,
+    /// The size of all entries applied since startup.
+    applied_bytes: u64,
     history: DigestHistory,
     /// The newest state format that this node supports.
     format_max: u32,
@@ -83,23 +93,6 @@ struct Machine {
 
 /// Added to the growth for each further item of a batch, which is tiny but still takes time to replay.
 const BATCH_ITEM_BYTES: u64 = 16;
-
-/// Log growth since the last snapshot.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Growth {
-    /// Entry bytes applied since the last snapshot began.
-    pub log_bytes: u64,
-    /// Size of the last snapshot, or 0 if there is none.
-    pub snapshot_bytes: u64,
-}
-
-/// How far the jobs have shrunk, in the nominal sizes of the memory budget.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Shrinkage {
-    pub(crate) used_bytes: u64,
-    /// The drop from the peak since the last snapshot began. These bytes are still on disk.
-    pub(crate) freed_bytes: u64,
-}
 
 impl Shared {
     /// Reads the local pool. Keep the closure short: it blocks applying entries.
@@ -177,19 +170,9 @@ impl Shared {
         self.halted.subscribe()
     }
 
-    /// Log growth since the last snapshot.
-    #[must_use]
-    pub fn growth(&self) -> Growth {
-        self.lock().growth
-    }
-
-    pub(crate) fn shrinkage(&self) -> Shrinkage {
-        let machine = self.lock();
-        let used_bytes = machine.used_bytes();
-        Shrinkage {
-            used_bytes,
-            freed_bytes: machine.peak_bytes.saturating_sub(used_bytes),
-        }
+    /// What the log and the state ask of the disk. Does not wait for an apply.
+    pub(crate) fn disk_demand(&self) -> i64 {
+        self.disk_demand.load(Ordering::Relaxed)
     }
 
     #[expect(
@@ -225,6 +208,8 @@ impl StateMachine {
             installed: 0,
             growth: Growth::default(),
             peak_bytes: 0,
+            snapshot_used_bytes: 0,
+            applied_bytes: 0,
             history: DigestHistory::default(),
             format_max: FORMAT_LATEST,
         };
@@ -239,6 +224,7 @@ impl StateMachine {
         Ok(StateMachine {
             shared: Arc::new(Shared {
                 summary: Mutex::new(Summary::of(&machine.pool)),
+                disk_demand: AtomicI64::new(machine.disk_demand()),
                 machine: Mutex::new(machine),
                 applied,
                 events: broadcast::Sender::new(EVENTS_MAX),
@@ -293,6 +279,11 @@ impl StateMachine {
         machine.membership = membership;
     }
 
+    /// Another handle to a running state machine.
+    pub(crate) fn of(shared: Arc<Shared>, recovery: Recovery) -> StateMachine {
+        StateMachine { shared, recovery }
+    }
+
     /// The snapshot store.
     #[must_use]
     pub fn recovery(&self) -> Recovery {
@@ -317,6 +308,9 @@ impl StateMachine {
                     .iter()
                     .map(|command| command.items() as u64 - 1);
                 machine.growth.log_bytes += further_items.sum::<u64>() * BATCH_ITEM_BYTES;
+                machine.applied_bytes += proposal.bytes().len() as u64;
+                let demand = machine.disk_demand();
+                self.shared.disk_demand.store(demand, Ordering::Relaxed);
                 Some(Arc::new(applied))
             }
             EntryPayload::Membership(membership) => {
@@ -356,6 +350,10 @@ impl Machine {
         self.pool.memory().used_bytes
     }
 
+    fn disk_demand(&self) -> i64 {
+        demand_bytes(self.applied_bytes, self.used_bytes())
+    }
+
     fn replace(&mut self, pool: Pool, meta: &SnapshotMeta, reader: SnapshotReader) {
         self.pool = pool;
         self.applied = meta.last_log_id;
@@ -366,7 +364,7 @@ impl Machine {
         self.membership = meta.last_membership.clone();
         self.growth.log_bytes = 0;
         self.peak_bytes = self.used_bytes();
-        self.keep(meta.clone(), reader);
+        self.keep(meta.clone(), reader, self.used_bytes());
     }
 
     /// Whether the current snapshot includes `last`.
@@ -375,8 +373,9 @@ impl Machine {
         kept.is_some_and(|kept| kept >= last)
     }
 
-    fn keep(&mut self, meta: SnapshotMeta, reader: SnapshotReader) {
+    fn keep(&mut self, meta: SnapshotMeta, reader: SnapshotReader, used_bytes: u64) {
         self.growth.snapshot_bytes = reader.bytes();
+        self.snapshot_used_bytes = used_bytes;
         if let Some((_, old)) = self.snapshot.replace((meta, reader)) {
             old.supersede();
         }
@@ -462,7 +461,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut machine = self.shared.lock();
         if meta.last_log_id <= machine.applied {
             // The log caught up meanwhile. Keep the snapshot anyway: the log is purged up to it.
-            machine.keep(meta.clone(), snapshot);
+            machine.keep(meta.clone(), snapshot, pool.memory().used_bytes);
             return Ok(());
         }
         machine.installed += 1;

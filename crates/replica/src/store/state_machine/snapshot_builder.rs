@@ -31,10 +31,30 @@ pub struct SnapshotBuilder {
     applied: Option<LogId>,
     membership: StoredMembership,
     log_bytes: u64,
+    used_bytes: u64,
     installed: u64,
 }
 
 impl StateMachine {
+    /// Writes a snapshot of the applied entries without Raft, unless the last one has them all.
+    pub(crate) async fn save(&self) -> io::Result<()> {
+        loop {
+            let is_saved = {
+                let machine = self.shared.lock();
+                machine.applied.is_none() || machine.covers(machine.applied)
+            };
+            if is_saved {
+                return Ok(());
+            }
+            let mut builder = self.begin_snapshot();
+            if builder.owns_walk {
+                return builder.build_snapshot().await.map(drop);
+            }
+            // A build that Raft began is still running.
+            tokio::time::sleep(PAUSE_MAX).await;
+        }
+    }
+
     pub(super) fn begin_snapshot(&self) -> SnapshotBuilder {
         let mut machine = self.shared.lock();
         let begun = machine.pool.begin_walk();
@@ -49,6 +69,7 @@ impl StateMachine {
             applied: machine.applied,
             membership: machine.membership.clone(),
             log_bytes: machine.growth.log_bytes,
+            used_bytes: machine.used_bytes(),
             installed: machine.installed,
         }
     }
@@ -123,7 +144,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             let mut machine = self.shared.lock();
             if machine.installed == self.installed {
                 machine.growth.log_bytes -= self.log_bytes;
-                machine.keep(meta.clone(), reader.clone());
+                machine.keep(meta.clone(), reader.clone(), self.used_bytes);
                 return Ok(Snapshot {
                     meta,
                     snapshot: reader,

@@ -169,15 +169,4 @@ fn trailing_zeros_count_as_torn_write() {
     std::fs::write(&file, &bytes).unwrap();
     let mut log = open(origin.path()).log;
     assert_eq!(entries(&mut log), acknowledged.last().unwrap().entries);
-
-    // Zeros followed by data are corruption.
-    bytes.push(1);
-    let other = TempDir::new().unwrap();
-    copy_directory(origin.path(), other.path());
-    std::fs::write(
-        other.path().join("log").join(file.file_name().unwrap()),
-        &bytes,
-    )
-    .unwrap();
-    assert!(Store::open(other.path(), OWNER).is_err());
 }

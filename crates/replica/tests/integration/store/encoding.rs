@@ -28,6 +28,7 @@ use fermata_replica::format::{
     ENTRY_BYTES_MAX, FormatError, command_bytes, decode_entry, encode_entry,
 };
 use fermata_replica::raft::{LogEntry, Proposal, Vote as RaftVote};
+use fermata_replica::store::log_file::Record;
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::storage::{RaftLogReader, RaftStateMachine};
@@ -425,12 +426,25 @@ fn log_ids_votes_and_payloads_of_version_1() {
     assert!(frozen.is_empty());
 }
 
+/// A marker is a checkpoint record, like the one that begins every file.
+fn without_sync_markers(mut file: &[u8]) -> Vec<u8> {
+    let mut kept = Vec::new();
+    while !file.is_empty() {
+        let record = Record::decode(&mut file).unwrap();
+        if kept.is_empty() || !matches!(record, Record::Checkpoint(_)) {
+            record.encode(&mut kept).unwrap();
+        }
+    }
+    kept
+}
+
 #[test]
 fn a_log_file_of_version_1() {
     let directory = TempDir::new().unwrap();
     let acknowledged = super::corruption::small_log(directory.path());
     let file = wal_file(directory.path());
-    let frozen = fixture("log-file", &std::fs::read(&file).unwrap());
+    let written = without_sync_markers(&std::fs::read(&file).unwrap());
+    let frozen = fixture("log-file", &written);
 
     let other = TempDir::new().unwrap();
     drop(open(other.path()));

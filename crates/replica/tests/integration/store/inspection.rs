@@ -78,11 +78,13 @@ fn reports_torn_tail_without_repairing_it() {
     populate(directory.path());
     let file = wal_file(directory.path());
     let bytes = std::fs::read(&file).unwrap();
-    std::fs::write(&file, &bytes[..bytes.len() - 5]).unwrap();
+    // Through the sync markers, and into the last entry.
+    let torn = &bytes[..bytes.len() - 500];
+    std::fs::write(&file, torn).unwrap();
     let found = run_inspect(directory.path()).unwrap();
     assert!(found.log.torn_bytes > 0, "{:?}", found.log);
     assert_eq!(found.log.last.map(|last| last.index), Some(6));
-    assert_eq!(std::fs::read(&file).unwrap(), bytes[..bytes.len() - 5]);
+    assert_eq!(std::fs::read(&file).unwrap(), torn);
 }
 
 #[test]

@@ -29,6 +29,7 @@ mod full_disk;
 mod inspection;
 mod log;
 mod partial_snapshot;
+mod power_cut;
 mod release_0_1;
 mod release_0_2;
 mod release_0_3;

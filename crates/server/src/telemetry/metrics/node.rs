@@ -2,7 +2,7 @@
 
 use fermata_pool::{Pool, violations};
 use fermata_replica::store::DiskUsage;
-use fermata_replica::{Health, ProblemKind, Replica, Role, Status};
+use fermata_replica::{Health, NodeId, ProblemKind, Replica, Role, Status};
 use fermata_tls::Identity;
 
 use super::scrape::Scrape;
@@ -57,7 +57,7 @@ pub(super) fn collect(app: &AppState, health: Health, scrape: &Scrape) {
     scrape.gauges("build_info", "The binary's version.", "version", version);
     let node = [(status.node.to_string(), 1.0)];
     scrape.gauges("node_info", "This node's id.", "node_id", node);
-    problems(&app.replica, scrape);
+    problems(&app.replica, status.node, scrape);
     if status.role == Role::Leader {
         peers(&status, scrape);
     }
@@ -69,17 +69,23 @@ pub(super) fn collect(app: &AppState, health: Health, scrape: &Scrape) {
     }
 }
 
-fn problems(replica: &Replica, scrape: &Scrape) {
+fn problems(replica: &Replica, node: NodeId, scrape: &Scrape) {
     scrape.gauge(
         "disk_sync_wait_seconds",
         "For how long this node's syncs have been pending without one completing.",
         replica.disk_wait().as_secs_f64(),
     );
     let found = replica.problems();
+    let mut own = found.iter().filter(|it| it.node == Some(node));
+    scrape.gauge(
+        "disk_almost_full",
+        "1 if this node's disk has little or no room left for new work.",
+        own.any(|it| it.kind == ProblemKind::DiskAlmostFull).into(),
+    );
     let count = |kind| found.iter().filter(|it| it.kind == kind).count() as f64;
     scrape.gauges(
         "cluster_problems",
-        "Faults in the cluster that this node knows of: `disk_stalled`, `peer_unreachable` or `wrong_time`.",
+        "Faults in the cluster that this node knows of: `disk_stalled`, `disk_almost_full`, `peer_unreachable` or `wrong_time`.",
         "code",
         ProblemKind::ALL.iter().map(|kind| (kind.word(), count(*kind))),
     );

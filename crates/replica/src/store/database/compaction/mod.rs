@@ -17,7 +17,8 @@ mod tests;
 
 use super::{Database, await_closed, chunk_key, key_number, sync_tree};
 use crate::model::error::ReplicaError;
-use crate::store::data_dir;
+use crate::store::disk_space::{LOG_RESERVE_BYTES, STORED_FACTOR};
+use crate::store::durable;
 use crate::store::monitor::allocated_bytes;
 use rustix::fs::{CWD, RenameFlags};
 use rustix::io::Errno;
@@ -26,15 +27,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io, mem};
 
-/// sled stores a snapshot in about twice its size.
-const STORED_FACTOR: u64 = 2;
 /// The database may take this multiple of its live data. It has room for two snapshots, which
 /// overlap at every build; a limit near that would release space that the next build needs again.
 const OVERHEAD_FACTOR_MAX: u64 = 3 * STORED_FACTOR;
 /// It may take this much more, which also covers an empty database.
 const SLACK_BYTES: u64 = 8 << 20;
-/// Free space that the copy leaves to the log, since a failed append stops the node.
-const RESERVE_BYTES: u64 = 8 << 20;
 /// Chunks copied between checks for new requests.
 const COPY_CHUNKS_MAX: usize = 64;
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -295,7 +292,7 @@ fn remove_copy(folder: &Path) -> Result<(), ReplicaError> {
 }
 
 fn sync_parent(folder: &Path) -> Result<(), ReplicaError> {
-    data_dir::sync(&folder.with_file_name("."))
+    durable::sync(&folder.with_file_name("."))
 }
 
 fn used_bytes(folder: &Path) -> Result<u64, ReplicaError> {
@@ -307,7 +304,7 @@ fn ensure_room(folder: &Path, bytes: u64) -> Result<(), ReplicaError> {
     let found = rustix::fs::statvfs(folder)
         .map_err(|cause| ReplicaError::io("measuring", folder)(cause.into()))?;
     let available = found.f_bavail.saturating_mul(found.f_frsize);
-    let needed = bytes.saturating_add(RESERVE_BYTES);
+    let needed = bytes.saturating_add(LOG_RESERVE_BYTES);
     if available < needed {
         let why = format!("{needed} bytes of free space are needed, but {available} are available");
         let cause = io::Error::new(io::ErrorKind::StorageFull, why);

@@ -1,0 +1,115 @@
+//! Decides whether a node's disk has room for a snapshot, and for new work (S177).
+//!
+//! Only a snapshot lets a node delete its log and the jobs that have ended. New work must therefore
+//! stop while one still fits.
+
+use super::monitor::DiskUsage;
+use super::state_machine::Shared;
+
+/// sled stores a snapshot in about twice its size.
+pub(super) const STORED_FACTOR: u64 = 2;
+/// Free space that snapshots and compaction leave to the log, since a failed append stops the node.
+pub(super) const LOG_RESERVE_BYTES: u64 = 8 << 20;
+/// Space for the entries that finish and cancel work, besides half the size of a snapshot.
+const DRAIN_BYTES_MIN: u64 = 8 << 20;
+/// A disk is almost full once its headroom is below this plus the size of a snapshot.
+const WARNING_BYTES_MIN: u64 = 16 << 20;
+
+/// By how much a log and a state of these sizes lower the headroom. Only differences are meaningful.
+pub(super) fn demand_bytes(log_bytes: u64, state_bytes: u64) -> i64 {
+    signed(log_bytes + state_bytes * STORED_FACTOR + state_bytes / 2)
+}
+
+fn signed(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
+}
+
+/// A measurement of the disk, set against the size of the state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DiskSpace {
+    pub(crate) available_bytes: u64,
+    /// What the next snapshot takes from the file system.
+    needed_bytes: u64,
+    snapshot_bytes: u64,
+}
+
+impl DiskSpace {
+    pub(crate) fn of(usage: DiskUsage, state: &Shared) -> Self {
+        let last = state.growth().snapshot_bytes;
+        Self::new(usage, last, state.next_snapshot_bytes())
+    }
+
+    fn new(usage: DiskUsage, last_snapshot_bytes: u64, snapshot_bytes: u64) -> Self {
+        // sled first reuses the space of deleted snapshots.
+        let reusable = (usage.state_bytes).saturating_sub(last_snapshot_bytes * STORED_FACTOR);
+        Self {
+            available_bytes: usage.available_bytes,
+            needed_bytes: (snapshot_bytes * STORED_FACTOR).saturating_sub(reusable),
+            snapshot_bytes,
+        }
+    }
+
+    /// The free space that a snapshot needs.
+    pub(crate) fn snapshot_needs_bytes(self) -> u64 {
+        self.needed_bytes + LOG_RESERVE_BYTES
+    }
+
+    pub(crate) fn fits_snapshot(self) -> bool {
+        self.available_bytes >= self.snapshot_needs_bytes()
+    }
+
+    /// The space that new work may still use. Negative if it has used too much.
+    pub(crate) fn headroom_bytes(self) -> i64 {
+        let kept = self.snapshot_needs_bytes() + DRAIN_BYTES_MIN + self.snapshot_bytes / 2;
+        signed(self.available_bytes) - signed(kept)
+    }
+
+    pub(crate) fn is_almost_full(self) -> bool {
+        self.headroom_bytes() < signed(WARNING_BYTES_MIN + self.snapshot_bytes)
+    }
+
+    /// Whether a snapshot would free more than it takes, by replacing this much log.
+    pub(crate) fn gains_from_snapshot(self, log_bytes: u64) -> bool {
+        log_bytes > self.snapshot_bytes * STORED_FACTOR
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn space(available: u64, state: u64, [last, next]: [u64; 2]) -> DiskSpace {
+        let usage = DiskUsage {
+            log_bytes: 0,
+            state_bytes: state * MIB,
+            available_bytes: available * MIB,
+            capacity_bytes: 0,
+        };
+        DiskSpace::new(usage, last * MIB, next * MIB)
+    }
+
+    #[test]
+    fn growing_backlog_warns_then_stops_while_a_snapshot_fits() {
+        let backlog = |size| space(1_000 - size, 0, [0, size]);
+        let first = |is: fn(DiskSpace) -> bool| (0..1_000).find(|size| is(backlog(*size)));
+        assert_eq!(first(DiskSpace::is_almost_full), Some(216));
+        assert_eq!(first(|it| it.headroom_bytes() <= 0), Some(282));
+        assert_eq!(first(|it| !it.fits_snapshot()), Some(331));
+    }
+
+    #[test]
+    fn headroom_stays_the_same_while_a_snapshot_is_written() {
+        let [before, during] = [0, 150].map(|it| space(500 - it, 200 + it, [100, 100]));
+        assert_eq!(before.headroom_bytes(), during.headroom_bytes());
+    }
+
+    #[test]
+    fn documented_disk_size_raises_no_warning() {
+        for size in [1, 100, 2_000] {
+            let (disk, state, log) = (7 * size + 512, 4 * size, 200 + size);
+            assert!(!space(disk - state - log, state, [size, size]).is_almost_full());
+        }
+    }
+}
