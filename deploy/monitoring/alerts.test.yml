@@ -173,6 +173,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: fermata_disk_almost_full{job="fermata",instance="a"}
+        values: 0x20 1x60
+    alert_rule_test:
+      - {alertname: FermataDiskAlmostFull, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataDiskAlmostFull
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "critical", instance: "a"}
+            exp_annotations:
+              summary: The disk of a is almost full.
+              runbook: docs/on-call.md#a-disk-is-full
+
+  - interval: 1m
+    input_series:
       - series: fermata_disk_sync_wait_seconds{job="fermata",instance="a"}
         values: 2x20 60+60x60
     alert_rule_test:

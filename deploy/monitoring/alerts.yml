@@ -88,6 +88,7 @@ groups:
         expr: |
           fermata_disk_available_bytes < 0.1 * fermata_disk_capacity_bytes
           or fermata_disk_available_bytes < 2 * fermata_snapshot_bytes
+          or fermata_disk_almost_full == 1
         for: 5m
         labels:
           severity: critical

@@ -38,3 +38,12 @@ pub fn copy_directory(from: &Path, to: &Path) {
         }
     }
 }
+
+/// The newest file of the write-ahead log in a data directory.
+#[must_use]
+pub fn last_log_file(data: &Path) -> PathBuf {
+    let entries = fs::read_dir(data.join("log")).expect("the log");
+    let paths = entries.map(|entry| entry.expect("a directory entry").path());
+    let files = paths.filter(|path| path.extension().is_some_and(|end| end == "wal"));
+    files.max().expect("a log file")
+}

@@ -39,9 +39,14 @@ impl SmallDisk {
 
     /// Shrinks the disk to its contents.
     pub fn fill(&self) {
+        self.leave_free(LEFT_BYTES);
+    }
+
+    /// Resizes the disk to its contents and `bytes` of free space.
+    pub fn leave_free(&self, bytes: u64) {
         let now = statvfs(&self.path).expect("a file system");
         let used = (now.f_blocks - now.f_bfree) * now.f_frsize;
-        self.resize(used + LEFT_BYTES);
+        self.resize(used + bytes);
     }
 
     /// Restores the original size.

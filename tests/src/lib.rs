@@ -37,7 +37,7 @@ pub use chaos::{
     ChaosOptions, ChaosReport, DelayedPeers, FaultScenario, NetworkScenario, chaos, secure_chaos,
 };
 pub use cluster::{BOOTSTRAP_KEY, Cluster, ClusterOptions, Host, Node, Security};
-pub use directory::{copy_directory, read_files};
+pub use directory::{copy_directory, last_log_file, read_files};
 pub use load_average::load_average;
 pub use ports::free_addresses;
 pub use process::{Exit, Process, binary};

@@ -1,6 +1,6 @@
 //! Slow, hung, full and replaced disks.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -8,12 +8,17 @@ use serde_json::json;
 
 use super::budget;
 use super::testbed::Testbed;
-use crate::disk::{DiskFault, FaultyDisk};
+use crate::disk::{DiskFault, FaultyDisk, SmallDisk};
 use crate::wait::{DEADLINE, wait_for};
 
 const SYNC_TIMES_MS: [u64; 3] = [500, 1_000, 2_000];
 /// The sync returns when the fault is removed.
 const HANG: Duration = Duration::from_secs(3_600);
+const SLOW_LEADER_SYNC: Duration = Duration::from_millis(100);
+/// With one sync for each, these writes would queue up for 30 s.
+const SLOW_LEADER_WRITES: u32 = 300;
+/// A write needs two syncs. The rest is for a busy machine, and still far below such a queue.
+const SLOW_LEADER_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 async fn delay_syncs(testbed: &Testbed, node: u64, delay: Duration) -> FaultyDisk {
     let process = testbed.cluster.node(node).process().id();
@@ -55,6 +60,34 @@ pub(super) async fn slow(testbed: &mut Testbed) {
     }
     api.must_post_job(permit, "completed", &json!({"attempt": 1, "code": 0}))
         .await;
+}
+
+/// The followers commit without the leader's disk, until one of them dies.
+pub(super) async fn slow_leader(testbed: &mut Testbed) {
+    let leader = testbed.cluster.leader().await;
+    let disk = delay_syncs(testbed, leader, SLOW_LEADER_SYNC).await;
+    let api = testbed.cluster.api(leader);
+    let quota = json!({"rates": [{"count": 1_000_000, "per_seconds": 60}]});
+    api.must_put("/v1/quotas/ample", &quota).await;
+    let take = async || api.post("/v1/quotas/ample/take", &json!({})).await.status;
+    for _ in 0..SLOW_LEADER_WRITES {
+        take().await;
+    }
+    let follower = testbed.cluster.follower().await;
+    testbed.cluster.kill(follower).await;
+    testbed.count_fault("a follower was killed while the leader's syncs took 100 ms");
+    let killed_at = Instant::now();
+    wait_for("a write succeeds", DEADLINE, async || {
+        take().await.is_success().then_some(())
+    })
+    .await;
+    let pause = killed_at.elapsed();
+    assert!(
+        pause < SLOW_LEADER_PAUSE_MAX,
+        "no write succeeded for {pause:?}"
+    );
+    disk.detach().await;
+    testbed.cluster.start_node(follower).await;
 }
 
 pub(super) async fn hung(testbed: &mut Testbed) {
@@ -102,6 +135,71 @@ pub(super) async fn full(testbed: &mut Testbed) {
     testbed.wait_for_progress().await;
     testbed.disks[disk].restore_size();
     testbed.cluster.start_node(node).await;
+}
+
+pub(super) async fn all_full(testbed: &mut Testbed) {
+    let (nodes, api) = (
+        testbed.node_ids(),
+        testbed.cluster.api(testbed.cluster.leader().await),
+    );
+    let job =
+        |id: u64| json!({"id": format!("delayed-{id}"), "executor": "caller", "delay_s": 3_600});
+    let [early, late] = testbed.random.random::<[u64; 2]>();
+    testbed
+        .disks
+        .iter()
+        .for_each(|disk| disk.leave_free(28 << 20));
+    testbed
+        .cluster
+        .wait_for_health(&nodes, "degraded", "almost full")
+        .await;
+    assert_eq!(
+        api.post("/v1/jobs", &job(early)).await.status,
+        201,
+        "the warning comes first"
+    );
+
+    testbed
+        .disks
+        .iter()
+        .for_each(|disk| disk.leave_free(6 << 20));
+    testbed.count_fault("all disks were almost full");
+    testbed
+        .cluster
+        .wait_for_health(&nodes, "degraded", "and 0 MiB")
+        .await;
+    let is_refused = async || {
+        api.post(
+            "/v1/rates/probe/take",
+            &json!({"count": 1_000_000, "per_seconds": 1}),
+        )
+        .await
+        .code()
+            == "cluster_full"
+    };
+    wait_for("new work is refused", DEADLINE, async || {
+        is_refused().await.then_some(())
+    })
+    .await;
+    assert_eq!(
+        api.post("/v1/jobs", &job(late)).await.code(),
+        "cluster_full"
+    );
+    assert_eq!(
+        api.post("/v1/jobs", &job(early)).await.status,
+        201,
+        "a repeat"
+    );
+    api.must_post_job(&format!("delayed-{early}"), "cancel", &json!({}))
+        .await;
+
+    // There is no room for the snapshot of a graceful stop.
+    let follower = testbed.cluster.follower().await;
+    let exit = testbed.cluster.stop(follower).await;
+    assert!(exit.status.success(), "{}", exit.output);
+    testbed.cluster.start_node(follower).await;
+    testbed.disks.iter().for_each(SmallDisk::restore_size);
+    testbed.cluster.wait_for_health(&nodes, "healthy", "").await;
 }
 
 /// Waits for nothing but `/readyz` between nodes, as an orchestrator does.

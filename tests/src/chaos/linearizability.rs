@@ -100,6 +100,8 @@ impl RateClient {
                 Some(Answer::Started)
             }
             Err(error) if error.code() == Some(ErrorCode::RateLimited) => Some(Answer::Aborted),
+            // The pool never saw it. As an unknown outcome, it would only lengthen the search.
+            Err(error) if error.code() == Some(ErrorCode::ClusterFull) => return,
             _ => None,
         };
         self.record(Ask::Launch(job.clone()), sent_us, answer);

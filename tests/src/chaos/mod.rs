@@ -16,6 +16,7 @@ mod health;
 mod linearizability;
 mod load;
 mod network;
+mod power;
 mod processes;
 mod proxy;
 mod resets;
@@ -72,11 +73,17 @@ pub enum FaultScenario {
     WrongDate,
     /// Block every fsync on the leader, then on a follower.
     HungDisk,
+    /// Delay every fsync on the leader by 100 ms, then kill a follower.
+    SlowLeaderDisk,
+    /// Shrink all disks until new work is refused.
+    AllDisksFull,
+    /// Kill all nodes, and leave a torn write in each log.
+    PowerCut,
 }
 
 impl FaultScenario {
     /// Every scenario, in run order.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 21] = [
         Self::KillLeader,
         Self::KillFollower,
         Self::KillAll,
@@ -88,8 +95,11 @@ impl FaultScenario {
         Self::ClockSteps,
         Self::WrongDate,
         Self::SlowDisk,
+        Self::SlowLeaderDisk,
         Self::HungDisk,
         Self::FullDisk,
+        Self::AllDisksFull,
+        Self::PowerCut,
         Self::ReplaceDisks,
         Self::RollingRestart,
         Self::MoveLeadership,
@@ -119,6 +129,9 @@ impl FaultScenario {
             Self::CutInbound => "cut-inbound",
             Self::WrongDate => "wrong-date",
             Self::HungDisk => "hung-disk",
+            Self::SlowLeaderDisk => "slow-leader-disk",
+            Self::AllDisksFull => "all-disks-full",
+            Self::PowerCut => "power-cut",
         }
     }
 
@@ -140,11 +153,14 @@ impl FaultScenario {
             | Self::CutInbound
             | Self::CutWorker => "root and ip (iproute2)",
             Self::ClockSteps | Self::WrongDate => "libfaketime (faketime)",
-            Self::SlowDisk | Self::HungDisk => "strace and ptrace permission",
-            Self::FullDisk => "root and mount",
+            Self::SlowDisk | Self::SlowLeaderDisk | Self::HungDisk => {
+                "strace and ptrace permission"
+            }
+            Self::FullDisk | Self::AllDisksFull => "root and mount",
             Self::KillLeader
             | Self::KillFollower
             | Self::KillAll
+            | Self::PowerCut
             | Self::PauseLeader
             | Self::ReplaceDisks
             | Self::RollingRestart
@@ -173,6 +189,9 @@ impl FaultScenario {
             Self::CutInbound => network::cut_inbound(testbed).await,
             Self::WrongDate => clocks::wrong_date(testbed).await,
             Self::HungDisk => disks::hung(testbed).await,
+            Self::SlowLeaderDisk => disks::slow_leader(testbed).await,
+            Self::AllDisksFull => disks::all_full(testbed).await,
+            Self::PowerCut => power::cut(testbed).await,
         }
     }
 }

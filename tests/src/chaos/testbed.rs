@@ -70,7 +70,7 @@ impl Testbed {
         )
         .then(|| Network::new(NODES));
         let disks = match scenario {
-            FaultScenario::FullDisk => small_disks(directory.path()),
+            FaultScenario::FullDisk | FaultScenario::AllDisksFull => small_disks(directory.path()),
             _ => Vec::new(),
         };
         let clocks: Vec<WallClock> = match scenario {

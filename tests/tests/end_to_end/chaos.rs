@@ -61,9 +61,14 @@ scenarios! {
     #[ignore = "needs root and strace"]
     slow_disk: SlowDisk,
     #[ignore = "needs root and strace"]
+    slow_leader_disk: SlowLeaderDisk,
+    #[ignore = "needs root and strace"]
     hung_disk: HungDisk,
     #[ignore = "needs root and mount"]
     full_disk: FullDisk,
+    #[ignore = "needs root and mount"]
+    all_disks_full: AllDisksFull,
+    power_cut: PowerCut,
     replace_disks: ReplaceDisks,
     rolling_restart: RollingRestart,
     move_leadership: MoveLeadership,

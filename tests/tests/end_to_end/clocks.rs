@@ -278,6 +278,33 @@ async fn lone_node_recovers_from_booting_with_a_wrong_date() {
     }
 }
 
+#[tokio::test]
+#[ignore = "needs faketime"]
+async fn every_node_reports_a_start_with_a_date_far_ahead() {
+    let (mut cluster, clocks) = start_in_zones(&["UTC"; 3], &[0; 3]).await;
+    for node in 1..=3 {
+        cluster.kill(node).await;
+    }
+    clocks.iter().for_each(|clock| clock.set(60 * DAY_S));
+    for node in 1..=3 {
+        cluster.start_node(node).await;
+    }
+    let names_gap = |text: &str| text.contains("by 60.0 days") && text.contains("set-time");
+    for node in 1..=3 {
+        wait_for("the status names the gap", DEADLINE, async || {
+            let warnings = cluster.view(node).await?.warnings;
+            warnings.into_iter().find(|it| names_gap(&it.detail))
+        })
+        .await;
+    }
+    assert!(
+        cluster
+            .nodes()
+            .iter()
+            .any(|it| names_gap(&it.process().output()))
+    );
+}
+
 /// The time, the leader's zone, the window length and the expected end.
 const BOUNDARIES: &[(&str, &str, u64, &str)] = &[
     // Offsets of 30 and 45 minutes.

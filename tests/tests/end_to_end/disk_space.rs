@@ -1,8 +1,10 @@
-//! Disk space returns once jobs are gone, without a restart or any further request (S47).
+//! Disk space returns once jobs are gone, without a restart or any further request (S47), and a backlog
+//! cannot use it all (S177).
 
 use fermata_api::params::Params;
 use fermata_client::ClientOptions;
-use fermata_e2e::{Cluster, DEADLINE, wait_for};
+use fermata_e2e::disk::SmallDisk;
+use fermata_e2e::{Cluster, ClusterOptions, DEADLINE, wait_for};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -84,4 +86,51 @@ async fn cancelled_jobs_free_the_disk_of_every_idle_node() {
     }
     let api = cluster.api(cluster.leader().await);
     assert_eq!(api.job_status("kept").await, "delayed");
+}
+
+/// Each node used to write a snapshot of the backlog, run out of space and exit, also after a restart.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and mount"]
+async fn backlog_on_equal_disks_is_refused_and_can_be_cancelled() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let disk = |node| SmallDisk::mount(&directory.path().join(format!("node-{node}")), 140 << 20);
+    let disks = Vec::from_iter((1..=3).map(disk));
+    let mut cluster = Cluster::start_in(directory, ClusterOptions::default()).await;
+    let api = cluster.api(cluster.leader().await);
+    let settings = json!({"retention_s": 1, "params_bytes_max": 64 << 10});
+    api.must_put("/v1/settings", &settings).await;
+    let retention = json!({"failed_retention_s": 1});
+    api.must_put("/v1/settings/retention", &retention).await;
+    cluster.define_event("big", json!({})).await;
+    let params = "x".repeat(PARAMS_BYTES);
+    let job = |id: u64| json!({"id": format!("j{id}"), "event": "big", "delay_s": 3_600, "params": params});
+
+    let mut accepted = 0;
+    while api.post("/v1/jobs", &job(accepted)).await.code() != "cluster_full" {
+        accepted += 1;
+        assert!(accepted < 1_000, "nothing is refused");
+    }
+    assert!(accepted > 400, "only {accepted} jobs fit");
+    let nodes = [1, 2, 3];
+    cluster
+        .wait_for_health(&nodes, "degraded", "almost full")
+        .await;
+    assert_eq!(api.post("/v1/jobs", &job(0)).await.status, 201, "a repeat");
+
+    for node in nodes {
+        let exit = cluster.stop(node).await;
+        assert!(exit.status.success(), "{}", exit.output);
+        cluster.start_node(node).await;
+    }
+    let api = cluster.api(cluster.leader().await);
+    let cancelled = api.post("/v1/cancel", &json!({"event": "big"})).await;
+    assert!(
+        cancelled.json["cancelled"].as_u64() >= Some(accepted),
+        "{}",
+        cancelled.json
+    );
+    cluster.wait_for_health(&nodes, "healthy", "").await;
+    assert_eq!(api.post("/v1/jobs", &job(accepted + 1)).await.status, 201);
+    drop(cluster);
+    drop(disks);
 }

@@ -41,7 +41,7 @@ async fn assert_rejected(data: &Path, file: &Path, remedy: &str) {
     assert_eq!(inspection.report, Value::Null);
 }
 
-const DAMAGED: &str = "Remove the node from the cluster";
+const DAMAGED: &str = "fermata recover --accept-data-loss";
 const INCOMPLETE: &str = "with an empty data directory and a new node id";
 
 /// A single node with one starting job and nine queued ones.
@@ -95,10 +95,9 @@ async fn reports_stopped_nodes_and_rejects_running_ones() {
     assert_eq!(report["log"]["torn_bytes"], json!(0));
     assert_eq!(report["state"]["pools"], json!(1));
     assert_eq!(report["flaw"], Value::Null);
-    // The last entry is committed, but only a later entry would record that on disk.
     let jobs = &report["state"]["jobs"];
     assert_eq!(jobs["starting"], json!(1), "{report}");
-    assert!(jobs["queued"].as_u64() >= Some(8), "{report}");
+    assert_eq!(jobs["queued"], json!(9), "{report}");
     assert_eq!(inspect(&data).await.report, stopped.report);
     let mut within = Command::new(binary());
     within.arg("inspect").arg(&data).arg("--scratch").arg(&data);

@@ -6,6 +6,7 @@ mod attempts;
 mod chaos;
 mod clocks;
 mod crashes;
+mod damage;
 mod demo;
 mod disk_space;
 mod exec;

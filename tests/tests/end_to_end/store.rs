@@ -4,7 +4,6 @@
 //! The replica's store tests corrupt the files byte by byte.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -12,7 +11,9 @@ use std::time::{Duration, Instant};
 use fermata_api::jobs::Launch;
 use fermata_client::{Client, ClientOptions};
 use fermata_e2e::disk::{DiskFault, FaultyDisk, SmallDisk};
-use fermata_e2e::{Cluster, ClusterOptions, DEADLINE, Process, binary, copy_directory, wait_for};
+use fermata_e2e::{
+    Cluster, ClusterOptions, DEADLINE, Process, binary, copy_directory, last_log_file, wait_for,
+};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
@@ -138,6 +139,15 @@ async fn full_disk_stops_the_node_without_data_loss() {
     let acknowledged = AtomicU64::new(0);
     disk.fill();
     let jobs = launch_until_it_fails(&short_timeout_client(&cluster), "full", &acknowledged).await;
+    // The node may have refused the job in time, but it accepts definitions until it fails.
+    let client = short_timeout_client(&cluster);
+    let event = json!({"params": "x".repeat(10_000)});
+    let event = serde_json::from_value(event).expect("an event");
+    wait_for("the remaining space is used", DEADLINE, async || {
+        let _ = client.save_event("large", &event).await;
+        cluster.view(1).await.is_none().then_some(())
+    })
+    .await;
     let exit = cluster.wait_for_exit(1).await;
     assert!(!exit.status.success(), "{}", exit.status);
     assert!(
@@ -302,16 +312,6 @@ async fn rolled_back_follower_is_rejected_without_data_loss() {
     assert_jobs_exist(&cluster, "after", 1).await;
 }
 
-/// The log segments, oldest first.
-fn log_files(data: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(data.join("log")).expect("the log");
-    let paths = entries.map(|entry| entry.expect("a directory entry").path());
-    let is_log = |path: &PathBuf| path.extension().is_some_and(|end| end == "wal");
-    let mut files: Vec<PathBuf> = paths.filter(is_log).collect();
-    files.sort();
-    files
-}
-
 /// F23: a power loss left a store that would not open, or opened with wrong data.
 ///
 /// All nodes are killed. One repairs a torn tail. One has a flipped bit, so it names the file and
@@ -334,8 +334,7 @@ async fn f23_torn_tail_is_repaired_and_corrupt_node_does_not_vote() {
         cluster.kill(node).await;
     }
     let corrupt = |node: u64, corrupt: &dyn Fn(&mut Vec<u8>)| {
-        let file = log_files(&cluster.node(node).data).pop();
-        let file = file.expect("a log segment");
+        let file = last_log_file(&cluster.node(node).data);
         let mut bytes = fs::read(&file).expect("the log");
         corrupt(&mut bytes);
         fs::write(&file, bytes).expect("the log");
