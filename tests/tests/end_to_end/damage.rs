@@ -116,3 +116,29 @@ async fn flipped_bit_in_the_database_loses_nothing_or_names_the_remedy() {
         }
     }
 }
+
+#[tokio::test]
+async fn whole_log_is_recovered_without_the_damaged_database() {
+    let mut cluster = node_with_jobs().await;
+    cluster.stop(1).await;
+    let data = cluster.node(1).data.clone();
+    fs::write(data.join("state/db"), "damaged").expect("the database");
+    let (code, _, error) = run(&["recover", "--accept-data-loss"], &data).await;
+    assert!(code == Some(1) && error.contains("move `state`"), "{error}");
+
+    fs::remove_dir_all(data.join("state")).expect("the database");
+    let (_, report, error) = run(&["recover", "--accept-data-loss"], &data).await;
+    assert_eq!(report["jobs"]["waiting"], JOBS, "{error}");
+    cluster.start_node(1).await;
+    cluster.leader().await;
+    assert_eq!(cluster.api(1).job_status("job-39").await, "delayed");
+
+    // A recovered log begins at its snapshot.
+    cluster.stop(1).await;
+    fs::remove_dir_all(data.join("state")).expect("the database");
+    let (code, _, error) = run(&["recover", "--accept-data-loss"], &data).await;
+    assert!(
+        code == Some(1) && error.contains("no snapshot reaches"),
+        "{error}"
+    );
+}

@@ -21,8 +21,8 @@ use crate::text::{error_chain, printable, printable_json};
 
 /// Raft and its storage log only problems. Rate limit spans (S44) are opt-in. The only error of
 /// a heartbeat is that its response came after Raft had stopped. Raft also returns the errors of
-/// membership changes, which are retried.
-const FILTER_DEFAULT: &str = "info,fermata::rate_limit=off,openraft=error,openraft::core::heartbeat=off,openraft::raft::api::management=off,chunked_wal=error,raft_log=warn";
+/// membership changes, which are retried, and the log those of a damaged file, which may be repaired.
+const FILTER_DEFAULT: &str = "info,fermata::rate_limit=off,openraft=error,openraft::core::heartbeat=off,openraft::raft::api::management=off,chunked_wal=error,chunked_wal::chunk=off,raft_log=warn";
 
 /// The default for processes that share stderr with a user's command.
 const FILTER_QUIET: &str = "warn";

@@ -166,6 +166,9 @@ pub enum ReplicaError {
 fn last_copy_remedy(file: &Path) -> &'static str {
     if file.extension().is_some_and(|end| end == "wal") {
         "run `fermata recover --accept-data-loss` on the node with the newest data"
+    } else if file.ends_with("state") || file.ends_with("state/db") {
+        "move `state` out of it and run `fermata recover --accept-data-loss`. That needs a log that \
+         was never trimmed; otherwise recover another node or restore a backup"
     } else {
         "recover another node or restore a backup"
     }

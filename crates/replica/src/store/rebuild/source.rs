@@ -6,7 +6,7 @@ use crate::format::log::LogId;
 use crate::format::snapshot::{Identity, stream_format};
 use crate::model::error::ReplicaError;
 use crate::store::data_dir::{LOG, Owner, Store};
-use crate::store::database;
+use crate::store::database::{self, Database};
 use crate::store::inspection::{self, LogFound, Replay};
 use crate::store::restore::RowRestore;
 use fermata_pool::Pool;
@@ -70,8 +70,13 @@ pub(super) async fn read_directory(
     (copy, damaged): (&Path, &Path),
     identity: Identity,
 ) -> Result<Source, ReplicaError> {
-    for name in [LOG, database::FOLDER] {
-        inspection::copy(&directory.join(name), &copy.join(name))?;
+    inspection::copy(&directory.join(LOG), &copy.join(LOG))?;
+    let [state, copied] = [directory, copy].map(|it| it.join(database::FOLDER));
+    if database::exists(&state) {
+        inspection::copy(&state, &copied)?;
+    } else {
+        // The log alone suffices if it was never trimmed, which opening the store checks.
+        Database::open(&copied)?.set_identity(&identity, true)?;
     }
     let source = match salvage(copy, damaged) {
         Ok(dropped) => replay(copy, identity, dropped).await,
