@@ -206,7 +206,7 @@ impl ErrorCode {
             Self::ConcurrencyLimited => ("concurrency_limited", 429, "Concurrency limit reached"),
             Self::QueueFull => ("queue_full", 429, "The queue is full"),
             Self::NoServer => ("no_server", 503, "No server can take the job"),
-            Self::ClusterFull => ("cluster_full", 503, "The cluster holds too many jobs"),
+            Self::ClusterFull => ("cluster_full", 503, "The cluster has no room for new work"),
             Self::NotLeader => ("not_leader", 503, "This node is not the leader"),
             Self::NoLeader => ("no_leader", 503, "There is no leader"),
             Self::UnknownOutcome => ("unknown_outcome", 503, "The outcome is unknown"),

@@ -181,10 +181,19 @@ pub(super) async fn all_full(testbed: &mut Testbed) {
         is_refused().await.then_some(())
     })
     .await;
-    assert_eq!(
-        api.post("/v1/jobs", &job(late)).await.code(),
-        "cluster_full"
-    );
+    let refused = [
+        api.post("/v1/jobs", &job(late)).await,
+        api.post("/v1/jobs?dry_run=true", &job(late)).await,
+        api.get("/v1/backup").await,
+    ];
+    for response in refused {
+        let is_named = response.json["detail"].to_string().contains("disk");
+        assert!(
+            response.code() == "cluster_full" && is_named,
+            "{}",
+            response.json
+        );
+    }
     assert_eq!(
         api.post("/v1/jobs", &job(early)).await.status,
         201,

@@ -110,8 +110,7 @@ pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
         }
         Refusal::ClusterFull => {
             let detail = "unfinished jobs have reached unfinished_max (/v1/settings) or \
-                          budget_bytes (/v1/settings/memory), or the nodes' disks are almost full \
-                          (/v1/cluster); retry later, cancel jobs or raise the limit";
+                          budget_bytes (/v1/settings/memory); retry later or raise the limit";
             (None, detail.to_owned())
         }
         Refusal::OwnerFull { owner, most } => {

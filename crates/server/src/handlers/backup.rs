@@ -1,9 +1,12 @@
 //! Streams a backup from the node that receives the request.
 
+use std::io::ErrorKind;
+
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
 use fermata_replica::ReplicaError;
@@ -35,6 +38,13 @@ pub(crate) async fn get(
         .await
         .map_err(|error| match error {
             BackupError::Busy => ApiError::overloaded(&error.to_string()),
+            BackupError::Failed(ReplicaError::Io { cause, .. })
+                if cause.kind() == ErrorKind::StorageFull =>
+            {
+                let detail =
+                    format!("this node's disk has no room for a backup's snapshot: {cause}");
+                ProblemDetails::new(ErrorCode::ClusterFull, detail).into()
+            }
             _ => ApiError::no_leader(&error.to_string()),
         })?;
     // A new node may have learned only while catching up that the cluster requires keys.

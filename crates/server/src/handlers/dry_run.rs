@@ -33,7 +33,7 @@ impl AppState {
         let found = self.replica.read(|pool| {
             let calendar = self.calendar();
             if creates_job(pool, job) {
-                check_owner_room(pool, principal, 0)?;
+                self.check_room(pool, principal, 0)?;
             }
             pool.dry_run(job, at, &calendar)
                 .map(|found| why::of_dry_run(pool, job, &found, (at, &calendar)))
@@ -72,7 +72,7 @@ impl AppState {
             let job = job?;
             let job = job.submission();
             let is_new = creates_job(rehearsal.pool(), &job);
-            let room = |pool: &Pool| check_owner_room(pool, principal, added);
+            let room = |pool: &Pool| self.check_room(pool, principal, added);
             let room = if is_new {
                 self.replica.read(room)
             } else {
@@ -91,6 +91,15 @@ impl AppState {
         Ok(json(StatusCode::OK, &DryRunResponse::from_iter(results)))
     }
 
+    /// Checks the disks, and the key's `unfinished_max` after `added` earlier jobs of the same batch.
+    fn check_room(&self, pool: &Pool, principal: &Principal, added: u64) -> Result<(), Refusal> {
+        if self.replica.are_disks_full() {
+            return Err(Refusal::ClusterFull);
+        }
+        let key = principal.restricted_key();
+        key.map_or(Ok(()), |key| pool.check_owner_room(key, added))
+    }
+
     /// Which job a launch would join depends on its owner (S101).
     fn name_sender(&self, principal: &Principal, jobs: Vec<&mut NewJob>) {
         if jobs.iter().any(|job| job.dedup_id().is_some()) {
@@ -104,12 +113,6 @@ impl AppState {
 
 fn creates_job(pool: &Pool, job: &Submission<'_>) -> bool {
     pool.holder_of_id(&job.launch.id).is_none() && pool.duplicate_of(job).is_none()
-}
-
-/// Checks the key's `unfinished_max`, after `added` earlier jobs of the same batch.
-fn check_owner_room(pool: &Pool, principal: &Principal, added: u64) -> Result<(), Refusal> {
-    let key = principal.restricted_key();
-    key.map_or(Ok(()), |key| pool.check_owner_room(key, added))
 }
 
 /// The oldest format that can express the launch.

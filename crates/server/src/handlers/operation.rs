@@ -26,7 +26,6 @@ use super::ownership::Confirmation;
 use super::quota_use::{QuotaRequest, SharedUse};
 use super::take::RateResult;
 use super::take_batch::BatchedTakes;
-use crate::convert::rejections;
 use crate::convert::visibility::Visibility;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
@@ -387,7 +386,7 @@ impl<'a> Runner<'a> {
             return problem.clone();
         }
         if !matches!(refusal, Refusal::UnknownQuota { .. }) || known.len() == SUGGESTIONS_MAX {
-            return rejections::refusal(refusal);
+            return self.app.refusal(refusal);
         }
         let problem = self.app.rejection(refusal.clone(), &self.visibility);
         known.push((refusal, problem.clone()));

@@ -137,7 +137,12 @@ pub(crate) async fn step(
             Outcome::Job(job) if job.repeated => progress.already_retried += 1,
             Outcome::Job(job) => match job.standing {
                 JobStatus::Aborted { reason } => {
-                    count_refusal(&mut progress, original, Refusal::NotAdmitted { reason });
+                    count_refusal(
+                        &mut progress,
+                        original,
+                        Refusal::NotAdmitted { reason },
+                        rejections::refusal,
+                    );
                 }
                 JobStatus::Queued => {
                     progress.retried += 1;
@@ -146,7 +151,9 @@ pub(crate) async fn step(
                 _ => progress.retried += 1,
             },
             Outcome::Refused(Refusal::Final) => progress.already_retried += 1,
-            Outcome::Refused(refusal) => count_refusal(&mut progress, original, refusal),
+            Outcome::Refused(refusal) => {
+                count_refusal(&mut progress, original, refusal, |it| app.refusal(it))
+            }
             outcome => return Err(unexpected(&outcome)),
         }
     }
@@ -190,7 +197,9 @@ fn plan(
             let original = String::from(&*view.job.id);
             match rerun(pool, view).and_then(|job| restricted(pool, principal, job)) {
                 Ok(job) => reruns.push((original, job)),
-                Err(refusal) => count_refusal(&mut progress, original, refusal),
+                Err(refusal) => {
+                    count_refusal(&mut progress, original, refusal, rejections::refusal)
+                }
             }
         }
     }
@@ -211,7 +220,12 @@ fn restricted(pool: &Pool, principal: &Principal, mut job: NewJob) -> Result<New
     Ok(job)
 }
 
-fn count_refusal(progress: &mut RetryProgress, job: String, refusal: Refusal) {
+fn count_refusal(
+    progress: &mut RetryProgress,
+    job: String,
+    refusal: Refusal,
+    explain: impl FnOnce(Refusal) -> ProblemDetails,
+) {
     match refusal {
         Refusal::NotAdmitted { .. }
         | Refusal::ClusterFull
@@ -221,6 +235,6 @@ fn count_refusal(progress: &mut RetryProgress, job: String, refusal: Refusal) {
         }
         _ => progress.not_retryable += 1,
     }
-    let problem = rejections::refusal(refusal);
+    let problem = explain(refusal);
     progress.add_problem(RetryProblem::new(job, problem.code, problem.detail));
 }

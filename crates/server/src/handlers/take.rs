@@ -19,7 +19,7 @@ use http::StatusCode;
 use super::operation::{Operation, Pending, Reply, Runner, Step};
 use super::rate_headers::{Rate, tightest_of};
 use crate::convert::visibility::Visibility;
-use crate::convert::{quotas, reasons, rejections, to_api};
+use crate::convert::{quotas, reasons, to_api};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, Query};
 use crate::protocol::principal::Principal;
@@ -61,7 +61,7 @@ impl Runner<'_> {
             Outcome::Refused(Refusal::RateLimited) => {
                 Err(self.app.wait_ms(&take).map(contended_if_zero))
             }
-            Outcome::Refused(refusal) => return Err(rejections::refusal(refusal).into()),
+            Outcome::Refused(refusal) => return Err(self.app.refusal(refusal).into()),
             _ => Ok(()),
         };
         Ok(Step::Done(Reply::Rate(take, result)))

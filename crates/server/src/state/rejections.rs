@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use fermata_api::problem::ProblemDetails;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::outcome::Refusal;
 
 use crate::convert::rejections;
@@ -14,13 +14,22 @@ use crate::state::AppState;
 const CANDIDATES_MAX: usize = 500;
 
 impl AppState {
-    /// Builds the error response. For an unknown quota, it suggests the closest visible name.
+    /// Builds the error response. A full cluster is blamed on its disks if they are the cause.
+    pub(crate) fn refusal(&self, refusal: Refusal) -> ProblemDetails {
+        if refusal == Refusal::ClusterFull && self.replica.are_disks_full() {
+            let detail = "the nodes' disks are almost full; `fermata cluster health` names them";
+            return ProblemDetails::new(ErrorCode::ClusterFull, detail);
+        }
+        rejections::refusal(refusal)
+    }
+
+    /// Like [`Self::refusal`]. For an unknown quota, it suggests the closest visible name.
     pub(crate) fn rejection(&self, refusal: Refusal, visibility: &Visibility) -> ProblemDetails {
         let closest = match &refusal {
             Refusal::UnknownQuota { quota } => self.closest_quota(quota, visibility),
             _ => None,
         };
-        let mut problem = rejections::refusal(refusal);
+        let mut problem = self.refusal(refusal);
         if let Some(name) = closest {
             problem.detail = format!("{}; did you mean \"{name}\"?", problem.detail);
         }
@@ -37,7 +46,7 @@ impl AppState {
             let is_unknown = matches!(refusal, Refusal::UnknownQuota { .. });
             match is_unknown && !mem::replace(&mut has_searched, true) {
                 true => self.rejection(refusal, visibility),
-                false => rejections::refusal(refusal),
+                false => self.refusal(refusal),
             }
         }
     }

@@ -5346,7 +5346,7 @@ export interface components {
         /**
          * @description - `start_action_pending`: The start action has not finished
          *     - `no_server`: No server can take the job
-         *     - `cluster_full`: The cluster holds too many jobs
+         *     - `cluster_full`: The cluster has no room for new work
          *     - `not_leader`: This node is not the leader
          *     - `no_leader`: There is no leader
          *     - `unknown_outcome`: The outcome is unknown
