@@ -50,7 +50,8 @@ pub(crate) async fn stop_and_compare_digests(cluster: &mut Cluster, id: u64) {
 /// Checks that the released binary refuses the node's directory and leaves its data intact, then
 /// restarts the node. Returns the last log index that its snapshot covers.
 pub(crate) async fn assert_rollback_refused(cluster: &mut Cluster, id: u64, message: &str) -> u64 {
-    stop(cluster, id).await;
+    // A graceful stop would always leave a snapshot in the current format.
+    cluster.kill(id).await;
     let before = Current.inspect(&cluster.node(id).data).await;
     cluster.set_binary(id, &Released.binary(), &[]);
     let name = format!("refused-at-{}", before["state"]["applied"]["index"]);
