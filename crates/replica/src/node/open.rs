@@ -146,13 +146,8 @@ pub(crate) async fn open<D: Disk>(
     }
     tasks.spawn(&core, listener, peers, config.data);
     core.tasks.spawn(disk_watch::probe::<D>(kept.clone()));
-    let measured = kept.clone();
-    let log_bytes = move || D::log_bytes(&measured);
-    core.tasks.spawn(snapshots::run(
-        Arc::clone(&core),
-        D::monitor(&kept),
-        log_bytes,
-    ));
+    core.tasks
+        .spawn(snapshots::run::<D>(Arc::clone(&core), kept.clone()));
     if let Some(formation) = formation.filter(|_| found.is_some()) {
         let own = Arc::clone(&core);
         core.tasks

@@ -4,10 +4,10 @@
 
 use crate::cluster::hazards;
 use crate::core::Core;
-use crate::store::DiskMonitor;
 use crate::store::disk_space::DiskSpace;
 use crate::store::log::CHUNK_BYTES;
 use crate::store::state_machine::{Growth, Shrinkage};
+use crate::store::{Disk, DiskMonitor};
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +21,9 @@ const FREED_BYTES_MIN: u64 = 4 << 20;
 /// How long followers have to reach a snapshot's index before the log behind it may go.
 const PURGE_DELAY: Duration = Duration::from_secs(3);
 
-/// Runs until Raft stops. `log_bytes` measures the log's files.
-pub(super) async fn run(
-    core: Arc<Core>,
-    monitor: Option<DiskMonitor>,
-    log_bytes: impl Fn() -> u64,
-) {
+/// Runs until Raft stops.
+pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
+    let monitor = D::monitor(&log);
     let metrics = core.raft.metrics();
     let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     let (mut newest, mut seen_at) = (None, Instant::now());
@@ -45,7 +42,7 @@ pub(super) async fn run(
         if let Some(last) = snapshot
             && purged < snapshot
             && seen_at.elapsed() >= PURGE_DELAY
-            && retains_too_much(growth, log_bytes())
+            && retains_too_much(growth, D::log_bytes(&log))
             && core.raft.trigger().purge_log(last.index).await.is_err()
         {
             return;

@@ -38,11 +38,14 @@ const REQUIREMENTS: &[(Group, &[&str])] = &[
             "tests/end_to_end chaos::cut_",
             // Mounts
             "tests/end_to_end chaos::full_disk",
+            "tests/end_to_end chaos::all_disks_full",
+            "tests/end_to_end disk_space::backlog_on_equal_disks",
             "tests/end_to_end store::read_only_directory",
             "tests/end_to_end store::full_disk",
             "tests/end_to_end store::f24_",
             // strace attached to a running process, which many distributions reserve for root
             "tests/end_to_end chaos::slow_disk",
+            "tests/end_to_end chaos::slow_leader_disk",
             "tests/end_to_end chaos::hung_disk",
             "tests/end_to_end store::failed_sync",
             "tests/end_to_end store::launch_is_acknowledged_only_after",
