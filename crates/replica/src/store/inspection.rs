@@ -248,13 +248,12 @@ fn length(file: &Path) -> Result<Option<u64>, ReplicaError> {
     }
 }
 
-/// Bytes that opening truncated from the log.
+/// Bytes that opening cut from the last file. Older files that it deletes had already been purged.
 fn torn_bytes(before: &BTreeMap<PathBuf, u64>) -> Result<u64, ReplicaError> {
-    let mut torn = 0;
-    for (file, bytes) in before {
-        torn += bytes.saturating_sub(length(file)?.unwrap_or(0));
-    }
-    Ok(torn)
+    let Some((file, bytes)) = before.last_key_value() else {
+        return Ok(0);
+    };
+    Ok(bytes.saturating_sub(length(file)?.unwrap_or(0)))
 }
 
 /// Distinguishes an empty or partly initialized directory from one that lost its identity file.

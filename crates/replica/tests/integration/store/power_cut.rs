@@ -1,5 +1,6 @@
 //! A power cut may zero any sectors of the last write. Zeros anywhere else are damage.
 
+use super::snapshots::{apply, build};
 use super::{OWNER, append, copy_directory, entries, id, open, run, save_vote, wal_file};
 use fermata_pool::command::{Claim, Command, Entry};
 use fermata_pool::time::Stamp;
@@ -8,10 +9,10 @@ use fermata_replica::backup::recover;
 use fermata_replica::raft::{LogEntry, Proposal, Vote};
 use fermata_replica::store::log::CHUNK_BYTES;
 use fermata_replica::store::log_file::{SECTOR_BYTES, examine};
-use fermata_replica::store::{LogStore, Store};
+use fermata_replica::store::{LogStore, Store, inspect};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
-use openraft::storage::RaftLogReader;
+use openraft::storage::{RaftLogReader, RaftLogStorage};
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -153,7 +154,7 @@ fn repair_does_not_lower_the_vote() {
     ]);
     // One write with the entry and the vote, of which the entry's first sector is lost.
     let marker_bytes = written.ends[2] - written.ends[1] - 30;
-    let (copy, mut bytes) = written.zeroed([written.ends[0]..SECTOR_BYTES]);
+    let (copy, mut bytes) = written.zeroed(std::iter::once(written.ends[0]..SECTOR_BYTES));
     bytes.drain(written.ends[1] - marker_bytes..written.ends[1]);
     fs::write(wal_file(copy.path()), bytes).unwrap();
     for _ in 0..2 {
@@ -172,6 +173,23 @@ fn write_two_files(directory: &Path) -> u64 {
     }
     assert_eq!(log_files(&directory.join("log")).len(), 2);
     count
+}
+
+#[test]
+fn purged_file_that_a_crash_left_behind_is_not_reported_as_torn() {
+    let (directory, scratch) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let last = write_two_files(directory.path()) - 1;
+    let first = log_files(&directory.path().join("log")).remove(0);
+    let bytes = fs::read(&first).unwrap();
+    let mut store = open(directory.path());
+    apply(&mut store.machine, entries(&mut store.log));
+    build(&mut store.machine);
+    run(store.log.purge(id(1, last))).unwrap();
+    run(store.log.flush()).unwrap();
+    drop(store);
+    fs::write(&first, bytes).unwrap();
+    let found = run(inspect(directory.path(), scratch.path())).unwrap();
+    assert_eq!((found.log.files, found.log.torn_bytes), (2, 0));
 }
 
 fn zero(file: &Path, range: impl FnOnce(usize) -> Range<usize>) -> Vec<u8> {
