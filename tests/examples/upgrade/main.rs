@@ -133,6 +133,8 @@ async fn raise_format(cluster: &mut Cluster, load: &mut Load, newest: u32) {
     requests::check_leader(cluster, load, 2).await;
 
     println!("step: the released binary refuses a log in the current format");
+    // A graceful stop would leave a snapshot in the current format.
+    cluster.kill(3).await;
     let snapshot = nodes::assert_rollback_refused(cluster, 3, &log_error).await;
     assert!(
         snapshot <= before_rise,
@@ -142,6 +144,7 @@ async fn raise_format(cluster: &mut Cluster, load: &mut Load, newest: u32) {
 
     println!("step: the released binary refuses a snapshot in the current format");
     snapshots::compact_logs(cluster, &[3]).await;
+    nodes::stop(cluster, 3).await;
     let snapshot = nodes::assert_rollback_refused(cluster, 3, &snapshot_error).await;
     assert!(
         snapshot >= after_rise,

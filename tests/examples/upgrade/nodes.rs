@@ -30,7 +30,7 @@ pub(crate) async fn start(cluster: &mut Cluster, id: u64, version: Version, flag
 }
 
 /// Also fails if the node has already halted, as it does when its digest differs from its peers'.
-async fn stop(cluster: &mut Cluster, id: u64) {
+pub(crate) async fn stop(cluster: &mut Cluster, id: u64) {
     let exit = cluster.stop(id).await;
     assert!(exit.status.success(), "node {id}: {}", exit.output);
 }
@@ -47,11 +47,9 @@ pub(crate) async fn stop_and_compare_digests(cluster: &mut Cluster, id: u64) {
     }
 }
 
-/// Checks that the released binary refuses the node's directory and leaves its data intact, then
+/// Checks that the released binary refuses a stopped node's directory and leaves its data intact, then
 /// restarts the node. Returns the last log index that its snapshot covers.
 pub(crate) async fn assert_rollback_refused(cluster: &mut Cluster, id: u64, message: &str) -> u64 {
-    // A graceful stop would always leave a snapshot in the current format.
-    cluster.kill(id).await;
     let before = Current.inspect(&cluster.node(id).data).await;
     cluster.set_binary(id, &Released.binary(), &[]);
     let name = format!("refused-at-{}", before["state"]["applied"]["index"]);
