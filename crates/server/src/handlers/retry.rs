@@ -152,7 +152,7 @@ pub(crate) async fn step(
             },
             Outcome::Refused(Refusal::Final) => progress.already_retried += 1,
             Outcome::Refused(refusal) => {
-                count_refusal(&mut progress, original, refusal, |it| app.refusal(it))
+                count_refusal(&mut progress, original, refusal, |it| app.refusal(it));
             }
             outcome => return Err(unexpected(&outcome)),
         }
@@ -198,7 +198,7 @@ fn plan(
             match rerun(pool, view).and_then(|job| restricted(pool, principal, job)) {
                 Ok(job) => reruns.push((original, job)),
                 Err(refusal) => {
-                    count_refusal(&mut progress, original, refusal, rejections::refusal)
+                    count_refusal(&mut progress, original, refusal, rejections::refusal);
                 }
             }
         }
