@@ -2,7 +2,6 @@
 // Usage: node scripts/screenshot.js [DIR [PATTERN]]
 // DIR also gets every page, or those whose name matches, in light, dark and phone size.
 import assert from "node:assert/strict";
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   button,
@@ -15,9 +14,8 @@ import {
 } from "../tests/harness/browser.js";
 import { pastClock } from "../tests/harness/clock.js";
 import { Cluster } from "../tests/harness/cluster.js";
+import { writeReadmeImage } from "./readme-image.js";
 import { MONTH_S, seedHistory, seedIncident } from "./sample-quotas.js";
-
-const README_IMAGE = join(import.meta.dirname, "../../../../docs/images/dashboard.png");
 
 // ID, title, initial jobs, job limit.
 const EVENTS = [
@@ -47,6 +45,7 @@ const EVENTS = [
 
 // File name, route, text to wait for, and a button to press first.
 const PAGES = [
+  ["overview", "", "cap:stripe"],
   ["pools", "pools", "cap:stripe"],
   ["reset", "pools/cap:stripe", "may start at once", "Reset"],
   ["override", "pools/cap:stripe", "Set override", "Override"],
@@ -72,6 +71,7 @@ const PAGES = [
   ["job-quota", "jobs/chat-acme", "Why it waits"],
   ["quota-month", "quotas/openai?range=month", "Peak usage"],
   ["overrides", "overrides", "Vendor incident"],
+  ["override-new", "overrides", "Continue", "New override"],
   ["jobs", "jobs", "cap:sendgrid"],
   ["jobs-cost", "jobs?event=summarize", "initech"],
   ["job-waiting", "jobs/sync-acme", "Why it waits"],
@@ -82,6 +82,7 @@ const PAGES = [
   ["workflow", "events/import", "Node fetch"],
   ["cluster", "cluster", "worker-eu"],
   ["statistics", "system", "Job outcomes"],
+  ["reset-all", "system", "keep their budgets", "Reset all windows"],
   ["settings", "system/settings", "Timeouts"],
   ["audit", "system/audit", "Save event"],
   ["keys", "system/keys", "billing"],
@@ -144,46 +145,40 @@ async function seedTenants(cluster) {
   await cluster.launch("summarize", 1, { id: "summary-initech", tenant: "initech", cost });
 }
 
-const [directory, pattern = ""] = process.argv.slice(2);
-const cluster = new Cluster();
-const browser = await launchBrowser();
-try {
+async function capturePages(browser, cluster, directory, pattern) {
   await cluster.start({ env: pastClock(MONTH_S) });
   const { page, errors } = await newPage(browser);
   await page.goto(cluster.nodes[0].url);
   await see(page, "API key");
-  if (directory) await captureLooks(page, directory, "login");
+  await captureLooks(page, directory, "login");
   const key = await cluster.key("oncall", "admin");
   await logIn(page, key);
+  await see(page, "No active pools");
+  await captureLooks(page, directory, "overview-empty");
+  await visit(page, "quotas");
   await see(page, "No quotas yet");
-  if (directory) await captureLooks(page, directory, "quotas-empty");
+  await captureLooks(page, directory, "quotas-empty");
   // The session would expire during the month that follows.
   await button(page, "Log out").press("Enter");
   await see(page, "API key");
   await seedHistory(cluster);
   await logIn(page, key);
   await see(page, "messages/min");
-  if (directory) {
-    await captureLooks(page, directory, "quotas-healthy");
-    await visit(page, "quotas/openai?range=30d");
-    await see(page, "Usage by tenant");
-    await captureLooks(page, directory, "quota-healthy");
-    await visit(page, "");
-  }
+  await captureLooks(page, directory, "quotas-healthy");
+  await visit(page, "quotas/openai?range=30d");
+  await see(page, "Usage by tenant");
+  await captureLooks(page, directory, "quota-healthy");
+  await visit(page, "");
   await startWorkers(cluster);
   await seedIncident(cluster);
-  await see(page, /^Paused$/);
-  await page.emulateMedia({ colorScheme: "dark" });
-  await button(page, "Use the light theme").waitFor();
-  await page.locator("#app").screenshot({ path: README_IMAGE, caret: "initial" });
   await seed(cluster);
   await seedTenants(cluster);
   // Gives the live charts some history.
-  for (let second = 0; directory && second < 20; second++) {
+  for (let second = 0; second < 20; second++) {
     await cluster.launch("send-email", 2);
     await sleep(1000);
   }
-  for (const [name, path, text, action] of directory ? PAGES : []) {
+  for (const [name, path, text, action] of PAGES) {
     if (!name.match(pattern)) continue;
     await visit(page, path);
     if (action) await button(page, action).first().press("Enter");
@@ -192,6 +187,14 @@ try {
     await page.keyboard.press("Escape");
   }
   assert.deepEqual(errors, []);
+}
+
+const [directory, pattern = ""] = process.argv.slice(2);
+const cluster = new Cluster();
+const browser = await launchBrowser();
+try {
+  await writeReadmeImage(browser);
+  if (directory) await capturePages(browser, cluster, directory, pattern);
 } finally {
   cluster.stop();
   await browser.close();

@@ -3,7 +3,7 @@
 const ZEROS: Record<string, number> = { k: 3, K: 3, M: 6, B: 9, G: 9 };
 const GROUPED = /^[1-9]\d{0,2}([,_]\d{3})+$/;
 
-type Parsed = { count?: number; problem?: string };
+export type Parsed = { count?: number; problem?: string };
 
 function fromDigits(digits: string): Parsed {
   const count = Number(digits);

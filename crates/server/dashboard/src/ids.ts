@@ -26,6 +26,12 @@ export const quotaPool = (name: string) => `cap:${name}`;
 export const eventPool = (event: string) => `event:${event}`;
 export const sharedBucket = (key: string) => `rate:${key}`;
 
+/** The IDs that a name may stand for: itself if it is one, or else each kind with that name. */
+export const candidateIds = (name: string) =>
+  /^(cap|event|rate|quota|node|job):./s.test(name)
+    ? [name]
+    : [quotaPool(name), eventPool(name), sharedBucket(name)];
+
 /** The quota or capacity key that a pool is named after. */
 export const keyOfPool = (id?: string | null) => /^cap:(.*)/s.exec(id ?? "")?.[1];
 

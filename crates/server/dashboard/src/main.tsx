@@ -18,6 +18,7 @@ import { JobView } from "./views/job";
 import { JobsView } from "./views/jobs";
 import { LoginView } from "./views/login";
 import { OverridesView } from "./views/overrides";
+import { OverviewView } from "./views/overview";
 import { PoolView } from "./views/pool";
 import { PoolsView } from "./views/pools";
 import { QuotaView } from "./views/quota";
@@ -29,6 +30,8 @@ function View({ section, id, tenant }: { section: string; id: string; tenant: st
   const failure: unknown = useErrorBoundary((error) => console.error(error))[0];
   if (failure) return <PageHeader title="This page failed" subtitle="Reload it to try again." />;
   switch (section) {
+    case "overview":
+      return <OverviewView />;
     case "pools":
       return id ? <PoolView id={id} /> : <PoolsView />;
     case "quotas":
@@ -45,7 +48,7 @@ function View({ section, id, tenant }: { section: string; id: string; tenant: st
     case "system":
       return <SystemView id={id} />;
     default:
-      return <PageHeader title="Page not found" parent="quotas" />;
+      return <PageHeader title="Page not found" parent="overview" />;
   }
 }
 
@@ -63,8 +66,8 @@ function App() {
   if (!current) return <Connecting />;
   if (!current.role || current.role === "billing" || section === "login") return <LoginView />;
   const streams = id
-    ? ["pools", "quotas"]
-    : ["pools", "quotas", "jobs", current.read !== "own" && "system"];
+    ? ["overview", "pools", "quotas"]
+    : ["overview", "pools", "quotas", "jobs", current.read !== "own" && "system"];
   return (
     <Shell>
       {(tenant || !streams.includes(section)) && <Heartbeat />}

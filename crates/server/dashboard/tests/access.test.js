@@ -60,6 +60,7 @@ pageTest(
     await cluster.launch("viewed", 1, { id: "waiting" });
     await open("pools", { key: await cluster.key("wall", "viewer") });
     for (const [path, text] of Object.entries({
+      overview: "event:viewed",
       pools: "event:viewed",
       "pools/event:viewed": "Running jobs",
       "jobs/waiting": "Why it waits",
@@ -239,6 +240,7 @@ pageTest(
     await button(page, "Cancel job").waitFor();
     const job = new URL(page.url()).hash.slice(2);
     for (const [path, text] of Object.entries({
+      overview: /^shared$/,
       pools: /^shared$/,
       "pools/cap:shared": "Backlog by tenant",
       "pools/cap:shared?range=30d": "Peak usage",
@@ -378,6 +380,7 @@ pageTest(
     await single.start({ size: 1, auth: false });
     await open("", { url: single.nodes[0].url, key: null });
     for (const [path, text] of Object.entries({
+      overview: "No active pools",
       "pools?sort=x&page=-1": "fermata exec",
       quotas: "Select New quota",
       overrides: "No overrides",

@@ -18,10 +18,11 @@ const PAGES = {
     ["quotas/gpt/tenants/acme", "Spending by quota", "Assign plan"],
   ],
   "pools and jobs": [
+    ["overview", "Rate limit pools and quotas"],
     ["pools", "event:sync"],
     ["pools/event:sync", "Backlog by tenant", "Reset", "Override", "Back off", "Clear backoff"],
     ["pools/event:sync?range=1h", "Peak usage"],
-    ["overrides", "instead of", "Clear override"],
+    ["overrides", "instead of", "Clear override", "New override"],
     ["jobs?state=queued&quota=gpt", /^held$/, "Cancel all"],
     ["jobs?result=failed", "Failures by error", "Retry all", "Rerun"],
     ["jobs/held", "Why it waits", "Cancel job"],
@@ -111,6 +112,12 @@ pageTest("axe finds nothing in the login, errors and results", {}, async (page, 
   await button(page, "Create").click();
   await check("Copy the key now");
   await confirm(page, "Done");
+  await visit(page, "pools/event:sync");
+  await button(page, "Override").click();
+  await field(page, "Window").selectOption("Another length");
+  await field(page, "Length").fill("soon");
+  await button(page, "Set override").click();
+  await check("not a length");
   await visit(page, "quotas/org?view=limits");
   for (const [typed, text] of [
     ["many", "not an amount"],

@@ -12,6 +12,7 @@ import {
   link,
   row,
   see,
+  stateTab,
   visit,
 } from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
@@ -43,7 +44,6 @@ pageTest("failed jobs are found and retried once", {}, async (page, open) => {
   await cluster.api("POST", "servers/broken/drain");
   await cluster.worker("repaired", "true", ["--max-jobs=8", "--group=db"]);
 
-  // There are no quotas yet, so the dashboard opens on the pools.
   await open("");
   await hasTexts(firstPool(page), ["event:invoice"]);
   await see(row(page, "event:invoice"), "Failing");
@@ -245,9 +245,9 @@ pageTest("a bulk retry follows the filters, and takes several steps", {}, async 
   await see(page, "No jobs match");
   await field(page, "Reason").selectOption("");
   // The route cannot filter by state, so it would retry more than the list shows.
-  await field(page, "State").selectOption("Complete");
+  await stateTab(page, "Complete").click();
   await gone(button(page, "Retry all"));
-  await field(page, "State").selectOption("");
+  await stateTab(page, "All").click();
   await button(page, "Retry all").click();
   await runBulk(page, "Retry 5 jobs", "5 jobs retried.");
   await see(page, "Cannot be retried: 1,000");

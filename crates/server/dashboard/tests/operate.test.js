@@ -1,5 +1,16 @@
 import assert from "node:assert/strict";
-import { button, card, cells, confirm, field, gone, row, see, visit } from "./harness/browser.js";
+import {
+  button,
+  card,
+  cells,
+  confirm,
+  field,
+  gone,
+  row,
+  see,
+  stateTab,
+  visit,
+} from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
 import { cluster, hasTexts, hourly, pageTest } from "./harness/fixture.js";
 
@@ -89,7 +100,7 @@ pageTest(
     await card(page, "Usage against the limit").locator("canvas").waitFor();
     await page.getByRole("link", { name: "All jobs" }).click();
     await hasTexts(cells(page, "Job"), ["high", "low", "holder"]);
-    await field(page, "State").selectOption("queued");
+    await stateTab(page, "Queued").click();
     await hasTexts(cells(page, "Job"), ["low", "high"]);
     await page.getByRole("link", { name: "low" }).click();
     await see(page, "waits behind 1 job");

@@ -11,6 +11,7 @@ import {
   link,
   row,
   see,
+  stateTab,
   visit,
 } from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
@@ -250,8 +251,6 @@ pageTest("the controls of pools lead to a quota's own dialogs", {}, async (page,
   await visit(page, "pools/cap:idle");
   await see(page.locator("h1"), /^idle$/);
   await opens(page, "Override", "Now 90,000");
-  await visit(page, "system");
-  await opens(page, "Reset all windows", "Reset one at a time");
 });
 
 pageTest("max and the first rate are listed and cleared alone", {}, async (page, open) => {
@@ -281,7 +280,7 @@ pageTest("jobs, pools and the audit log call a quota by its name", {}, async (pa
   await cluster.api("POST", "quotas/named/backoff", { tenant: "acme", for_s: 600 });
   await open("jobs");
   await field(page, "Quota").fill("named");
-  await field(page, "State").selectOption("Queued");
+  await stateTab(page, "Queued").click();
   await hasTexts(cells(page, "Job"), ["late"]);
   for (const [path, text] of [
     ["jobs/late", "Why it waits"],

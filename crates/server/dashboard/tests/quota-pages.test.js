@@ -1,4 +1,4 @@
-// What the home page and a quota's page show.
+// What the list of quotas and a quota's page show.
 import assert from "node:assert/strict";
 import { button, card, cells, field, link, row, see, tile, visit } from "./harness/browser.js";
 import { cluster, hasTexts, pageTest } from "./harness/fixture.js";
@@ -7,8 +7,8 @@ import { charge, define, monthly, permit, showsNoIds, tokens } from "./harness/q
 const REQUESTS = { count: 500, per_seconds: 3600 };
 const numbered = (prefix, length) => Array.from({ length }, (_, n) => `${prefix}${100 + n}`);
 
-pageTest("the home page has one row per quota, with trouble first", {}, async (page, open) => {
-  await open("");
+pageTest("the list has one row per quota, with trouble first", {}, async (page, open) => {
+  await open("quotas");
   await see(page, "No quotas yet");
   await define("idle", { rates: [REQUESTS] });
   await define("llm", { rates: [REQUESTS, monthly(100_000), tokens(200_000, 7200)] });
@@ -22,8 +22,6 @@ pageTest("the home page has one row per quota, with trouble first", {}, async (p
   await see(row(page, "llm"), "Up to 89,000 tokens/min");
   await see(row(page, "idle"), "Not used");
   await showsNoIds(page);
-  await visit(page, "?search=llm&sort=id");
-  await see(page, "Rate limit pools");
 });
 
 pageTest(
@@ -86,7 +84,7 @@ pageTest("with many quotas, only the charts on the screen load", {}, async (page
     const { pathname } = new URL(request.url());
     if (pathname.includes("/usage/")) charts.add(pathname);
   });
-  await open("");
+  await open("quotas");
   await see(row(page, "q100"), "Not used");
   await see(page.locator(".notice", { hasText: "In trouble on other pages" }), "q219");
   assert(charts.size < 20, `${charts.size} charts loaded`);

@@ -3,7 +3,8 @@ import { useContext, useEffect, useId, useRef, useState } from "preact/hooks";
 import { ApiError, toApiError } from "../api/http";
 import type { Scalar } from "../api/types";
 import { parseCount, parseDollars } from "../count";
-import { isLarge, number, per, WINDOWS, words } from "../format";
+import { isLarge, number, WINDOWS, words } from "../format";
+import { lengthInput, parseLength } from "../length";
 import { dollars, dollarsInput, MONEY } from "../money";
 import { refresh } from "../state/poll";
 
@@ -20,11 +21,15 @@ export interface FormProps {
   children: ComponentChildren;
 }
 
-/** The server reads only plain numbers, so the page reports a count that it cannot convert. */
-function countError(form: HTMLFormElement) {
-  for (const input of form.querySelectorAll<HTMLInputElement>(".count input, .money input")) {
-    const { name, value } = input;
-    const problem = value && (input.closest(".money") ? parseDollars : parseCount)(value).problem;
+/** The kinds of field whose text the page converts, because the server reads only plain numbers. */
+const PARSERS = { count: parseCount, money: parseDollars, length: parseLength };
+
+const parserOf = (kind = "") =>
+  kind in PARSERS ? PARSERS[kind as keyof typeof PARSERS] : undefined;
+
+function conversionError(form: HTMLFormElement) {
+  for (const { name, value, dataset } of form.querySelectorAll("input")) {
+    const problem = value && parserOf(dataset.kind)?.(value).problem;
     if (problem) return new ApiError(problem, 0, name);
   }
 }
@@ -42,7 +47,7 @@ export function Form(props: FormProps) {
   function submit(event: Event) {
     event.preventDefault();
     if (busy) return;
-    const invalid = countError(form.current!);
+    const invalid = conversionError(form.current!);
     setFailure(invalid);
     if (invalid) return;
     setBusy(true);
@@ -79,8 +84,10 @@ export type Options = [value: Scalar, label: string][];
 
 export interface FieldSpec {
   label: string;
-  kind?: "integer" | "count" | "money" | "password" | "json" | "checkbox";
+  kind?: "integer" | "count" | "money" | "length" | "window" | "password" | "json" | "checkbox";
   options?: Options;
+  /** Values to offer while the user types. */
+  suggestions?: string[];
   placeholder?: string;
   hint?: string;
   required?: boolean;
@@ -98,13 +105,19 @@ interface FieldProps extends FieldSpec {
 /** Text that is no number stays as typed, and is reported when the form is submitted. */
 function parse(kind: FieldSpec["kind"], text: string) {
   if (!text) return undefined;
-  if (kind === "money") return parseDollars(text).count ?? text;
-  if (kind === "count") return parseCount(text).count ?? text;
+  const parser = parserOf(kind);
+  if (parser) return parser(text).count ?? text;
   return kind === "integer" && /^-?\d{1,15}$/.test(text) ? Number(text) : text;
 }
 
+function format(kind: FieldSpec["kind"], value: Scalar) {
+  if (typeof value !== "number") return String(value ?? "");
+  if (kind === "money") return dollarsInput(value);
+  return kind === "length" ? lengthInput(value) : String(value);
+}
+
 export function Field(props: FieldProps) {
-  const { name, alias, label, kind, options, hint, value, onChange, ...rest } = props;
+  const { name, alias, label, kind, options, suggestions, hint, value, onChange, ...rest } = props;
   const id = useId();
   // Keeps the zeros of "00" while "100" is edited into "200".
   const [typed, setTyped] = useState("");
@@ -112,11 +125,14 @@ export function Field(props: FieldProps) {
   const path = alias && error?.field === alias ? alias : name;
   const invalid = error?.field === path || error?.field?.replace(/\[\d+\]$/, "") === path;
   const isMoney = kind === "money" && typeof value === "number";
-  const stored = isMoney ? dollarsInput(value) : String(value ?? "");
-  const shown = typed && parse(kind, typed) === value ? typed : stored;
+  const shown = typed && parse(kind, typed) === value ? typed : format(kind, value);
   // Long runs of zeros are hard to count, and a suffix is easy to mistype.
   const grouped =
-    !options && typeof value === "number" && (isLarge(value) || /\D$/.test(shown)) && number(value);
+    !options &&
+    kind !== "length" &&
+    typeof value === "number" &&
+    (isLarge(value) || /\D$/.test(shown)) &&
+    number(value);
   const help = [isMoney ? dollars(value) : grouped, hint].filter(Boolean).join(" · ") || undefined;
   const note = invalid ? error?.message : help;
   const common = { id, name, "aria-invalid": invalid, "aria-describedby": note && `${id}-note` };
@@ -125,6 +141,7 @@ export function Field(props: FieldProps) {
     ...rest,
     value: shown,
     spellcheck: false,
+    "data-kind": kind,
     onInput({ currentTarget: { value } }: { currentTarget: { value: string } }) {
       setTyped(value);
       onChange(parse(kind, value));
@@ -159,18 +176,74 @@ export function Field(props: FieldProps) {
   } else if (kind === "password") {
     control = <input {...text} type="password" autocomplete="current-password" autofocus />;
   } else {
-    control = <input {...text} type="text" autocomplete="off" autocapitalize="off" />;
+    control = (
+      <input
+        {...text}
+        type="text"
+        list={suggestions && `${id}-list`}
+        autocomplete="off"
+        autocapitalize="off"
+      />
+    );
   }
   return (
     <div class={`field ${kind ?? ""}`}>
       <label for={id}>{label}</label>
       {control}
+      {suggestions && (
+        <datalist id={`${id}-list`}>
+          {suggestions.map((text) => (
+            <option key={text} value={text} />
+          ))}
+        </datalist>
+      )}
       {note && (
         <small id={`${id}-note`} role={invalid ? "alert" : undefined}>
           {note}
         </small>
       )}
     </div>
+  );
+}
+
+export const LENGTH: FieldSpec = {
+  label: "Length",
+  kind: "length",
+  hint: "Such as 10 s, 5 min or 2 h",
+  required: true,
+};
+
+const OTHER_LENGTH = "other";
+
+/** A menu of the usual windows, and a field for any other length. `placeholder` names no window. */
+function WindowField({ name, label, placeholder = "None", value, onChange }: FieldProps) {
+  const [isTyping, setTyping] = useState(false);
+  const isOther = isTyping || (value != null && !WINDOWS.has(value as number));
+  const options: Options = [
+    [undefined, placeholder],
+    ...[...WINDOWS].map(([seconds, unit]): Options[0] => [seconds, `Per ${words(unit)}`]),
+    [OTHER_LENGTH, "Another length"],
+  ];
+  function choose(choice: Scalar) {
+    setTyping(choice === OTHER_LENGTH);
+    onChange(choice === OTHER_LENGTH ? undefined : choice);
+  }
+  // The field must stay while its text passes through a usual length, as "10" does through "1".
+  function type(length: Scalar) {
+    setTyping(true);
+    onChange(length);
+  }
+  return (
+    <>
+      <Field
+        name={isOther ? `${name}-menu` : name}
+        label={label}
+        options={options}
+        value={isOther ? OTHER_LENGTH : value}
+        onChange={choose}
+      />
+      {isOther && <Field {...LENGTH} name={name} value={value} onChange={type} />}
+    </>
   );
 }
 
@@ -190,18 +263,19 @@ export function Fields<T extends object>({
 }) {
   return (
     <div class="fields">
-      {Object.entries(specs).map(
-        ([name, spec]) =>
-          spec && (
-            <Field
-              key={name}
-              {...spec}
-              name={prefix + name}
-              value={value[name as keyof T] as Scalar}
-              onChange={(next) => onChange({ ...value, [name]: next })}
-            />
-          ),
-      )}
+      {Object.entries(specs).map(([name, spec]) => {
+        if (!spec) return null;
+        const Control = spec.kind === "window" ? WindowField : Field;
+        return (
+          <Control
+            key={name}
+            {...spec}
+            name={prefix + name}
+            value={value[name as keyof T] as Scalar}
+            onChange={(next) => onChange({ ...value, [name]: next })}
+          />
+        );
+      })}
     </div>
   );
 }
@@ -234,12 +308,3 @@ export const QUEUE_TIMEOUT = integer(
   "None",
   "Aborts a job that has not started; 0 is now or never",
 );
-
-/** The four usual windows, and the current one if it has another length. */
-export function windowOptions(current: Scalar, unset: string): Options {
-  const options: Options = [...WINDOWS].map(([seconds, name]) => [seconds, `Per ${words(name)}`]);
-  if (typeof current === "number" && !WINDOWS.has(current)) {
-    options.push([current, words(per(current))]);
-  }
-  return [[undefined, unset], ...options];
-}

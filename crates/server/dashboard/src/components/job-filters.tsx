@@ -7,7 +7,7 @@ import { route, setQuery } from "../state/route";
 import { Filter } from "./filter";
 
 export const UNFINISHED = ["delayed", "queued", "starting", "active"];
-const STATES = [...UNFINISHED, "complete", "aborted"];
+export const STATES = [...UNFINISHED, "complete", "aborted"];
 const RESULTS = ["failed", "succeeded", "cancelled", "rejected"];
 const REASONS = Object.keys({
   cancelled: true,
@@ -124,7 +124,6 @@ export function JobFilters({ filter, order }: { filter: JobFilter; order: string
   );
   return (
     <div class="filters">
-      {select("state", named("All states", STATES))}
       {select("result", named("Any result", RESULTS))}
       {select("reason", named("Any reason", REASONS))}
       {select("retried", [
@@ -147,9 +146,9 @@ export function JobFilters({ filter, order }: { filter: JobFilter; order: string
         ]}
         query={periodQuery}
       />
-      <Filter name="quota" label="Quota" replaces="pool" />
       <Filter name="event" label="Event" />
       <Filter name="pool" label="Pool" replaces="quota" />
+      <Filter name="quota" label="Quota" replaces="pool" />
       <Filter name="tenant" label="Tenant" />
       <Filter name="server" label="Server" />
       <Select

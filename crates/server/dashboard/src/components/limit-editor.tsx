@@ -1,7 +1,8 @@
 import type { ComponentChildren } from "preact";
 import type { Limit } from "../api/types";
+import { WINDOWS } from "../format";
 import { useIsAdmin } from "../state/session";
-import { Fields, type FieldSpec, integer, type Specs, windowOptions } from "./form";
+import { Fields, type FieldSpec, integer, type Specs } from "./form";
 import { Card } from "./layout";
 
 const TYPES: Record<string, { title: string; initial: object }> = {
@@ -13,6 +14,9 @@ const TYPES: Record<string, { title: string; initial: object }> = {
 };
 
 const isFixed = (limit: Limit) => (limit.style ?? "fixed") === "fixed";
+
+/** Only a second, minute, hour or day can follow the leader's time zone. */
+const needsUtc = ({ window }: Limit) => typeof window === "number" && !WINDOWS.has(window);
 
 export const INHERIT_RATES: FieldSpec = {
   label: "Inherited shared rates",
@@ -50,14 +54,16 @@ function specs(limit: Limit): Specs {
       return {
         amount: integer("Max jobs", "Unlimited", "At once; 0 is unlimited"),
         rate: integer("Rate", "Unlimited", "Starts or cost per window; 0 is unlimited"),
-        window: { label: "Window", options: windowOptions(limit.window, "None") },
+        window: { label: "Window", kind: "window" },
         ...rateSpecs(limit, "Wait if there is a queue"),
         align: isFixed(limit) && {
           label: "Alignment",
-          options: [
-            [limit.align === "local" ? "local" : undefined, "Leader's time zone"],
-            ["utc", "UTC"],
-          ],
+          options: needsUtc(limit)
+            ? [["utc", "UTC"]]
+            : [
+                [limit.align === "local" ? "local" : undefined, "Leader's time zone"],
+                ["utc", "UTC"],
+              ],
         },
         cap_key: {
           label: "Shared capacity key",
@@ -72,7 +78,7 @@ function specs(limit: Limit): Specs {
       return {
         key: { label: "Rate key" },
         count: integer("Rate"),
-        per_seconds: { label: "Window", options: windowOptions(limit.per_seconds, "None") },
+        per_seconds: { label: "Window", kind: "window" },
         ...rateSpecs(limit, "Default (skip)"),
       };
     case "time":
@@ -88,12 +94,15 @@ function specs(limit: Limit): Specs {
   }
 }
 
-/** Removes the options that the server rejects for the limit's style. */
-const fitStyle = (limit: Limit): Limit => ({
-  ...limit,
-  burst: limit.style === "token_bucket" ? limit.burst : undefined,
-  align: isFixed(limit) ? limit.align : undefined,
-});
+/** Replaces the options that the server rejects for the limit's style and window. */
+function fitStyle(limit: Limit): Limit {
+  const align = needsUtc(limit) ? "utc" : limit.align;
+  return {
+    ...limit,
+    burst: limit.style === "token_bucket" ? limit.burst : undefined,
+    align: isFixed(limit) ? align : undefined,
+  };
+}
 
 export function LimitEditor({
   title,

@@ -1,6 +1,7 @@
 import type { Pool } from "../api/stream-types";
 import { describeOverride, plural } from "../format";
 import { failuresHref, scopeOf } from "../state/route";
+import { Empty } from "./layout";
 import { Status } from "./status";
 import { Countdown } from "./values";
 
@@ -11,6 +12,14 @@ export function FailuresNotice({ count }: { count?: number }) {
       <a href={failuresHref()}>Show failed jobs</a>
     </p>
   ) : null;
+}
+
+export function NoPools() {
+  return (
+    <Empty title="No active pools" command="fermata exec --key demo --rate 10/60 -- echo hello">
+      A pool appears when a job uses it. <a href="#/events">Launch an event</a>, or run:
+    </Empty>
+  );
 }
 
 export function PoolStatus({ pool }: { pool: Pool }) {

@@ -1,15 +1,14 @@
 import type { QuotaRate, Scalar } from "../api/types";
 import { isDollars, parseCount, parseDollars } from "../count";
-import { duration, PERIODS } from "../format";
+import { PERIODS } from "../format";
 import { dollarsInput, MONEY } from "../money";
-import { count, Fields, integer, inUnit, type Specs } from "./form";
+import { count, Fields, integer, inUnit, LENGTH, type Specs } from "./form";
 
 /** Forms write money as `$`, because `usd` and `dollars` are valid names of other units. */
 export const showUnit = (unit: string) => (unit === MONEY ? "$" : unit);
 export const readUnit = (text: string) => (text.trim() === "$" ? MONEY : text);
 
-function rateSpecs({ unit, period, per_seconds, style }: QuotaRate, path: string): Specs {
-  const length = Number(per_seconds) >= 60 ? duration(Number(per_seconds)) : undefined;
+function rateSpecs({ unit, period, style }: QuotaRate, path: string): Specs {
   return {
     count: { ...inUnit(unit, count("Count", "Such as 90k or 500usd")), required: true },
     // A duplicate is reported for the rate as a whole.
@@ -22,7 +21,7 @@ function rateSpecs({ unit, period, per_seconds, style }: QuotaRate, path: string
     period: {
       label: "Window",
       options: [
-        [undefined, "A number of seconds"],
+        [undefined, "A length of time"],
         ...PERIODS.map((name): [string, string] => [name, `Calendar ${name}`]),
       ],
     },
@@ -33,7 +32,7 @@ function rateSpecs({ unit, period, per_seconds, style }: QuotaRate, path: string
     },
     starts_on:
       period === "month" && integer("Starts on day", "1", "In a shorter month, its last day"),
-    per_seconds: !period && { ...integer("Seconds", undefined, length), required: true },
+    per_seconds: !period && LENGTH,
     style: !period && {
       label: "Style",
       options: [

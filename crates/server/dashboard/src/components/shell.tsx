@@ -9,7 +9,16 @@ import { theme, toggleTheme } from "../state/theme";
 import { HealthBanner, LiveBadge, LogoutWarning, SecurityWarnings } from "./banners";
 import { closeDialog, dialog, FormDialog, Overlays } from "./dialog";
 
-const SECTIONS = ["quotas", "pools", "overrides", "jobs", "events", "cluster", "system"];
+const SECTIONS = [
+  "overview",
+  "jobs",
+  "events",
+  "pools",
+  "quotas",
+  "overrides",
+  "cluster",
+  "system",
+];
 
 async function logOut() {
   const { headers } = await request("DELETE", "session");

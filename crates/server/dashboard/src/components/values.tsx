@@ -1,6 +1,15 @@
 import type { ComponentChildren } from "preact";
 import type { Cost, Job } from "../api/types";
-import { abbreviate, duration, isLarge, nameWindow, number, percent, words } from "../format";
+import {
+  abbreviate,
+  duration,
+  isLarge,
+  milliseconds,
+  nameWindow,
+  number,
+  percent,
+  words,
+} from "../format";
 import { isWindowId, quotaOfWindow, REDACTED } from "../ids";
 import { dollars, MONEY } from "../money";
 import { useNow } from "../state/clock";
@@ -47,6 +56,19 @@ export function Link({ to, id }: { to: string; id?: string | null }) {
     </a>
   ) : (
     <span class="muted">–</span>
+  );
+}
+
+/** A UUID, or the hash of an idempotency key. Either may have a suffix. */
+const GENERATED_ID = /^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|key-[0-9a-f]{32})/;
+
+/** A link for a table. Generated IDs differ at the end, so they are clipped at the start. */
+export function JobLink({ id }: { id: string }) {
+  if (!GENERATED_ID.test(id)) return <Link to="jobs" id={id} />;
+  return (
+    <a class="id generated" href={href("jobs", id)} title={id}>
+      <bdi dir="ltr">{id}</bdi>
+    </a>
   );
 }
 
@@ -197,6 +219,14 @@ export function Ago({ at }: At) {
   ) : (
     <>–</>
   );
+}
+
+/** The time from the start of the latest attempt until the job's end, or until now. */
+export function JobDuration({ job: { started_at, ended_at, take } }: { job: Job }) {
+  const now = useNow();
+  if (!started_at || take) return <>–</>;
+  const ms = Math.max(0, (ended_at ? Date.parse(ended_at) : now) - Date.parse(started_at));
+  return <>{ended_at && ms < 1000 ? milliseconds(ms) : duration(Math.floor(ms / 1000))}</>;
 }
 
 const dates = new Intl.DateTimeFormat("en", {

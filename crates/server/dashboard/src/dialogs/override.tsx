@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { ApiError, get, request, resource } from "../api/http";
 import type { Impact, Override } from "../api/types";
 import { Confirm, FormDialog, LoadingDialog } from "../components/dialog";
-import { count, EXPIRIES, Fields, windowOptions } from "../components/form";
+import { count, EXPIRIES, Fields } from "../components/form";
 import { Warnings } from "../components/warnings";
 import { isBucket, keyOfPool, parseQuotaBucket } from "../ids";
 import { inSeconds } from "../state/clock";
@@ -84,7 +84,7 @@ function PoolOverrideDialog({ id, current }: Props) {
         onChange={setDraft}
         specs={{
           count: count("Rate", "Unchanged", "Only for jobs that have a rate"),
-          window_s: { label: "Window", options: windowOptions(current?.window_s, "Unchanged") },
+          window_s: { label: "Window", kind: "window", placeholder: "Unchanged" },
           amount: !isBucket(id) && count("Max jobs", "Unchanged", "0 pauses the pool"),
           expires_at: { label: "Expires", options: expiries },
           note: { label: "Note", placeholder: "Reason or ticket" },

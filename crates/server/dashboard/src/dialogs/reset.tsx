@@ -1,9 +1,9 @@
 import { request, resource } from "../api/http";
 import type { Pool } from "../api/stream-types";
-import type { Page, Quota } from "../api/types";
-import { closeDialog, Dialog, FormDialog, LoadingDialog } from "../components/dialog";
+import { FormDialog } from "../components/dialog";
 import { plural } from "../format";
-import { usePoll } from "../state/poll";
+import { useLoad } from "../state/poll";
+import { listQuotas } from "../state/quota";
 import { useStream } from "../state/stream";
 import { QuotaResetDialog } from "./quota-reset";
 
@@ -43,39 +43,32 @@ export function ResetDialog({ pool }: { pool: Pool }) {
   );
 }
 
+const hasQuotas = async () => (await listQuotas(1)).items.length > 0;
+
+/** Older formats reject `keep_budgets`, so it is sent only if there is a quota now. */
+async function resetAll() {
+  await request("DELETE", (await hasQuotas()) ? "windows?keep_budgets=true" : "windows");
+}
+
 export function ResetAllDialog() {
   const { pools } = useStream(["pools"], { limit: 1 });
-  const quotas = usePoll<Page<Quota>>("quotas?limit=1");
-  const title = "Reset all rate windows?";
-  // A cluster whose format has no quotas yet refuses to list them.
-  if (!quotas.data && quotas.error?.status !== 409)
-    return <LoadingDialog title={title} error={quotas.error} />;
-  if (quotas.data?.items.length) {
-    return (
-      <Dialog title="Reset one at a time">
-        <div class="stack">
-          <p>
-            Resetting all windows would also discard every quota's days, weeks and months. Reset a{" "}
-            <a href="#/quotas">quota</a> or a <a href="#/pools">pool</a> on its own page. To discard
-            everything, run <code>fermata pool reset --all</code>.
-          </p>
-          <div class="actions end">
-            <button onClick={closeDialog}>Close</button>
-          </div>
-        </div>
-      </Dialog>
-    );
-  }
+  const keepsBudgets = useLoad("quotas", hasQuotas).data;
   return (
     <FormDialog
-      title={title}
+      title="Reset all rate windows?"
       submit="Reset all windows"
       done="All windows reset"
       danger
-      onSubmit={() => request("DELETE", "windows")}
+      onSubmit={resetAll}
     >
       <Consequence starts={pools?.starts_after_reset} />
       {pools?.truncated && <p>There are too many pools to count, so more jobs may start.</p>}
+      {keepsBudgets && (
+        <p>
+          Quotas keep their budgets: only their rates shorter than a day are reset, for all tenants.
+          Jobs that wait for a budget keep waiting, even if they are counted above.
+        </p>
+      )}
     </FormDialog>
   );
 }

@@ -1,5 +1,13 @@
 import { get, request, resource, withQuery, toApiError } from "../api/http";
-import type { Quota, QuotaOverrides, QuotaRate, UsageHistory, Warned } from "../api/types";
+import type {
+  Page,
+  Quota,
+  QuotaOverrides,
+  QuotaRate,
+  StoredQuota,
+  UsageHistory,
+  Warned,
+} from "../api/types";
 import { periodStart } from "../calendar";
 import { duration } from "../format";
 import { rateKey } from "../ids";
@@ -8,6 +16,20 @@ import { useLastLoaded, usePoll } from "./poll";
 import { useReadsAll } from "./session";
 
 const RECENT_S_MIN = 900;
+const LISTED_MAX = 50;
+
+/** The first quotas by name. */
+export async function listQuotas(limit = LISTED_MAX): Promise<Page<StoredQuota>> {
+  try {
+    return await get<Page<StoredQuota>>(withQuery("quotas", { limit }));
+  } catch (error) {
+    // A cluster whose format has no quotas yet refuses to list them.
+    if (toApiError(error).status === 409) return { items: [] };
+    throw error;
+  }
+}
+
+export const useQuotaList = () => usePoll("quotas", () => listQuotas());
 
 export const overridesPath = (name: string) => `${resource("quotas", name)}/overrides`;
 

@@ -1,12 +1,17 @@
 import { type Query, resource, withQuery } from "../api/http";
 import { createStore } from "./store";
 
+/** The pools and the quotas were each once the home page, and bookmarks have their parameters. */
+function homePath(query: Query) {
+  const has = (...names: string[]) => names.some((name) => name in query);
+  if (has("search", "sort", "order", "page")) return "pools";
+  return has("name", "view") ? "quotas" : "overview";
+}
+
 function parse() {
   const [given, search] = location.hash.slice(2).split("?");
   const query = Object.fromEntries(new URLSearchParams(search));
-  // The pools were once the home page, and bookmarks of it have their parameters.
-  const home = ["search", "sort", "order", "page"].some((it) => it in query) ? "pools" : "quotas";
-  const path = given || home;
+  const path = given || homePath(query);
   const [section = "", id = "", , tenant = ""] = path.split("/");
   try {
     return { path, section, id: decodeURIComponent(id), tenant: decodeURIComponent(tenant), query };
@@ -34,11 +39,6 @@ export const UNRESOLVED = { result: "failed", retried: "false", dismissed: "fals
 /** The jobs that `recent_failures` counts. */
 export const failuresHref = (scope?: JobScope) =>
   withQuery("#/jobs", { ...scope, ...UNRESOLVED, since: "24h" });
-
-/** Shows another section instead of the default one, unless the URL names a page. */
-export function redirectHome(section: string) {
-  if (!location.hash.slice(2)) location.replace(`#/${section}`);
-}
 
 /** Keeps filters in the URL, so that a view can be bookmarked. */
 export function setQuery(changes: Query) {

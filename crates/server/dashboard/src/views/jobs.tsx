@@ -5,9 +5,10 @@ import type { Job } from "../api/types";
 import { DialogButton } from "../components/dialog";
 import { FailureGroups } from "../components/failures";
 import { type JobFilter, JobFilters, UNFINISHED, useJobFilter } from "../components/job-filters";
+import { JobTabs } from "../components/job-tabs";
 import { Empty, LoadState, PageHeader } from "../components/layout";
 import { byId, type Column, PAGE_SIZE, PagedTable, Pager, Table } from "../components/table";
-import { Ago, Costs, JobState, Link, TenantLink } from "../components/values";
+import { Ago, Costs, JobDuration, JobLink, JobState, Link, TenantLink } from "../components/values";
 import { CancelJobsDialog, RetryJobsDialog } from "../dialogs/bulk";
 import { byPool } from "../ids";
 import { href, route } from "../state/route";
@@ -20,7 +21,7 @@ function describeServer({ take, server, executor }: Job) {
 }
 
 const COLUMNS: Column<Job>[] = [
-  { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
+  { title: "Job", cell: (job) => <JobLink id={job.id} /> },
   {
     title: "State",
     cell: (job) => (
@@ -71,6 +72,7 @@ const COLUMNS: Column<Job>[] = [
   { title: "Server", cell: describeServer },
   { title: "Attempts", kind: "numeric", cell: (job) => job.attempt },
   { title: "Throttles", kind: "numeric", optional: true, cell: (job) => job.throttles },
+  { title: "Duration", kind: "numeric", cell: (job) => <JobDuration job={job} /> },
   { title: "Launched", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },
   {
     title: "Ended",
@@ -218,6 +220,7 @@ export function JobsView() {
         </form>
         {!reversed && <BulkAction {...query} />}
       </PageHeader>
+      <JobTabs filter={query} />
       <div class="card">
         <JobFilters filter={query} order={order} />
       </div>

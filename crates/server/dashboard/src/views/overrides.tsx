@@ -5,6 +5,7 @@ import { describeLimitOverride } from "../components/limit-override";
 import { byId, type Column, PagedTable, Pager, Table, usePages } from "../components/table";
 import { Countdown, Link, TenantLink, WindowLink } from "../components/values";
 import { ClearBackoff } from "../dialogs/backoff";
+import { NewOverrideDialog } from "../dialogs/new-override";
 import { ClearOverride, OverrideDialog } from "../dialogs/override";
 import { Resume } from "../dialogs/pause";
 import { ClearLimit, limitKey } from "../dialogs/quota-override";
@@ -62,7 +63,7 @@ function rowsOf(entry: DetailedOverride): Row[] {
 }
 
 const OVERRIDE_COLUMNS: Column<Row>[] = [
-  { title: "Quota or pool", cell: (entry) => <Target id={entry.id} quota={entry.quota} /> },
+  { title: "Pool or quota", cell: (entry) => <Target id={entry.id} quota={entry.quota} /> },
   {
     title: "Override",
     kind: "wide",
@@ -108,7 +109,13 @@ export function OverridesView() {
   const overrides = useOverrideDetails(page.data?.items);
   return (
     <>
-      <PageHeader title="Overrides and backoffs" subtitle="Temporary changes to limits" />
+      <PageHeader title="Overrides and backoffs" subtitle="Temporary changes to limits">
+        {admin && (
+          <DialogButton label="New override" primary>
+            <NewOverrideDialog />
+          </DialogButton>
+        )}
+      </PageHeader>
       <Card title="Overrides">
         <LoadState {...page} />
         {page.data && (
@@ -126,8 +133,8 @@ export function OverridesView() {
             ]}
             empty={
               <Empty title="No overrides">
-                {admin ? "Set" : "An administrator can set"} one on a <a href="#/quotas">quota</a>{" "}
-                or a <a href="#/pools">pool</a> to change its limits.
+                An override changes the limits of a pool, rate bucket or quota at once.{" "}
+                {admin ? "Select New override to set one." : "An administrator can set one."}
               </Empty>
             }
           />
@@ -140,7 +147,7 @@ export function OverridesView() {
           rowKey={byId}
           columns={[
             {
-              title: "Quota or pool",
+              title: "Pool or quota",
               cell: ({ id, quota, tenant }) => <Target id={id} quota={quota} tenant={tenant} />,
             },
             { title: "Ends in", cell: ({ until }) => <Countdown at={until} /> },

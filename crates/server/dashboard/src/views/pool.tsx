@@ -12,6 +12,7 @@ import {
   Ago,
   Costs,
   Countdown,
+  JobLink,
   JobState,
   Link,
   Ratio,
@@ -135,7 +136,7 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
           rowKey={byId}
           empty={<Empty title="No queued jobs">Jobs wait here when a limit blocks them.</Empty>}
           columns={[
-            { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
+            { title: "Job", cell: (job) => <JobLink id={job.id} /> },
             { title: "Tenant", optional: true, cell: tenantOf },
             { title: "Cost", optional: true, cell: ({ cost }) => cost && <Costs cost={cost} /> },
             // Tenants take turns, so their jobs have no fixed position in the pool.
@@ -151,7 +152,7 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
           rowKey={byId}
           empty={<Empty title="No running jobs">Jobs appear here when they start.</Empty>}
           columns={[
-            { title: "Job", cell: (job) => <Link to="jobs" id={job.id} /> },
+            { title: "Job", cell: (job) => <JobLink id={job.id} /> },
             { title: "Tenant", optional: true, cell: tenantOf },
             { title: "State", cell: (job) => <JobState job={job} /> },
             { title: "Server", cell: (job) => job.server ?? "Caller" },

@@ -1,4 +1,3 @@
-import { useLayoutEffect } from "preact/hooks";
 import { cursorBefore } from "../api/http";
 import type { Pool, Topics } from "../api/stream-types";
 import type { StoredQuota } from "../api/types";
@@ -9,7 +8,7 @@ import { QuotaTree } from "../components/quota-tree";
 import { toneOf, urgency } from "../components/status";
 import { Pager, usePages } from "../components/table";
 import { Link } from "../components/values";
-import { redirectHome, route } from "../state/route";
+import { route } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useStream } from "../state/stream";
 import { NewQuota } from "./new-quota";
@@ -17,41 +16,29 @@ import { NewQuota } from "./new-quota";
 const POOLS_MAX = 200;
 const NAMED_MAX = 10;
 
-/** Points to what the table leaves out: quotas on other pages, and pools without a quota. */
+/** Points to the quotas in trouble that the table leaves out. */
 function Elsewhere({ pools, shown }: { pools: Pool[]; shown: StoredQuota[] }) {
   const troubled = pools
+    .filter(({ quota }) => quota && !shown.some(({ name }) => name === quota))
     .filter((pool) => urgency(pool.condition))
     .sort((a, b) => urgency(b.condition) - urgency(a.condition));
-  const names = new Set(troubled.flatMap((pool) => pool.quota ?? []));
-  for (const { name } of shown) names.delete(name);
-  const worst = troubled.find(({ quota }) => quota && names.has(quota));
-  const inlineTrouble = troubled.find((pool) => !pool.quota);
-  const onlyInline = !shown.length && pools.some((pool) => !pool.quota);
-  return (
-    <>
-      {names.size > 0 && (
-        <p class={`notice actions ${toneOf(worst?.condition.severity)}`}>
-          In trouble on other pages:
-          {[...names].slice(0, NAMED_MAX).map((name) => (
-            <Link key={name} to="quotas" id={name} />
-          ))}
-          {names.size > NAMED_MAX && "and others"}
-        </p>
-      )}
-      {(inlineTrouble || onlyInline) && (
-        <p class={`notice ${toneOf(inlineTrouble?.condition.severity)}`}>
-          Pools with inline limits are {inlineTrouble ? "in trouble" : "in use"}.{" "}
-          <a href="#/pools">Show pools</a>
-        </p>
-      )}
-    </>
-  );
+  const names = new Set(troubled.map((pool) => pool.quota));
+  return names.size ? (
+    <p class={`notice actions ${toneOf(troubled[0]?.condition.severity)}`}>
+      In trouble on other pages:
+      {[...names].slice(0, NAMED_MAX).map((name) => (
+        <Link key={name} to="quotas" id={name} />
+      ))}
+      {names.size > NAMED_MAX && "and others"}
+    </p>
+  ) : null;
 }
 
 function NoQuotas() {
   return (
     <Empty title="No quotas yet" command="fermata quota set crm --max 5 --rate 100/1m">
-      A quota holds one vendor's limits for all your jobs and clients.{" "}
+      A quota holds one vendor's limits for all your jobs and clients. Limits on an{" "}
+      <a href="#/events">event</a> need no quota.{" "}
       {useIsAdmin() ? "Select New quota, or run:" : "Ask an administrator to run:"}
     </Empty>
   );
@@ -60,10 +47,6 @@ function NoQuotas() {
 function QuotaTable({ prefix, pools }: { prefix: string; pools?: Topics["pools"] }) {
   const { page, pager } = usePages<StoredQuota>("quotas", {}, cursorBefore(prefix));
   const quotas = page.data?.items.filter(({ name }) => name.startsWith(prefix)) ?? [];
-  const hasOnlyPools = page.data?.items.length === 0 && pools?.rows.some((pool) => !pool.quota);
-  useLayoutEffect(() => {
-    if (hasOnlyPools) redirectHome("pools");
-  }, [hasOnlyPools, route.use()]);
   const empty =
     prefix || pager.previous ? (
       <Empty title="No quotas match">

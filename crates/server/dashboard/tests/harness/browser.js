@@ -55,6 +55,8 @@ export const link = (scope, name) => scope.getByRole("link", { name, exact: true
 export const field = (scope, label) => scope.getByLabel(label, { exact: true });
 export const card = (page, name) => page.getByRole("region", { name, exact: true });
 export const cells = (scope, label) => scope.locator(`td[data-label="${label}"]`);
+export const stateTab = (page, name) =>
+  page.getByRole("navigation", { name: "State" }).getByRole("link", { name });
 export const row = (page, text) =>
   page.locator(".scroll tbody tr", { has: page.getByText(text, { exact: true }) });
 

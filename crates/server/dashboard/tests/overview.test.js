@@ -1,0 +1,82 @@
+// The first page and the navigation.
+import assert from "node:assert/strict";
+import { button, capture, card, cells, confirm, link, row, see, visit } from "./harness/browser.js";
+import { cluster, hasTexts, hourly, pageTest } from "./harness/fixture.js";
+import { charge, define, monthly, tokens } from "./harness/quotas.js";
+
+const names = (page) => cells(page, "Pool or key").getByRole("link");
+
+pageTest(
+  "without quotas, the first page shows pools with their windows",
+  {},
+  async (page, open) => {
+    await open("");
+    await see(page, "No active pools");
+    const tabs = page.getByRole("navigation", { name: "Main" }).getByRole("link");
+    const first = (await tabs.allTextContents()).slice(0, 5);
+    assert.deepEqual(first, ["Overview", "Jobs", "Events", "Pools", "Quotas"]);
+    await cluster.event("calm", hourly(5));
+    await cluster.launch("calm", 2);
+    const pool = row(page, "event:calm");
+    await hasTexts(cells(pool, "Usage"), ["2 / 5"]);
+    await see(cells(pool, "Window"), "Per hour");
+    await see(cells(pool, "Expires in"), /^59m/);
+    await card(page, "Rate limit pools").waitFor();
+    assert.doesNotMatch(await page.locator("main").innerText(), /quota/i);
+  },
+);
+
+pageTest("quotas and pools share one table, ordered by attention", {}, async (page, open) => {
+  await define("unrelated", { rates: [tokens(1000)] });
+  await cluster.event("sync", { ...hourly(2), cap_key: "crm" });
+  await cluster.launch("sync", 5);
+  await open("");
+  await hasTexts(names(page), ["cap:crm", "event:calm", "unrelated"]);
+  await hasTexts(cells(page, "Usage"), ["2 / 2", "2 / 5", "0 / 1,000 tokens"]);
+  await hasTexts(cells(page, "Queued"), ["3", "0", "0"]);
+
+  await define("spent", { rates: [{ count: 50, per_seconds: 3600 }, monthly(900)] });
+  await charge("spent", undefined, 900);
+  await cluster.api("POST", "quotas/spent/overrides", {
+    rates: [{ count: 40, per_seconds: 3600 }],
+  });
+  await hasTexts(names(page), ["spent", "cap:crm", "event:calm", "unrelated"]);
+  await hasTexts(cells(row(page, "spent"), "Usage"), ["900 / 900 tokens"]);
+  await hasTexts(cells(row(page, "spent"), "Window"), ["Per calendar month"]);
+  await see(row(page, "spent"), "Override: 40 requests per hour instead of 50");
+  await capture(page, "overview");
+
+  await button(row(page, "cap:crm"), "Reset").click();
+  await confirm(page, "Reset pool");
+  await hasTexts(cells(row(page, "cap:crm"), "Queued"), ["1"]);
+});
+
+pageTest("bookmarks of earlier home pages keep working", {}, async (page, open) => {
+  await open("?search=crm&sort=id");
+  await hasTexts(page.locator("h1"), ["Rate limit pools"]);
+  await hasTexts(names(page), ["cap:crm"]);
+  await visit(page, "?name=unrel");
+  await hasTexts(cells(page, "Quota"), ["unrelated"]);
+  await link(page, "fermata").click();
+  await hasTexts(page.locator("h1"), ["Overview"]);
+});
+
+pageTest(
+  "every tab fits a phone",
+  { viewport: { width: 375, height: 700 } },
+  async (page, open) => {
+    await open("");
+    const { x, width } = await link(page, "System").boundingBox();
+    assert(x + width <= 375);
+  },
+);
+
+pageTest("many quotas hide neither pools nor a quota in trouble", {}, async (page, open) => {
+  await Promise.all(Array.from({ length: 60 }, (_, n) => define(`q${100 + n}`, { max: 1 })));
+  await cluster.api("POST", "quotas/q159/backoff", { for_s: 600 });
+  await open("");
+  await see(row(page, "q159"), /^Paused$/);
+  await see(row(page, "spent"), /^Spent$/);
+  await row(page, "event:calm").waitFor();
+  await see(page, "The rest are under");
+});
