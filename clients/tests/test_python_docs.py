@@ -37,7 +37,7 @@ def shell(cluster, installed, tmp_path):
 
 def test_page_has_no_untested_block():
     assert not PAGE.fragments
-    files = ["app.py", "test_app.py", "permits.py", "web.py", "tasks.py", "submit.py"]
+    files = ["submit.py", "app.py", "test_app.py", "permits.py", "web.py", "tasks.py"]
     assert list(PAGE.files) == files
     assert list(PAGE.commands) == [
         "Python",
@@ -72,6 +72,7 @@ def test_permits_and_jobs(cluster, shell):
     assert cluster.used("exports") == {"requests": 3, "rows": 900 + 1 + 10}
     with shell.start("fermata worker --server w1 -- grep 42"):
         assert shell.run("python submit.py") == "succeeded\n"
+    assert cluster.api("GET", "/v1/jobs?pool=cap:salesforce")["items"]
 
 
 def test_web_handler_answers_429_or_503(cluster, shell):

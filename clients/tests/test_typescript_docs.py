@@ -35,14 +35,14 @@ def shell(cluster, installed, tmp_path):
 
 def test_page_has_no_untested_block():
     assert not PAGE.fragments
-    names = ["app", "main", "app.test", "permits", "web-handler", "submit"]
+    names = ["submit", "app", "main", "app.test", "permits", "web-handler"]
     assert list(PAGE.files) == [f"{name}.mjs" for name in names]
     assert list(PAGE.commands) == [
         "TypeScript",
+        "Submit a job",
         "Limit an OpenAI client",
         "Test your code",
         "Limit your own API",
-        "Submit a job",
     ]
 
 
@@ -87,6 +87,7 @@ def test_job_runs_on_a_worker(cluster, shell):
     with shell.start("node_modules/.bin/fermata worker --server w1 -- grep 42"):
         wait_for(lambda: cluster.api("GET", "/v1/servers")["items"], "the worker")
         assert shell.run(submit) == "succeeded\n"
+    assert cluster.api("GET", "/v1/jobs?pool=cap:salesforce")["items"]
 
 
 def test_package_readme(shell):

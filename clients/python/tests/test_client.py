@@ -45,6 +45,9 @@ def test_url_is_completed_as_in_the_cli(given, has_key, has_ca, expected):
         ("max", lambda _: Fermata().define_quota("q", per_tenant={"max": 1.5})),
         ("per_tenant", lambda _: Fermata().define_quota("q", per_tenant=2)),
         ("tenant", lambda _: Fermata().submit(tenant=42)),
+        ("limits", lambda _: Fermata().submit(limits={"type": "job", "amount": 3})),
+        (r"limits\[0\].amount", lambda _: Fermata().submit(limits=[{"type": "job", "amount": 1.5}])),
+        ("workflow", lambda _: Fermata().submit(workflow="run-1")),
         ("tenant", lambda quota: quota.permit(tenant=42)),
         ("priority", lambda quota: quota.take(priority="high")),
         ("timeout", lambda quota: quota.take(timeout="5")),
@@ -91,11 +94,11 @@ def test_rate_has_the_lengths_and_options_of_the_cli():
 def test_floats_are_sent_as_integers(node, quota):
     Fermata().define_quota("q", max=2.0)
     quota.take(cost={"a": 10.0, "b": 1.2}, priority=1.0)
-    Fermata().submit(id="j", cost={"a": 0.5})
+    Fermata().submit(id="j", cost={"a": 0.5}, limits=[{"type": "job", "rate": 1e3, "window": None}])
     assert [repr(body) for _, body in node.requests] == [
         "{'max': 2}",
         "{'cost': {'a': 10, 'b': 2}, 'priority': 1}",
-        "{'id': 'j', 'cost': {'a': 1}}",
+        "{'id': 'j', 'cost': {'a': 1}, 'limits': [{'type': 'job', 'rate': 1000}]}",
     ]
 
 

@@ -133,8 +133,8 @@ const operations = {
     return { rate: [take.ok, take.unit, take.limit, take.remaining], s: seconds(take.resetAfterMs) };
   },
   charge: (command) => fermata.quota(command.quota).charge(chargeOptions(command)),
-  submit: async ({ event, id, params, dedup_key }) =>
-    jobReply(await fermata.submit(event, { id, params, dedupKey: dedup_key })),
+  submit: async ({ event, id, params, dedup_key, limits, workflow }) =>
+    jobReply(await fermata.submit(event, { id, params, dedupKey: dedup_key, limits, workflow })),
   wait_job: async ({ id }) => jobReply(await (await fermata.job(id)).wait(current)),
   cancel_job: async ({ id }) => jobReply(await (await fermata.job(id)).cancel()),
   retry_job: async ({ id }) => jobReply(await (await fermata.job(id)).retry()),

@@ -6,7 +6,15 @@ export type { Context } from "./context";
 export type { QuotaDefinition, QuotaLimits, QuotaPlan } from "./definition";
 export { ApiError, FermataError, LeaseLost, QueueFull, QuotaTimeout, Unavailable } from "./errors";
 export type { FetchOptions } from "./fetch";
-export type { Job, SubmitOptions } from "./job";
+export type {
+  InlineLimit,
+  JobLimit,
+  QueueLimit,
+  RateLimit,
+  RetryLimit,
+  TimeLimit,
+} from "./inline-limits";
+export type { Job, SubmitOptions, WorkflowStep } from "./job";
 export type { QuotaChoice } from "./limiter";
 export type { Refusal, VendorRequest, VendorResponse } from "./messages";
 export type { Permit } from "./permit";

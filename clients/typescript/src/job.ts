@@ -1,9 +1,16 @@
 import { checkCost } from "./cost";
 import { ApiError } from "./errors";
+import { encodeLimits, type InlineLimit } from "./inline-limits";
 import { checkNames, checkNoOptions } from "./options";
 import { type Cost, jobPath, type JobResult, type JobState, type JobView } from "./protocol";
 import type { Session } from "./session";
 import { checkMs } from "./time";
+
+export interface WorkflowStep {
+  /** The ID of the workflow's job, which must not have ended. */
+  job: string;
+  node: string;
+}
 
 export interface SubmitOptions {
   /** Submitting the same job with the same ID again has no effect. Default: a random ID. */
@@ -11,6 +18,10 @@ export interface SubmitOptions {
   /** Returns the event's waiting job with this key, if there is one. Its ID differs from `id`. */
   dedupKey?: string;
   params?: object;
+  /** Each replaces the event's limit of the same type, and for `rate` of the same key. */
+  limits?: readonly InlineLimit[];
+  /** Submits the job as a step of a running workflow. */
+  workflow?: WorkflowStep;
   quota?: string;
   cost?: Cost;
   tenant?: string;
@@ -21,12 +32,11 @@ export interface SubmitOptions {
   queueTimeoutMs?: number;
 }
 
-const SUBMIT_OPTIONS = "id dedupKey params quota cost tenant priority delayMs queueTimeoutMs".split(
-  " ",
-);
+const SUBMIT_OPTIONS =
+  "id dedupKey params limits workflow quota cost tenant priority delayMs queueTimeoutMs".split(" ");
 /** The other fields of the HTTP API's launch, which are passed on. */
 const API_FIELDS =
-  "event limits targets workflow executor confirm inherit_rates lease_s delay_s queue_timeout_s dedup_key".split(
+  "event targets executor confirm inherit_rates lease_s delay_s queue_timeout_s dedup_key".split(
     " ",
   );
 
@@ -113,5 +123,6 @@ export function encodeLaunch(id: string, event: string, options: SubmitOptions) 
     id,
     event,
     cost: cost && checkCost(cost),
+    limits: encodeLimits(options.limits),
   };
 }

@@ -107,6 +107,27 @@ test("undocumented options that 0.3.0 accepted still work", async (t) => {
   assert.equal(cluster.bodies("/v1/quotas/q")[0].revision, 3);
 });
 
+test("limits accept camel case and the API's names, but not both", async (t) => {
+  const cluster = await node(t);
+  const fermata = new Fermata(cluster.url);
+  const limits = [
+    { type: "job", cap_key: "crm" },
+    { type: "rate", key: "mail", count: 1, per_seconds: 60 },
+  ];
+  const camelCase = [
+    { type: "job", capKey: "crm" },
+    { type: "rate", key: "mail", count: 1, perSeconds: 60 },
+  ].map(Object.freeze);
+  await fermata.submit("e", { limits });
+  await fermata.submit("e", { limits: camelCase });
+  assert.deepEqual(
+    cluster.bodies("/v1/jobs").map((body) => body.limits),
+    [limits, limits],
+  );
+  const both = [{ type: "job", capKey: "a", cap_key: "b" }];
+  await assert.rejects(fermata.submit("e", { limits: both }), /limits\[0\].*capKey and cap_key/);
+});
+
 test("option of the wrong type warns once", async (t) => {
   const { url } = await node(t);
   const warnings = [];

@@ -4,7 +4,8 @@ from . import presets
 from ._client import AsyncFermata, Fermata
 from ._errors import ApiError, FermataError, LeaseLost, QueueFull, QuotaTimeout, Unavailable
 from ._fencing import FencingToken
-from ._job import AsyncJob, Job
+from ._inline_limits import InlineLimit, JobLimit, QueueLimit, RateLimit, RetryLimit, TimeLimit
+from ._job import AsyncJob, Job, WorkflowStep
 from ._permit import AsyncPermit, Permit
 from ._quota import AsyncQuota, Quota
 from ._takes import TakeResult
@@ -21,21 +22,28 @@ __all__ = [
     "FencingToken",
     "Fermata",
     "FermataError",
+    "InlineLimit",
     "Job",
+    "JobLimit",
     "LeaseLost",
     "Limit",
     "ModelUsage",
     "Permit",
     "Preset",
     "QueueFull",
+    "QueueLimit",
     "Quota",
     "QuotaCounts",
     "QuotaTimeout",
+    "RateLimit",
     "Reason",
+    "RetryLimit",
     "Spending",
     "TakeResult",
     "TenantStatus",
+    "TimeLimit",
     "Unavailable",
     "UsageCounts",
+    "WorkflowStep",
     "presets",
 ]

@@ -9,6 +9,7 @@ from . import _declared
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._errors import ApiError, Unavailable
+from ._inline_limits import InlineLimit, encode_limits
 from ._options import Options
 from ._runtime import loop, now, wait_until
 from ._strict import strict
@@ -17,12 +18,22 @@ from ._strict import strict
 WATCH_MIN_S = 0.95
 
 
+class WorkflowStep(TypedDict):
+    job: str
+    """The ID of the workflow's job, which must not have ended."""
+    node: str
+
+
 class SubmitOptions(TypedDict, total=False):
     id: str
     """Makes it safe to repeat the submission. The default is a random one."""
     dedup_key: str | None
     """Returns the event's waiting job with this key, if there is one. Its ID then differs from `id`."""
     params: Mapping[str, Any]
+    limits: Sequence[InlineLimit] | None
+    """Each replaces the event's limit of the same type, and for `rate` of the same key."""
+    workflow: WorkflowStep | None
+    """Submits the job as a step of a running workflow."""
     quota: str
     cost: Mapping[str, float]
     tenant: str | None
@@ -34,12 +45,22 @@ class SubmitOptions(TypedDict, total=False):
     """Aborts the job if it has not started this many seconds after it is due."""
 
 
+def _encode_step(step: object) -> Json:
+    if not isinstance(step, Mapping):
+        raise TypeError(f'workflow: expected a mapping with "job" and "node", got {step!r}')
+    return dict(step)
+
+
 async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) -> Json:
     body: Json = {"id": loop().new_id()} | present(event=event, **options)
     checked = Options("", options.get("cost"), options.get("tenant"), options.get("priority")).in_context()
     body |= present(
         cost=checked.cost if "cost" in body else None, tenant=checked.tenant, priority=checked.priority
     )
+    if "limits" in body:
+        body["limits"] = encode_limits(body["limits"])
+    if "workflow" in body:
+        body["workflow"] = _encode_step(body["workflow"])
     for name in ("delay", "queue_timeout"):
         if name in body:
             body[f"{name}_s"] = math.ceil(body.pop(name))
