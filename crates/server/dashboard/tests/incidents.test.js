@@ -110,8 +110,9 @@ pageTest(
     }
     await cluster.launch("summarize", 1, { id: "last", tenant: "zeta", cost });
 
-    await open("quotas");
-    await link(page, "Show pools").click();
+    await open("");
+    await see(row(page, "cap:vendor"), /^Waiting$/);
+    await link(page, "Pools").click();
     await see(row(page, "rate:llm"), "29,700 / 30,000");
     await see(row(page, "rate:llm"), /^Waiting$/);
     const pool = row(page, "cap:vendor");

@@ -234,7 +234,10 @@ pageTest(
     await gone(skipped);
     await button(page, "Reset all windows").click();
     await see(page, "may start at once");
+    // Without a quota, the request must be one that older formats accept.
+    const reset = page.waitForRequest((request) => request.method() === "DELETE");
     await confirm(page, "Reset all windows");
+    assert.match((await reset).url(), /\/v1\/windows$/);
     await assert.rejects(cluster.api("GET", "windows/event:skip"), /unknown_window/);
     await visit(page, "system/settings");
     await field(page, "Retention (seconds)").fill("7200");

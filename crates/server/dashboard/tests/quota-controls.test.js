@@ -15,7 +15,7 @@ import {
   visit,
 } from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
-import { cluster, hasTexts, pageTest } from "./harness/fixture.js";
+import { cluster, hasTexts, hourly, pageTest } from "./harness/fixture.js";
 import { charge, define, monthly, permit, showsNoIds, tokens } from "./harness/quotas.js";
 
 const LLM = { max: 20, rates: [{ count: 500, per_seconds: 60 }, tokens(90_000, 60), monthly(5e7)] };
@@ -251,6 +251,19 @@ pageTest("the controls of pools lead to a quota's own dialogs", {}, async (page,
   await visit(page, "pools/cap:idle");
   await see(page.locator("h1"), /^idle$/);
   await opens(page, "Override", "Now 90,000");
+});
+
+pageTest("resetting all windows keeps the budgets", {}, async (page, open) => {
+  await define("kept", { rates: [tokens(1000), monthly(9000)] });
+  await charge("kept", "acme", 70);
+  await cluster.event("inline", hourly(1));
+  await cluster.launch("inline");
+  await open("system");
+  await button(page, "Reset all windows").click();
+  await see(page, "Quotas keep their budgets");
+  await confirm(page, "Reset all windows");
+  assert.deepEqual(await rates("kept", "used"), [0, 70]);
+  await assert.rejects(cluster.api("GET", "windows/event:inline"), /unknown_window/);
 });
 
 pageTest("max and the first rate are listed and cleared alone", {}, async (page, open) => {

@@ -14,6 +14,22 @@ function load(name) {
 const { isDollars, parseCount, parseDollars } = await load("count");
 const { dollars, dollarsInput } = await load("money");
 const { periodStart } = await load("calendar");
+const { lengthInput, parseLength } = await load("length");
+
+test("window lengths take units, and are shown exactly", () => {
+  for (const [count, shown, ...texts] of [
+    [10, "10 s", "10", "10s", " Per 10 seconds "],
+    [90, "90 s", "90 sec"],
+    [300, "5 min", "5m"],
+    [7200, "2 h", "2 hours"],
+    [604_800, "7 d", "7 days"],
+  ]) {
+    assert.equal(lengthInput(count), shown);
+    for (const text of [shown, ...texts]) assert.deepEqual(parseLength(text), { count }, text);
+  }
+  for (const text of ["", "s", "-1", "1.5h", "10 ms", "1 month"])
+    assert.match(parseLength(text).problem, /not a length/, text);
+});
 
 test("counts take groups and suffixes", () => {
   for (const [count, ...texts] of [

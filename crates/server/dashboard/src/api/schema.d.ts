@@ -1883,6 +1883,11 @@ export interface components {
             /** @description The responding node's certificate and CA, and the certificates that its peers present. */
             certificates?: components["schemas"]["CertificateView"][];
             invariant_violations?: components["schemas"]["InvariantViolations"] | null;
+            /**
+             * @description The last 20 changes of leader that the responding node has applied, newest first. Recorded from
+             *     format 6.
+             */
+            leader_changes?: components["schemas"]["LeaderChange"][];
             network?: components["schemas"]["NetworkView"] | null;
             /** @description The faults that degrade the cluster although its nodes respond. */
             problems?: components["schemas"]["ClusterProblem"][];
@@ -2945,6 +2950,31 @@ export interface components {
             term: number;
             /** @description Its advertised client URL. */
             url: string;
+        };
+        /** @description A node took over as the leader. */
+        LeaderChange: {
+            /** @description When it took over. */
+            at: components["schemas"]["Timestamp"];
+            /**
+             * Format: int64
+             * @description Its node ID, if known.
+             */
+            leader?: number | null;
+            /**
+             * Format: int64
+             * @description How many of their starts were returned to a window.
+             */
+            refunded: number;
+            /**
+             * Format: int64
+             * @description The jobs that were starting, and went back to their queues.
+             */
+            requeued: number;
+            /**
+             * Format: int64
+             * @description Its term.
+             */
+            term: number;
         };
         /** @description One node's view of leadership. */
         LeaderView: {
@@ -4445,6 +4475,16 @@ export interface components {
              * @description The attempt.
              */
             attempt: number;
+        };
+        /** @description The full response to `GET /v1/stats`. */
+        Statistics: components["schemas"]["StatsView"] & {
+            /**
+             * @description Unconfirmed starts that were returned to a window, by cause: `takeover`, `start_timeout`,
+             *     `server_offline`, `server_draining` or `ended`. More may be added. Counted from format 6.
+             */
+            refunded?: {
+                [key: string]: number;
+            };
         };
         /** @description Counters since the last reset, and current job counts. */
         StatsView: {
@@ -9266,7 +9306,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["StatsView"];
+                    "application/json": components["schemas"]["Statistics"];
                 };
             };
             307: components["responses"]["Status307"];
@@ -9527,6 +9567,8 @@ export interface operations {
     reset_windows: {
         parameters: {
             query?: {
+                /** @description Keeps the quotas' rates of a day or longer. Needs format 6. */
+                keep_budgets?: boolean;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
             };

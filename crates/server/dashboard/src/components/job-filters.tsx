@@ -59,6 +59,10 @@ export function useJobFilter() {
 
 export type JobFilter = ReturnType<typeof useJobFilter>;
 
+/** The server rejects such a range. */
+export const isReversed = ({ since, until }: Pick<JobFilter, "since" | "until">) =>
+  Boolean(since && until && since >= until);
+
 type Choices = [value: string, label: string][];
 
 function Select(props: {

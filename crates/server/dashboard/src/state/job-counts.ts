@@ -24,15 +24,19 @@ async function countList(path: string, states: string[]): Promise<Counts | undef
   return { ...Object.fromEntries(states.map((it) => [it, inState(it)])), all: items.length };
 }
 
-export function useJobCounts(filter: Record<string, string | undefined>, states: string[]) {
-  const isWholeCluster = useReadsAll() && !Object.values(filter).some(Boolean);
+/** Counts nothing if `filter` is absent. */
+export function useJobCounts(
+  filter: Record<string, string | undefined> | undefined,
+  states: string[],
+) {
+  const isWholeCluster = useReadsAll() && !Object.values(filter ?? {}).some(Boolean);
   async function load(path: string) {
     const totals = isWholeCluster ? await countCluster() : undefined;
     if ((totals?.all ?? 0) > LISTED_MAX) return totals;
     return (await countList(path, states)) ?? totals;
   }
   const { data, error } = usePoll(
-    withQuery("jobs", { ...byPool(filter), limit: LISTED_MAX }),
+    filter && withQuery("jobs", { ...byPool(filter), limit: LISTED_MAX }),
     load,
   );
   return error ? undefined : data;

@@ -1,9 +1,9 @@
 import { request, resource, withQuery } from "../api/http";
-import type { Cluster, ClusterNode, Server } from "../api/types";
+import type { Cluster, ClusterNode, LeaderChange, Server } from "../api/types";
 import { Confirm } from "../components/dialog";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { byId, type Column, PagedTable, Table } from "../components/table";
-import { Ago, Badge, type Tone, Usage } from "../components/values";
+import { Ago, Badge, Time, type Tone, Usage } from "../components/values";
 import { number, words } from "../format";
 import { usePoll } from "../state/poll";
 import { useIsAdmin } from "../state/session";
@@ -44,6 +44,44 @@ const NODE_ACTIONS: Column<ClusterNode> = {
       </Confirm>
     ),
 };
+
+const CHANGE_COLUMNS: Column<LeaderChange>[] = [
+  {
+    title: "Time",
+    cell: ({ at }) => (
+      <>
+        <Time at={at} />
+        <small>
+          <Ago at={at} />
+        </small>
+      </>
+    ),
+  },
+  { title: "New leader", cell: ({ leader }) => (leader == null ? "Unknown" : `Node ${leader}`) },
+  { title: "Term", kind: "numeric", cell: ({ term }) => number(term) },
+  { title: "Jobs requeued", kind: "numeric", cell: ({ requeued }) => number(requeued) },
+  { title: "Starts refunded", kind: "numeric", cell: ({ refunded }) => number(refunded) },
+];
+
+function LeaderChanges({ changes = [] }: { changes?: LeaderChange[] }) {
+  return (
+    <div class="short">
+      <Card
+        title="Changes of leader"
+        aside="A new leader requeues the jobs that were starting, and refunds their starts"
+      >
+        <Table
+          rows={changes}
+          rowKey={({ at, term }) => `${term} ${at}`}
+          columns={CHANGE_COLUMNS}
+          empty={
+            <p class="body muted">None recorded. A cluster records them from state format 6.</p>
+          }
+        />
+      </Card>
+    </div>
+  );
+}
 
 function serverStatus({ draining, enabled, online }: Server) {
   if (draining && online) return <Badge tone="warn">Draining</Badge>;
@@ -148,6 +186,7 @@ export function ClusterView() {
               columns={[...NODE_COLUMNS, admin && NODE_ACTIONS]}
             />
           </Card>
+          <LeaderChanges changes={cluster.data.leader_changes} />
         </>
       )}
       <Card title="Servers">

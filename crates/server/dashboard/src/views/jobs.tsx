@@ -4,7 +4,13 @@ import { type Query, withQuery } from "../api/http";
 import type { Job } from "../api/types";
 import { DialogButton } from "../components/dialog";
 import { FailureGroups } from "../components/failures";
-import { type JobFilter, JobFilters, UNFINISHED, useJobFilter } from "../components/job-filters";
+import {
+  isReversed,
+  type JobFilter,
+  JobFilters,
+  UNFINISHED,
+  useJobFilter,
+} from "../components/job-filters";
 import { JobTabs } from "../components/job-tabs";
 import { Empty, LoadState, PageHeader } from "../components/layout";
 import { byId, type Column, PAGE_SIZE, PagedTable, Pager, Table } from "../components/table";
@@ -196,8 +202,8 @@ function Groups({
 
 export function JobsView() {
   const query = useJobFilter();
-  const { state, since, until } = query;
-  const reversed = since && until && since >= until;
+  const { state } = query;
+  const reversed = isReversed(query);
   // Behind a large backlog, the jobs that run or start next are the old ones.
   const order =
     route.use().query.order ?? (state && UNFINISHED.includes(state) ? "oldest" : "newest");

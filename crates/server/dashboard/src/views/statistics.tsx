@@ -9,6 +9,15 @@ import { useStream } from "../state/stream";
 
 type Counter = [label: string, count: number, tone: Tone];
 
+/** The server may send further causes. */
+const REFUND_CAUSES: Record<string, string> = {
+  takeover: "Change of leader",
+  start_timeout: "Start timeout",
+  server_offline: "Worker offline",
+  server_draining: "Worker draining",
+  ended: "Ended while starting",
+};
+
 const sum = (counters: Counter[]) => counters.reduce((total, [, count]) => total + count, 0);
 
 function Breakdown({ title, counters }: { title: string; counters: Counter[] }) {
@@ -34,6 +43,9 @@ export function StatisticsView() {
   const aborted = Object.entries(stats.aborted)
     .filter(([, count]) => count)
     .map(([reason, count]): Counter => [`Aborted: ${words(reason).toLowerCase()}`, count, "warn"]);
+  const refunded = Object.entries(stats.refunded ?? {})
+    .filter(([, count]) => count)
+    .map(([cause, count]): Counter => [REFUND_CAUSES[cause] ?? words(cause), count, "info"]);
   return (
     <>
       <div class="tiles">
@@ -42,6 +54,7 @@ export function StatisticsView() {
         </Tile>
         <Tile label="Started" value={stats.started}>
           {number(stats.put_back)} requeued
+          {stats.refunded && ` · ${number(sum(refunded))} refunded`}
         </Tile>
         <Tile label="Completed" value={stats.succeeded + stats.failed}>
           {number(stats.failed)} failed
@@ -65,6 +78,7 @@ export function StatisticsView() {
             ["Skipped", stats.rates.skipped, "warn"],
           ]}
         />
+        {refunded.length > 0 && <Breakdown title="Refunded starts" counters={refunded} />}
       </div>
       <div class="page-header">
         <p class="muted">
