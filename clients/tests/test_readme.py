@@ -84,14 +84,49 @@ def test_cluster_curl_and_sdk(terminal, run):
 
 def test_chaos_script(run):
     output = run(blocks("README.md", "sh")[-1])
-    (verdict,) = blocks("docs/failover.md", "text")
+    verdict = blocks("docs/failover.md", "text")[-1]
     assert "result  kill-leader passed" in output
     assert set(re.findall("^ok .*", verdict, re.MULTILINE)) < set(output.splitlines())
 
 
 def test_failover_by_hand(terminal, run):
-    start, fail, finish, _ = blocks("docs/failover.md", "sh")
+    start, fill, kill, record, stop, restart, destroy, _ = blocks("docs/failover.md", "sh")
+    log, saved, _ = blocks("docs/failover.md", "text")
+    # The reader stays in one shell. `fermata` is on this one's PATH already.
+    (export,) = re.findall("^export FERMATA_URL=.*\n", start, re.MULTILINE)
+
+    def type_in(block):
+        return run(export + block)
+
+    def query(arguments):
+        return json.loads(type_in(f"fermata {arguments} --output json"))
+
+    def assert_window_is_full(output):
+        assert re.search("^cap:crm .* 3/3 starts", output, re.MULTILINE), output
+        assert query("job show fourth")["state"] == "queued"
+
     run(start)
-    assert terminal.used("mail") == [1]
-    assert "429 Too Many Requests" in run(fail)
-    assert f"node 1 is listening on {terminal.env['FERMATA_URL']}" in run(finish)
+    # On a busy machine, another node may have been elected.
+    type_in("fermata cluster transfer --to 1")
+    assert_window_is_full(type_in(fill))
+    assert query("quota list")["items"] == []
+    third = query("job show third")
+    assert (third["state"], third["attempt"], third["lease_s"]) == ("starting", 1, 86_400)
+
+    assert_window_is_full(type_in(kill))
+    assert [line["text"] for line in query("job show third")["meta"]][:4] == log.splitlines()
+    type_in(record)
+    assert query("stats")["refunded"]["takeover"] >= 1
+    changes = query("cluster status")["leader_changes"]
+    assert any(change["leader"] != 1 and change["refunded"] == 1 for change in changes)
+
+    attempt = query("job show third")["attempt"]
+    stopped = type_in(stop)
+    assert "saved the recovery state" in stopped
+    assert re.search("^snapshots +up to entry", stopped, re.MULTILINE)
+    assert saved in stopped
+
+    restarted = type_in(restart)
+    assert_window_is_full(restarted)
+    assert f"attempt {attempt} refunded: 1 start to cap:crm, which now counts 2" in restarted
+    type_in(destroy)
