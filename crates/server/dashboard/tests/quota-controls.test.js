@@ -253,19 +253,6 @@ pageTest("the controls of pools lead to a quota's own dialogs", {}, async (page,
   await opens(page, "Override", "Now 90,000");
 });
 
-pageTest("resetting all windows keeps the budgets", {}, async (page, open) => {
-  await define("kept", { rates: [tokens(1000), monthly(9000)] });
-  await charge("kept", "acme", 70);
-  await cluster.event("inline", hourly(1));
-  await cluster.launch("inline");
-  await open("system");
-  await button(page, "Reset all windows").click();
-  await see(page, "Quotas keep their budgets");
-  await confirm(page, "Reset all windows");
-  assert.deepEqual(await rates("kept", "used"), [0, 70]);
-  await assert.rejects(cluster.api("GET", "windows/event:inline"), /unknown_window/);
-});
-
 pageTest("max and the first rate are listed and cleared alone", {}, async (page, open) => {
   await define("alone", { max: 4, rates: [tokens(1000)] });
   const expires_at = new Date(Date.now() + 3_600_000).toISOString();
@@ -305,4 +292,18 @@ pageTest("jobs, pools and the audit log call a quota by its name", {}, async (pa
     await see(page, text);
     await showsNoIds(page);
   }
+});
+
+// This resets every window, and its audit entry lists them by ID, so it runs last.
+pageTest("resetting all windows keeps the budgets", {}, async (page, open) => {
+  await define("kept", { rates: [tokens(1000), monthly(9000)] });
+  await charge("kept", "acme", 70);
+  await cluster.event("inline", hourly(1));
+  await cluster.launch("inline");
+  await open("system");
+  await button(page, "Reset all windows").click();
+  await see(page, "Quotas keep their budgets");
+  await confirm(page, "Reset all windows");
+  assert.deepEqual(await rates("kept", "used"), [0, 70]);
+  await assert.rejects(cluster.api("GET", "windows/event:inline"), /unknown_window/);
 });

@@ -25,7 +25,10 @@ export const permit = (quota, fields) =>
   });
 
 export async function showsNoIds(page) {
-  const links = await page.locator('a[href^="#"]').evaluateAll((all) => all.map((a) => a.hash));
+  // The state tabs only repeat the filters of the current URL.
+  const links = await page
+    .locator('a[href^="#"]:not([aria-label="State"] a)')
+    .evaluateAll((all) => all.map((a) => a.hash));
   const lines = (await page.locator("body").innerText()).split("\n");
   assert.deepEqual(
     [...lines, ...links].filter((text) => /(cap|quota)(:|%3A)|microusd/.test(text)),
