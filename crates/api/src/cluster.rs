@@ -55,6 +55,10 @@ pub struct ClusterStatus {
     /// The faults that degrade the cluster although its nodes respond.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<ClusterProblem>,
+    /// The last 20 changes of leader that the responding node has applied, newest first. Recorded from
+    /// format 6.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub leader_changes: Vec<LeaderChange>,
 }
 
 impl ClusterStatus {
@@ -68,6 +72,38 @@ impl ClusterStatus {
             security_warnings: Vec::new(),
             invariant_violations: None,
             problems: Vec::new(),
+            leader_changes: Vec::new(),
+        }
+    }
+}
+
+/// A node took over as the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct LeaderChange {
+    /// When it took over.
+    pub at: Timestamp,
+    /// Its term.
+    pub term: u64,
+    /// Its node ID, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<u64>,
+    /// The jobs that were starting, and went back to their queues.
+    pub requeued: u64,
+    /// How many of their starts were returned to a window.
+    pub refunded: u64,
+}
+
+impl LeaderChange {
+    /// A change that found no job starting.
+    #[must_use]
+    pub fn new(at: Timestamp, term: u64, leader: Option<u64>) -> Self {
+        Self {
+            at,
+            term,
+            leader,
+            requeued: 0,
+            refunded: 0,
         }
     }
 }

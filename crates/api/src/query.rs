@@ -39,6 +39,22 @@ pub struct CallQuery {
     pub redirect: Option<bool>,
 }
 
+/// The query of `DELETE /v1/windows`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ResetQuery {
+    /// Keeps the quotas' rates of a day or longer. Needs format 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_budgets: Option<bool>,
+    /// Has no effect on this route.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    /// Makes a follower redirect to the leader with 307 instead of forwarding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
+}
+
 /// The read consistency.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]

@@ -33,6 +33,27 @@ pub struct StatsView {
     pub rates: RateOutcomes,
 }
 
+/// The full response to `GET /v1/stats`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Statistics {
+    /// The job counts and the other counters.
+    #[serde(flatten)]
+    pub totals: StatsView,
+    /// Unconfirmed starts that were returned to a window, by cause: `takeover`, `start_timeout`,
+    /// `server_offline`, `server_draining` or `ended`. More may be added. Counted from format 6.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub refunded: BTreeMap<String, u64>,
+}
+
+impl Statistics {
+    /// Combines the parts of the response.
+    #[must_use]
+    pub fn new(totals: StatsView, refunded: BTreeMap<String, u64>) -> Self {
+        Self { totals, refunded }
+    }
+}
+
 /// Current jobs, by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobCounts {

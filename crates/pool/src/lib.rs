@@ -79,7 +79,7 @@ pub use explain::{batch_dry_run as rehearsal, outlook, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
     access, attribute, audit, format, id, job, job_spec, job_spec as terms, ledger, limits, memory,
-    outcome, queue, quota, rerun, scope, series, server, session, time, trace, window,
+    outcome, queue, quota, refund, rerun, scope, series, server, session, time, trace, window,
 };
 
 /// The replicated state, its header and its stored definitions.
@@ -104,6 +104,7 @@ pub mod command {
 pub mod condition {
     pub use crate::explain::limits::{LimitView, Measure};
     pub use crate::explain::reason::{Cause, Reason};
+    pub use crate::model::reached_limit::{Allowance, ReachedLimit};
 }
 
 /// Named quotas and their calendars.

@@ -62,7 +62,7 @@ pub use crate::node::replica::{Replica, SnapshotTaken};
 pub use crate::peer::forward::ForwardedHandler;
 pub use crate::store::data_dir::automatic_id;
 pub use crate::store::state_machine::CopyEvent;
-pub use crate::store::state_machine::spans::RATE_SPANS_TARGET;
+pub use crate::store::state_machine::spans::{RATE_SPANS_TARGET, set_remote_parent};
 // Lets callers fill in `Config` without depending on the calendar crate.
 pub use fermata_calendar::Zone;
 pub use fermata_pool::state::FORMAT_LATEST;

@@ -2,8 +2,8 @@
 
 use fermata_api::audit::{AuditEntry, AuditRecord};
 use fermata_api::cluster::{
-    CertificateView, ClusterProblem, ClusterStatus, ClusterView, InvariantViolations, MemberBody,
-    NetworkView, SecurityWarning, TransferRequest,
+    CertificateView, ClusterProblem, ClusterStatus, ClusterView, InvariantViolations, LeaderChange,
+    MemberBody, NetworkView, SecurityWarning, TransferRequest,
 };
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
@@ -63,6 +63,8 @@ impl Client {
             #[serde(default)]
             problems: Vec<ClusterProblem>,
             invariant_violations: Option<InvariantViolations>,
+            #[serde(default)]
+            leader_changes: Vec<LeaderChange>,
         }
 
         // Decoded in two parts, because `flatten` would bypass the fallbacks for unknown values.
@@ -74,12 +76,14 @@ impl Client {
             security_warnings,
             problems,
             invariant_violations,
+            leader_changes,
         } = response.value()?;
         let mut status = ClusterStatus::new(response.value()?, network);
         status.certificates = certificates;
         status.security_warnings = security_warnings;
         status.problems = problems;
         status.invariant_violations = invariant_violations;
+        status.leader_changes = leader_changes;
         Ok(status)
     }
 

@@ -2,9 +2,9 @@
 
 use fermata_api::flow::{PoolSort, PoolsQuery};
 use fermata_api::pools::{Override, OverrideView, Pool, Window};
-use fermata_api::query::{Page, PageQuery};
+use fermata_api::query::{Page, PageQuery, ResetQuery};
 use fermata_api::routes;
-use fermata_api::stats::StatsView;
+use fermata_api::stats::{Statistics, StatsView};
 use http::Method;
 
 use crate::error::ClientError;
@@ -73,6 +73,18 @@ impl Client {
         self.send(&call).await?.accepted()
     }
 
+    /// Like [`Client::reset_windows`], but keeps the quotas' rates of a day or longer.
+    ///
+    /// # Errors
+    /// As [`Client::reset_window`]. A cluster before format 6 refuses it.
+    pub async fn reset_windows_keeping_budgets(&self) -> Result<(), ClientError> {
+        let mut query = ResetQuery::default();
+        query.keep_budgets = Some(true);
+        let target = format!("{}{}", routes::WINDOWS, super::query_string(&query)?);
+        let call = ApiRequest::new(Method::DELETE, target).once_only();
+        self.send(&call).await?.accepted()
+    }
+
     /// Returns a page of overrides, by id.
     ///
     /// # Errors
@@ -115,6 +127,24 @@ impl Client {
     /// See [`ClientError`].
     pub async fn stats(&self) -> Result<StatsView, ClientError> {
         self.get(routes::STATS.to_owned()).await
+    }
+
+    /// Like [`Client::stats`], with the refunded starts.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn statistics(&self) -> Result<Statistics, ClientError> {
+        #[derive(serde::Deserialize)]
+        struct Additions {
+            #[serde(default)]
+            refunded: std::collections::BTreeMap<String, u64>,
+        }
+
+        // Decoded in two parts, because `flatten` would bypass the fallbacks for unknown values.
+        let request = ApiRequest::new(Method::GET, routes::STATS);
+        let response = self.send(&request).await?;
+        let Additions { refunded } = response.value()?;
+        Ok(Statistics::new(response.value()?, refunded))
     }
 
     /// Resets the counters.

@@ -26,6 +26,7 @@ impl Pool {
             since: self.now(),
             ..Stats::default()
         };
+        self.usage.reset_refunds();
         Outcome::Done
     }
 

@@ -20,6 +20,7 @@ use crate::model::job::JobNumber;
 use crate::model::legacy::commands::{legacy_command, upgrade};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
+use crate::model::trace::TraceContext;
 use crate::schema::tables::Tables;
 
 impl Pool {
@@ -31,13 +32,22 @@ impl Pool {
 
     /// Applies the log entry at `index`.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
+        self.apply_traced(index, entry).0
+    }
+
+    /// Like [`Pool::apply`]. Also returns the trace context of the job of each of [`Applied::checks`].
+    #[doc(hidden)]
+    pub fn apply_traced(
+        &mut self,
+        index: u64,
+        entry: &Entry,
+    ) -> (Applied, Vec<Option<TraceContext>>) {
         let mut context = ApplyContext::new(index, entry.commands.len());
-        let takes_over = matches!(entry.commands.first(), Some(Command::Takeover))
-            && entry.claim > self.header.claim;
-        let outcomes = if takes_over || entry.claim == self.header.claim {
+        let takeover = self.takeover_in(entry);
+        let outcomes = if takeover.is_some() || entry.claim == self.header.claim {
             self.advance_time(entry.stamp, &mut context);
-            if takes_over {
-                self.take_over(entry, &mut context);
+            if let Some(attributes) = takeover {
+                self.take_over(entry.claim, attributes, &mut context);
             }
             let outcomes = self.execute_all(&entry.commands, &mut context);
             self.pack_tenants();
@@ -54,13 +64,15 @@ impl Pool {
             })
         };
         self.parts_mut().into_iter().for_each(Tables::seal);
-        Applied {
+        let (checks, traces) = context.checks.into_iter().unzip();
+        let applied = Applied {
             index,
             at: self.now(),
             outcomes,
             moves: context.moves,
-            checks: context.checks,
-        }
+            checks,
+        };
+        (applied, traces)
     }
 
     /// Executes a command without advancing time, for dry runs.
@@ -306,7 +318,7 @@ impl Pool {
             Command::ServerOffline(holder) => self.server_offline(holder, context),
             Command::ServerLost(holder) => self.server_lost(holder, context),
             Command::Reset { scope } => self.reset(scope),
-            Command::ResetAll => Ok(self.reset_all()),
+            Command::ResetAll => self.reset_all(attributes),
             Command::ResetQuota(request) => self.reset_quota(request),
             Command::CreditQuota(request) => self.credit_quota(request),
             Command::CountDenials(denials) => self.count_denials(denials),

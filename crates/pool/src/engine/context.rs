@@ -5,6 +5,7 @@ use crate::engine::Pool;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Job, JobNumber, ServerNumber, State};
 use crate::model::outcome::{JobStatus, Move, Outcome, RateCheck};
+use crate::model::trace::TraceContext;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -26,7 +27,8 @@ pub(crate) struct ApplyContext {
     /// How many more jobs the search for deadlocks may visit.
     pub(crate) deadlock_budget: usize,
     pub(crate) moves: Vec<Move>,
-    pub(crate) checks: Vec<RateCheck>,
+    /// Each with the trace context of its job.
+    pub(crate) checks: Vec<(RateCheck, Option<TraceContext>)>,
     /// The spec of the job that the current command created last. All launches of a batch have the same.
     pub(crate) spec: Option<Arc<InternedSpec>>,
 }

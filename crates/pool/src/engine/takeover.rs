@@ -1,27 +1,59 @@
-//! The first entry of a new leader (S39, S41).
+//! The first entry of a new leader, which refunds the jobs that were starting (S39, S41, S177).
 
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
-use crate::model::command::Entry;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::{Claim, Command, Entry};
 use crate::model::job::RequeueCause;
+use crate::model::refund::{LeaderChange, RefundCause};
 use crate::parts::jobs::Timer;
 use alloc::vec::Vec;
 
 impl Pool {
-    /// Requeues starting jobs (S39) and restarts the leases seen by the previous leader (S41). That
-    /// includes offline servers: only the previous leader knew their last heartbeat, so their jobs
-    /// may still be running.
-    pub(super) fn take_over(&mut self, entry: &Entry, context: &mut ApplyContext) {
+    /// The attributes of the entry's takeover, if it begins with one for a newer term.
+    pub(super) fn takeover_in<'a>(&self, entry: &'a Entry) -> Option<&'a [Attribute]> {
+        let (command, attributes) = match entry.commands.first()? {
+            Command::With {
+                command,
+                attributes,
+            } if self.features().records_refunds() => (&**command, &attributes[..]),
+            command => (command, &[][..]),
+        };
+        let is_newer = entry.claim > self.header.claim;
+        (is_newer && *command == Command::Takeover).then_some(attributes)
+    }
+
+    /// Refunds and requeues the starting jobs, whose executors may never have heard of them.
+    ///
+    /// Also restarts the leases seen by the previous leader. That includes offline servers: only the
+    /// previous leader knew their last heartbeat, so their jobs may still be running.
+    pub(super) fn take_over(
+        &mut self,
+        term: Claim,
+        attributes: &[Attribute],
+        context: &mut ApplyContext,
+    ) {
         let before = self.header.takeovers;
         let now = self.now();
-        self.header.claim = entry.claim;
+        self.header.claim = term;
         self.header.takeovers += 1;
         if before == 0 {
             self.header.stats.since = now;
         }
         let starting = self.jobs.states().deadlines(Timer::Confirmation).iter();
-        for number in Vec::from_iter(starting.map(|(_, number)| *number)) {
-            self.requeue(number, RequeueCause::Takeover, context);
+        let starting = Vec::from_iter(starting.map(|(_, number)| *number));
+        let earlier_refunds = self.usage.refunds(RefundCause::Takeover);
+        for number in &starting {
+            self.requeue(*number, RequeueCause::Takeover, context);
+        }
+        if self.features().records_refunds() {
+            let change = LeaderChange {
+                at: now,
+                leader: find_attribute!(attributes, Leader).copied(),
+                requeued: starting.len() as u64,
+                refunded: self.usage.refunds(RefundCause::Takeover) - earlier_refunds,
+            };
+            self.usage.add_leader_change(term.0, change);
         }
         self.fleet.restart_leases(before, now);
         self.jobs.restart_leases(before, now);

@@ -115,7 +115,7 @@ impl Pool {
                 rewind.shift([&mut pace.spent_until, &mut pace.shared_until]);
                 pace.vendor.rewind(rewind);
             }
-            // Audit records, keys and sessions keep their dates. The other rows have none, or were
+            // Audit records, changes of leader, keys and sessions keep their dates. The other rows have none, or were
             // adjusted in place. They are listed so that a new kind of row cannot be forgotten.
             Row::Header(..)
             | Row::Event(..)
@@ -183,6 +183,8 @@ impl Pool {
             | Row::LaneMigration(..)
             | Row::Flow(..)
             | Row::Follower(..)
+            | Row::Refunds(..)
+            | Row::LeaderChange(..)
             | Row::BillingDay(..) => {}
         }
     }

@@ -157,7 +157,7 @@ impl Pool {
         let has_queue = interned.queue_limit(self.features()).is_some() || interned.names_quota;
         // A job that may time out again is not helped by a place in the queue.
         let may_time_out = find_attribute!(self.jobs.attributes(number), QueueTimeout).is_some();
-        let admits = if !may_time_out && !self.waiters_view().is_quota_queue_full(&relaunch) {
+        let admits = if !may_time_out && self.waiters_view().full_quota_queue(&relaunch).is_none() {
             forecast.admits_from(at, has_queue)
         } else {
             forecast.all_open(at)

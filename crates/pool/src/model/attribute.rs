@@ -14,8 +14,9 @@ use serde::{Deserialize, Serialize};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
-    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, LEDGER, NAMED_QUOTAS, PARENT_LIMITS,
-    QUOTA_CONTROLS, QUOTA_OPTIONS, SEPARATE_SENDERS, SHARED_CLUSTERS, VENDOR_CALLS, WORKER_CHURN,
+    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, KEPT_BUDGETS, LEDGER, NAMED_QUOTAS,
+    PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS,
+    SHARED_CLUSTERS, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
@@ -105,6 +106,10 @@ pub enum Attribute {
     UsageId(Box<str>),
     /// A charge is ignored unless its usage ID is known (S162).
     IfKnown,
+    /// The node ID of the leader that takes over (S177).
+    Leader(u64),
+    /// A reset of all windows keeps the quotas' rates of a day or longer (S179).
+    KeepBudgets,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -130,6 +135,8 @@ enum Target {
     Cancel,
     Quota,
     Assignment,
+    Takeover,
+    ResetAll,
 }
 
 impl Attribute {
@@ -137,7 +144,7 @@ impl Attribute {
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
         use Target::{
             Assignment, Backoff, Cancel, Completion, Event, Launch, NewKey, Override, Quota,
-            QuotaUse, Server, TakeBatch,
+            QuotaUse, ResetAll, Server, TakeBatch, Takeover,
         };
         match self {
             Self::Key(_) => (
@@ -191,6 +198,8 @@ impl Attribute {
             Self::UsageId(_) => ("usage_id", VENDOR_CALLS, &[Completion, QuotaUse]),
             Self::IfKnown => ("if_known", VENDOR_CALLS, &[QuotaUse]),
             Self::Force => ("force", ABANDONED_WORK, &[Cancel]),
+            Self::Leader(_) => ("leader", REFUND_RECORDS, &[Takeover]),
+            Self::KeepBudgets => ("keep_budgets", KEPT_BUDGETS, &[ResetAll]),
         }
     }
 
@@ -256,6 +265,8 @@ pub(crate) fn check_attributes(
         Command::PutQuota { .. } => Some(Target::Quota),
         Command::AssignPlan(_) => Some(Target::Assignment),
         Command::Cancel { .. } => Some(Target::Cancel),
+        Command::Takeover => Some(Target::Takeover),
+        Command::ResetAll => Some(Target::ResetAll),
         _ => None,
     };
     for (position, attribute) in attributes.iter().enumerate() {

@@ -7,6 +7,8 @@ use crate::model::command::Parent;
 use crate::model::limits::Limit;
 use crate::model::outcome::Reason;
 use crate::model::quota::Settlement;
+use crate::model::reached_limit::ReachedLimit;
+use crate::model::refund::Refund;
 use crate::model::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -396,6 +398,15 @@ pub enum Note {
     /// The nested permit was aborted, because all holders of this quota's slots wait for it (S143). Since
     /// format 5.
     Deadlock(Box<str>),
+    /// An unconfirmed start was returned to these windows (S176). Since format 6.
+    Refunded {
+        /// The attempt number.
+        attempt: u32,
+        /// The windows whose count fell.
+        windows: Box<[Refund]>,
+    },
+    /// This limit aborts the job (S178). Since format 6.
+    LimitReached(Box<ReachedLimit>),
 }
 
 /// Maximum bytes of a failure description in the meta log. The tail is kept, because commands

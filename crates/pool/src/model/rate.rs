@@ -25,7 +25,7 @@ pub struct Rate {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RateOverride {
     pub(crate) count: Option<u64>,
-    window_s: Option<u32>,
+    pub(crate) window_s: Option<u32>,
     /// Whether the count may exceed the format 1 bound of sliding windows (S68).
     is_large: bool,
     /// From format 4, a quota's override scales a bucket's burst instead of replacing it, and

@@ -2,6 +2,7 @@
 
 use crate::engine::Pool;
 use crate::model::command::Claim;
+use crate::model::refund::{LeaderChange, RefundCause};
 use crate::model::stats::Stats;
 use crate::model::time::{Instant, Stamp};
 
@@ -74,5 +75,16 @@ impl Pool {
     #[must_use]
     pub fn stats(&self) -> &Stats {
         &self.header.stats
+    }
+
+    /// How many starts were refunded for this cause since the counters were reset (S176).
+    #[must_use]
+    pub fn refunds(&self, cause: RefundCause) -> u64 {
+        self.usage.refunds(cause)
+    }
+
+    /// The recent changes of leader with the new leader's term, oldest first (S177).
+    pub fn leader_changes(&self) -> impl Iterator<Item = (u64, LeaderChange)> {
+        self.usage.leader_changes()
     }
 }

@@ -14,8 +14,8 @@ use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
     FORMAT_FIRST, LANES, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
-    QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, SEPARATE_SENDERS, SHARED_CLUSTERS,
-    SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
+    QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
+    SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, Job, JobNumber, Params, PastAttempts, ScopeNumber, ServerNumber, SpecNumber,
@@ -33,6 +33,7 @@ use crate::model::queue::{
 };
 use crate::model::quota::LaunchOptions;
 use crate::model::receipt::{Grants, Receipt};
+use crate::model::refund::{LeaderChange, RefundCause};
 use crate::model::scope::{Gate, Scope, SplitOverride};
 use crate::model::series::{
     Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
@@ -253,4 +254,8 @@ rows! {
     Flow(FlowKey, FlowState) since LANES;
     /// A head whose rank follows its flow's position (S171).
     Follower(FlowKey, JobNumber) since LANES;
+    /// How many starts were refunded for this cause since the counters were reset (S176).
+    Refunds(RefundCause, u64) since REFUND_RECORDS;
+    /// A recent change of leader, by the new leader's term (S177).
+    LeaderChange(u64, LeaderChange) since REFUND_RECORDS;
 }

@@ -1,8 +1,9 @@
-//! Entries from another leader term change nothing (S39).
+//! Entries from another leader term change nothing, and takeovers are listed (S39, S177).
 
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Launch};
 use fermata_pool::outcome::NotLeader;
+use fermata_pool::refund::LEADER_CHANGES_MAX;
 use fermata_pool::time::{Instant, Stamp};
 
 fn entry(term: u64, at_s: i64, commands: Vec<Command>) -> Entry {
@@ -49,4 +50,18 @@ fn entries_from_other_terms_change_nothing() {
     let own = pool.apply(9, &entry(3, 6, vec![launch()]));
     assert!(own.outcomes.is_ok());
     assert_ne!(pool.digest(), digest);
+}
+
+#[test]
+fn only_recent_changes_of_leader_are_kept() {
+    for (format, kept) in [(5, 0), (6, LEADER_CHANGES_MAX as u64)] {
+        let mut pool = Pool::new();
+        let raise = Command::RaiseFormat { to: format };
+        pool.apply(1, &entry(1, 0, vec![Command::Takeover, raise]));
+        for term in 2..=30 {
+            pool.apply(term, &entry(term, 0, vec![Command::Takeover]));
+        }
+        let terms = Vec::from_iter(pool.leader_changes().map(|(term, _)| term));
+        assert_eq!(terms, Vec::from_iter(31 - kept..31));
+    }
 }

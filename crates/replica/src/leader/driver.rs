@@ -24,6 +24,7 @@ use crate::format::raft::{NodeId, Proposal, Response, ServerMetrics, TypeConfig}
 use crate::model::request_error::ProposeError;
 use crate::model::status::Leadership;
 use crate::platform::time::from_us;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Entry};
 use fermata_pool::outcome::{Applied, Outcome};
 use openraft::async_runtime::WatchReceiver;
@@ -197,7 +198,12 @@ impl Driver {
             let confirmed = self.core.raft.ensure_linearizable(ReadPolicy::ReadIndex);
             if confirmed.await.is_ok() {
                 peer_status::sample_clocks(&self.core).await;
-                let mut takeover = vec![Command::Takeover];
+                let records_leader = self
+                    .core
+                    .state
+                    .read(|pool| pool.features().records_refunds());
+                let leader = records_leader.then_some(Attribute::Leader(self.core.node));
+                let mut takeover = vec![Command::Takeover.with(Vec::from_iter(leader))];
                 takeover.extend(upgrade::raise_at_takeover(&self.core));
                 if let Some(written) = self.write(claim, takeover).await
                     && let Ok(Ok(response)) = written.await

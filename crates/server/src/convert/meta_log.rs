@@ -1,25 +1,25 @@
 //! Renders the lines of a job's meta log.
 
 use fermata_api::jobs;
+use fermata_ids::amount::{number, with_unit};
 use fermata_pool::Pool;
+use fermata_pool::condition::{Allowance, ReachedLimit};
 use fermata_pool::job::{Difference, Failure, MetaLine, Note, RequeueCause};
+use fermata_pool::refund::Refund;
 
 use super::names;
 use super::to_api::time;
+use super::visibility::Visibility;
 
-/// A mismatch warning names the other job only if `is_visible` accepts its id.
-pub(super) fn line(
-    pool: &Pool,
-    line: &MetaLine,
-    is_visible: impl Fn(&str) -> bool,
-) -> jobs::MetaLine {
+/// The line names only the jobs and windows that the reader may see.
+pub(super) fn line(pool: &Pool, line: &MetaLine, visibility: &Visibility) -> jobs::MetaLine {
     jobs::MetaLine {
         at: time(line.at),
-        text: note(pool, &line.note, &is_visible),
+        text: note(pool, &line.note, visibility),
     }
 }
 
-fn note(pool: &Pool, note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
+fn note(pool: &Pool, note: &Note, visibility: &Visibility) -> String {
     match note {
         Note::Delayed => "launched with a delay".to_owned(),
         Note::Queued(why) => format!("queued: {}", why.code()),
@@ -42,7 +42,9 @@ fn note(pool: &Pool, note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
         }
         Note::Stopping(why) => format!("stop requested: {}", why.code()),
         Note::Retry { retry, due } => format!("retry {retry} is due at {due}"),
-        Note::Differs(difference) => differs(difference, is_visible),
+        Note::Differs(difference) => {
+            differs(difference, visibility.sees_job_id(pool, &difference.job))
+        }
         Note::DiffersFromQuota(it) => format!(
             "warning: {} is {} here, but quota \"{}\" applies with {}",
             it.what, it.ours, it.job, it.theirs
@@ -59,8 +61,7 @@ fn note(pool: &Pool, note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
         Note::Failed(failure) => failed(failure),
         Note::Settled(it) => {
             let unit = pool.quota_rate_of(&it.window).map_or("", |rate| &rate.unit);
-            let [charged, used] =
-                [it.charged, it.actual].map(|count| fermata_ids::amount::number(unit, count));
+            let [charged, used] = [it.charged, it.actual].map(|count| number(unit, count));
             let name = names::quota_rate(pool, &it.window);
             format!(
                 "settled {}: charged {charged}, used {used}",
@@ -71,7 +72,65 @@ fn note(pool: &Pool, note: &Note, is_visible: &dyn Fn(&str) -> bool) -> String {
             format!("warning: the completion names {window}, which this job does not use")
         }
         Note::Throttled { retry_after_s } => format!("throttled: retry after {retry_after_s} s"),
+        Note::Refunded { attempt, windows } => {
+            let visible = windows
+                .iter()
+                .filter(|refund| visibility.sees_scope(pool, &refund.window));
+            match &*Vec::from_iter(visible.map(refund)).join("; ") {
+                "" => format!("attempt {attempt} refunded"),
+                refunds => format!("attempt {attempt} refunded: {refunds}"),
+            }
+        }
+        Note::LimitReached(limit) if visibility.sees_scope(pool, &limit.id) => reached(limit),
+        Note::LimitReached(_) => "limit reached".to_owned(),
     }
+}
+
+fn refund(refund: &Refund) -> String {
+    let unit = refund.unit.as_deref();
+    format!(
+        "{} to {}, which now counts {}",
+        amount(unit, refund.units),
+        refund.window,
+        number(unit.unwrap_or_default(), refund.used)
+    )
+}
+
+fn reached(limit: &ReachedLimit) -> String {
+    let jobs = |count: u64| plural(count, "job");
+    let queued = |count: u64| plural(count, "queued job");
+    let state = match &limit.allowance {
+        Allowance::Slots(count) => format!("allows {} at once", jobs(*count)),
+        Allowance::TenantSlots(count) => format!("allows this tenant {} at once", jobs(*count)),
+        Allowance::Queue(count) => format!("allows {}", queued(*count)),
+        Allowance::TenantQueue(count) => format!("allows this tenant {}", queued(*count)),
+        Allowance::Rate {
+            count,
+            unit,
+            window_s,
+            period,
+        } => {
+            let length = period.map_or_else(|| format!("{window_s} s"), |it| it.word().to_owned());
+            format!("allows {} per {length}", amount(unit.as_deref(), *count))
+        }
+        Allowance::Backoff => "is backing off".to_owned(),
+        Allowance::Slowdown => "is slowed by the vendor's responses".to_owned(),
+    };
+    let source = if limit.is_overridden {
+        " (overridden)"
+    } else {
+        ""
+    };
+    format!("limit reached: {} {state}{source}", limit.id)
+}
+
+/// A window without a unit counts starts.
+fn amount(unit: Option<&str>, count: u64) -> String {
+    unit.map_or_else(|| plural(count, "start"), |unit| with_unit(unit, count))
+}
+
+fn plural(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 fn failed(failure: &Failure) -> String {
@@ -89,16 +148,17 @@ fn failed(failure: &Failure) -> String {
     }
 }
 
-fn differs(difference: &Difference, is_visible: &dyn Fn(&str) -> bool) -> String {
+fn differs(difference: &Difference, is_visible: bool) -> String {
     let Difference {
         what,
         ours,
         theirs,
         job,
     } = difference;
-    let job = match is_visible(job) {
-        true => format!("job {job}"),
-        false => "another job".to_owned(),
+    let job = if is_visible {
+        format!("job {job}")
+    } else {
+        "another job".to_owned()
     };
     format!("warning: {what} is {ours} here and {theirs} in {job} of the same pool")
 }

@@ -1,12 +1,13 @@
 //! Converts pools, windows, overrides and statistics to API responses.
 
 use fermata_api::pools::{self, Gate, LimitsInForce, Override, OverrideView, RateInForce, Window};
-use fermata_api::stats::{JobCounts, RateOutcomes, StatsView};
+use fermata_api::stats::{JobCounts, RateOutcomes, Statistics, StatsView};
 use fermata_pool::id::ScopeId;
 use fermata_pool::limits::Style;
 use fermata_pool::outcome::Reason;
 use fermata_pool::query::WindowUsage;
 use fermata_pool::quota::Rate;
+use fermata_pool::refund::RefundCause;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::{Pool, command, query, scope};
 
@@ -195,7 +196,19 @@ pub(crate) fn describe_overrides(pool: &Pool, name: &str) -> Option<String> {
     (!texts.is_empty()).then(|| texts.join("; "))
 }
 
-pub(crate) fn stats(pool: &Pool) -> StatsView {
+pub(crate) fn stats(pool: &Pool) -> Statistics {
+    let refunded = refunds(pool).map(|(cause, count)| (cause.to_owned(), count));
+    Statistics::new(totals(pool), refunded.collect())
+}
+
+/// The refunded starts by cause. An older format does not count them, so it has none instead of zeros.
+pub(crate) fn refunds(pool: &Pool) -> impl Iterator<Item = (&'static str, u64)> {
+    let causes = RefundCause::ALL.iter();
+    let counted = causes.filter(|_| pool.features().records_refunds());
+    counted.map(|cause| (cause.code(), pool.refunds(*cause)))
+}
+
+fn totals(pool: &Pool) -> StatsView {
     let stats = pool.stats();
     let jobs = pool.job_counts();
     StatsView {

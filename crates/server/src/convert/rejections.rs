@@ -158,14 +158,16 @@ pub(crate) fn unknown_job(id: &str) -> ProblemDetails {
     ProblemDetails::new(ErrorCode::UnknownJob, detail)
 }
 
-/// Adds a line with a skipped job's rates to its meta log. The state does not record which rate was
-/// exhausted, so the line lists each that can skip the job.
+/// Adds a line with a skipped job's rates to its meta log. Before format 6, the state does not record
+/// which rate was exhausted, so the line lists each that can skip the job.
 pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut Job) {
     if !matches!(&view.job.state, State::Ended(end) if end.result == Err(Reason::RateLimited)) {
         return;
     }
-    let has_timed_out = |line: &job::MetaLine| matches!(line.note, Note::QueueTimeout { .. });
-    if view.job.meta.iter().any(has_timed_out) {
+    let explains = |line: &job::MetaLine| {
+        matches!(line.note, Note::QueueTimeout { .. } | Note::LimitReached(_))
+    };
+    if view.job.meta.iter().any(explains) {
         return;
     }
     let rules = Rules::of(&view.terms.limits);

@@ -75,10 +75,9 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
     show_links(pool, view, &mut shown);
     if let Detail::Full(visibility) = detail {
         shown.params = view.params.and_then(params);
-        let is_visible = |job: &str| visibility.sees_job_id(pool, job);
         let lines = job.meta.iter();
         shown.meta = lines
-            .map(|it| meta_log::line(pool, it, is_visible))
+            .map(|it| meta_log::line(pool, it, visibility))
             .collect();
         super::rejections::explain_skip(view, &mut shown);
         // Computing a queue position walks a tree, so lists omit it.

@@ -6,8 +6,8 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::cluster::{
-    ClusterProblem, ClusterStatus, ClusterView, MemberBody, NetworkView, NodeView, PeerRoundTrip,
-    Role, SecurityWarning, TransferRequest, Warning, WarningCode,
+    ClusterProblem, ClusterStatus, ClusterView, LeaderChange, MemberBody, NetworkView, NodeView,
+    PeerRoundTrip, Role, SecurityWarning, TransferRequest, Warning, WarningCode,
 };
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
@@ -20,6 +20,7 @@ use http::StatusCode;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::upgrade::hold_warnings;
+use crate::convert::to_api::time;
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, OptionalJson, PathNode, Query};
@@ -200,12 +201,24 @@ impl AppState {
         response.certificates = certificates;
         response.problems = self.replica.problems().into_iter().map(problem).collect();
         response.invariant_violations = violations::summary(status.node);
+        response.leader_changes = self.replica.read(leader_changes);
         if self.replica.read(Pool::requires_keys) {
             let nodes = self.replica.nodes_with_optional_auth().await;
             response.security_warnings = nodes.into_iter().map(optional_auth).collect();
         }
         response
     }
+}
+
+fn leader_changes(pool: &Pool) -> Vec<LeaderChange> {
+    let changes = pool.leader_changes().map(|(term, stored)| {
+        let mut change = LeaderChange::new(time(stored.at), term, stored.leader);
+        (change.requeued, change.refunded) = (stored.requeued, stored.refunded);
+        change
+    });
+    let mut changes = Vec::from_iter(changes);
+    changes.reverse();
+    changes
 }
 
 fn problem(found: replica::Problem) -> ClusterProblem {

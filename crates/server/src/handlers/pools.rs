@@ -7,10 +7,11 @@ use axum::response::Response;
 use fermata_api::flow::{TenantSort, TenantsQuery};
 use fermata_api::pools::{Override, OverrideView, Window};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_api::query::{CallQuery, PageQuery};
+use fermata_api::query::{CallQuery, PageQuery, ResetQuery};
 use fermata_api::quotas::TenantView;
 use fermata_api::routes;
 use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::QUOTAS;
 use fermata_pool::id::ScopeId;
@@ -182,9 +183,11 @@ pub(crate) async fn reset_windows(
     State(app): State<AppState>,
     Extension(deadline): Extension<Deadline>,
     actor: Actor,
-    Query(CallQuery { .. }): Query<CallQuery>,
+    Query(query): Query<ResetQuery>,
 ) -> Result<Response, ApiError> {
-    app.propose_by(actor, deadline, Command::ResetAll).await?;
+    let keeps = (query.keep_budgets == Some(true)).then_some(Attribute::KeepBudgets);
+    let command = Command::ResetAll.with(Vec::from_iter(keeps));
+    app.propose_by(actor, deadline, command).await?;
     Ok(no_content())
 }
 

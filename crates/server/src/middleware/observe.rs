@@ -8,10 +8,10 @@ use std::time::Instant;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use fermata_pool::trace::TraceContext;
+use fermata_replica::set_remote_parent;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method};
-use opentelemetry::Context;
-use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt, TraceFlags, TraceId, TraceState};
+use opentelemetry::trace::TraceContextExt;
 use tracing::Span;
 use tracing::field::Empty;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
@@ -136,16 +136,8 @@ fn start_span(span: &Span, parent: Option<TraceContext>) -> Option<TraceContext>
     if span.is_disabled() {
         return None;
     }
-    if let Some(parent) = parent {
-        let remote = SpanContext::new(
-            TraceId::from_bytes(parent.trace_id),
-            SpanId::from_bytes(parent.span_id),
-            TraceFlags::new(parent.flags),
-            true,
-            TraceState::NONE,
-        );
-        span.set_parent(Context::new().with_remote_span_context(remote))
-            .ok()?;
+    if parent.is_some_and(|parent| !set_remote_parent(span, parent)) {
+        return None;
     }
     let own = span.context().span().span_context().clone();
     own.is_valid().then(|| TraceContext {

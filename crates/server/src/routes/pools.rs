@@ -3,9 +3,9 @@
 use fermata_api::flow::PoolsQuery;
 use fermata_api::incidents::{ImpactQuery, ImpactView};
 use fermata_api::pools::{Override, OverrideView, Pool, Window};
-use fermata_api::query::PageQuery;
+use fermata_api::query::{PageQuery, ResetQuery};
 use fermata_api::routes;
-use fermata_api::stats::StatsView;
+use fermata_api::stats::Statistics;
 use serde_json::{Value, json};
 
 use super::route::{Route, delete, get, put};
@@ -39,7 +39,7 @@ pub(super) fn routes() -> Vec<Route> {
         delete(routes::WINDOWS, Admin, pools::reset_windows).describe(
             "reset_windows",
             "Reset all windows",
-            |it| it.no_content(),
+            |it| it.query(inline::<ResetQuery>).no_content(),
         ),
         get(routes::WINDOW, Viewer, pools::get_window)
             .filtered()
@@ -79,7 +79,7 @@ pub(super) fn routes() -> Vec<Route> {
             |it| it.scope_id().no_content(),
         ),
         get(routes::STATS, Viewer, pools::stats).describe("get_stats", "Get the counters", |it| {
-            it.ok(&[of::<StatsView>])
+            it.ok(&[of::<Statistics>])
         }),
         delete(routes::STATS, Admin, pools::reset_stats).describe(
             "reset_stats",

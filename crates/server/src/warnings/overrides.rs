@@ -3,7 +3,8 @@
 use fermata_api::incidents::{ImpactQuery, ImpactView};
 use fermata_pool::Pool;
 use fermata_pool::condition::Cause;
-use fermata_pool::id::is_bucket_name;
+use fermata_pool::id::{ScopeId, is_bucket_name};
+use fermata_pool::limits::Style;
 use fermata_pool::named_quota::QuotaRate;
 use fermata_pool::outlook::Stall;
 use fermata_pool::time::Instant;
@@ -20,16 +21,41 @@ pub(crate) fn warnings(
     at: Instant,
 ) -> Vec<String> {
     let sets_rate = proposed.count.is_some() || proposed.window_s.is_some();
-    let lacks_rate = (sets_rate && impact.in_use && !impact.has_rate).then(|| {
-        format!("{id} has no rate, so a count or window has no effect; override its amount")
-    });
+    let lacks_rate = (sets_rate && impact.in_use && !impact.has_rate).then(|| no_rate(pool, id));
     let ineffective = lacks_rate.or_else(|| cannot_help(pool, id, proposed, at));
     wrong_id(id, impact)
         .into_iter()
         .chain(first_rate_only(pool, id).filter(|_| sets_rate))
         .chain(ineffective)
+        .chain(forgotten_count(pool, id, proposed, at))
         .chain(low_budget(pool, id, impact, proposed))
         .collect()
+}
+
+fn no_rate(pool: &Pool, id: &str) -> String {
+    let event = ScopeId::parse(id).and_then(|scope| pool.event(scope.event()?));
+    let scopes = event.map_or_else(Vec::new, |event| pool.scopes_of_event(event.definition));
+    let buckets = scopes.iter().map(|(name, _)| name.as_str());
+    let buckets = Vec::from_iter(buckets.filter(|name| is_bucket_name(name))).join(" or ");
+    let other = if buckets.is_empty() {
+        "its amount"
+    } else {
+        &buckets
+    };
+    format!("{id} has no rate, so a count or window has no effect; override {other}")
+}
+
+/// A fixed window that gets a shorter length ends early, and nothing remembers its count afterwards.
+fn forgotten_count(pool: &Pool, id: &str, proposed: &ImpactQuery, at: Instant) -> Option<String> {
+    let usage = pool.window_usage(id, at)?;
+    let (own_s, new_s) = (usage.rate.window_s, proposed.window_s?);
+    (usage.rate.style == Style::Fixed && usage.count > 0 && new_s < u64::from(own_s)).then(|| {
+        format!(
+            "the open window of {own_s} s now ends within {new_s} s, and its count of {} with it, so \
+             the full rate is available when this override ends; override only the count to keep a window",
+            usage.count
+        )
+    })
 }
 
 fn first_rate_only(pool: &Pool, id: &str) -> Option<String> {

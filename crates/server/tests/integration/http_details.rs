@@ -145,7 +145,7 @@ async fn a_skipped_job_names_its_rate_and_the_headers_agree() {
     assert_eq!(skipped.header("ratelimit"), Some(expected.as_str()));
     assert_eq!(
         skipped.json()["job"]["meta"][0]["text"],
-        "skipped by a rate; the job is limited by rate:mail (5 per 60 s)"
+        "limit reached: rate:mail allows 5 starts per 60 s"
     );
 }
 

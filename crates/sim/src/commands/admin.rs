@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Settings};
-use fermata_pool::format::TIME_CHANGES;
+use fermata_pool::format::{FORMAT_LATEST, TIME_CHANGES};
 use fermata_pool::named_quota::{Quota, QuotaUse};
 use fermata_pool::time::Instant;
 use sha2::{Digest, Sha256};
@@ -56,6 +56,10 @@ pub(super) async fn run(client: Client) {
             0 => lend_quota(&client).await,
             1 => change_settings(&client).await,
             2 => {
+                if client.has_format(FORMAT_LATEST) {
+                    let reset = Command::ResetAll.with(vec![Attribute::KeepBudgets]);
+                    client.commit_audited(reset).await;
+                }
                 client.commit_audited(Command::ResetAll).await;
                 client.commit_audited(Command::ResetStats).await;
             }

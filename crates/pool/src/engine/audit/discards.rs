@@ -72,23 +72,18 @@ impl Pool {
         })
     }
 
-    pub(super) fn discards_of_all(&self) -> Discards {
+    pub(super) fn discards_of_all(&self, keeps_budgets: bool) -> Discards {
         let now = self.now();
         let used = self.windows.iter().filter_map(|(number, scope)| {
             Some((self.windows.read(number, now)?.used(now), &*scope.name))
         });
-        let mut used = Vec::from_iter(used);
+        let is_kept = |id| keeps_budgets && self.is_long_rate(id);
+        let mut used = Vec::from_iter(used.filter(|(_, id)| !is_kept(id)));
         used.sort_unstable();
         let largest = used.into_iter().rev().take(LISTED_MAX);
         Discards {
             amounts: largest.map(|(used, id)| (id.into(), used)).collect(),
             ..Discards::default()
         }
-    }
-
-    fn used_of(&self, id: &str) -> u64 {
-        self.gates()
-            .read_named(id, self.now())
-            .map_or(0, |window| window.used(self.now()))
     }
 }

@@ -164,7 +164,7 @@ impl Pool {
             .then(|| (Action::BackOff, scope.into(), Change::BackOff(old, until)))
     }
 
-    fn reset_change(&self, command: &Command) -> Option<Audited<'_>> {
+    fn reset_change(&self, command: &Command, attributes: &[Attribute]) -> Option<Audited<'_>> {
         let (action, target) = match command {
             Command::Reset { scope } => (Action::Reset, scope.clone()),
             Command::ResetQuota(request) => (Action::Reset, pool_of(&request.quota).into()),
@@ -174,7 +174,9 @@ impl Pool {
             _ if !self.features().audits_discards() => Change::Reset,
             Command::Reset { scope } => Change::Discard(self.discards_of_scope(scope)),
             Command::ResetQuota(request) => Change::Discard(self.discards_of_quota(request)?),
-            _ => Change::Discard(self.discards_of_all()),
+            _ => {
+                Change::Discard(self.discards_of_all(attributes.contains(&Attribute::KeepBudgets)))
+            }
         };
         Some((action, target, change))
     }
@@ -245,7 +247,7 @@ impl Pool {
             Command::DeleteOverride { scope } => self.override_change(scope, None),
             Command::ClearBackoff { scope } => self.backoff_change(scope),
             Command::Reset { .. } | Command::ResetAll | Command::ResetQuota(_) => {
-                self.reset_change(command)?
+                self.reset_change(command, attributes)?
             }
             Command::SetTime(change) => self.time_change(change),
             Command::ResetStats => (Action::ResetStats, "".into(), Change::Reset),

@@ -28,6 +28,7 @@ impl Pool {
             }
             Decision::Abort(reason) => {
                 self.count_skipped(job, reason, context);
+                self.log_reached_limit(job, reason);
                 self.end(job.number(), Err(reason), "".into(), context);
             }
             Decision::TimeOut(reason) => {

@@ -7,6 +7,7 @@ use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Attempt, End, Failure, JobNumber, LastAttempt, Note, State};
 use crate::model::job_spec::next_retry;
 use crate::model::outcome::Reason;
+use crate::model::refund::RefundCause;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 
@@ -29,7 +30,9 @@ impl Pool {
             (State::Queued, Some(pool)) => self.dequeue(number, pool),
             _ => {}
         }
-        let attempt = self.release(number).map(|released| released.attempt);
+        let attempt = self
+            .release(number, RefundCause::Ended)
+            .map(|released| released.attempt);
         let stop = attempt.as_ref().and_then(|attempt| attempt.stop);
         if let (Some(_), Ok(code)) = (stop, result)
             && self.features().keeps_stopped_exit_code()

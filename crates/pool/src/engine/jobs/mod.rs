@@ -8,6 +8,8 @@ mod dedup;
 mod launch;
 mod queue_timeouts;
 mod queueing;
+mod reached_limit;
+mod refund;
 mod release;
 mod reports;
 mod reruns;

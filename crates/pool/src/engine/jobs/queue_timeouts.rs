@@ -8,7 +8,6 @@ use crate::engine::context::ApplyContext;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::Note;
 use crate::model::outcome::Reason;
-use crate::model::queue_order::job_of;
 use crate::parts::gates::Applicant;
 
 impl Pool {
@@ -33,19 +32,8 @@ impl Pool {
             && let Some(job) = self.gates().applicant(number).required()
         {
             context.budget -= 1;
-            let blocker = |applicant: &Applicant| {
-                self.waiters_view()
-                    .check_gates(applicant, 0, self.now())
-                    .err()
-            };
-            let head = || {
-                blocker(
-                    &self
-                        .gates()
-                        .applicant(job_of(self.waiters_view().first_ahead(&job)?))?,
-                )
-            };
-            let reason = blocker(&job).or_else(head).map(|blocked| blocked.reason());
+            let blocker = self.waiters_view().blocker_of(&job);
+            let reason = blocker.map(|(_, blocked)| blocked.reason());
             self.time_out(&job, reason.unwrap_or(Reason::ConcurrencyLimited), context);
             self.schedule(context);
         }
@@ -56,6 +44,7 @@ impl Pool {
         let number = job.number();
         let timeout_s = find_attribute!(self.jobs.attributes(number), QueueTimeout).copied();
         let timeout_s = timeout_s.unwrap_or(0);
+        self.log_reached_limit(job, reason);
         self.dequeue(number, job.pool);
         self.jobs
             .log(number, Note::QueueTimeout { timeout_s }, self.now());

@@ -1,4 +1,4 @@
-//! Releases what an attempt holds, refunds unconfirmed starts and requeues jobs (S15, S31).
+//! Releases what an attempt holds, and requeues jobs (S15).
 //!
 //! Every transition out of `starting` or `active` goes through [`Pool::release`], which offers the
 //! freed capacity to waiting jobs.
@@ -7,12 +7,13 @@ use crate::collections::violations::Required;
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
 use crate::model::job::{JobNumber, RequeueCause};
+use crate::model::refund::RefundCause;
 use crate::parts::fleet::ServerChange;
 use crate::parts::jobs::Released;
 
 impl Pool {
     /// Frees a running job's slot and server. Refunds its rates if it never became active (S31).
-    pub(super) fn release(&mut self, number: JobNumber) -> Option<Released> {
+    pub(super) fn release(&mut self, number: JobNumber, cause: RefundCause) -> Option<Released> {
         let Released { attempt, pool } = self.jobs.release(number)?;
         let was_active = attempt.confirmed_at.is_some();
         if was_active {
@@ -32,17 +33,10 @@ impl Pool {
             self.scheduler().offer_server(server);
         }
         self.release_reservation(number);
-        let charge = self.release_charge(number, !was_active);
-        if !was_active && let Some(job) = self.gates().applicant(number) {
-            for window in self.gates().windows_of_job(number) {
-                if !(window.is_budget && self.keeps_ledger()) {
-                    self.refund(&window.name, (&job, &attempt), window.cost);
-                }
-            }
-            let ancestors = charge.map(|it| it.ancestors).unwrap_or_default();
-            self.refund_former_ancestors((&job, &attempt), &ancestors, &|unit| {
-                job.cost_of_rate(unit, unit)
-            });
+        if was_active {
+            self.release_charge(number, false);
+        } else {
+            self.refund_start(number, &attempt, cause);
         }
         Some(Released { attempt, pool })
     }
@@ -54,7 +48,7 @@ impl Pool {
         cause: RequeueCause,
         context: &mut ApplyContext,
     ) {
-        let Some(Released { attempt, pool }) = self.release(number).required() else {
+        let Some(Released { attempt, pool }) = self.release(number, cause.into()).required() else {
             return;
         };
         self.header.stats.put_back += 1;

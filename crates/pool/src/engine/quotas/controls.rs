@@ -11,7 +11,7 @@ use crate::model::attribute::Attribute;
 use crate::model::command::Command;
 use crate::model::definitions::Override;
 use crate::model::limits::{AMOUNT_MAX, COUNT_MAX, InvalidField, within};
-use crate::model::named_quota::{Quota, pool_of};
+use crate::model::named_quota::{Quota, QuotaRate, pool_of};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::quota_controls::{QuotaOverride, QuotaReset};
 use crate::model::time::Instant;
@@ -93,22 +93,52 @@ impl Pool {
         )))
     }
 
+    /// Whether a window belongs to a quota's rate of a day or longer, which a reset keeps unless it
+    /// is asked not to.
+    pub(crate) fn is_long_rate(&self, window: &str) -> bool {
+        let rate = self.definitions.quota_window(window);
+        rate.is_some_and(|(_, rate, _)| !rate.settings().is_short())
+    }
+
+    /// Resets the other rates of every quota and tenant, all or none (S179).
+    pub(crate) fn reset_short_rates(&mut self) -> Result<(), Refusal> {
+        let mut requests = Vec::new();
+        for (_, stored) in self.definitions.quotas_by_pool() {
+            let request = QuotaReset {
+                quota: stored.quota.name.clone(),
+                ..QuotaReset::default()
+            };
+            self.check_tenants_can_reset(&stored.quota, &request)?;
+            requests.push(request);
+        }
+        requests
+            .iter()
+            .try_for_each(|request| self.reset_quota(request).map(drop))
+    }
+
+    /// Returns the rates that the request resets for all tenants.
+    fn check_tenants_can_reset(
+        &self,
+        quota: &Quota,
+        request: &QuotaReset,
+    ) -> Result<Vec<QuotaRate>, Refusal> {
+        let rates = request.rates_of_all_tenants(quota);
+        if !rates.is_empty() && !self.windows.can_edit_tenants(&quota.name) {
+            let allowed =
+                "none until earlier changes have reached every tenant; try again in a minute";
+            let invalid = InvalidField::new("rates", "a per-tenant rate", allowed);
+            return Err(Refusal::Invalid(invalid));
+        }
+        Ok(rates)
+    }
+
     pub(crate) fn reset_quota(&mut self, request: &QuotaReset) -> Result<Outcome, Refusal> {
         let (pool, stored) = self.definitions.quota_named(&request.quota)?;
         let stored = Arc::clone(stored);
         let (quota, tenant) = (&stored.quota, request.tenant.as_deref());
         let rates = self.definitions.rates_of(quota, tenant);
         request.check(quota, rates).map_err(Refusal::Invalid)?;
-        let of_all_tenants = request.rates_of_all_tenants(quota);
-        if !of_all_tenants.is_empty() && !self.windows.can_edit_tenants(&quota.name) {
-            let allowed =
-                "none until earlier changes have reached every tenant; try again in a minute";
-            return Err(Refusal::Invalid(InvalidField::new(
-                "rates",
-                "a per-tenant rate",
-                allowed,
-            )));
-        }
+        let of_all_tenants = self.check_tenants_can_reset(quota, request)?;
         if let Some(tenant) = tenant {
             self.windows.expand(&quota.name, tenant, &mut self.header);
         }

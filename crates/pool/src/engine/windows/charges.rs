@@ -18,6 +18,13 @@ impl Pool {
         ticket
     }
 
+    /// The count of the open window with this ID, or 0.
+    pub(crate) fn used_of(&self, id: &str) -> u64 {
+        self.gates()
+            .read_named(id, self.now())
+            .map_or(0, |window| window.used(self.now()))
+    }
+
     pub(crate) fn refund(
         &mut self,
         name: &str,

@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
+use crate::model::attribute::Attribute;
 use crate::model::audit::ACTOR_BYTES_MAX;
 use crate::model::definitions::Override;
 use crate::model::id::check_scope_name;
@@ -92,22 +93,28 @@ impl Pool {
         Ok(Outcome::Done)
     }
 
-    /// Discards all windows, including those that an override keeps alive (S32).
-    pub(crate) fn reset_all(&mut self) -> Outcome {
-        for pool in Vec::from_iter(self.definitions.quotas_by_pool().map(|(pool, _)| pool)) {
-            self.post_reset(pool, None, &|_| true);
+    /// Discards all windows, including those that an override keeps alive (S32, S179).
+    pub(crate) fn reset_all(&mut self, attributes: &[Attribute]) -> Result<Outcome, Refusal> {
+        let keeps_budgets = attributes.contains(&Attribute::KeepBudgets);
+        if keeps_budgets {
+            self.reset_short_rates()?;
+        } else {
+            for pool in Vec::from_iter(self.definitions.quotas_by_pool().map(|(pool, _)| pool)) {
+                self.post_reset(pool, None, &|_| true);
+            }
+            self.windows.reset_all_tenants();
         }
-        self.windows.reset_all_tenants();
         let open: Vec<_> = self
             .windows
             .iter()
             .filter(|(_, scope)| scope.window.is_some())
+            .filter(|(_, scope)| !(keeps_budgets && self.is_long_rate(&scope.name)))
             .map(|(number, _)| number)
             .collect();
         for scope in open {
             self.reset_scope(scope);
         }
-        Outcome::Done
+        Ok(Outcome::Done)
     }
 
     pub(crate) fn reset_scope(&mut self, scope: ScopeNumber) {

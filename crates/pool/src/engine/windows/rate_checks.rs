@@ -6,15 +6,16 @@ use crate::model::job::ScopeNumber;
 use crate::model::outcome::{RATE_CHECKS_PER_ENTRY_MAX, RateCheck, RateOutcome};
 use crate::model::rate::{Rate, saturate};
 use crate::model::scope::Gate;
+use crate::model::trace::TraceContext;
 use crate::parts::gates::Applicant;
 use crate::parts::gates::Blocked;
 
 impl Pool {
-    /// Records a rate decision if recording is enabled (S44).
+    /// Records a rate decision if recording is enabled (S44). A take from a bucket has no `job`.
     pub(crate) fn record_rate_check(
         &self,
         number: ScopeNumber,
-        declared: impl FnOnce(&str) -> Option<Rate>,
+        job: Option<&Applicant>,
         outcome: RateOutcome,
         context: &mut ApplyContext,
     ) {
@@ -26,13 +27,12 @@ impl Pool {
         };
         let window = self.windows.live_window(number, scope, self.now());
         let settings = window.map(|window| window.settings);
-        let Some(settings) = settings.or_else(|| declared(&scope.name)) else {
+        let Some(settings) = settings.or_else(|| job?.interned.rate_at(&scope.name)) else {
             return;
         };
         let settings = settings.under(self.windows.rate_override(number, scope));
-        context
-            .checks
-            .push(rate_check(&scope.name, settings, outcome));
+        let check = rate_check(&scope.name, settings, outcome);
+        context.checks.push((check, self.trace_of(job)));
     }
 
     /// Records a rate check if the blocking gate is a rate.
@@ -57,12 +57,7 @@ impl Pool {
         context: &mut ApplyContext,
     ) {
         if !scope.is_tenant_gate() {
-            return self.record_rate_check(
-                scope,
-                |name| job.interned.rate_at(name),
-                outcome,
-                context,
-            );
+            return self.record_rate_check(scope, Some(job), outcome, context);
         }
         if self.may_record(context)
             && let Some(need) = job
@@ -74,8 +69,13 @@ impl Pool {
                 .rate
                 .settings()
                 .under(self.windows.named_rate_override(&id));
-            context.checks.push(rate_check(&id, settings, outcome));
+            let check = rate_check(&id, settings, outcome);
+            context.checks.push((check, self.trace_of(Some(job))));
         }
+    }
+
+    fn trace_of(&self, job: Option<&Applicant>) -> Option<TraceContext> {
+        self.jobs.trace_context(&self.jobs.get(job?.number())?.id)
     }
 
     fn may_record(&self, context: &ApplyContext) -> bool {

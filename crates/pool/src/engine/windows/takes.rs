@@ -30,7 +30,7 @@ impl Pool {
         self.charge(scope, &charge);
         self.record_take(scope, take);
         self.header.stats.acquired += 1;
-        self.record_rate_check(scope, |_| None, RateOutcome::Acquired, context);
+        self.record_rate_check(scope, None, RateOutcome::Acquired, context);
         Ok(Outcome::Done)
     }
 

@@ -3,7 +3,7 @@
 use super::{
     ABANDONED_WORK, API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS,
     FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, LANES, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET,
-    MISSED_START, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, SEPARATE_SENDERS,
+    MISSED_START, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
     SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES,
     USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
@@ -346,5 +346,17 @@ impl Features {
     /// The mode of a `job` limit without a rate applies to its slots (S175).
     pub(crate) fn has_slot_modes(self) -> bool {
         self.format >= LANES
+    }
+
+    /// Refunds are logged and counted, and changes of leader are listed (S176, S177).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn records_refunds(self) -> bool {
+        self.format >= REFUND_RECORDS
+    }
+
+    /// A job's log names the limit that aborts it (S178).
+    pub(crate) fn logs_reached_limits(self) -> bool {
+        self.format >= REFUND_RECORDS
     }
 }

@@ -11,6 +11,7 @@ mod index;
 mod last_denials;
 mod periods;
 mod reader;
+mod refunds;
 mod rewind;
 mod tables;
 mod tenants;

@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 
 use crate::collections::prefixed::Prefixed;
 use crate::collections::table::Table;
+use crate::model::refund::{LeaderChange, RefundCause};
 use crate::model::series::{
     Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
 };
@@ -33,4 +34,12 @@ tables! {
     daily_totals: Table<(u64, Prefixed), Counts> as DailyTotal(key, counts),
         write |key, row| ((key.0, Arc::clone(key.1.text())), Cow::Borrowed(row)),
         read ((key.0, Prefixed::new(key.1)), counts.into_owned());
+
+    refunds: Table<RefundCause, u64> as Refunds(cause, count),
+        write |cause, count| (*cause, *count),
+        read (cause, count);
+
+    leader_changes: Table<u64, LeaderChange> as LeaderChange(term, change),
+        write |term, change| (*term, *change),
+        read (term, change);
 }

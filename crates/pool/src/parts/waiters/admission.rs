@@ -7,6 +7,7 @@ use crate::model::limits::Mode;
 use crate::model::named_quota::QUEUE_DEFAULT;
 use crate::model::outcome::Reason;
 use crate::model::queue_order::job_of;
+use crate::model::reached_limit::Allowance;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::parts::gates::{Applicant, Blocked, Level};
@@ -78,11 +79,7 @@ impl WaitersView<'_> {
                 Decision::TimeOut(reason)
             };
         }
-        let is_full = match own_queue.filter(|_| job.quota.is_none()) {
-            Some(amount) => self.waiters.waiting_in(job.pool) as u64 >= u64::from(amount),
-            None => self.is_quota_queue_full(job),
-        };
-        if is_full {
+        if self.full_queue(job).is_some() {
             Decision::Abort(Reason::QueueFull)
         } else {
             Decision::Queue(blocked)
@@ -114,6 +111,26 @@ impl WaitersView<'_> {
         }
     }
 
+    /// The gate that blocks a job now, or else the first job ahead of it, together with that job.
+    pub(crate) fn blocker_of(self, job: &Applicant) -> Option<(Applicant, Blocked)> {
+        let blocked = |job: Applicant| {
+            let blocked = self.check_gates(&job, 0, self.now()).err()?;
+            Some((job, blocked))
+        };
+        let head = || self.gates.applicant(job_of(self.first_ahead(job)?));
+        blocked(job.clone()).or_else(|| blocked(head()?))
+    }
+
+    /// The pool whose queue has no room for the job, and its length.
+    pub(crate) fn full_queue(self, job: &Applicant) -> Option<(ScopeNumber, Allowance)> {
+        let own_queue = job.interned.queue_limit(self.gates.header.features());
+        let Some(places) = own_queue.filter(|_| job.quota.is_none()).map(u64::from) else {
+            return self.full_quota_queue(job);
+        };
+        let is_full = self.waiters.waiting_in(job.pool) as u64 >= places;
+        is_full.then_some((job.pool, Allowance::Queue(places)))
+    }
+
     /// The quotas whose queue limits apply to a job.
     fn queue_levels(self, job: &Applicant) -> impl Iterator<Item = Level<'_>> {
         let has_all = self.gates.header.features().limits_queues_of_descendants();
@@ -121,11 +138,11 @@ impl WaitersView<'_> {
             .filter(move |level| has_all || level.pool == job.pool)
     }
 
-    /// Whether the queue of one of a job's quotas, or its tenant's share of it, is full (S80, S84, S145).
-    pub(crate) fn is_quota_queue_full(self, job: &Applicant) -> bool {
+    /// The first of a job's quotas whose queue, or its tenant's share of it, is full (S80, S84, S145).
+    pub(crate) fn full_quota_queue(self, job: &Applicant) -> Option<(ScopeNumber, Allowance)> {
         let features = self.gates.header.features();
         let covers_descendants = features.limits_queues_of_descendants();
-        self.queue_levels(job).any(|level| {
+        self.queue_levels(job).find_map(|level| {
             let (pool, quota) = (level.pool, &level.stored.quota);
             let priority = if features.reserves_queue() {
                 job.priority()
@@ -147,8 +164,11 @@ impl WaitersView<'_> {
                     self.waiters.waiting_of(pool, tenant)
                 }
             };
-            let limited = level.tenant_limits().queue.zip(job.queue.tenant.as_ref());
-            is_full || limited.is_some_and(|(max, tenant)| waiting_of(tenant) >= max)
+            if is_full {
+                return Some((pool, Allowance::Queue(places)));
+            }
+            let (max, tenant) = level.tenant_limits().queue.zip(job.queue.tenant.as_ref())?;
+            (waiting_of(tenant) >= max).then_some((pool, Allowance::TenantQueue(max)))
         })
     }
 

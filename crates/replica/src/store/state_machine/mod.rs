@@ -301,7 +301,7 @@ impl StateMachine {
             EntryPayload::Normal(proposal) => {
                 machine.growth.log_bytes += proposal.bytes().len() as u64;
                 decoded = proposal.take_entry()?;
-                let applied = machine.pool.apply(entry.log_id.index, &decoded);
+                let (applied, traces) = machine.pool.apply_traced(entry.log_id.index, &decoded);
                 self.shared.summarize(&machine.pool);
                 let further_items = decoded
                     .commands
@@ -311,7 +311,7 @@ impl StateMachine {
                 machine.applied_bytes += proposal.bytes().len() as u64;
                 let demand = machine.disk_demand();
                 self.shared.disk_demand.store(demand, Ordering::Relaxed);
-                Some(Arc::new(applied))
+                Some((Arc::new(applied), traces))
             }
             EntryPayload::Membership(membership) => {
                 machine.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
@@ -326,13 +326,13 @@ impl StateMachine {
         drop(machine);
         known.inspect_err(|error| self.shared.halt(error.clone()))?;
         self.shared.applied.send_replace(entry.log_id.index);
-        if let Some(applied) = &applied {
-            spans::emit(&applied.checks);
+        if let Some((applied, traces)) = &applied {
+            spans::emit(&applied.checks, traces);
             // Sending fails only if there are no subscribers.
             let event = CopyEvent::Applied(Arc::clone(applied));
             let _ = self.shared.events.send(event);
         }
-        Ok(Response(applied))
+        Ok(Response(applied.map(|(applied, _)| applied)))
     }
 }
 

@@ -3,10 +3,13 @@
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Entry, Executor, Launch};
+use fermata_pool::job::Note;
 use fermata_pool::limits::{Limit, LimitKind, Mode, RateLimit};
+use fermata_pool::refund::RefundCause;
 use fermata_pool::snapshot::Row;
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::format::snapshot::{RowReader, encode_row};
+use fermata_replica::format::{decode_entry, encode_entry};
 
 use super::encoding::{fixture_of, restored_fixture};
 use super::format_5_parents::{permit, put};
@@ -88,4 +91,61 @@ fn lane_migration_row_keeps_its_position() {
     reader.push(&fixture_of(6, "rows-migration", &encoded));
     let row = reader.next_row().unwrap();
     assert!(matches!(row, Some(Row::LaneMigration(_))), "{row:?}");
+}
+
+#[test]
+fn refunds_reached_limits_and_leader_changes_are_restored() {
+    let launch = |id: &str, limits| {
+        Command::Launch(Box::new(Launch {
+            id: id.into(),
+            limits,
+            executor: Some(Executor::Caller),
+            ..Launch::default()
+        }))
+    };
+    let once = || {
+        let kind = LimitKind::Rate(RateLimit {
+            key: "once".into(),
+            count: 1,
+            per_seconds: 3_600,
+            style: None,
+            burst: None,
+            mode: None,
+        });
+        vec![Limit {
+            enabled: true,
+            kind,
+        }]
+    };
+    let no_slot = launch("no-slot", vec![Limit::quota("q")]).with(vec![Attribute::QueueTimeout(0)]);
+    let mut pool = pool_after(
+        6,
+        [
+            launch("starting", once()),
+            launch("skipped", once()),
+            permit("holder", "q", &[]),
+            no_slot,
+        ],
+    );
+    let entry = Entry {
+        claim: Claim(2),
+        stamp: pool.stamp(),
+        commands: vec![
+            Command::Takeover.with(vec![Attribute::Leader(3)]),
+            Command::ResetAll.with(vec![Attribute::KeepBudgets]),
+        ],
+    };
+    let bytes = fixture_of(6, "entry-takeover", &encode_entry(&entry).unwrap());
+    pool.apply(2, &decode_entry(&bytes).unwrap());
+
+    let pool = restored_fixture(6, "snapshot-refunds", pool);
+    assert_eq!(pool.refunds(RefundCause::Takeover), 1);
+    let changes = pool
+        .leader_changes()
+        .map(|(term, change)| (term, change.leader, change.refunded));
+    assert_eq!(Vec::from_iter(changes), [(2, Some(3), 1)]);
+    let note = |job, line: usize| &pool.job(job).unwrap().job.meta[line].note;
+    assert!(matches!(note("starting", 1), Note::Refunded { .. }));
+    assert!(matches!(note("skipped", 0), Note::LimitReached(_)));
+    assert!(matches!(note("no-slot", 0), Note::LimitReached(_)));
 }

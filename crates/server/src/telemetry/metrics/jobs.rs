@@ -8,6 +8,7 @@ use fermata_replica::Replica;
 
 use super::scrape::Scrape;
 use super::seconds;
+use crate::convert::rates::refunds;
 
 pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
     let (counts, oldest) = replica.read(|pool| (pool.job_counts(), pool.oldest_queued_at()));
@@ -49,6 +50,12 @@ pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
         replica.read(|pool| pool.recent_failures_total(now)) as f64,
     );
     totals(&replica.read(|pool| pool.stats().clone()), scrape);
+    scrape.counters(
+        "starts_refunded_total",
+        "Unconfirmed starts that were returned to a window, by cause.",
+        "cause",
+        replica.read(|pool| Vec::from_iter(refunds(pool))),
+    );
     memory(replica.read(Pool::memory), scrape);
     let tenants = replica.read(Pool::largest_tenant_memory);
     scrape.gauge(

@@ -20,7 +20,7 @@ async fn every_view_shows_the_full_count() {
     let skipped = launch(&node, "b", job).await.json();
     assert_says(
         &skipped["job"]["meta"],
-        &format!("cap:p ({MAX} per 3600 s)"),
+        &format!("cap:p allows {MAX} starts per 3600 s"),
     );
 
     let view = get(&node, "pools/cap:p").await;

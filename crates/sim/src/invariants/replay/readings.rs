@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fermata_pool::Pool;
-use fermata_pool::attribute::find_attribute;
+use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Command, Entry};
+use fermata_pool::named_quota::QuotaReset;
 use fermata_pool::named_quota::pool_of;
 use fermata_pool::outcome::{Applied, JobStatus, Outcome};
 use fermata_pool::query::RateUsage;
@@ -67,7 +68,7 @@ impl Step {
         let applied = pool.apply(index, entry);
         let accepted = results(entry, &applied).filter(|(_, is_accepted)| *is_accepted);
         Step {
-            commands: accepted.map(|(it, _)| unwrapped(it).clone()).collect(),
+            commands: accepted.flat_map(|(it, _)| equivalents(it)).collect(),
             starts: starts(pool, &applied),
             before,
             after: read(pool, applied.at),
@@ -86,6 +87,21 @@ impl Step {
     pub(super) fn scopes(&self) -> impl Iterator<Item = (Scope, &Reading, &Reading)> {
         let after = self.after.iter();
         after.filter_map(|(scope, after)| Some((*scope, self.before.get(scope)?, after)))
+    }
+}
+
+/// A reset that keeps budgets must act on each quota as its own default reset does.
+fn equivalents(command: &Command) -> Vec<Command> {
+    match command {
+        Command::By { command, .. } => equivalents(command),
+        Command::With { attributes, .. } if attributes.contains(&Attribute::KeepBudgets) => {
+            Vec::from_iter(QUOTAS.iter().map(|quota| {
+                let mut reset = QuotaReset::default();
+                reset.quota = (*quota).into();
+                Command::ResetQuota(Box::new(reset))
+            }))
+        }
+        command => vec![unwrapped(command).clone()],
     }
 }
 
