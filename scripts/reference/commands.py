@@ -9,7 +9,7 @@ from .cluster import TIMEOUT_S
 from .markdown import escape, table
 
 # A heading and the indented or blank lines below it.
-SECTION = re.compile(r"([A-Z][\w ]*):\n((?: .*\n|\n)+)")
+SECTION = re.compile(r"([A-Z][\w, ]*):\n((?: .*\n|\n)+)")
 # Continuation lines are indented further than the start of an entry.
 ENTRY = re.compile(r"^(?:  (?=\S)| {6}(?=--))", re.MULTILINE)
 

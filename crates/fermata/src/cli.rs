@@ -18,7 +18,9 @@ use crate::output::printer::{Format, Printer};
 
 const FORMAT_VARIABLE: &str = "FERMATA_OUTPUT";
 
-/// A Raft-replicated limiter for job starts, with concurrency limits, rate limits and queues
+/// Decides when a job may start, under concurrency, rate and queue limits. Three conductors
+/// replicate each rate window with Raft, refund starting jobs at a failover, and keep their recovery
+/// state in sled
 #[derive(Debug, Parser)]
 #[command(name = "fermata", version, after_help = EXIT_CODES, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -40,15 +42,15 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a 40-second local demo: three nodes, a leader failure and an audit
+    /// Run a 40-second local demo: a failover, a refund, a restart from sled and an audit
     Demo(demo::DemoArgs),
     /// Run a single node and a worker for local development
     Dev(dev::DevArgs),
-    /// Run a cluster node
+    /// Run a conductor, which is one node of a cluster
     Serve(serve::ServeArgs),
     /// Run a worker that executes each job as a process
     Worker(worker::WorkerArgs),
-    /// Run a command under a concurrency or rate limit
+    /// Run a command or workflow under a concurrency or rate limit
     Exec(exec::ExecArgs),
     /// Report the actual cost or a throttle from inside a job's command
     Report(report::ReportArgs),
@@ -56,7 +58,7 @@ enum Command {
     Take(take::TakeArgs),
     /// Define, inspect and reset quotas, and take from them
     Quota(quota::QuotaArgs),
-    /// Manage events, the templates that jobs are created from
+    /// Manage events, the named jobs that carry limits
     Event(event::EventArgs),
     /// Create or update quotas, events, categories and settings from files
     Apply(apply::ApplyArgs),
@@ -68,11 +70,11 @@ enum Command {
     Pool(pool::PoolArgs),
     /// Override limits, for example during an incident
     Override(overrides::OverrideArgs),
-    /// Pause a quota or one of its tenants, for example after a 429
+    /// Pause a pool, quota or tenant, for example after a 429
     Backoff(backoff::BackoffArgs),
     /// Manage the servers that execute jobs
     Server(server::ServerArgs),
-    /// Show cluster status and manage membership
+    /// Show the conductors and recent failovers, and manage membership
     Cluster(cluster::ClusterArgs),
     /// Create a CA and TLS certificates for nodes
     Certs(certs::CertsArgs),
@@ -80,7 +82,7 @@ enum Command {
     Category(category::CategoryArgs),
     /// Show and change the cluster's settings
     Settings(settings::SettingsArgs),
-    /// Show job counts and totals
+    /// Show job counts, and totals of starts and refunds
     Stats(stats::StatsArgs),
     /// Show the usage history of a quota or pool
     Usage(usage::UsageArgs),
@@ -105,15 +107,18 @@ enum Command {
 }
 
 const GROUPS: [(&str, &str); 7] = [
-    ("Quotas", "quota usage override backoff exec"),
-    ("Jobs and workers", "job event worker server report stats"),
+    (
+        "Jobs, events and pools",
+        "job event pool override backoff category stats",
+    ),
+    ("Running work", "worker server exec report take"),
+    ("Running the conductors", "demo dev serve cluster certs"),
+    ("Quotas and budgets", "quota usage"),
     (
         "Configuration and access",
         "apply export settings key audit",
     ),
-    ("Running a cluster", "dev demo serve cluster certs"),
     ("Backup and recovery", "backup restore recover inspect"),
-    ("Inline limits", "pool take category"),
     ("Other", "completions man version"),
 ];
 

@@ -41,7 +41,15 @@ async fn demo_passes_its_audit() {
     let exit = start(directory.path()).wait_for_exit(DEMO_DEADLINE).await;
     println!("{}", exit.output);
     assert!(exit.status.success(), "{}: {}", exit.status, exit.output);
-    for what in ["killed", "new_leader", "restarted", "handed_over", "done"] {
+    for what in [
+        "killed",
+        "new_leader",
+        "refunded",
+        "restarted",
+        "restarted_from_sled",
+        "handed_over",
+        "done",
+    ] {
         assert!(
             find_line(&exit.output, what).is_some(),
             "{what}: {}",
@@ -54,6 +62,9 @@ async fn demo_passes_its_audit() {
     assert_eq!(report["ends"], report["accepted"], "{report}");
     assert_eq!(report["in_window_max"], 30, "the rate was reached");
     assert_eq!(report["at_once_max"], 5, "the amount was reached");
+    for count in ["count_before", "count_after", "count_after_restart"] {
+        assert_eq!(audit["recovery"][count], 3, "{audit}");
+    }
     assert_eq!(count_directories(directory.path()), 0);
 }
 

@@ -9,6 +9,7 @@ use fermata_ids as ids;
 
 use super::batch::for_each;
 use super::impact::Impact;
+use super::names::{Wanted, quota_or_id};
 use super::pagination::{ListArgs, show_page};
 use super::quota::overrides::subject;
 use crate::config::arguments::{is_quota, key, name_or_id};
@@ -24,9 +25,9 @@ use crate::text::printable;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A backoff pauses a quota for a while, for example after a vendor's 429. It can only be extended or
-cleared, and it is independent of overrides and resets. For inline limits, give the id of a pool or
-rate bucket instead; see `fermata pool --help`.
+A backoff pauses a pool, rate bucket or quota for a while, for example after a vendor's 429. It can
+only be extended or cleared, and it is independent of overrides and resets. Give the name of a
+capacity key, event, rate key or quota, or an id from `fermata pool list`.
 
 Examples:
   fermata backoff set openai --for 30s
@@ -44,7 +45,7 @@ pub(crate) struct BackoffArgs {
 enum BackoffAction {
     /// Start or extend a backoff
     Set {
-        /// Quota name, or the id of a pool or rate bucket
+        /// Name or id of a pool, rate bucket or quota
         #[arg(value_parser = name_or_id)]
         id: String,
         /// Only this tenant of the quota
@@ -56,7 +57,7 @@ enum BackoffAction {
     },
     /// End backoffs now
     Clear {
-        /// Quota names, or ids of pools or rate buckets
+        /// Names or ids of pools, rate buckets or quotas
         #[arg(required = true, value_parser = name_or_id)]
         id: Vec<String>,
         /// Only this tenant of the quota
@@ -73,6 +74,7 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
         match &args.action {
             BackoffAction::Set { id, tenant, for_s } => {
                 let tenant = tenant.as_deref();
+                let id = &quota_or_id(&client, id, tenant, Wanted::Any).await?;
                 let backoff = if is_quota(id, tenant)? {
                     client.back_off_quota(id, tenant, *for_s).await?
                 } else {
@@ -88,6 +90,7 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
             BackoffAction::Clear { id, tenant } => {
                 for_each(id, printer.format, async |id| {
                     let tenant = tenant.as_deref();
+                    let id = &quota_or_id(&client, id, tenant, Wanted::Backoff).await?;
                     if is_quota(id, tenant)? {
                         client.clear_quota_backoff(id, tenant).await?;
                     } else {

@@ -1,7 +1,9 @@
 //! `fermata cluster`: cluster status and membership changes.
 
 use clap::Subcommand;
-use fermata_api::cluster::{ClusterStatus, MemberBody, NodeView, PeerRoundTrip, Role};
+use fermata_api::cluster::{
+    ClusterStatus, LeaderChange, MemberBody, NodeView, PeerRoundTrip, Role,
+};
 
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
@@ -12,6 +14,8 @@ use crate::text::{json_name, printable};
 
 /// A healthy follower trails a busy leader by a few entries.
 const LAG_ENTRIES_MAX: u64 = 1_000;
+/// JSON output has all that the cluster keeps.
+const LEADER_CHANGES_SHOWN: usize = 5;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClusterArgs {
@@ -258,7 +262,37 @@ fn details(status: &ClusterStatus, printer: Printer) -> String {
         })
         .collect();
     let end = if warnings.is_empty() { "" } else { "\n" };
-    head + &table(printer, heading, &rows) + &warnings + end
+    head + &table(printer, heading, &rows) + &leader_changes(status, printer) + &warnings + end
+}
+
+fn leader_changes(status: &ClusterStatus, printer: Printer) -> String {
+    let row = |change: &LeaderChange| {
+        [
+            cell(change.at),
+            maybe(change.leader.map(|node| format!("node {node}"))),
+            cell(change.term),
+            cell(change.requeued),
+            cell(change.refunded),
+        ]
+    };
+    let rows = Vec::from_iter(
+        status
+            .leader_changes
+            .iter()
+            .take(LEADER_CHANGES_SHOWN)
+            .map(row),
+    );
+    if rows.is_empty() {
+        return String::new();
+    }
+    let heading = [
+        "LEADER CHANGED AT",
+        "TO",
+        "TERM",
+        "JOBS REQUEUED",
+        "STARTS REFUNDED",
+    ];
+    format!("\n{}", table(printer, heading, &rows))
 }
 
 fn row(node: &NodeView, peers: &[PeerRoundTrip]) -> [Cell; 15] {

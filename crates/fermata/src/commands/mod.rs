@@ -21,6 +21,7 @@ pub(crate) mod internal;
 pub(crate) mod job;
 pub(crate) mod key;
 pub(crate) mod man;
+mod names;
 pub(crate) mod overrides;
 mod pagination;
 pub(crate) mod pool;

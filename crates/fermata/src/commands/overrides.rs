@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::batch::for_each;
 use super::impact::{Impact, unless_refused};
+use super::names::{Wanted, quota_or_id};
 use super::pagination::{ListArgs, show_page};
 use super::quota::overrides::{describe, quota_name, subject};
 use super::quota::warnings;
@@ -29,13 +30,14 @@ use crate::text::printable;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-An override replaces numbers of a quota until it expires or is cleared. It applies immediately,
-including to queued jobs. It does not refund what was used or stop running jobs. For inline limits,
-give the id of a pool or rate bucket instead; see `fermata pool --help`.
+An override replaces the numbers of a pool, rate bucket or quota until it expires or is cleared. It
+applies immediately, including to queued jobs. It does not refund what was used or stop running jobs.
+Give the name of a capacity key, event, rate key or quota, or an id from `fermata pool list`.
 
 Examples:
+  fermata override set salesforce --rate 50/1m --for 2h
+  fermata override clear salesforce
   fermata override set openai --max 5 --rate tokens=45k/1m --for 1h
-  fermata override clear openai
   fermata override set crm --max 0 --until 14:00 --note 'incident 7'
   fermata override list")]
 pub(crate) struct OverrideArgs {
@@ -67,7 +69,7 @@ Examples:
   fermata override set openai --tenant acme --rate tokens=100k/day --until 18:00"
 )]
 struct SetArgs {
-    /// Quota name, or the id of a pool or rate bucket
+    /// Name or id of a pool, rate bucket or quota
     #[arg(value_parser = name_or_id)]
     id: String,
     /// A rate with its new count, such as 100/1m or tokens=45k/1m; may be repeated for a quota
@@ -76,10 +78,10 @@ struct SetArgs {
     /// Override this tenant's rates instead of the shared ones
     #[arg(long, value_name = "NAME", value_parser = key, conflicts_with = "amount")]
     tenant: Option<String>,
-    /// With an id: starts per window; 0 blocks all jobs that use the rate
+    /// Not for a quota: starts per window; 0 blocks all jobs that use the rate
     #[arg(long, value_name = "NUMBER")]
     count: Option<u64>,
-    /// With an id: the window length
+    /// Not for a quota: the window length
     #[arg(long, alias = "window", value_name = "DURATION", value_parser = seconds(0..=u64::MAX))]
     window_s: Option<u64>,
     /// Maximum concurrent jobs; 0 blocks all work
@@ -101,7 +103,7 @@ Examples:
   fermata override clear openai --max
   fermata override clear openai --tenant acme --rate tokens/day")]
 struct ClearArgs {
-    /// Quota names, or ids of pools or rate buckets
+    /// Names or ids of pools, rate buckets or quotas
     #[arg(required = true, value_parser = name_or_id)]
     id: Vec<String>,
     /// Clear this tenant's overrides instead of the quota's own
@@ -164,7 +166,13 @@ struct SetResult {
 }
 
 async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), CommandError> {
-    let id = &args.id;
+    let sets_rate = !args.rate.is_empty() || args.count.is_some() || args.window_s.is_some();
+    let wanted = match (args.amount, sets_rate) {
+        (None, _) => Wanted::Rate,
+        (Some(_), false) => Wanted::Slots,
+        (Some(_), true) => Wanted::Any,
+    };
+    let id = &quota_or_id(client, &args.id, args.tenant.as_deref(), wanted).await?;
     if is_quota(id, args.tenant.as_deref())? {
         return set_quota(client, args, printer).await;
     }
@@ -249,8 +257,14 @@ async fn clear(client: &Client, args: &ClearArgs, printer: Printer) -> Result<()
             return Err(CommandError::Usage(message));
         }
     }
-    for_each(&args.id, printer.format, async |id| {
-        if is_quota(id, args.tenant.as_deref())? {
+    for_each(&args.id, printer.format, async |name| {
+        let tenant = args.tenant.as_deref();
+        let id = &if args.names_limits() {
+            name.to_owned()
+        } else {
+            quota_or_id(client, name, tenant, Wanted::Override).await?
+        };
+        if is_quota(id, tenant)? {
             return clear_quota(client, id, args, printer).await;
         }
         // Look it up first, or a mistyped id would be reported as cleared.

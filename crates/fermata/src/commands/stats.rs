@@ -18,7 +18,7 @@ pub(crate) struct StatsArgs {
 
 #[derive(Debug, Subcommand)]
 enum StatsAction {
-    /// Show current jobs by state, and totals since the last reset (the default)
+    /// Show current jobs by state, and totals such as starts and refunds since the last reset (the default)
     #[command(visible_alias = "get")]
     Show,
     /// Set the totals to zero; limits and rate windows are not affected
@@ -33,7 +33,7 @@ pub(crate) fn run(args: &StatsArgs, printer: Printer) -> Result<(), CommandError
             let response = serde_json::json!({ "reset": "stats" });
             return printer.show(&response, |_| "stats reset\n".to_owned());
         }
-        let stats = client.stats().await?;
+        let stats = client.statistics().await?;
         printer.show(&stats, |printer| json_fields(printer, &stats))
     })
 }

@@ -10,6 +10,9 @@ use super::cost::launch_cost;
 use super::duration::seconds;
 use crate::error::CommandError;
 
+/// Has the job of the enclosing `exec --event`, which is the default parent of a workflow step.
+pub(crate) const WORKFLOW_VARIABLE: &str = "FERMATA_WORKFLOW";
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct LaunchArgs {
     /// Quota to run under; see `fermata quota`

@@ -316,6 +316,19 @@ impl Cluster {
         path.display().to_string()
     }
 
+    /// Applies definitions in YAML.
+    pub(crate) fn apply_yaml(&self, text: &str) {
+        self.run(&["apply", "-f", &self.file("definitions.yaml", text)])
+            .assert_exit(0, "");
+    }
+
+    /// The lines of a job's log.
+    pub(crate) fn job_log(&self, id: &str) -> Vec<String> {
+        let job = self.json(&["job", "show", id]);
+        let lines = job["meta"].as_array().expect("a log").iter();
+        Vec::from_iter(lines.map(|line| line["text"].as_str().expect("text").to_owned()))
+    }
+
     /// The binary as a client of this cluster.
     pub(crate) fn client(&self) -> Command {
         let mut command = fermata();

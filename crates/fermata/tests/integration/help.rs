@@ -110,9 +110,9 @@ fn closed_stdout_is_not_an_error() {
 }
 
 #[test]
-fn help_groups_every_command_with_quotas_first() {
+fn help_groups_every_command_with_jobs_first() {
     let help = run(&["--help"])
-        .assert_exit(0, "<COMMAND>\n\nQuotas:\n  quota ")
+        .assert_exit(0, "<COMMAND>\n\nJobs, events and pools:\n  job ")
         .stdout;
     let completions = run(&["completions", "bash"]).stdout;
     let names = completions

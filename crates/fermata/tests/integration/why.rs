@@ -149,7 +149,7 @@ fn override_pauses_a_key_until_it_is_cleared() {
         .assert_exit(0, "until 2998-12-31T23:00:00.000Z");
     set(&["cap:k", "--amount", "7", "--for", "2h"]).assert_exit(0, "amount 7, until 2");
     set(&["rate:mail", "--amount", "1"]).assert_exit(4, "field   amount");
-    set(&["salesforce", "--amount", "0"]).assert_exit(3, "quota \"salesforce\" not found");
+    set(&["salesforse", "--amount", "0"]).assert_exit(3, "did you mean \"salesforce\"?");
     set(&["cap:k", "--amount", "0", "--until", "2001-01-01T00:00:00Z"])
         .assert_exit(4, "field   expires_at");
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use fermata_api::cluster::ClusterView;
 use fermata_client::{Client, ClientError, ClientOptions};
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
@@ -112,10 +113,11 @@ impl LocalCluster {
     pub(super) fn restart(&mut self, id: u64) -> Result<(), DemoError> {
         let first_peer = self.nodes[0].peer.to_string();
         let folder = self.folder().to_owned();
+        let data = self.data(id);
         let node = self.node_mut(id);
         let mut command = current_binary()?;
         command.args(["serve", "--id", &id.to_string()]);
-        command.arg("--data").arg(folder.join(format!("node-{id}")));
+        command.arg("--data").arg(data);
         command.args(["--listen", &node.client.to_string()]);
         command.args(["--peer-listen", &node.peer.to_string()]);
         // The default on loopback is `fast`, whose heartbeats a debug build can miss.
@@ -138,6 +140,33 @@ impl LocalCluster {
             }
             None => Ok(()),
         }
+    }
+
+    pub(super) async fn stop_node(&mut self, id: u64) {
+        if let Some(process) = self.node_mut(id).process.take() {
+            process.terminate();
+            process.ended().await;
+        }
+    }
+
+    /// The log index up to which a stopped node has its state in sled, or 0.
+    pub(super) async fn saved_index(&self, node: u64) -> Result<u64, DemoError> {
+        let mut command = current_binary()?;
+        command.arg("inspect").arg(self.data(node));
+        let output = command
+            .args(["--output", "json"])
+            .kill_on_drop(true)
+            .output()
+            .await;
+        let output = output.map_err(|source| system(&format!("inspect node {node}"), source))?;
+        let found: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let snapshots = found["snapshots"].as_array().into_iter().flatten();
+        let indexes = snapshots.filter_map(|snapshot| snapshot["last"]["index"].as_u64());
+        Ok(indexes.max().unwrap_or(0))
+    }
+
+    fn data(&self, id: u64) -> PathBuf {
+        self.folder().join(format!("node-{id}"))
     }
 
     /// The leader, if a quorum confirms it.

@@ -2,10 +2,11 @@
 //!
 //! Three nodes and two workers run as child processes on loopback, with durable state in a
 //! temporary directory. Two events share a concurrency and rate limit under the key `salesforce`.
-//! While jobs run, the demo kills the leader mid-window, restarts it and transfers leadership.
+//! While jobs run, the demo kills the leader mid-window and restarts it. It then stops that node
+//! gracefully, restarts it from sled and makes it the leader again.
 //!
-//! The progress display and the final audit use only what workers and clients recorded, never the
-//! cluster's own counters.
+//! The progress display and the audit of that pool use only what workers and clients recorded, never
+//! the cluster's own counters. [`recovery`] follows a refund in a second pool.
 //!
 //! # Caveats
 //!
@@ -16,6 +17,7 @@ mod cluster;
 mod journal;
 mod load;
 mod progress;
+mod recovery;
 
 use std::io::BufReader;
 use std::path::PathBuf;
@@ -34,6 +36,7 @@ use cluster::LocalCluster;
 use journal::Journals;
 use load::Load;
 use progress::{Progress, Update, WindowStats};
+use recovery::Recovery;
 
 const KEY: &str = "salesforce";
 /// Concurrency limit.
@@ -131,14 +134,16 @@ fn timed_out(what: &str, seconds: u64) -> DemoError {
 enum Step {
     KillLeader,
     Restart,
+    RestartFromSled,
     TransferLeadership,
 }
 
 /// Steps by their offset in microseconds from the first full window. Each falls mid-window, while
 /// both rate and backlog remain.
-const STEPS: [(i64, Step); 3] = [
+const STEPS: [(i64, Step); 4] = [
     (2_000_000, Step::KillLeader),
     (WINDOW_US + 2_000_000, Step::Restart),
+    (WINDOW_US + 5_000_000, Step::RestartFromSled),
     (2 * WINDOW_US + 2_000_000, Step::TransferLeadership),
 ];
 
@@ -161,7 +166,7 @@ async fn run_scenario(
     let launching = tokio::spawn(Arc::clone(&load).launch_all());
     let watched = watch(cluster, progress, &load).await;
     launching.abort();
-    watched?;
+    let recovery = watched?;
     let memory_kib = cluster.resident_kib_max();
     load.read_ends().await?;
     cluster.stop().await;
@@ -171,9 +176,12 @@ async fn run_scenario(
         memory_mib: memory_kib.map(|kib| kib / 1_024),
     });
     let report = audit(cluster, &load)?;
-    progress.print_or_ignore(&Update::Audit { report: &report });
+    progress.print_or_ignore(&Update::Audit {
+        report: &report,
+        recovery: &recovery,
+    });
     let is_complete = report.counts.accepted == u64::try_from(JOBS).unwrap_or(u64::MAX);
-    if report.holds() && is_complete {
+    if report.holds() && recovery.holds() && is_complete {
         Ok(())
     } else {
         Err(DemoError::AuditFailed)
@@ -185,12 +193,14 @@ async fn watch(
     cluster: &mut LocalCluster,
     progress: &mut Progress,
     load: &Load,
-) -> Result<(), DemoError> {
+) -> Result<Recovery, DemoError> {
     let mut journals = Journals::new(cluster.journals());
     let mut window_us = now_us().div_euclid(WINDOW_US) * WINDOW_US;
     let first_us = window_us + WINDOW_US;
     let mut steps = STEPS.iter().copied().peekable();
-    let mut killed = None;
+    let (client, mut recovery) = (cluster.client()?, Recovery::default());
+    // The first step replaces this with the node that it kills.
+    let mut node = 0;
     progress.heading();
     loop {
         journals.read_new()?;
@@ -205,16 +215,27 @@ async fn watch(
             window_us += WINDOW_US;
         }
         let ended = journals.ended();
-        if ended >= JOBS && load.accepted() >= JOBS {
+        if ended >= JOBS && load.accepted() >= JOBS && steps.peek().is_none() {
             progress.print_or_ignore(&Update::Window(&line(window_us)));
-            return Ok(());
+            return Ok(recovery);
         }
         progress.live(&line(now_us.div_euclid(WINDOW_US) * WINDOW_US));
         if let Some((_, step)) = steps.next_if(|(at_us, _)| now_us >= first_us + at_us) {
             match step {
-                Step::KillLeader => killed = Some(kill_leader(cluster, progress, load).await?),
-                Step::Restart => restart(cluster, progress, killed).await?,
-                Step::TransferLeadership => transfer_leadership(cluster, progress).await?,
+                Step::KillLeader => {
+                    recovery.fill_window(&client, progress).await?;
+                    node = kill_leader(cluster, progress, load).await?;
+                    recovery.follow_refund(&client, progress).await?;
+                }
+                Step::Restart => restart(cluster, progress, node).await?,
+                Step::RestartFromSled => {
+                    restart_from_sled(cluster, progress, node, &mut recovery).await?;
+                }
+                Step::TransferLeadership => {
+                    transfer_leadership(cluster, progress, node).await?;
+                    let count = recovery.read_restored_count(&client).await?;
+                    progress.print_or_ignore(&Update::Restored { node, count });
+                }
             }
         }
         sleep(Duration::from_millis(POLL_MS)).await;
@@ -253,7 +274,8 @@ async fn kill_leader(
     let answered = until(what, async || load.answered_since(begun)).await?;
     progress.print_or_ignore(&Update::NewLeader {
         node: next,
-        after_ms: leads_after.as_millis(),
+        // Polling can notice the leader only after it has already accepted a launch.
+        after_ms: leads_after.min(answered).as_millis(),
         launch_after_ms: answered.as_millis(),
     });
     Ok(leader)
@@ -263,17 +285,11 @@ async fn kill_leader(
 async fn restart(
     cluster: &mut LocalCluster,
     progress: &mut Progress,
-    node: Option<u64>,
+    node: u64,
 ) -> Result<(), DemoError> {
-    let Some(node) = node else {
-        return Ok(());
-    };
     let begun = Instant::now();
     cluster.restart(node)?;
-    let entries = until("the node to catch up", async || {
-        cluster.caught_up(node).await
-    })
-    .await?;
+    let entries = catch_up(cluster, node).await?;
     progress.print_or_ignore(&Update::Restarted {
         node,
         after_ms: begun.elapsed().as_millis(),
@@ -282,15 +298,45 @@ async fn restart(
     Ok(())
 }
 
+/// A graceful stop saves the node's recovery state, so its next start need not replay the log.
+async fn restart_from_sled(
+    cluster: &mut LocalCluster,
+    progress: &mut Progress,
+    node: u64,
+    recovery: &mut Recovery,
+) -> Result<(), DemoError> {
+    let applied = catch_up(cluster, node).await?;
+    cluster.stop_node(node).await;
+    let index = cluster.saved_index(node).await?;
+    recovery.record_stop(applied, index);
+    progress.print_or_ignore(&Update::Stopped { node, index });
+    let begun = Instant::now();
+    cluster.restart(node)?;
+    catch_up(cluster, node).await?;
+    let after_ms = begun.elapsed().as_millis();
+    progress.print_or_ignore(&Update::RestartedFromSled { node, after_ms });
+    Ok(())
+}
+
+/// Returns the node's applied index.
+async fn catch_up(cluster: &LocalCluster, node: u64) -> Result<u64, DemoError> {
+    until("the node to catch up", async || {
+        cluster.caught_up(node).await
+    })
+    .await
+}
+
 async fn transfer_leadership(
     cluster: &LocalCluster,
     progress: &mut Progress,
+    to: u64,
 ) -> Result<(), DemoError> {
     let from = until("a leader", async || cluster.leader().await).await?;
-    let begun = Instant::now();
-    cluster.client()?.transfer(None).await?;
-    let to = until("a new leader", async || {
-        cluster.leader().await.filter(|next| *next != from)
+    let (begun, client) = (Instant::now(), cluster.client()?);
+    until("a new leader", async || {
+        // On a busy machine the transfer can time out, or another node can win the election.
+        client.transfer(Some(to)).await.ok()?;
+        cluster.leader().await.filter(|next| *next == to)
     })
     .await?;
     progress.print_or_ignore(&Update::LeadershipTransferred {

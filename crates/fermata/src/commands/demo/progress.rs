@@ -9,6 +9,7 @@ use std::path::Path;
 use fermata_audit::Report;
 use serde::Serialize;
 
+use super::recovery::{self, Recovery};
 use super::{AMOUNT, JOBS, RATE, WINDOW_S};
 use crate::error::CommandError;
 use crate::output::printer::{Format, Printer, Tone, print};
@@ -31,6 +32,11 @@ pub(super) enum Update<'a> {
     },
     /// A closed window.
     Window(&'a WindowStats),
+    /// The second pool's window is full, and its last job is not confirmed.
+    Starting {
+        job: &'a str,
+        count: u64,
+    },
     Killed {
         node: u64,
     },
@@ -38,6 +44,28 @@ pub(super) enum Update<'a> {
         node: u64,
         after_ms: u128,
         launch_after_ms: u128,
+    },
+    Refunded {
+        job: &'a str,
+        log: &'a str,
+    },
+    StartedAgain {
+        job: &'a str,
+        attempt: u32,
+        count: u64,
+        refused_next: bool,
+    },
+    Stopped {
+        node: u64,
+        index: u64,
+    },
+    RestartedFromSled {
+        node: u64,
+        after_ms: u128,
+    },
+    Restored {
+        node: u64,
+        count: u64,
     },
     Restarted {
         node: u64,
@@ -58,6 +86,7 @@ pub(super) enum Update<'a> {
     Audit {
         #[serde(serialize_with = "as_findings")]
         report: &'a Report,
+        recovery: &'a Recovery,
     },
     Kept {
         folder: &'a Path,
@@ -174,6 +203,32 @@ fn text(printer: Printer, update: &Update<'_>) -> String {
             let closed = window(printer, line, line.at_once_max, Tone::Good);
             format!("{closed}\n")
         }
+        Update::Starting { job, count } => format!(
+            "        · {}; job {job} is still starting\n",
+            counts(*count)
+        ),
+        Update::Refunded { job, log } => format!("        {good} {job}: {log}\n"),
+        Update::StartedAgain {
+            job,
+            attempt,
+            count,
+            refused_next,
+        } => {
+            let next = if *refused_next { "refuses" } else { "admits" };
+            format!(
+                "        {good} {job} ran as attempt {attempt}; {}, and {next} the next job\n",
+                counts(*count)
+            )
+        }
+        Update::Stopped { node, index } => format!(
+            "        · stopped node {node}, which saved its recovery state to sled at log entry {index}\n"
+        ),
+        Update::RestartedFromSled { node, after_ms } => {
+            format!("        {good} node {node} restarted from sled in {after_ms} ms\n")
+        }
+        Update::Restored { node, count } => {
+            format!("        {good} on node {node}, {}\n", counts(*count))
+        }
         Update::Killed { node } => {
             format!("        {bad} killed the leader, node {node}, with SIGKILL\n")
         }
@@ -207,28 +262,38 @@ fn text(printer: Printer, update: &Update<'_>) -> String {
             });
             format!("\n{jobs} jobs finished in {seconds} s{memory}\n")
         }
-        Update::Audit { report } => audit(printer, report),
+        Update::Audit { report, recovery } => audit(printer, report, recovery),
         Update::Kept { folder } => format!("kept: {}\n", folder.display()),
     }
+}
+
+fn counts(count: u64) -> String {
+    format!("{} counts {count} of {}", recovery::WINDOW, recovery::RATE)
 }
 
 fn opening(printer: Printer, seed: u64) -> String {
     let title = printer.paint(Tone::Strong, "fermata demo");
     format!(
-        "{title}: three nodes, two workers, {JOBS} jobs in one pool (seed {seed})\nLimits: \
+        "{title}: three conductors, two workers, {JOBS} jobs in one pool (seed {seed})\nLimits: \
          {AMOUNT} concurrent jobs and {RATE} starts per {WINDOW_S} s window. The leader is \
-         killed mid-window.\n\n"
+         killed mid-window,\nwhile a job of a second pool is starting.\n\n"
     )
 }
 
-fn audit(printer: Printer, report: &Report) -> String {
-    let lead = "Audit of the workers' and clients' own records, independent of the cluster:";
+fn audit(printer: Printer, report: &Report, recovery: &Recovery) -> String {
+    let lead = "Audit of the workers' and clients' own records:";
     let mut text = format!("\n{}\n", printer.paint(Tone::Strong, lead));
-    for line in report.to_string().lines() {
+    let mut lines = Vec::from_iter(report.to_string().lines().map(str::to_owned));
+    let verdict = lines.pop().filter(|_| recovery.holds());
+    for (claim, holds) in recovery.checks() {
+        lines.push(format!("{:<8}{claim}", if holds { "ok" } else { "FAILED" }));
+    }
+    lines.push(verdict.unwrap_or_else(|| "the audit FAILED".to_owned()));
+    for line in &lines {
         let tone = match line.split_whitespace().next() {
             Some("ok") => Tone::Good,
             Some("FAILED") => Tone::Bad,
-            _ if line.starts_with("the audit") && report.holds() => Tone::Good,
+            _ if line == "the audit passed" => Tone::Good,
             _ if line.starts_with("the audit") => Tone::Bad,
             _ => Tone::Plain,
         };

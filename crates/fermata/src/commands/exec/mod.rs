@@ -28,9 +28,10 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
+use crate::config::arguments::id;
 use crate::config::duration::seconds;
 use crate::config::grace::GraceArgs;
-use crate::config::launch::LaunchArgs;
+use crate::config::launch::{LaunchArgs, WORKFLOW_VARIABLE};
 use crate::config::remote::RemoteArgs;
 use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
@@ -50,7 +51,13 @@ const INTERRUPTED_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 const PROGRAM_BYTES_MAX: usize = 256;
 const _: () = assert!(PROGRAM_BYTES_MAX < PARAMS_BYTES_MAX);
 
+/// The flags that define a limit.
+const OWN_LIMITS: [&str; 7] = ["key", "max", "rate", "style", "align", "burst", "queue"];
+
 const HELP: &str = "\
+With --event, the command is a job of that event, under its limits. If the event is a workflow, the
+command submits its steps with `fermata job submit --node`, and the workflow ends when it exits.
+
 With --quota, the cluster holds the numbers; see `fermata quota set --help`.
 
 With --key, the command brings its own. All users of a key share one pool, on any machine: other
@@ -72,6 +79,7 @@ Environment of the command:
   FERMATA_PERMIT_INDEX  the position among all starts, as LOG.ORDINAL. Compare it as a pair of
                         integers: 7.9 < 7.10 < 8.0
   FERMATA_TENANT        the permit's tenant
+  FERMATA_WORKFLOW      with --event, the job id too; a nested `fermata exec` passes it on
   FERMATA_ENCLOSING     the enclosing permits, for a nested `fermata exec`
   FERMATA_REPORT        the file for an actual cost or a throttle; see `fermata report --help`
   FERMATA_API_KEY and fermata's other credential variables are removed.
@@ -124,6 +132,7 @@ Exit codes (or the command's own; after a throttle, \"did not run\" means \"did 
   128+N  signal N terminated the command, or interrupted the wait so that it did not run
 
 Examples:
+  fermata exec --event import -- ./steps.sh
   fermata exec --quota openai --cost tokens=1200 --tenant acme -- ./summarize.sh
   fermata exec --key salesforce --max 5 --rate 100/60 -- ./sync.sh
   fermata exec --key nightly --max 1 --skip -- ./report.sh   # skip if already running
@@ -133,12 +142,16 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = HELP,
-    group(clap::ArgGroup::new("limit").args(["quota", "max", "rate"]).required(true).multiple(true)),
-    mut_arg("key", |arg| arg.required_unless_present("quota")),
-    mut_arg("quota", |arg| arg.conflicts_with_all(["key", "max", "rate", "style", "align", "burst", "queue"])),
+    override_usage = "fermata exec [OPTIONS] <--event <ID>|--quota <NAME>|--key <KEY>> -- <COMMAND>...",
+    group(clap::ArgGroup::new("limit").args(["event", "quota", "max", "rate"]).required(true).multiple(true)),
+    mut_arg("key", |arg| arg.required_unless_present_any(["event", "quota"])),
+    mut_arg("quota", |arg| arg.conflicts_with_all(OWN_LIMITS)),
     mut_arg("priority", |arg| arg.help("Queue priority from -100 to 100; higher starts first")),
 )]
 pub(crate) struct ExecArgs {
+    /// Event or workflow whose job the command is
+    #[arg(long, value_name = "ID", value_parser = id, conflicts_with_all = OWN_LIMITS)]
+    event: Option<String>,
     #[command(flatten)]
     limits: LimitArgs,
     #[command(flatten)]
@@ -251,10 +264,14 @@ impl ExecArgs {
             };
             let job = permit.as_ref().map(Permit::started_job);
             let nested = enclosing.with(job, client.last_seen_format());
-            let variables = [
+            let workflow = job.map(|job| job.id.clone());
+            let mut variables = vec![
                 ("FERMATA_TENANT", launch.tenant.as_deref()),
                 (nesting::VARIABLE, nested.as_deref()),
             ];
+            if self.event.is_some() {
+                variables.push((WORKFLOW_VARIABLE, workflow.as_deref()));
+            }
             match self.execute(permit, &variables, &mut signals).await? {
                 Next::Exit(code) => return Ok(code),
                 Next::Wait(next) => requeued = Some(next),
@@ -346,14 +363,15 @@ impl ExecArgs {
 
     fn launch(&self, enclosing: &Enclosing) -> Result<Launch, CommandError> {
         let mut launch = Launch::default();
+        launch.event.clone_from(&self.event);
         launch.limits = self.limits.limits(self.skip);
         launch.params = Some(self.holder()?);
         let mut launch = self.launch.apply(launch)?;
         if let (None, Some(quota)) = (&launch.tenant, &launch.quota) {
             launch.tenant = enclosing.tenant(quota);
         }
-        if self.skip && launch.quota.is_some() {
-            // Otherwise the job would join the quota's queue, and hold up others until withdrawn.
+        if self.skip && (launch.quota.is_some() || launch.event.is_some()) {
+            // Otherwise the job would join their queue, and hold up others until withdrawn.
             launch.queue_timeout_s = Some(0);
         }
         Ok(launch)

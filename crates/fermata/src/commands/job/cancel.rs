@@ -10,7 +10,8 @@ use super::filters::{CommonFilters, warn_of_unknown};
 use super::{PROGRESS_INTERVAL, StateFilter, view};
 use crate::commands::batch::for_each;
 use crate::commands::impact::count;
-use crate::config::arguments::{as_pool_id, id};
+use crate::commands::names::pool_filter;
+use crate::config::arguments::{id, name_or_id};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 
@@ -39,7 +40,7 @@ pub(super) struct CancelArgs {
     #[arg(long, requires = "id", conflicts_with_all = ["pool", "event", "tenant"])]
     force: bool,
     /// Cancel the jobs of this quota or pool
-    #[arg(long, visible_alias = "quota", value_name = "NAME", value_parser = as_pool_id)]
+    #[arg(long, visible_alias = "quota", value_name = "NAME", value_parser = name_or_id)]
     pool: Option<String>,
     /// Cancel the jobs of this event
     #[arg(long, value_parser = id)]
@@ -80,7 +81,8 @@ async fn cancel_matching(
     printer: Printer,
 ) -> Result<(), CommandError> {
     let mut request = CancelRequest::default();
-    request.pool.clone_from(&args.pool);
+    let pool = pool_filter(client, args.pool.as_deref()).await?;
+    request.pool.clone_from(&pool);
     request.event.clone_from(&args.event);
     request.state = args.state.map(Into::into);
     request.tenant.clone_from(&args.filters.tenant);
@@ -110,7 +112,7 @@ async fn cancel_matching(
         }
     }
     if cancelled == 0 {
-        warn_of_unknown(client, args.pool.as_deref(), args.event.as_deref(), printer).await?;
+        warn_of_unknown(client, pool.as_deref(), args.event.as_deref(), printer).await?;
     }
     let response = serde_json::json!({ "cancelled": cancelled });
     printer.show(&response, |_| {

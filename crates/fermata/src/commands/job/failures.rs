@@ -5,7 +5,8 @@ use fermata_client::Client;
 
 use super::filters::{CommonFilters, warn_of_unknown};
 use crate::commands::impact::count;
-use crate::config::arguments::{as_pool_id, id};
+use crate::commands::names::pool_filter;
+use crate::config::arguments::{id, name_or_id};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::output::table::{Cell, cell, table};
@@ -23,7 +24,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 pub(super) struct Filters {
     /// Only jobs of this quota or pool
-    #[arg(long = "quota", visible_alias = "pool", value_name = "NAME", value_parser = as_pool_id)]
+    #[arg(long = "quota", visible_alias = "pool", value_name = "NAME", value_parser = name_or_id)]
     pool: Option<String>,
     /// Only jobs of this event
     #[arg(long, value_parser = id)]
@@ -57,6 +58,7 @@ pub(super) async fn list(
         event,
         common,
     } = filters;
+    let pool = pool_filter(client, pool.as_deref()).await?;
     let mut query = FailuresQuery::default();
     (query.pool, query.event, query.tenant) = (pool.clone(), event.clone(), common.tenant.clone());
     (query.since, query.until) = (common.since, common.until);
@@ -104,6 +106,7 @@ pub(super) async fn dismiss(
         event,
         common,
     } = &args.filters;
+    let pool = pool_filter(client, pool.as_deref()).await?;
     let mut request = DismissRequest::default();
     (request.pool, request.event, request.tenant) =
         (pool.clone(), event.clone(), common.tenant.clone());

@@ -18,8 +18,8 @@ use fermata_client::Client;
 
 use self::filters::{CommonFilters, ResultFilters, hint_at_rejected, warn_of_unknown};
 use super::pagination::{ListArgs, show_page};
+use crate::commands::names::pool_filter;
 use crate::config::arguments::id;
-use crate::config::arguments::pool_id;
 use crate::config::remote::RemoteArgs;
 use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
@@ -174,7 +174,7 @@ async fn show_list(
 ) -> Result<(), CommandError> {
     let mut search = JobSearch::default();
     search.state = filters.state.map(JobState::from);
-    search.pool = filters.pool.as_deref().map(pool_id);
+    search.pool = pool_filter(client, filters.pool.as_deref()).await?;
     search.event.clone_from(&filters.event);
     search.server.clone_from(&filters.server);
     search.owner.clone_from(&filters.owner);

@@ -13,7 +13,8 @@ use super::filters::{CommonFilters, ResultFilters, hint_at_rejected, warn_of_unk
 use super::{PROGRESS_INTERVAL, view};
 use crate::commands::batch::for_each;
 use crate::commands::impact::count;
-use crate::config::arguments::{as_pool_id, id};
+use crate::commands::names::pool_filter;
+use crate::config::arguments::{id, name_or_id};
 use crate::error::CommandError;
 use crate::output::printer::Printer;
 use crate::text::printable;
@@ -49,7 +50,7 @@ pub(super) struct RetryArgs {
     #[command(flatten)]
     ended: ResultFilters,
     /// Only jobs of this quota or pool
-    #[arg(long, visible_alias = "quota", value_name = "NAME", value_parser = as_pool_id)]
+    #[arg(long, visible_alias = "quota", value_name = "NAME", value_parser = name_or_id)]
     pool: Option<String>,
     /// Only jobs of this event
     #[arg(long, value_parser = id)]
@@ -94,7 +95,8 @@ async fn retry_matching(
     printer: Printer,
 ) -> Result<(), CommandError> {
     let mut request = RetryRequest::default();
-    request.pool.clone_from(&args.pool);
+    let pool = pool_filter(client, args.pool.as_deref()).await?;
+    request.pool.clone_from(&pool);
     request.event.clone_from(&args.event);
     request.tenant.clone_from(&args.filters.tenant);
     (request.result, request.reason) = (args.ended.result(), args.ended.reason);
@@ -126,7 +128,7 @@ async fn retry_matching(
         + total.not_retryable
         == 0
     {
-        warn_of_unknown(client, args.pool.as_deref(), args.event.as_deref(), printer).await?;
+        warn_of_unknown(client, pool.as_deref(), args.event.as_deref(), printer).await?;
     }
     printer.show(&total, |_| summary(&total, args.dry_run))?;
     if total.may_time_out > 0 {

@@ -6,10 +6,11 @@ use std::path::Path;
 use clap::ValueEnum;
 use fermata_api::bounds::DURATION_S_MAX;
 use fermata_api::decode;
-use fermata_api::jobs::{Executor, Job, JobState, Launch, Wait};
+use fermata_api::jobs::{Executor, Job, JobState, Launch, Wait, WorkflowNode};
 use fermata_api::params::Params;
 use fermata_api::problem::ProblemDetails;
 use fermata_client::{Client, ClientError, split_batches};
+use fermata_supervisor::ShutdownSignals;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
@@ -18,7 +19,7 @@ use super::{view, why};
 use crate::config::arguments::{id, key, number};
 use crate::config::definitions::{MIB, invalid_json, read_text};
 use crate::config::duration::seconds;
-use crate::config::launch::LaunchArgs;
+use crate::config::launch::{LaunchArgs, WORKFLOW_VARIABLE};
 use crate::error::CommandError;
 use crate::error::exit_code::refusal_exit_code;
 use crate::output::logging::warn;
@@ -34,6 +35,7 @@ Examples:
   fermata job submit salesforce --count 200
   fermata job submit summarize --quota openai --tenant acme --cost tokens=1200
   fermata job submit salesforce --dry-run                # only show what would happen
+  fermata job submit fetch --node fetch --wait end       # a step, under `fermata exec --event`
   fermata job submit --target w1 --params @job.json      # no event: the job gets its own pool
 
 The exit code is 4 if the job is aborted immediately, or would be aborted with --dry-run. With
@@ -61,6 +63,13 @@ pub(super) struct SubmitArgs {
     /// If a job of the event with this key is waiting, return it instead of submitting another
     #[arg(long, value_name = "KEY", value_parser = key, requires = "event")]
     dedup_key: Option<String>,
+    /// Submit a step of a running workflow, under the limits of this node. With --wait, interrupting
+    /// this command cancels the step
+    #[arg(long, value_name = "ID", value_parser = id)]
+    node: Option<String>,
+    /// The workflow's job [default: that of the enclosing `fermata exec --event`]
+    #[arg(long, value_name = "JOB", value_parser = id, requires = "node")]
+    parent: Option<String>,
     /// Delay before the job may start
     #[arg(
         long,
@@ -118,6 +127,8 @@ async fn launch_one(
     printer: Printer,
 ) -> Result<(), CommandError> {
     let tenant = launch.tenant.clone();
+    let is_awaited_step = args.node.is_some() && args.wait.is_some();
+    let signals = is_awaited_step.then(ShutdownSignals::new).transpose()?;
     let mut job = client
         .submit_launch(launch)
         .send()
@@ -127,6 +138,12 @@ async fn launch_one(
         warn(
             printer.format,
             "the waiting job with this --dedup-key has another tenant; put the tenant in the key to keep their jobs apart",
+        );
+    }
+    if job.executor == Executor::Caller && args.executor.is_none() {
+        warn(
+            printer.format,
+            "no worker runs a workflow, so this job ends when its lease expires; use `fermata exec --event` to run it",
         );
     }
     let show = |job: &Job| printer.show(job, |printer| view::line(job, printer));
@@ -142,12 +159,26 @@ async fn launch_one(
         show(&job)?;
     }
     let deduplicated = job.deduplicated;
-    let waited = wait(client, &mut job, until, args.wait_timeout).await;
+    let waited = tokio::select! {
+        waited = wait(client, &mut job, until, args.wait_timeout) => waited,
+        () = interruption(signals) => {
+            // Otherwise the steps of a stopped workflow would go on starting, beside its next run.
+            job = client.cancel_job(&job.id).await?;
+            Err(CommandError::Failed("interrupted, so the step was cancelled".into()))
+        }
+    };
     job.deduplicated = deduplicated;
     // Print the job even if the wait failed, so that the user has its id.
     show(&job)?;
     waited?;
     succeeded(job)
+}
+
+async fn interruption(signals: Option<ShutdownSignals>) {
+    match signals {
+        Some(mut signals) => _ = signals.next().await,
+        None => std::future::pending().await,
+    }
 }
 
 async fn dry_run(
@@ -240,6 +271,11 @@ fn launch(args: &SubmitArgs) -> Result<Launch, CommandError> {
     launch.event.clone_from(&args.event);
     launch.params = params;
     launch.targets.clone_from(&args.targets);
+    launch.workflow = args
+        .node
+        .as_deref()
+        .map(|node| step(args, node))
+        .transpose()?;
     launch.delay_s = args.delay_s;
     launch.dedup_key.clone_from(&args.dedup_key);
     launch.executor = args.executor.map(|executor| match executor {
@@ -247,6 +283,22 @@ fn launch(args: &SubmitArgs) -> Result<Launch, CommandError> {
         ExecutorArg::Caller => Executor::Caller,
     });
     args.launch.apply(launch)
+}
+
+fn step(args: &SubmitArgs, node: &str) -> Result<WorkflowNode, CommandError> {
+    let enclosing = || {
+        std::env::var(WORKFLOW_VARIABLE)
+            .ok()
+            .filter(|job| !job.is_empty())
+    };
+    let job = args.parent.clone().or_else(enclosing);
+    Ok(WorkflowNode {
+        job: job.ok_or(CommandError::Missing {
+            name: "--parent",
+            needed: "give the workflow's job, or run this command under `fermata exec --event`",
+        })?,
+        node: node.to_owned(),
+    })
 }
 
 fn params(given: &str) -> Result<Params, CommandError> {

@@ -14,6 +14,7 @@ use fermata_ids::amount::with_unit;
 
 use super::{PoolOrder, TenantOrder};
 use crate::commands::impact::{count, unless_refused};
+use crate::commands::names::pool_or_bucket;
 use crate::commands::pagination::{ListArgs, quoted, show_page};
 use crate::config::time::after_s;
 use crate::error::CommandError;
@@ -86,24 +87,26 @@ async fn use_blocking_windows(client: &Client, pools: &mut [Pool]) -> Result<(),
     Ok(())
 }
 
-/// A name without the prefix of an id is a quota or capacity key, or else an event.
-async fn find(client: &Client, name: &str) -> Result<Pool, ClientError> {
-    if ids::prefix(name).is_some() {
-        return client.get_pool(name).await;
-    }
-    match client.get_pool(&ids::join(ids::CAPACITY, name)).await {
-        Err(error) if error.is_refused() => {
-            if client.get_event(name).await.is_err() {
-                return Err(error);
-            }
+/// If `name` is an event that uses a capacity key, the error names that key's pool.
+async fn find(client: &Client, id: &str, name: &str) -> Result<Pool, ClientError> {
+    match client.get_pool(id).await {
+        Err(error) if error.is_refused() && id != name && client.get_event(name).await.is_ok() => {
             client.get_pool(&ids::join(ids::EVENT, name)).await
         }
         response => response,
     }
 }
 
-pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
-    let pool = find(client, id).await?;
+pub(super) async fn show(
+    client: &Client,
+    name: &str,
+    printer: Printer,
+) -> Result<(), CommandError> {
+    let id = pool_or_bucket(client, name).await?;
+    if matches!(ids::prefix(&id), Some(ids::RATE | ids::QUOTA_RATE)) {
+        return super::window::show(client, &id, printer).await;
+    }
+    let pool = find(client, &id, name).await?;
     let id = pool.id.as_str();
     let is_text = printer.format == Format::Text;
     let (mut tenants, mut impact) = (Vec::new(), None);

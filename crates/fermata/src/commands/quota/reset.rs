@@ -38,9 +38,10 @@ pub(crate) struct ResetArgs {
 }
 
 impl ResetArgs {
-    pub(crate) fn of(name: &str) -> Self {
+    pub(crate) fn of(name: &str, dry_run: bool) -> Self {
         Self {
             name: name.to_owned(),
+            dry_run,
             ..Self::default()
         }
     }

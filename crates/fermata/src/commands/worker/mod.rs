@@ -40,7 +40,7 @@ use journal::Journal;
 The command runs once per job, without a shell, in its own session with no controlling terminal.
 
 Input:
-  stdin        the job's parameters as JSON
+  stdin        the job's parameters as JSON, or nothing if it has none
   environment  FERMATA_JOB, FERMATA_ATTEMPT, FERMATA_EVENT, FERMATA_POOL, FERMATA_PRIORITY,
                FERMATA_PARAMS, FERMATA_SERVER, FERMATA_TENANT, FERMATA_START_AT, FERMATA_START_AT_US,
                FERMATA_START_INDEX (LOG.ORDINAL, a pair of integers that increases with each start).

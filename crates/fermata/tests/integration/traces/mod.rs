@@ -78,6 +78,7 @@ fn traced_job(collector: &Collector, url: &str, trace: u8) -> Span {
     });
     assert_eq!(check.attributes["rate_limit.outcome"], "acquired");
     assert_eq!(check.attributes["rate_limit.count"], 7);
+    assert_eq!(context, format!("00-{}-{}-01", check.trace, check.parent));
     check
 }
 
