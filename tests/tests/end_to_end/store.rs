@@ -384,6 +384,14 @@ async fn f24_leader_with_full_or_hung_disk_is_replaced() {
     let client = cluster.client();
 
     let leader = cluster.leader().await;
+    // Until its peers have reported their space, the leader refuses work by its own disk alone.
+    let at_leader = Client::connect([cluster.url(leader, "")]).expect("a URL");
+    wait_for("a report on each small disk", DEADLINE, async || {
+        let problems = at_leader.cluster_status().await.ok()?.problems;
+        let reported = problems.iter().filter(|it| it.code == "disk_almost_full");
+        (reported.count() == disks.len()).then_some(())
+    })
+    .await;
     let disk = &disks[usize::try_from(leader).expect("a small id") - 1];
     disk.fill();
     let mut full = 0;

@@ -100,7 +100,9 @@ pub(super) fn check(pool: &mut Pool) {
         |_| {},
         |row| {
             let keeps_date = match row {
-                Row::Audit(..) | Row::AuditValues(..) | Row::Key(..) => true,
+                Row::Audit(..) | Row::AuditValues(..) | Row::Key(..) | Row::LeaderChange(..) => {
+                    true
+                }
                 // Edits that every tenant has seen, and merged days, only await their removal.
                 Row::TenantSet(..) | Row::UsageDay(..) => true,
                 _ => false,
