@@ -1,4 +1,4 @@
-//! The first entry of a new leader, which refunds the jobs that were starting (S39, S41, S177).
+//! The first entry of a new leader, which refunds the jobs that were starting (S39, S41, S179).
 
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;

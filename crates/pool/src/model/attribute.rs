@@ -106,9 +106,9 @@ pub enum Attribute {
     UsageId(Box<str>),
     /// A charge is ignored unless its usage ID is known (S162).
     IfKnown,
-    /// The node ID of the leader that takes over (S177).
+    /// The node ID of the leader that takes over (S179).
     Leader(u64),
-    /// A reset of all windows keeps the quotas' rates of a day or longer (S179).
+    /// A reset of all windows keeps the quotas' rates of a day or longer (S181).
     KeepBudgets,
 }
 

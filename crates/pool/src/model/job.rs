@@ -398,14 +398,14 @@ pub enum Note {
     /// The nested permit was aborted, because all holders of this quota's slots wait for it (S143). Since
     /// format 5.
     Deadlock(Box<str>),
-    /// An unconfirmed start was returned to these windows (S176). Since format 6.
+    /// An unconfirmed start was returned to these windows (S178). Since format 6.
     Refunded {
         /// The attempt number.
         attempt: u32,
         /// The windows whose count fell.
         windows: Box<[Refund]>,
     },
-    /// This limit aborts the job (S178). Since format 6.
+    /// This limit aborts the job (S180). Since format 6.
     LimitReached(Box<ReachedLimit>),
 }
 

@@ -1,4 +1,4 @@
-//! The limit that aborted a job, as it was at that time (S178).
+//! The limit that aborted a job, as it was at that time (S180).
 
 use alloc::boxed::Box;
 

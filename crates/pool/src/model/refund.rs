@@ -1,4 +1,4 @@
-//! The records of refunded starts, and of the changes of leader that cause most of them (S176, S177).
+//! The records of refunded starts, and of the changes of leader that cause most of them (S178, S179).
 
 use alloc::boxed::Box;
 

@@ -77,13 +77,13 @@ impl Pool {
         &self.header.stats
     }
 
-    /// How many starts were refunded for this cause since the counters were reset (S176).
+    /// How many starts were refunded for this cause since the counters were reset (S178).
     #[must_use]
     pub fn refunds(&self, cause: RefundCause) -> u64 {
         self.usage.refunds(cause)
     }
 
-    /// The recent changes of leader with the new leader's term, oldest first (S177).
+    /// The recent changes of leader with the new leader's term, oldest first (S179).
     pub fn leader_changes(&self) -> impl Iterator<Item = (u64, LeaderChange)> {
         self.usage.leader_changes()
     }

@@ -254,8 +254,8 @@ rows! {
     Flow(FlowKey, FlowState) since LANES;
     /// A head whose rank follows its flow's position (S171).
     Follower(FlowKey, JobNumber) since LANES;
-    /// How many starts were refunded for this cause since the counters were reset (S176).
+    /// How many starts were refunded for this cause since the counters were reset (S178).
     Refunds(RefundCause, u64) since REFUND_RECORDS;
-    /// A recent change of leader, by the new leader's term (S177).
+    /// A recent change of leader, by the new leader's term (S179).
     LeaderChange(u64, LeaderChange) since REFUND_RECORDS;
 }

@@ -1,4 +1,4 @@
-//! Entries from another leader term change nothing, and takeovers are listed (S39, S177).
+//! Entries from another leader term change nothing, and takeovers are listed (S39, S179).
 
 use fermata_pool::Pool;
 use fermata_pool::command::{Claim, Command, Entry, Launch};

@@ -1,4 +1,4 @@
-//! Logs the limit that aborts a job, because an edit or override may change it afterwards (S178).
+//! Logs the limit that aborts a job, because an edit or override may change it afterwards (S180).
 
 use alloc::boxed::Box;
 

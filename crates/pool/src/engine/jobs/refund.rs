@@ -1,4 +1,4 @@
-//! Returns a start that was never confirmed to the windows that counted it (S31, S176).
+//! Returns a start that was never confirmed to the windows that counted it (S31, S178).
 //!
 //! The job did no work, and its next attempt is counted again. A window that has ended or was reset
 //! since the start gets nothing.

@@ -100,7 +100,7 @@ impl Pool {
         rate.is_some_and(|(_, rate, _)| !rate.settings().is_short())
     }
 
-    /// Resets the other rates of every quota and tenant, all or none (S179).
+    /// Resets the other rates of every quota and tenant, all or none (S181).
     pub(crate) fn reset_short_rates(&mut self) -> Result<(), Refusal> {
         let mut requests = Vec::new();
         for (_, stored) in self.definitions.quotas_by_pool() {

@@ -93,7 +93,7 @@ impl Pool {
         Ok(Outcome::Done)
     }
 
-    /// Discards all windows, including those that an override keeps alive (S32, S179).
+    /// Discards all windows, including those that an override keeps alive (S32, S181).
     pub(crate) fn reset_all(&mut self, attributes: &[Attribute]) -> Result<Outcome, Refusal> {
         let keeps_budgets = attributes.contains(&Attribute::KeepBudgets);
         if keeps_budgets {

@@ -348,14 +348,14 @@ impl Features {
         self.format >= LANES
     }
 
-    /// Refunds are logged and counted, and changes of leader are listed (S176, S177).
+    /// Refunds are logged and counted, and changes of leader are listed (S178, S179).
     #[doc(hidden)]
     #[must_use]
     pub fn records_refunds(self) -> bool {
         self.format >= REFUND_RECORDS
     }
 
-    /// A job's log names the limit that aborts it (S178).
+    /// A job's log names the limit that aborts it (S180).
     pub(crate) fn logs_reached_limits(self) -> bool {
         self.format >= REFUND_RECORDS
     }

@@ -136,10 +136,10 @@ pub const BATCHES: u32 = 5;
 pub(crate) const LANES: u32 = 6;
 
 /// From this format on, the state records refunds, changes of leader and the limit that aborted a job
-/// (S176–S178).
+/// (S178–S180).
 pub(crate) const REFUND_RECORDS: u32 = 6;
 
-/// From this format on, a reset of all windows can keep the budgets (S179).
+/// From this format on, a reset of all windows can keep the budgets (S181).
 pub(crate) const KEPT_BUDGETS: u32 = 6;
 
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.

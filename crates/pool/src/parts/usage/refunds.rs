@@ -1,4 +1,4 @@
-//! Counts refunded starts, and lists the recent changes of leader (S176, S177).
+//! Counts refunded starts, and lists the recent changes of leader (S178, S179).
 
 use crate::model::refund::{LEADER_CHANGES_MAX, LeaderChange, RefundCause};
 use crate::parts::usage::Usage;
