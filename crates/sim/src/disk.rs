@@ -203,6 +203,7 @@ impl Disk {
     pub(crate) fn crash(&self) {
         let mut state = self.lock();
         let state = &mut *state;
+        torn_write::check_repairs(&state.last_synced);
         let unsynced = Vec::from_iter(state.pending.drain(..));
         for write in torn_write::survivors(&state.last_synced, unsynced, &mut state.random) {
             state.durable.apply(write);

@@ -8,8 +8,11 @@ use fermata_replica::format::log::StoredPayload;
 use fermata_replica::store::log_file::{Record, SECTOR_BYTES, examine, highest_vote};
 use raft_log::RaftLogAction;
 use raft_log::codeq::Encode;
-use rand::RngExt;
 use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+/// How many ways to tear one write [`check_repairs`] tries.
+const TEARS: usize = 64;
 
 fn encode(write: &Write, file: &mut Vec<u8>) {
     let action = match write {
@@ -64,6 +67,15 @@ pub(crate) fn survivors(synced: &[Write], unsynced: Vec<Write>, random: &mut Std
         .take_while(|(_, end)| *end <= length);
     let vote = highest_vote(&file[length..]).map(|vote| Write::Vote(vote.into()));
     kept.map(|(write, _)| write).chain(vote).collect()
+}
+
+/// Checks that a node would have started if the power had failed while it synced `writes`. A crash
+/// seldom interrupts a write that spans sectors, so the real ones alone would test little.
+pub(crate) fn check_repairs(writes: &[Write]) {
+    let mut random = StdRng::seed_from_u64(writes.len() as u64);
+    for _ in 0..TEARS {
+        survivors(&[], writes.to_vec(), &mut random);
+    }
 }
 
 fn tear(file: &mut Vec<u8>, synced_bytes: usize, random: &mut StdRng) {
