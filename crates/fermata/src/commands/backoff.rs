@@ -9,7 +9,7 @@ use fermata_ids as ids;
 
 use super::batch::for_each;
 use super::impact::Impact;
-use super::names::{Wanted, quota_or_id};
+use super::names::{Target, quota_or_id};
 use super::pagination::{ListArgs, show_page};
 use super::quota::overrides::subject;
 use crate::config::arguments::{is_quota, key, name_or_id};
@@ -74,7 +74,7 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
         match &args.action {
             BackoffAction::Set { id, tenant, for_s } => {
                 let tenant = tenant.as_deref();
-                let id = &quota_or_id(&client, id, tenant, Wanted::Any).await?;
+                let id = &quota_or_id(&client, id, tenant, Target::Any).await?;
                 let backoff = if is_quota(id, tenant)? {
                     client.back_off_quota(id, tenant, *for_s).await?
                 } else {
@@ -90,7 +90,7 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
             BackoffAction::Clear { id, tenant } => {
                 for_each(id, printer.format, async |id| {
                     let tenant = tenant.as_deref();
-                    let id = &quota_or_id(&client, id, tenant, Wanted::Backoff).await?;
+                    let id = &quota_or_id(&client, id, tenant, Target::Backoff).await?;
                     if is_quota(id, tenant)? {
                         client.clear_quota_backoff(id, tenant).await?;
                     } else {

@@ -3,6 +3,7 @@
 use fermata_api::incidents::ImpactView;
 use fermata_api::pools::Override;
 use fermata_client::{Client, ClientError};
+use fermata_ids::amount::plural;
 use serde::Serialize;
 
 use crate::output::printer::Printer;
@@ -46,7 +47,7 @@ impl Impact {
         let Some(view) = &self.view else {
             return String::new();
         };
-        let jobs = count(view.jobs, "job");
+        let jobs = plural(view.jobs, "job");
         match view.running {
             Some(running @ 1..) => format!("; affects {jobs} ({running} already running)"),
             _ => format!("; affects {jobs}"),
@@ -66,8 +67,4 @@ pub(super) fn unless_refused<T>(result: Result<T, ClientError>) -> Result<Option
         Err(error) if error.is_refused() || error.is_forbidden() => Ok(None),
         result => result.map(Some),
     }
-}
-
-pub(super) fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

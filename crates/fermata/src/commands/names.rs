@@ -14,7 +14,7 @@ const PREFIXES: [&str; 3] = [ids::CAPACITY, ids::EVENT, ids::RATE];
 
 /// What a command acts on, which decides between a pool and a rate bucket of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum Target {
     Slots,
     Rate,
     Override,
@@ -28,7 +28,7 @@ pub(super) async fn quota_or_id(
     client: &Client,
     name: &str,
     tenant: Option<&str>,
-    wanted: Wanted,
+    target: Target,
 ) -> Result<String, CommandError> {
     if ids::prefix(name).is_some() || tenant.is_some() {
         return Ok(name.to_owned());
@@ -38,18 +38,23 @@ pub(super) async fn quota_or_id(
         // The command itself reports any other refusal.
         response => return Ok(unless_refused(response).map(|_| name.to_owned())?),
     }
-    let candidates = candidates(client, name).await?;
-    let mut found = with_control(client, name, wanted).await?;
+    let mut found = match target {
+        Target::Override => overridden(client, name).await?,
+        Target::Backoff => backing_off(client, name).await?,
+        Target::Slots | Target::Rate | Target::Any => Vec::new(),
+    };
+    let mut impacts = Vec::new();
     if found.is_empty() {
-        found = in_use(&candidates, wanted);
+        impacts = candidates(client, name).await?;
+        found = in_use(&impacts, target);
     }
-    if found.is_empty() {
+    if found.is_empty() && target != Target::Override {
         // A key that is paused by its override may have no jobs left.
-        found = with_control(client, name, Wanted::Override).await?;
+        found = overridden(client, name).await?;
     }
     match &found[..] {
         [id] => Ok(id.clone()),
-        [] => Err(not_found(client, name, &candidates).await.into()),
+        [] => Err(not_found(client, name, &impacts).await.into()),
         ids => Err(CommandError::Usage(format!(
             "{name:?} is ambiguous; give one of these IDs: {}",
             ids.join(", ")
@@ -105,37 +110,34 @@ async fn candidates(client: &Client, name: &str) -> Result<Vec<(String, ImpactVi
     Ok(candidates)
 }
 
-/// The IDs in use that have what is wanted, or else all that are in use.
-fn in_use(candidates: &[(String, ImpactView)], wanted: Wanted) -> Vec<String> {
+/// The IDs in use that have the target, or else all that are in use.
+fn in_use(candidates: &[(String, ImpactView)], target: Target) -> Vec<String> {
     let used = || candidates.iter().filter(|(_, impact)| impact.in_use);
-    let fits = |(id, impact): &&(String, ImpactView)| match wanted {
-        Wanted::Slots => ids::prefix(id) != Some(ids::RATE),
-        Wanted::Rate => impact.has_rate,
-        Wanted::Override | Wanted::Backoff | Wanted::Any => true,
+    let fits = |(id, impact): &&(String, ImpactView)| match target {
+        Target::Slots => ids::prefix(id) != Some(ids::RATE),
+        Target::Rate => impact.has_rate,
+        Target::Override | Target::Backoff | Target::Any => true,
     };
     let any_fits = used().any(|candidate| fits(&candidate));
     let found = used().filter(|candidate| fits(candidate) || !any_fits);
     found.map(|(id, _)| id.clone()).collect()
 }
 
-/// The IDs that have the wanted override or backoff. These outlast the jobs of their key.
-async fn with_control(
-    client: &Client,
-    name: &str,
-    wanted: Wanted,
-) -> Result<Vec<String>, ClientError> {
-    let named = PREFIXES.map(|prefix| ids::join(prefix, name));
+/// The IDs of this name that have an override, which outlasts the jobs of its key.
+async fn overridden(client: &Client, name: &str) -> Result<Vec<String>, ClientError> {
     let mut found = Vec::new();
-    if wanted == Wanted::Backoff {
-        let backoffs = unless_refused(all_pages(async |page| client.backoffs(&page).await).await)?;
-        let ids = backoffs.into_iter().flatten().map(|backoff| backoff.id);
-        found.extend(ids.filter(|id| named.contains(id)));
-    } else if wanted == Wanted::Override {
-        for id in named {
-            found.extend(unless_refused(client.override_of(&id).await)?.map(|_| id));
-        }
+    for id in PREFIXES.map(|prefix| ids::join(prefix, name)) {
+        found.extend(unless_refused(client.override_of(&id).await)?.map(|_| id));
     }
     Ok(found)
+}
+
+/// The IDs of this name that have a backoff.
+async fn backing_off(client: &Client, name: &str) -> Result<Vec<String>, ClientError> {
+    let named = PREFIXES.map(|prefix| ids::join(prefix, name));
+    let backoffs = unless_refused(all_pages(async |page| client.backoffs(&page).await).await)?;
+    let ids = backoffs.into_iter().flatten().map(|backoff| backoff.id);
+    Ok(ids.filter(|id| named.contains(id)).collect())
 }
 
 async fn not_found(

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::batch::for_each;
 use super::impact::{Impact, unless_refused};
-use super::names::{Wanted, quota_or_id};
+use super::names::{Target, quota_or_id};
 use super::pagination::{ListArgs, show_page};
 use super::quota::overrides::{describe, quota_name, subject};
 use super::quota::warnings;
@@ -168,9 +168,9 @@ struct SetResult {
 async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), CommandError> {
     let sets_rate = !args.rate.is_empty() || args.count.is_some() || args.window_s.is_some();
     let wanted = match (args.amount, sets_rate) {
-        (None, _) => Wanted::Rate,
-        (Some(_), false) => Wanted::Slots,
-        (Some(_), true) => Wanted::Any,
+        (None, _) => Target::Rate,
+        (Some(_), false) => Target::Slots,
+        (Some(_), true) => Target::Any,
     };
     let id = &quota_or_id(client, &args.id, args.tenant.as_deref(), wanted).await?;
     if is_quota(id, args.tenant.as_deref())? {
@@ -262,7 +262,7 @@ async fn clear(client: &Client, args: &ClearArgs, printer: Printer) -> Result<()
         let id = &if args.names_limits() {
             name.to_owned()
         } else {
-            quota_or_id(client, name, tenant, Wanted::Override).await?
+            quota_or_id(client, name, tenant, Target::Override).await?
         };
         if is_quota(id, tenant)? {
             return clear_quota(client, id, args, printer).await;

@@ -10,7 +10,7 @@ use super::cost::launch_cost;
 use super::duration::seconds;
 use crate::error::CommandError;
 
-/// Has the job of the enclosing `exec --event`, which is the default parent of a workflow step.
+/// Holds the job of the enclosing `exec --event`, which is the default parent of a workflow step.
 pub(crate) const WORKFLOW_VARIABLE: &str = "FERMATA_WORKFLOW";
 
 #[derive(Debug, clap::Args)]

@@ -98,5 +98,5 @@ fn overrides_that_would_surprise_are_warned_of() {
     assert_eq!(cluster.run_line("override set week --count 4").stderr, "");
     cluster
         .run_line("override set week --rate 1/10s")
-        .assert_exit(0, "now ends within 10 s, and its count of 1");
+        .assert_exit(0, "early and discards its count of 1");
 }

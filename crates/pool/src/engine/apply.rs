@@ -165,13 +165,7 @@ impl Pool {
             other => ("", other),
         };
         let upgraded = matches!(command, legacy_command!()).then(|| upgrade(command.clone()));
-        let (command, attributes) = match upgraded.as_ref().unwrap_or(command) {
-            Command::With {
-                command,
-                attributes,
-            } => (&**command, &attributes[..]),
-            other => (other, &[][..]),
-        };
+        let (command, attributes) = upgraded.as_ref().unwrap_or(command).split_attributes();
         check_attributes(command, attributes).map_err(Refusal::Invalid)?;
         self.end_preparation(command);
         if let Command::AuditBulk(step) = command {

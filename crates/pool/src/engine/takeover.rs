@@ -12,12 +12,11 @@ use alloc::vec::Vec;
 impl Pool {
     /// The attributes of the entry's takeover, if it begins with one for a newer term.
     pub(super) fn takeover_in<'a>(&self, entry: &'a Entry) -> Option<&'a [Attribute]> {
-        let (command, attributes) = match entry.commands.first()? {
-            Command::With {
-                command,
-                attributes,
-            } if self.features().records_refunds() => (&**command, &attributes[..]),
-            command => (command, &[][..]),
+        let first = entry.commands.first()?;
+        let (command, attributes) = if self.features().records_refunds() {
+            first.split_attributes()
+        } else {
+            (first, &[][..])
         };
         let is_newer = entry.claim > self.header.claim;
         (is_newer && *command == Command::Takeover).then_some(attributes)

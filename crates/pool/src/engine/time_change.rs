@@ -115,8 +115,8 @@ impl Pool {
                 rewind.shift([&mut pace.spent_until, &mut pace.shared_until]);
                 pace.vendor.rewind(rewind);
             }
-            // Audit records, changes of leader, keys and sessions keep their dates. The other rows have none, or were
-            // adjusted in place. They are listed so that a new kind of row cannot be forgotten.
+            // Audit records, changes of leader, keys and sessions keep their dates. The other rows
+            // have none, or were adjusted in place. They are listed so that none can be forgotten.
             Row::Header(..)
             | Row::Event(..)
             | Row::Category(..)

@@ -293,6 +293,17 @@ pub(crate) fn check_attributes(
 }
 
 impl Command {
+    /// The inverse of [`Command::with`].
+    pub(crate) fn split_attributes(&self) -> (&Command, &[Attribute]) {
+        match self {
+            Command::With {
+                command,
+                attributes,
+            } => (command, attributes),
+            other => (other, &[]),
+        }
+    }
+
     /// Adds attributes to a command that has none.
     #[must_use]
     pub fn with(self, attributes: Vec<Attribute>) -> Command {

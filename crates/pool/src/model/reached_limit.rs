@@ -20,6 +20,7 @@ pub struct ReachedLimit {
 
 /// What a limit allowed. Stored by position: only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Allowance {
     /// This many running jobs.
     Slots(u64),

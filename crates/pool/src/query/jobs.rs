@@ -216,7 +216,7 @@ impl Pool {
     /// The trace context of a job's launch (S61).
     #[must_use]
     pub fn trace_context(&self, job: &str) -> Option<TraceContext> {
-        self.jobs.trace_context(job)
+        self.jobs.trace_context(self.jobs.number_of_job(job)?)
     }
 
     /// When the queue timeout of a job ends, unless the job has been active (S88).

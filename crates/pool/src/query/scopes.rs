@@ -169,7 +169,7 @@ impl Pool {
         let scope = self.windows.scope(number)?;
         let window = self
             .gates()
-            .windows_of_job(head)
+            .windows_of_job(&self.gates().applicant(head)?)
             .into_iter()
             .find(|it| *it.name == *scope.name);
         let rate = window?.rate;

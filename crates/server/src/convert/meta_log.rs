@@ -1,7 +1,7 @@
 //! Renders the lines of a job's meta log.
 
 use fermata_api::jobs;
-use fermata_ids::amount::{number, with_unit};
+use fermata_ids::amount::{number, of_window, plural};
 use fermata_pool::Pool;
 use fermata_pool::condition::{Allowance, ReachedLimit};
 use fermata_pool::job::{Difference, Failure, MetaLine, Note, RequeueCause};
@@ -90,7 +90,7 @@ fn refund(refund: &Refund) -> String {
     let unit = refund.unit.as_deref();
     format!(
         "{} to {}, which now counts {}",
-        amount(unit, refund.units),
+        of_window(unit, refund.units),
         refund.window,
         number(unit.unwrap_or_default(), refund.used)
     )
@@ -111,10 +111,11 @@ fn reached(limit: &ReachedLimit) -> String {
             period,
         } => {
             let length = period.map_or_else(|| format!("{window_s} s"), |it| it.word().to_owned());
-            format!("allows {} per {length}", amount(unit.as_deref(), *count))
+            format!("allows {} per {length}", of_window(unit.as_deref(), *count))
         }
         Allowance::Backoff => "is backing off".to_owned(),
         Allowance::Slowdown => "is slowed by the vendor's responses".to_owned(),
+        _ => "allows no more".to_owned(),
     };
     let source = if limit.is_overridden {
         " (overridden)"
@@ -122,15 +123,6 @@ fn reached(limit: &ReachedLimit) -> String {
         ""
     };
     format!("limit reached: {} {state}{source}", limit.id)
-}
-
-/// A window without a unit counts starts.
-fn amount(unit: Option<&str>, count: u64) -> String {
-    unit.map_or_else(|| plural(count, "start"), |unit| with_unit(unit, count))
-}
-
-fn plural(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 fn failed(failure: &Failure) -> String {

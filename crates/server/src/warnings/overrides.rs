@@ -51,8 +51,8 @@ fn forgotten_count(pool: &Pool, id: &str, proposed: &ImpactQuery, at: Instant) -
     let (own_s, new_s) = (usage.rate.window_s, proposed.window_s?);
     (usage.rate.style == Style::Fixed && usage.count > 0 && new_s < u64::from(own_s)).then(|| {
         format!(
-            "the open window of {own_s} s now ends within {new_s} s, and its count of {} with it, so \
-             the full rate is available when this override ends; override only the count to keep a window",
+            "a length of {new_s} s ends the open window of {own_s} s early and discards its count of {}, \
+             so the full rate is available when this override ends; to keep the window, override only the count",
             usage.count
         )
     })

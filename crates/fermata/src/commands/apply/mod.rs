@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use diffy::DiffOptions;
 use fermata_api::events::StartAction;
 use fermata_ids::amount::MONEY;
+use fermata_ids::amount::plural;
 use serde::Serialize;
 
 use self::plan::Change;
@@ -21,7 +22,6 @@ pub(super) use self::plan::{Outcome, found};
 pub(super) use self::stored::warn_about;
 pub(super) use self::write::{WRITES_MAX, progress};
 use super::export::REDACTED;
-use super::impact::count;
 use crate::config::count::format_money;
 use crate::config::definitions::{self, Definition, Name, Syntax};
 use crate::config::remote::RemoteArgs;
@@ -114,7 +114,7 @@ pub(crate) fn run(args: &ApplyArgs, printer: Printer) -> Result<(), CommandError
             if args.check && differing > 0 {
                 let message = format!(
                     "the cluster differs from the files in {}",
-                    count(differing as u64, "definition")
+                    plural(differing as u64, "definition")
                 );
                 return Err(CommandError::Failed(message.into()));
             }

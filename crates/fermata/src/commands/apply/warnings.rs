@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use fermata_api::named_quotas::Quota;
 use fermata_api::warnings::{EditWarning, PLAN_CHANGES_MAX, PlanChange};
 use fermata_client::{Client, ClientError};
+use fermata_ids::amount::plural;
 
 use super::plan::{Change, Outcome};
-use crate::commands::impact::count;
 use crate::commands::quota::warnings::{predict, print};
 use crate::config::definitions::Definition;
 use crate::error::CommandError;
@@ -143,7 +143,7 @@ pub(super) fn warn_about_reassignments(changes: &[Change], printer: Printer) {
         let message = format!(
             "the files replace the plan or billing day of {}; if they are an old export, use \
              `fermata export --no-assignments`",
-            count(tenants as u64, "tenant")
+            plural(tenants as u64, "tenant")
         );
         warn(printer.format, &message);
     }

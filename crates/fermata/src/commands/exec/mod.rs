@@ -79,7 +79,7 @@ Environment of the command:
   FERMATA_PERMIT_INDEX  the position among all starts, as LOG.ORDINAL. Compare it as a pair of
                         integers: 7.9 < 7.10 < 8.0
   FERMATA_TENANT        the permit's tenant
-  FERMATA_WORKFLOW      with --event, the job id too; a nested `fermata exec` passes it on
+  FERMATA_WORKFLOW      the job of the enclosing `exec --event`, which `job submit --node` uses
   FERMATA_ENCLOSING     the enclosing permits, for a nested `fermata exec`
   FERMATA_REPORT        the file for an actual cost or a throttle; see `fermata report --help`
   FERMATA_API_KEY and fermata's other credential variables are removed.
@@ -149,7 +149,7 @@ Examples:
     mut_arg("priority", |arg| arg.help("Queue priority from -100 to 100; higher starts first")),
 )]
 pub(crate) struct ExecArgs {
-    /// Event or workflow whose job the command is
+    /// Run the command as a job of this event or workflow
     #[arg(long, value_name = "ID", value_parser = id, conflicts_with_all = OWN_LIMITS)]
     event: Option<String>,
     #[command(flatten)]

@@ -5,11 +5,11 @@ use std::time::Instant;
 use clap::ArgGroup;
 use fermata_api::incidents::CancelRequest;
 use fermata_client::Client;
+use fermata_ids::amount::plural;
 
 use super::filters::{CommonFilters, warn_of_unknown};
 use super::{PROGRESS_INTERVAL, StateFilter, view};
 use crate::commands::batch::for_each;
-use crate::commands::impact::count;
 use crate::commands::names::pool_filter;
 use crate::config::arguments::{id, name_or_id};
 use crate::error::CommandError;
@@ -93,7 +93,7 @@ async fn cancel_matching(
     } else {
         "cancelled"
     };
-    let report = |jobs| printer.aside(&format!("{} {verb} so far\n", count(jobs, "job")));
+    let report = |jobs| printer.aside(&format!("{} {verb} so far\n", plural(jobs, "job")));
     let (mut cancelled, mut next_report) = (0, Instant::now());
     loop {
         let step = client.cancel_matching(&request).await;
@@ -116,6 +116,6 @@ async fn cancel_matching(
     }
     let response = serde_json::json!({ "cancelled": cancelled });
     printer.show(&response, |_| {
-        format!("{} {verb}\n", count(cancelled, "job"))
+        format!("{} {verb}\n", plural(cancelled, "job"))
     })
 }

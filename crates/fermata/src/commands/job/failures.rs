@@ -2,9 +2,9 @@
 
 use fermata_api::failures::{DismissProgress, DismissRequest, FailureGroup, FailuresQuery};
 use fermata_client::Client;
+use fermata_ids::amount::plural;
 
 use super::filters::{CommonFilters, warn_of_unknown};
-use crate::commands::impact::count;
 use crate::commands::names::pool_filter;
 use crate::config::arguments::{id, name_or_id};
 use crate::error::CommandError;
@@ -77,7 +77,7 @@ pub(super) async fn list(
     if failures.other > 0 {
         printer.aside(&format!(
             "note: {} in smaller groups\n",
-            count(failures.other, "more failure")
+            plural(failures.other, "more failure")
         ));
     }
     if !failures.complete {
@@ -130,6 +130,6 @@ pub(super) async fn dismiss(
         "dismissed"
     };
     printer.show(&total, |_| {
-        format!("{} {verb}\n", count(total.dismissed, "failure"))
+        format!("{} {verb}\n", plural(total.dismissed, "failure"))
     })
 }

@@ -7,12 +7,12 @@ use fermata_api::incidents::{RetryProgress, RetryRequest};
 use fermata_api::jobs::JobSearch;
 use fermata_api::problem::ErrorCode;
 use fermata_client::{Client, ClientError};
+use fermata_ids::amount::plural;
 use tokio::time::sleep;
 
 use super::filters::{CommonFilters, ResultFilters, hint_at_rejected, warn_of_unknown};
 use super::{PROGRESS_INTERVAL, view};
 use crate::commands::batch::for_each;
-use crate::commands::impact::count;
 use crate::commands::names::pool_filter;
 use crate::config::arguments::{id, name_or_id};
 use crate::error::CommandError;
@@ -134,7 +134,7 @@ async fn retry_matching(
     if total.may_time_out > 0 {
         printer.aside(&format!(
             "warning: a queue timeout may abort {}; if so, run this command again\n",
-            count(total.may_time_out, "rerun")
+            plural(total.may_time_out, "rerun")
         ));
     }
     hint_at_rejected(client, not_yet_rerun(&bulk.request), printer).await;
@@ -210,7 +210,7 @@ impl BulkRetry<'_> {
     }
 
     fn report(&self) {
-        let planned = count(self.planned, "job");
+        let planned = plural(self.planned, "job");
         self.printer
             .aside(&format!("{} of {planned} rerun so far\n", self.done));
     }
@@ -222,7 +222,7 @@ fn summary(total: &RetryProgress, is_preview: bool) -> String {
     } else {
         "rerun"
     };
-    let mut text = format!("{} {verb}\n", count(total.retried, "job"));
+    let mut text = format!("{} {verb}\n", plural(total.retried, "job"));
     let others = [
         (total.already_retried, "job", "already rerun"),
         (
@@ -234,7 +234,7 @@ fn summary(total: &RetryProgress, is_preview: bool) -> String {
         (total.not_retryable, "job", "cannot be rerun"),
     ];
     for (number, noun, what) in others.into_iter().filter(|it| it.0 > 0) {
-        text.push_str(&format!("{} {what}\n", count(number, noun)));
+        text.push_str(&format!("{} {what}\n", plural(number, noun)));
     }
     for problem in &total.problems {
         let (job, detail) = (printable(&problem.job), printable(&problem.detail));

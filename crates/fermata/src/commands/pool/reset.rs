@@ -4,19 +4,18 @@ use fermata_api::named_quotas::Quota;
 use fermata_api::pools::Window;
 use fermata_client::Client;
 use fermata_ids as ids;
-use fermata_ids::amount::with_unit;
+use fermata_ids::amount::{of_window, plural};
 use serde_json::json;
 
 use crate::commands::export::{all_pages, for_each_item};
-use crate::commands::impact::{Impact, count, unless_refused};
-use crate::commands::names::{Wanted, quota_or_id};
+use crate::commands::impact::{Impact, unless_refused};
+use crate::commands::names::{Target, quota_or_id};
 use crate::commands::quota::reset::{self as quota_reset, ResetArgs};
 use crate::error::CommandError;
 use crate::output::logging::warn;
 use crate::output::printer::Printer;
 use crate::text::printable;
 
-const DAY_S: u64 = 86_400;
 /// How many windows a dry run lists. It counts the others.
 const LISTED_MAX: usize = 50;
 
@@ -34,11 +33,11 @@ pub(super) async fn all(
     };
     let mut response = json!({ "reset": "all", "queued": queued });
     let kept = if keeps_budgets { ", budgets kept" } else { "" };
-    let affected = format!("{kept}; affects up to {}\n", count(queued, "queued job"));
+    let affected = format!("{kept}; affects up to {}\n", plural(queued, "queued job"));
     let text = if is_dry_run {
         let (listed, total) = open_windows(client, keeps_budgets).await?;
         (response["dry_run"], response["windows"]) = (true.into(), total.into());
-        let mut text = format!("{} would be reset{affected}", count(total, "window"));
+        let mut text = format!("{} would be reset{affected}", plural(total, "window"));
         text.extend(listed.iter().map(discards));
         if total > listed.len() as u64 {
             text += &format!("  and {} more\n", total - listed.len() as u64);
@@ -65,9 +64,7 @@ async fn open_windows(
 ) -> Result<(Vec<Window>, u64), CommandError> {
     let (mut listed, mut total) = (Vec::new(), 0);
     let visit = |window: Window| {
-        let is_budget =
-            window.period.is_some() || (window.quota.is_some() && window.window_s >= DAY_S);
-        if !(keeps_budgets && is_budget) {
+        if !(keeps_budgets && is_budget(&window)) {
             total += 1;
             if listed.len() < LISTED_MAX {
                 listed.push(window);
@@ -78,13 +75,15 @@ async fn open_windows(
     Ok((listed, total))
 }
 
-fn discards(window: &Window) -> String {
-    let amount = amount(window.unit.as_deref(), window.count);
-    format!("  {}: discards {amount}\n", printable(&window.id))
+/// A quota's rate of a day or longer. A calendar day may have only 23 hours.
+fn is_budget(window: &Window) -> bool {
+    const DAY_S: u64 = 86_400;
+    window.period.is_some() || (window.quota.is_some() && window.window_s >= DAY_S)
 }
 
-fn amount(unit: Option<&str>, used: u64) -> String {
-    unit.map_or_else(|| count(used, "start"), |unit| with_unit(unit, used))
+fn discards(window: &Window) -> String {
+    let amount = of_window(window.unit.as_deref(), window.count);
+    format!("  {}: discards {amount}\n", printable(&window.id))
 }
 
 fn warn_of_budgets(quota: &Quota, is_dry_run: bool, printer: Printer) {
@@ -110,7 +109,7 @@ pub(super) async fn one(
     is_dry_run: bool,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let id = &*quota_or_id(client, name, None, Wanted::Rate).await?;
+    let id = &*quota_or_id(client, name, None, Target::Rate).await?;
     if ids::prefix(id).is_none() {
         return quota_reset::run(client, &ResetArgs::of(id, is_dry_run), printer).await;
     }
@@ -138,7 +137,7 @@ pub(super) async fn one(
     let effect = impact.view.as_ref().map_or_else(String::new, |view| {
         let discarded = match (&quota, view.used) {
             (Some(quota), _) => quota_reset::all_usage(quota),
-            (_, Some(used)) => amount(view.unit.as_deref(), used),
+            (_, Some(used)) => of_window(view.unit.as_deref(), used),
             (_, None) => return format!(": {nothing}"),
         };
         format!(": {verb} {discarded}{}", impact.affected())

@@ -10,10 +10,11 @@ use fermata_api::quotas::TenantView;
 use fermata_api::time::Timestamp;
 use fermata_client::{Client, ClientError};
 use fermata_ids as ids;
+use fermata_ids::amount::plural;
 use fermata_ids::amount::with_unit;
 
 use super::{PoolOrder, TenantOrder};
-use crate::commands::impact::{count, unless_refused};
+use crate::commands::impact::unless_refused;
 use crate::commands::names::pool_or_bucket;
 use crate::commands::pagination::{ListArgs, quoted, show_page};
 use crate::config::time::after_s;
@@ -248,7 +249,7 @@ fn events(pool: &Pool, impact: Option<&ImpactView>) -> Option<Cell> {
 }
 
 fn failures(pool: &Pool) -> Option<Cell> {
-    let jobs = count(pool.recent_failures, "job");
+    let jobs = plural(pool.recent_failures, "job");
     let id = quoted(&pool.id);
     let text = format!("{jobs}; see `fermata job list --failed --not-retried --pool {id}`");
     (pool.recent_failures > 0).then(|| cell(text))

@@ -4,9 +4,8 @@ use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
 use crate::model::job::{JobNumber, Note};
 use crate::model::outcome::{RateOutcome, Reason};
-use crate::model::queue_order::job_of;
 use crate::parts::gates::{Applicant, Blocked};
-use crate::parts::waiters::Decision;
+use crate::parts::waiters::{Blocker, Decision};
 
 impl Pool {
     /// Runs admission for a stored job that is new or due (S49).
@@ -19,7 +18,9 @@ impl Pool {
 
     pub(crate) fn consider_now(&mut self, job: &Applicant, context: &mut ApplyContext) {
         self.claim_take_windows(job);
-        let decision = self.waiters_view().decide_now(job, context.place());
+        let view = self.waiters_view();
+        let found = view.check_gates(job, context.place(), self.now());
+        let decision = view.decide(job, found, |head| view.closed_gate(head));
         self.waiters.count_arrival(job, decision, self.now());
         match decision {
             Decision::Start(server) => {
@@ -27,12 +28,11 @@ impl Pool {
                 self.start(job, server, context);
             }
             Decision::Abort(reason) => {
-                self.count_skipped(job, reason, context);
-                self.log_reached_limit(job, reason);
+                self.record_abort(job, reason, found.err(), context);
                 self.end(job.number(), Err(reason), "".into(), context);
             }
             Decision::TimeOut(reason) => {
-                self.count_skipped(job, reason, context);
+                self.record_abort(job, reason, found.err(), context);
                 self.time_out(job, reason, context);
             }
             Decision::Queue(blocked) => {
@@ -44,29 +44,27 @@ impl Pool {
         }
     }
 
-    fn count_skipped(&mut self, job: &Applicant, reason: Reason, context: &mut ApplyContext) {
-        let skipped = reason == Reason::RateLimited;
-        self.header.stats.skipped += u64::from(skipped);
-        if skipped {
+    /// Counts and logs the limit that aborts an arriving job. `own` is its first closed gate.
+    fn record_abort(
+        &mut self,
+        job: &Applicant,
+        reason: Reason,
+        own: Option<Blocked>,
+        context: &mut ApplyContext,
+    ) {
+        if reason == Reason::QueueFull {
+            return self.log_full_queue(job);
+        }
+        let blocker = self.waiters_view().blocker_of(job, own);
+        if reason == Reason::RateLimited {
+            self.header.stats.skipped += 1;
             self.record_throttle(job);
-        }
-        if skipped && self.records_rate_checks {
-            self.record_skipped(job, context);
-        }
-    }
-
-    /// Records the rate that aborted a job: its own, or else the one blocking the head (S16).
-    fn record_skipped(&self, applicant: &Applicant, context: &mut ApplyContext) {
-        let head = self.waiters_view().first_ahead(applicant);
-        let head = head.and_then(|head| self.gates().applicant(job_of(head)));
-        for job in core::iter::once(applicant).chain(&head) {
-            if let Err(blocked) = self
-                .waiters_view()
-                .check_gates(job, context.place(), self.now())
-            {
-                self.record_blocked(blocked, job, RateOutcome::Skipped, context);
-                return;
+            if let Some(Blocker { job, blocked }) = &blocker {
+                self.record_blocked(*blocked, job, RateOutcome::Skipped, context);
             }
+        }
+        if let Some(blocker) = &blocker {
+            self.log_closed_gate(job.number(), &blocker.job, blocker.blocked.gate);
         }
     }
 

@@ -32,9 +32,13 @@ impl Pool {
             && let Some(job) = self.gates().applicant(number).required()
         {
             context.budget -= 1;
-            let blocker = self.waiters_view().blocker_of(&job);
-            let reason = blocker.map(|(_, blocked)| blocked.reason());
-            self.time_out(&job, reason.unwrap_or(Reason::ConcurrencyLimited), context);
+            let view = self.waiters_view();
+            let mut reason = Reason::ConcurrencyLimited;
+            if let Some(blocker) = view.blocker_of(&job, view.closed_gate(&job)) {
+                reason = blocker.blocked.reason();
+                self.log_closed_gate(number, &blocker.job, blocker.blocked.gate);
+            }
+            self.time_out(&job, reason, context);
             self.schedule(context);
         }
     }
@@ -44,7 +48,6 @@ impl Pool {
         let number = job.number();
         let timeout_s = find_attribute!(self.jobs.attributes(number), QueueTimeout).copied();
         let timeout_s = timeout_s.unwrap_or(0);
-        self.log_reached_limit(job, reason);
         self.dequeue(number, job.pool);
         self.jobs
             .log(number, Note::QueueTimeout { timeout_s }, self.now());

@@ -3,58 +3,62 @@
 use alloc::boxed::Box;
 
 use crate::engine::Pool;
-use crate::model::job::{Note, ScopeNumber};
-use crate::model::outcome::Reason;
+use crate::model::job::{JobNumber, Note, ScopeNumber};
 use crate::model::reached_limit::{Allowance, ReachedLimit};
 use crate::model::scope::Gate;
 use crate::parts::gates::{Applicant, Gates};
 
 impl Pool {
-    /// Call this while the job is still being admitted or queued.
-    pub(super) fn log_reached_limit(&mut self, job: &Applicant, reason: Reason) {
-        if !self.features().logs_reached_limits() {
-            return;
+    /// Logs the limit of `gate`, which is closed for `blocked`: the job itself, or one ahead of it.
+    pub(super) fn log_closed_gate(&mut self, number: JobNumber, blocked: &Applicant, gate: Gate) {
+        if self.features().logs_reached_limits()
+            && let Some(limit) = gate_limit(self.gates(), blocked, gate)
+        {
+            self.log_limit(number, limit);
         }
-        let limit = if reason == Reason::QueueFull {
-            let full = self.waiters_view().full_queue(job);
-            full.and_then(|(pool, allowance)| limit_of(self.gates(), pool, allowance, false))
-        } else {
-            let blocker = self.waiters_view().blocker_of(job);
-            blocker.and_then(|(job, blocked)| limit_at(self.gates(), &job, blocked.gate))
-        };
-        if let Some(limit) = limit {
-            let note = Note::LimitReached(Box::new(limit));
-            self.jobs.log(job.number(), note, self.now());
+    }
+
+    pub(super) fn log_full_queue(&mut self, job: &Applicant) {
+        if self.features().logs_reached_limits()
+            && let Some((pool, allowance)) = self.waiters_view().full_queue(job)
+            && let Some(limit) = scope_limit(self.gates(), pool, allowance, false)
+        {
+            self.log_limit(job.number(), limit);
         }
+    }
+
+    fn log_limit(&mut self, number: JobNumber, limit: ReachedLimit) {
+        let note = Note::LimitReached(Box::new(limit));
+        self.jobs.log(number, note, self.now());
     }
 }
 
 /// `None` if the job lacks a server, which is not a limit.
-fn limit_at(gates: Gates<'_>, job: &Applicant, gate: Gate) -> Option<ReachedLimit> {
+fn gate_limit(gates: Gates<'_>, job: &Applicant, gate: Gate) -> Option<ReachedLimit> {
     if let Gate::Rate(scope) = gate {
         return rate_limit(gates, job, scope);
     }
     if let Some(pool) = gate.tenant_slots_of(job.pool) {
         let slots = Allowance::TenantSlots(job.tenant_max_at(gate)?);
-        return limit_of(gates, pool, slots, false);
+        return scope_limit(gates, pool, slots, false);
     }
     let pool = gate.slots_of(job.pool)?;
     let slots = Allowance::Slots(gates.slots_in(job, pool, job.priority())?);
     let r#override = gates.windows.scope(pool)?.sizes.as_ref();
     let is_overridden = r#override.is_some_and(|r#override| r#override.amount.is_some());
-    limit_of(gates, pool, slots, is_overridden)
+    scope_limit(gates, pool, slots, is_overridden)
 }
 
 fn rate_limit(gates: Gates<'_>, job: &Applicant, scope: ScopeNumber) -> Option<ReachedLimit> {
     let now = gates.header.now();
     if gates.backs_off(Gate::Rate(scope)) {
-        return limit_of(gates, scope, Allowance::Backoff, false);
+        return scope_limit(gates, scope, Allowance::Backoff, false);
     }
     // A tenant's rates are checked first, and may have no scope of their own.
     let id: Box<str> = match gates.closed_tenant_rates(job, now).next() {
         Some(need) => need.window().into(),
         None if gates.slowed_until(scope, job.priority(), now).is_some() => {
-            return limit_of(gates, scope, Allowance::Slowdown, false);
+            return scope_limit(gates, scope, Allowance::Slowdown, false);
         }
         None => (*gates.windows.scope(scope)?.name).into(),
     };
@@ -79,7 +83,7 @@ fn rate_limit(gates: Gates<'_>, job: &Applicant, scope: ScopeNumber) -> Option<R
     })
 }
 
-fn limit_of(
+fn scope_limit(
     gates: Gates<'_>,
     scope: ScopeNumber,
     allowance: Allowance,

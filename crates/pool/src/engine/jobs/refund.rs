@@ -17,13 +17,15 @@ impl Pool {
         attempt: &Attempt,
         cause: RefundCause,
     ) {
-        let windows = self.gates().windows_of_job(number);
-        let before = Vec::from_iter(windows.iter().map(|window| self.used_of(&window.name)));
-        // The ledger refunds the budgets.
-        let charge = self.release_charge(number, true);
         let Some(job) = self.gates().applicant(number) else {
             return;
         };
+        let windows = self.gates().windows_of_job(&job);
+        let count_of = |window: &JobWindow| self.used_of(&window.name);
+        let before = (self.features().records_refunds())
+            .then(|| Vec::from_iter(windows.iter().map(count_of)));
+        // The ledger refunds the budgets.
+        let charge = self.release_charge(number, true);
         for window in &windows {
             if !(window.is_budget && self.keeps_ledger()) {
                 self.refund(&window.name, (&job, attempt), window.cost);
@@ -33,7 +35,7 @@ impl Pool {
         self.refund_former_ancestors((&job, attempt), &ancestors, &|unit| {
             job.cost_of_rate(unit, unit)
         });
-        if self.features().records_refunds() {
+        if let Some(before) = before {
             self.record_refund(number, cause, windows.into_iter().zip(before));
         }
     }

@@ -59,7 +59,7 @@ impl Pool {
             Err(blocked) if self.gates().skips_head(job, blocked) => {
                 self.header.stats.skipped += u64::from(blocked.reason() == Reason::RateLimited);
                 self.record_blocked(blocked, job, RateOutcome::Skipped, context);
-                self.log_reached_limit(job, blocked.reason());
+                self.log_closed_gate(number, job, blocked.gate);
                 self.end(number, Err(blocked.reason()), "".into(), context);
                 Verdict::Aborted
             }

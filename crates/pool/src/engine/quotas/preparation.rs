@@ -17,14 +17,10 @@ impl Pool {
     /// The command to commit first, if this one would visit a large backlog. Ask again after each.
     #[must_use]
     pub fn preparation_for(&self, command: &Command) -> Option<Command> {
-        let (command, attributes) = match command {
-            Command::By { command, .. } => return self.preparation_for(command),
-            Command::With {
-                command,
-                attributes,
-            } => (&**command, &attributes[..]),
-            other => (other, &[][..]),
-        };
+        if let Command::By { command, .. } = command {
+            return self.preparation_for(command);
+        }
+        let (command, attributes) = command.split_attributes();
         let (pool, quota) = self.edited_quota(command)?;
         if !self.features().bounds_edits() || !self.waiters_view().has_large_backlog(pool) {
             return None;

@@ -75,7 +75,7 @@ impl Pool {
     }
 
     fn trace_of(&self, job: Option<&Applicant>) -> Option<TraceContext> {
-        self.jobs.trace_context(&self.jobs.get(job?.number())?.id)
+        self.jobs.trace_context(job?.number())
     }
 
     fn may_record(&self, context: &ApplyContext) -> bool {

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use super::levels::Level;
 use crate::model::id::{QuotaWindow, is_quota_bucket};
-use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::job::ScopeNumber;
 use crate::model::limits::Mode;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::rate::{Rate, RateOverride};
@@ -311,10 +311,9 @@ impl<'a> Gates<'a> {
     }
 
     /// `windows_of` a job. Empty unless it has a pool.
-    pub(crate) fn windows_of_job(self, number: JobNumber) -> Vec<JobWindow> {
-        let windows =
-            |it: Applicant| Some(self.windows_of(&it, &self.windows.scope(it.pool)?.name));
-        self.applicant(number).and_then(windows).unwrap_or_default()
+    pub(crate) fn windows_of_job(self, job: &Applicant) -> Vec<JobWindow> {
+        let pool = self.windows.scope(job.pool);
+        pool.map_or_else(Vec::new, |pool| self.windows_of(job, &pool.name))
     }
 
     /// The units that the job needs left in its pool's window or one of its buckets: its cost, plus

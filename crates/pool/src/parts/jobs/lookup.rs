@@ -113,8 +113,7 @@ impl Jobs {
     }
 
     /// The trace context of a job's launch (S61).
-    pub(crate) fn trace_context(&self, job: &str) -> Option<TraceContext> {
-        let job = self.number_of_job(job)?;
+    pub(crate) fn trace_context(&self, job: JobNumber) -> Option<TraceContext> {
         let listed = find_attribute!(self.attributes(job), Trace).copied();
         listed.or_else(|| self.tables.job_origins.get(&job)?.trace)
     }

@@ -2,6 +2,8 @@
 //!
 //! The decision has no side effects, so dry runs use the same code as launches.
 
+use alloc::borrow::Cow;
+
 use crate::model::job::{ScopeNumber, ServerNumber};
 use crate::model::limits::Mode;
 use crate::model::named_quota::QUEUE_DEFAULT;
@@ -24,11 +26,18 @@ pub(crate) enum Decision {
     TimeOut(Reason),
 }
 
+/// A closed gate, and the job for which it is closed.
+#[derive(Debug)]
+pub(crate) struct Blocker<'a> {
+    pub(crate) job: Cow<'a, Applicant>,
+    pub(crate) blocked: Blocked,
+}
+
 impl WaitersView<'_> {
     /// `place` is the start's position in the log, which seeds the `random` choice of a server.
     pub(crate) fn decide_now(self, applicant: &Applicant, place: u64) -> Decision {
-        let check = |job: &Applicant| self.check_gates(job, place, self.now());
-        self.decide(applicant, check(applicant), |head| check(head).err())
+        let found = self.check_gates(applicant, place, self.now());
+        self.decide(applicant, found, |head| self.closed_gate(head))
     }
 
     /// Decides admission from a known gate result. The pool need not exist yet. A blocked job that
@@ -111,14 +120,21 @@ impl WaitersView<'_> {
         }
     }
 
-    /// The gate that blocks a job now, or else the first job ahead of it, together with that job.
-    pub(crate) fn blocker_of(self, job: &Applicant) -> Option<(Applicant, Blocked)> {
-        let blocked = |job: Applicant| {
-            let blocked = self.check_gates(&job, 0, self.now()).err()?;
-            Some((job, blocked))
-        };
-        let head = || self.gates.applicant(job_of(self.first_ahead(job)?));
-        blocked(job.clone()).or_else(|| blocked(head()?))
+    /// What holds a job back: `own`, its first closed gate, or else that of the first job ahead of it.
+    pub(crate) fn blocker_of(self, job: &Applicant, own: Option<Blocked>) -> Option<Blocker<'_>> {
+        if let Some(blocked) = own {
+            let job = Cow::Borrowed(job);
+            return Some(Blocker { job, blocked });
+        }
+        let head = self.gates.applicant(job_of(self.first_ahead(job)?))?;
+        let blocked = self.closed_gate(&head)?;
+        let job = Cow::Owned(head);
+        Some(Blocker { job, blocked })
+    }
+
+    /// The first gate that blocks a job now.
+    pub(crate) fn closed_gate(self, job: &Applicant) -> Option<Blocked> {
+        self.check_gates(job, 0, self.now()).err()
     }
 
     /// The pool whose queue has no room for the job, and its length.

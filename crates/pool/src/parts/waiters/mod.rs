@@ -80,7 +80,7 @@ use crate::parts::waiters::tables::WaitersTables;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
 
-pub(crate) use admission::Decision;
+pub(crate) use admission::{Blocker, Decision};
 pub(crate) use changes::Suspended;
 pub(crate) use managed::holds::last_to_open;
 pub(crate) use managed::index::{ManagedHead, Status};
