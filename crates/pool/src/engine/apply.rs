@@ -11,8 +11,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::collections::violations::{self, Required};
-use crate::engine::Pool;
 use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::engine::jobs::Completion;
+use crate::engine::quotas::edit::legacy::override_steps;
+use crate::engine::scopes::BackoffSender;
+use crate::engine::{Pool, legacy};
 use crate::model::attribute::{Attribute, check_attributes, find_attribute};
 use crate::model::batch::PermitBatch;
 use crate::model::command::{Command, Entry};
@@ -50,13 +53,7 @@ impl Pool {
                 self.take_over(entry.claim, attributes, &mut context);
             }
             let outcomes = self.execute_all(&entry.commands, &mut context);
-            self.pack_tenants();
-            self.consume_changes();
-            self.evict();
-            self.finish_history();
-            if !self.is_partial && !self.totals_agree() {
-                violations::report();
-            }
+            self.end_entry();
             Ok(outcomes)
         } else {
             Err(NotLeader {
@@ -73,6 +70,19 @@ impl Pool {
             checks,
         };
         (applied, traces)
+    }
+
+    /// Frees what the entry has left unused, and samples the usage history.
+    fn end_entry(&mut self) {
+        if !self.is_partial {
+            self.scopes().pack_tenants();
+        }
+        self.consume_changes();
+        self.evict();
+        self.recorder().end_entry();
+        if !self.is_partial && !self.totals_agree() {
+            violations::report();
+        }
     }
 
     /// Executes a command without advancing time, for dry runs.
@@ -167,29 +177,31 @@ impl Pool {
         let upgraded = matches!(command, legacy_command!()).then(|| upgrade(command.clone()));
         let (command, attributes) = upgraded.as_ref().unwrap_or(command).split_attributes();
         check_attributes(command, attributes).map_err(Refusal::Invalid)?;
-        self.end_preparation(command);
+        self.quota_editor().end_preparation(command);
         if let Command::AuditBulk(step) = command {
             self.access
                 .audit_bulk_step(actor, step, context.index, &mut self.header)?;
             return Ok(PendingOutcome::Plain(Outcome::Done));
         }
         if let Command::ClearQuotaOverride(limits) = command {
-            self.clear_limit_overrides(limits, actor, context.index)?;
+            let changes = self.quota_view().limits_to_clear(limits)?;
+            self.change_limits(changes, actor, context.index);
             return Ok(PendingOutcome::Plain(Outcome::Done));
         }
         if let Command::OverrideQuota(request) = command {
             if self.features().overrides_each_limit() {
-                self.override_limits(request, actor, context.index)?;
+                let changes = self.quota_view().limits_to_override(request, actor)?;
+                self.change_limits(changes, actor, context.index);
                 return Ok(PendingOutcome::Plain(Outcome::Done));
             }
             // Each window gets its own audit record. They pass the same checks, so only the first can fail.
-            for step in self.override_steps(request)? {
+            for step in override_steps(self.gates(), request)? {
                 let (actor, command) = (actor.into(), Box::new(step));
                 self.execute(&Command::By { actor, command }, context)?;
             }
             return Ok(PendingOutcome::Plain(Outcome::Done));
         }
-        let draft = self.draft_audit_record(command, attributes);
+        let draft = self.auditor().draft_audit_record(command, attributes);
         let outcome = self.dispatch(command, attributes, actor, context)?;
         if let Some(draft) = draft {
             let revision = match outcome {
@@ -221,8 +233,14 @@ impl Pool {
                 description,
                 from,
             } => {
-                let attempt = (&**job, *attempt, from.as_ref());
-                self.complete_attempt(attempt, (*code, description), attributes, context)
+                let completion = Completion {
+                    job,
+                    attempt: *attempt,
+                    from: from.as_ref(),
+                    code: *code,
+                    description,
+                };
+                self.complete_attempt(completion, attributes, context)
             }
             Command::Cancel { job } => {
                 self.cancel(job, attributes.contains(&Attribute::Force), context)
@@ -244,6 +262,7 @@ impl Pool {
             }
             Command::Dismiss(job) => self.dismiss(*job),
             Command::AssignPlan(assignment) => self
+                .quota_editor()
                 .assign_plan(assignment, attributes)
                 .map(PendingOutcome::Plain),
             Command::CallerSeen { job } => self.caller_seen(job),
@@ -258,7 +277,8 @@ impl Pool {
                 sizes: r#override,
             } => {
                 let count = find_attribute!(attributes, Count).copied();
-                self.put_override(scope, r#override, count, actor)
+                self.scopes()
+                    .put_override(scope, r#override, count, actor)
                     .map(PendingOutcome::Plain)
             }
             other => self
@@ -291,10 +311,14 @@ impl Pool {
                 quota,
                 if_revision,
                 calendars,
-            } => self.put_quota(quota, *if_revision, calendars, attributes),
-            Command::DeleteQuota { quota, if_revision } => self.delete_quota(quota, *if_revision),
-            Command::PrepareEdit { quota } => self.prepare_edit(quota),
-            Command::SetCalendar(calendar) => self.set_calendar(calendar),
+            } => self
+                .quota_editor()
+                .put_quota(quota, *if_revision, calendars, attributes),
+            Command::DeleteQuota { quota, if_revision } => {
+                self.quota_editor().delete_quota(quota, *if_revision)
+            }
+            Command::PrepareEdit { quota } => self.quota_editor().prepare_edit(quota),
+            Command::SetCalendar(calendar) => self.quota_editor().set_calendar(calendar),
             Command::SetTime(change) => self.set_time(change, context),
             Command::PutSettings {
                 settings,
@@ -313,17 +337,18 @@ impl Pool {
             Command::ServerLost(holder) => self.server_lost(holder, context),
             Command::Reset { scope } => self.reset(scope),
             Command::ResetAll => self.reset_all(attributes),
-            Command::ResetQuota(request) => self.reset_quota(request),
-            Command::CreditQuota(request) => self.credit_quota(request),
+            Command::ResetQuota(request) => self.quota_editor().reset_quota(request),
+            Command::CreditQuota(request) => self.bookkeeper().credit_quota(request),
             Command::CountDenials(denials) => self.count_denials(denials),
             Command::BackOff { scope, for_s } => {
-                self.back_off(scope, *for_s, find_attribute!(attributes, Key))
+                let sender = BackoffSender::new(find_attribute!(attributes, Key), &self.access);
+                self.scopes().back_off(scope, *for_s, sender)
             }
-            Command::ClearBackoff { scope } => self.clear_backoff(scope),
+            Command::ClearBackoff { scope } => self.scopes().clear_backoff(scope),
             Command::Take(take) => self.take_from_bucket(take, context),
-            Command::DeleteOverride { scope } => Ok(self.delete_override(scope)),
+            Command::DeleteOverride { scope } => Ok(self.scopes().delete_override(scope)),
             Command::ResetStats => Ok(self.reset_stats()),
-            Command::RaiseFormat { to } => Ok(self.raise_format(*to)),
+            Command::RaiseFormat { to } => Ok(legacy::raise_format(self, *to)),
             Command::SetFailedRetention { seconds } => self.jobs.set_failed_retention(*seconds),
             Command::SetMemoryBudget { bytes } => self.jobs.set_memory_budget(*bytes),
             Command::CreateKey(key) => self.add_key(key, attributes),

@@ -4,42 +4,44 @@ mod access;
 mod admin;
 mod apply;
 mod audit;
+mod borrows;
 pub(super) mod context;
+mod controls;
 mod fleet;
 mod invariants;
-pub(super) mod jobs;
-mod lane_migration;
-mod ledger;
-mod quotas;
+mod jobs;
+pub(super) mod ledger;
+mod legacy;
+pub(super) mod quotas;
+mod rate_checks;
+pub(super) mod resolver;
 pub(super) mod restore;
+mod scopes;
 pub(super) mod snapshot;
 mod takeover;
+mod takes;
 mod time_change;
 mod timers;
 mod usage;
-mod windows;
 
 use crate::collections::digest::hash_of;
 use crate::collections::violations::Required;
 use crate::engine::snapshot::WalkState;
 use crate::model::format::{FORMAT_FIRST, Features};
-use crate::model::job::JobNumber;
 use crate::model::time::Instant;
 use crate::parts::access::Access;
 use crate::parts::definitions::Definitions;
 use crate::parts::fleet::Fleet;
-use crate::parts::gates::Gates;
 use crate::parts::jobs::Jobs;
 use crate::parts::ledger::Ledger;
 use crate::parts::receipts::Receipts;
 use crate::parts::usage::Usage;
-use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
+use crate::parts::waiters::Waiters;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
 use crate::schema::rows::RowKind;
 use crate::schema::tables::Tables;
 use alloc::boxed::Box;
-use alloc::vec::Vec;
 
 /// The replicated state machine, which holds all pools of a cluster.
 #[derive(Debug, Default)]
@@ -55,14 +57,10 @@ pub struct Pool {
     pub(crate) windows: Box<Windows>,
     pub(crate) receipts: Box<Receipts>,
     pub(crate) ledger: Box<Ledger>,
-    /// The nested permits to check for a deadlock. Empty between commands.
-    unchecked_waits: Vec<JobNumber>,
     walk: Option<WalkState>,
     records_rate_checks: bool,
     /// Set on the partial copy of a dry run, whose counts include jobs that it lacks.
     pub(crate) is_partial: bool,
-    /// Set only by a benchmark.
-    skips_usage: bool,
 }
 
 impl Pool {
@@ -89,38 +87,14 @@ impl Pool {
             .fold(hash_of(&self.header), u64::wrapping_add)
     }
 
+    /// Stops recording, so that a benchmark can measure its cost. A replica would diverge.
+    #[doc(hidden)]
+    pub fn skip_usage_history(&mut self) {
+        self.usage.is_disabled = true;
+    }
+
     pub(super) fn now(&self) -> Instant {
         self.header.now()
-    }
-
-    pub(super) fn gates(&self) -> Gates<'_> {
-        Gates {
-            header: &self.header,
-            definitions: &self.definitions,
-            fleet: &self.fleet,
-            jobs: &self.jobs,
-            ledger: &self.ledger,
-            windows: &self.windows,
-        }
-    }
-
-    pub(super) fn waiters_view(&self) -> WaitersView<'_> {
-        WaitersView {
-            waiters: &self.waiters,
-            gates: self.gates(),
-        }
-    }
-
-    pub(super) fn scheduler(&mut self) -> Scheduler<'_> {
-        Scheduler {
-            waiters: &mut self.waiters,
-            windows: &mut self.windows,
-            fleet: &mut self.fleet,
-            header: &mut self.header,
-            definitions: &self.definitions,
-            jobs: &self.jobs,
-            ledger: &self.ledger,
-        }
     }
 
     fn parts(&self) -> [&dyn Tables; 9] {

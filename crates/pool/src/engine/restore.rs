@@ -87,6 +87,8 @@ impl Restore {
     pub(crate) fn finish_partial(mut self) -> Pool {
         self.pool.rebuild_indexes();
         self.pool.is_partial = true;
+        self.pool.ledger.is_absent = true;
+        self.pool.usage.is_disabled = true;
         self.pool
     }
 }

@@ -36,8 +36,8 @@ impl Pool {
             calendar.check(to.at).map_err(Refusal::Invalid)?;
         }
         // What earlier commands of this entry did belongs to the old time.
-        self.pack_tenants();
-        self.finish_history();
+        self.scopes().pack_tenants();
+        self.recorder().end_entry();
         self.definitions.count_time_change();
         for calendar in calendars {
             if self.definitions.has_calendar(calendar) {
@@ -83,7 +83,7 @@ impl Pool {
         copy.rebuild_indexes();
         self.replace_with(copy);
         for pool in Vec::from_iter(self.definitions.quotas_by_pool().map(|(pool, _)| pool)) {
-            self.reload_quota(pool);
+            self.bookkeeper().reload_quota(pool);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Advances time and handles the deadlines that have passed (S36).
 
-use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
+use crate::engine::{Pool, legacy};
 use crate::model::job::{JobNumber, RequeueCause};
 use crate::model::outcome::Reason;
 use crate::model::time::{Instant, Stamp};
@@ -17,20 +17,15 @@ impl Pool {
         }
         let now = self.now();
         self.waiters.begin_entry();
-        self.sweep_backoffs();
-        self.sweep_windows();
-        self.end_overrides();
-        self.end_credits();
-        self.windows.sweep_tenants(now);
-        self.sweep_windows();
-        self.maintain_ledger();
+        self.scopes().expire();
+        self.job_quotas().advance_time();
         self.evict();
         self.fleet.expire_servers(&mut self.header);
         self.time_out_starts(now, context);
         self.enforce_time_limits(now, context);
-        self.migrate_lanes();
-        self.wake_dormant_heads();
-        self.scheduler().advance_time();
+        legacy::migrate_lanes(self);
+        self.scopes().wake_heads();
+        // Jobs that are already queued go before those whose delay ends now.
         self.schedule(context);
         self.consider_due(now, context);
         self.schedule(context);

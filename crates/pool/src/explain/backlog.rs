@@ -29,9 +29,9 @@ pub(super) struct Units {
 
 impl InternedSpec {
     /// Whether its jobs in `pool` pay this window, with the same settings.
-    pub(super) fn pays(&self, window: &JobWindow, pool: &str) -> bool {
+    pub(super) fn pays(&self, window: &JobWindow<'_>, pool: &str) -> bool {
         let is_it = |(name, rate)| window.name == name && window.rate == rate;
-        window.unit.is_some()
+        !window.is_inline()
             || self.pool_rate.is_some_and(|rate| is_it((pool, rate)))
             || self.buckets().any(is_it)
     }
@@ -58,14 +58,19 @@ impl Pool {
     }
 
     /// What the jobs before `order` in a queue take from a window (S62, S81).
-    pub(super) fn units_before(&self, queue: &QueueKey, window: &JobWindow, order: u64) -> Units {
+    pub(super) fn units_before(
+        &self,
+        queue: &QueueKey,
+        window: &JobWindow<'_>,
+        order: u64,
+    ) -> Units {
         let jobs = self
             .waiters
             .jobs_in(queue)
             .map_or(0, |it| it.rank(order) as u64);
         let named = |name: &str| self.waiters.costs().before(queue, name, order);
         let (by_window, units) = named(&window.name);
-        let (by_unit, unit_units) = window.unit.as_deref().map_or((0, 0), named);
+        let (by_unit, unit_units) = window.unit().map_or((0, 0), named);
         let rest = jobs.saturating_sub(by_window);
         let certain = units.saturating_add(rest.saturating_sub(by_unit));
         // A cost for the window replaces one for its unit, and it is not known which jobs have both.
@@ -116,8 +121,8 @@ impl Pool {
     }
 
     /// Whether a job of another pool, or an unresolved one, may give the window other settings (S26).
-    fn may_be_resized(&self, window: &JobWindow, pool: &str) -> bool {
-        if window.unit.is_some() {
+    fn may_be_resized(&self, window: &JobWindow<'_>, pool: &str) -> bool {
+        if !window.is_inline() {
             return false;
         }
         let differs = |spec: &InternedSpec| spec.resizes(&window.name, window.rate);

@@ -18,7 +18,7 @@ use core::fmt;
 
 use super::partial_copy::WorkingSet;
 use crate::engine::Pool;
-use crate::engine::jobs::resolve::{PendingSpecs, ResolvedLaunch};
+use crate::engine::resolver::{PendingSpecs, ResolvedLaunch};
 use crate::engine::restore::RestoreError;
 use crate::explain::report::Why;
 use crate::model::attribute::{Attribute, find_attribute};
@@ -178,8 +178,13 @@ impl Pool {
             if let Some(parent) = parent.and_then(|parent| self.jobs.number_of_job(parent)) {
                 touched.jobs.insert(parent);
             }
-            touched.owner = self.owner_of_sender(submission.attributes).map(Box::from);
-            let joined = self.job_to_join(submission, touched.owner.as_deref());
+            touched.owner = self
+                .resolver()
+                .owner_of_sender(submission.attributes)
+                .map(Box::from);
+            let joined = self
+                .resolver()
+                .job_to_join(submission, touched.owner.as_deref());
             let row = self.jobs.row_with_id(&launch.id);
             let earlier = [
                 row,
@@ -193,7 +198,7 @@ impl Pool {
             }
             // The copy will reject this launch too. For a wrong cost, it needs the limits of the
             // job and of its tenant.
-            let resolve = |it: &Submission<'_>| self.resolve_launch(it, Some(&before));
+            let resolve = |it: &Submission<'_>| self.resolver().resolve_launch(it, Some(&before));
             let without_costs = || {
                 let tenant = find_attribute!(submission.attributes, Tenant)
                     .cloned()
@@ -212,7 +217,7 @@ impl Pool {
             let pool = self.windows.number(&resolved.pool_name);
             is_uncontended &= !self.has_queued_contenders(pool.unwrap_or_default(), interned);
             touched.pools.extend(pool);
-            let job = self.applicant_for(submission, &resolved);
+            let job = self.resolver().applicant_for(submission, &resolved);
             touched.jobs.extend(
                 self.waiters
                     .managed_head_of(&job.queue)

@@ -28,7 +28,7 @@ impl Pool {
     ) -> Result<Why<'_>, Refusal> {
         let launch = submission.launch;
         let at = at.max(self.now());
-        let owner = self.owner_of_sender(submission.attributes);
+        let owner = self.resolver().owner_of_sender(submission.attributes);
         let holder = self
             .jobs
             .row_with_id(&launch.id)
@@ -38,16 +38,16 @@ impl Pool {
         }
         let existing = match holder {
             Some(row) => Some(self.jobs.repeated_job(row, fingerprint(submission))?),
-            None => self.job_to_join(submission, owner)?,
+            None => self.resolver().job_to_join(submission, owner)?,
         };
         if let Some(job) = existing.and_then(|number| self.jobs.get(number)) {
             return self.why(&job.id, at, calendar).ok_or(Refusal::IdConflict);
         }
-        let resolved = self.resolve_launch(submission, None)?;
+        let resolved = self.resolver().resolve_launch(submission, None)?;
         let name = &*resolved.pool_name;
         let delay_s = launch.delay_s.filter(|delay_s| *delay_s > 0);
         let mut subject = Subject {
-            job: self.applicant_for(submission, &resolved),
+            job: self.resolver().applicant_for(submission, &resolved),
             name,
             gate: Gate::Due,
             due: delay_s.map(|delay_s| at.plus_s(delay_s)),

@@ -8,6 +8,7 @@ use super::backlog::SCANNED_MAX;
 use super::limits::Measure;
 use super::workload::POOLS_MAX;
 use crate::engine::Pool;
+use crate::engine::quotas::edit::QuotaEdit;
 use crate::model::calendar::{Period, split_calendar_name};
 use crate::model::id::QuotaWindow;
 use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
@@ -27,12 +28,8 @@ impl Pool {
     /// # Errors
     /// The refusal that storing it would get.
     pub fn check_quota(&self, quota: &Quota) -> Result<(), Refusal> {
-        let old = self.definitions.quota_named(&quota.name).ok();
-        self.check_edit(old.map(|(_, stored)| &**stored), quota)?;
-        self.definitions
-            .check_parents(quota)
-            .map_err(Refusal::Invalid)?;
-        Ok(())
+        let edit = QuotaEdit::new(self.gates(), quota.clone());
+        edit.check_state(self.gates()).map(drop)
     }
 
     /// What a budget would have counted and been credited by now, even if the quota lacks it yet.
@@ -67,7 +64,7 @@ impl Pool {
             // The cluster may not know this zone's weeks yet, and today is part of the current one.
             ((zone, _), _) => self.definitions.day_at(zone, at),
         };
-        let budget = Budget::new((quota, tenant), rate, period.start)?;
+        let budget = Budget::new(quota, tenant, rate, period.start)?;
         Some((self.ledger.count(budget), self.ledger.credit(budget)))
     }
 

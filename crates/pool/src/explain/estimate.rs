@@ -86,7 +86,7 @@ impl Pool {
         // Work that reserves its worst case returns most of it, so the budget opens before its period ends.
         let awaits_settlement = work.loads.iter().any(|load| {
             let window = &load.window;
-            window.is_budget
+            window.is_budget()
                 && head.costs_max.is_some()
                 && self.blocks(head, load)
                 && self.may_open_on_settlement(&window.name, window.cost + window.reserve, at)
@@ -174,10 +174,10 @@ impl Pool {
     fn estimate_by_rates<'w>(
         &self,
         head: &Applicant,
-        work: &'w Workload,
+        work: &'w Workload<'w>,
         (at, from): (Instant, Instant),
         calendar: Calendar<'_>,
-    ) -> (Option<Instant>, Option<(&'w Load, f64)>) {
+    ) -> (Option<Instant>, Option<(&'w Load<'w>, f64)>) {
         let loads = work.loads.iter().filter(|load| load.units > 0.0);
         let rates = Vec::from_iter(loads.map(|load| {
             let supply = Supply::new(self, &load.window, from, calendar);
@@ -222,7 +222,7 @@ impl Pool {
         let queue = self.waiters.jobs_in(&head.queue).into_iter();
         let costs = queue.flat_map(|jobs| jobs.iter()).map(|order| {
             let options = self.jobs.launch_options(job_of(order));
-            options.cost_of_rate(&window.name, window.unit.as_deref().unwrap_or_default())
+            options.cost_of_rate(&window.name, window.unit().unwrap_or_default())
         });
         // A short queue is repeated, since other queues and new jobs fill the windows too.
         let costs = Vec::from_iter(costs.take(SCANNED_MAX));

@@ -50,7 +50,7 @@ impl Pool {
                 self.gates().mode_at(&subject.job, Gate::Rate(*pool)),
                 saturate(need.rate.count),
             );
-            let mut view = over_time(gate, self.rate_of(&need.window(), mode, count, subject.at));
+            let mut view = over_time(gate, self.rate_of(&need.id(), mode, count, subject.at));
             // An unused window has no gate of its own.
             view.is_open &= need.scope.is_some() || need.units(RateOverride::default()).is_some();
             view

@@ -264,8 +264,8 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<JobOutlook<'_>> {
-        let resolved = self.resolve_launch(submission, None).ok()?;
-        let job = self.applicant_for(submission, &resolved);
+        let resolved = self.resolver().resolve_launch(submission, None).ok()?;
+        let job = self.resolver().applicant_for(submission, &resolved);
         Some(self.outlook_of(&job, &resolved.pool_name, at.max(self.now()), calendar))
     }
 

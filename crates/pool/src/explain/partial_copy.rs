@@ -103,14 +103,13 @@ impl Pool {
     }
 
     /// The copy has no ledger to read them from.
-    fn copy_unloaded_budgets(&self, copy: &mut Pool, quota: &str, tenant: &Arc<str>) -> Option<()> {
-        let (pool, stored) = self.definitions.quota_named(quota).ok()?;
-        for rate in self.definitions.rates_of(&stored.quota, Some(tenant)) {
-            if let Some(count) = self.unloaded_count(pool, tenant, rate) {
-                copy.charge_budget((pool, Some(tenant)), rate, count);
+    fn copy_unloaded_budgets(&self, copy: &mut Pool, quota: &str, tenant: &Arc<str>) {
+        let pool = self.definitions.pool_of_quota(quota).into_iter();
+        for rate in pool.flat_map(|pool| self.definitions.rates_in(pool, Some(tenant))) {
+            if let Some(count) = self.gates().unloaded_count(&rate) {
+                copy.scopes().raise_budget(&rate, count);
             }
         }
-        Some(())
     }
 
     /// The jobs, and the quotas, backoffs and turns that belong to them and to the copied scopes.

@@ -71,7 +71,7 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> Option<Instant> {
         let at = at.max(self.now());
-        let take = self.applicant_of_use(request).ok()?;
+        let take = self.quota_view().applicant_of_use(request).ok()?;
         self.forecast(&take, 0, at, calendar).all_open(at)
     }
 
@@ -85,7 +85,7 @@ impl Pool {
         calendar: Calendar<'_>,
     ) -> bool {
         let at = at.max(self.now());
-        let Ok(take) = self.applicant_of_use(request) else {
+        let Ok(take) = self.quota_view().applicant_of_use(request) else {
             return false;
         };
         if self.waiters_view().first_ahead(&take).is_none()

@@ -72,7 +72,11 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<RateLeft> {
-        self.scarcest_rate_of(&self.applicant_of_use(request).ok()?, at, calendar)
+        self.scarcest_rate_of(
+            &self.quota_view().applicant_of_use(request).ok()?,
+            at,
+            calendar,
+        )
     }
 
     /// The same for each take of a batch, whether or not its costs are valid. Empty if the quota does not exist.
@@ -83,7 +87,7 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Vec<Option<RateLeft>> {
-        let Ok(mut job) = self.describe_use(&batch.shared) else {
+        let Ok(mut job) = self.quota_view().describe_use(&batch.shared) else {
             return Vec::new();
         };
         let rates = batch.iter().map(|(tenant, amounts)| {
@@ -108,7 +112,7 @@ impl Pool {
         )?;
         let full_at = state
             .replenished_at
-            .or_else(|| self.rate_resets_at(&need.window(), at, calendar));
+            .or_else(|| self.rate_resets_at(&need.id(), at, calendar));
         Some(RateLeft {
             limit: state.rate.capacity(),
             remaining: state.available(),

@@ -1,12 +1,8 @@
 //! Predicts whether unfinished work could open a rate by costing less than it was charged.
 
-use alloc::sync::Arc;
-
 use crate::engine::Pool;
-use crate::model::id::QuotaWindow;
-use crate::model::named_quota::QuotaRate;
 use crate::model::time::{Instant, SECOND_US};
-use crate::parts::gates::RateOwner;
+use crate::parts::definitions::RateRef;
 
 /// With more running jobs than this, a settlement is assumed to help.
 const SCANNED_MAX: usize = 256;
@@ -38,28 +34,22 @@ impl Pool {
 
     /// `None` if no settlement can help.
     fn units_after_settlement(&self, id: &str, at: Instant) -> Option<u64> {
-        let (quota, rate, _) = self.definitions.quota_window(id)?;
-        let tenant = QuotaWindow::parse(id)
-            .and_then(|window| window.tenant)
-            .map(Arc::from);
-        let owner = (
-            self.definitions.pool_of_quota(&quota.name)?,
-            tenant.as_ref(),
-        );
-        let unread = self.charged_to_unread(owner, rate, at).unwrap_or(0);
-        let charged = self
-            .charged_to_running(owner, id, rate)
-            .saturating_add(unread);
+        let rate = self.definitions.rate_named(id)?;
+        let unread = self.charged_to_unread(&rate, at).unwrap_or(0);
+        let charged = self.charged_to_running(&rate).saturating_add(unread);
         let used = self
             .gates()
-            .read_named(id, at)
+            .read_rate(&rate, at)
             .filter(|_| charged > 0)?
             .used(at);
-        let capacity = self.rate_under_override(id, rate.settings()).capacity();
+        let capacity = self
+            .rate_under_override(id, rate.rate.settings())
+            .capacity();
         capacity.checked_sub(used.saturating_sub(charged))
     }
 
-    fn charged_to_running(&self, (pool, tenant): RateOwner<'_>, id: &str, rate: &QuotaRate) -> u64 {
+    fn charged_to_running(&self, rate: &RateRef<'_>) -> u64 {
+        let (pool, tenant, id) = (rate.pool, rate.tenant(), rate.id());
         let mut running = self
             .definitions
             .subtree(pool)
@@ -68,7 +58,7 @@ impl Pool {
             |job: &_| tenant.is_none() || self.jobs.launch_options(*job).tenant.as_ref() == tenant;
         let jobs = running.by_ref().take(SCANNED_MAX).filter(is_counted);
         let charged = jobs
-            .filter_map(|job| Some(self.gates().applicant(job)?.charge_to(id, rate)))
+            .filter_map(|job| Some(self.gates().applicant(job)?.charge_to(&id, rate.rate)))
             .sum();
         let may_have_more = tenant.is_none() || self.gates().slots_of(pool, tenant) > 0;
         if running.next().is_some() && may_have_more {
@@ -78,31 +68,18 @@ impl Pool {
         }
     }
 
-    fn charged_to_unread(
-        &self,
-        (pool, tenant): RateOwner<'_>,
-        rate: &QuotaRate,
-        at: Instant,
-    ) -> Option<u64> {
-        let whose = (
-            &*self.definitions.quota_at(pool)?.quota.name,
-            tenant.is_some(),
-        );
-        let (budget, since) = ((&*rate.unit, rate.period()?.1), at.plus_us(-UNREAD_US_MAX));
+    fn charged_to_unread(&self, rate: &RateRef<'_>, at: Instant) -> Option<u64> {
+        let (quota, unit, period) = (&rate.quota.name, &rate.rate.unit, rate.rate.period()?.1);
+        let since = at.plus_us(-UNREAD_US_MAX);
         let recent = self
-            .quota_names_under(pool)
+            .quota_names_under(rate.pool)
             .flat_map(|name| self.ledger.usage_since(name, since));
         let charges = recent.take(SCANNED_MAX).filter_map(|usage| {
-            let charge = usage
-                .estimate
-                .as_ref()
-                .filter(|_| tenant.is_none() || usage.tenant.as_ref() == tenant)?;
-            u64::try_from(self.ledger.book(charge.position.book)?.counted(
-                &charge.amounts,
-                whose,
-                budget,
-            ))
-            .ok()
+            let is_counted = !rate.is_tenants() || usage.tenant.as_ref() == rate.tenant();
+            let charge = usage.estimate.as_ref().filter(|_| is_counted)?;
+            let book = self.ledger.book(charge.position.book)?;
+            u64::try_from(book.counted(&charge.amounts, quota, rate.is_tenants(), unit, period))
+                .ok()
         });
         Some(charges.sum())
     }

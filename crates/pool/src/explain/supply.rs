@@ -16,7 +16,7 @@ const BOUNDARIES_MAX: u64 = 8;
 /// One rate of a job, from some time on.
 pub(super) struct Supply<'a> {
     pool: &'a Pool,
-    window: &'a JobWindow,
+    window: &'a JobWindow<'a>,
     calendar: Calendar<'a>,
     from: Instant,
     r#override: RateOverride,
@@ -41,7 +41,7 @@ pub(super) struct Unused {
 impl<'a> Supply<'a> {
     pub(super) fn new(
         pool: &'a Pool,
-        window: &'a JobWindow,
+        window: &'a JobWindow<'a>,
         from: Instant,
         calendar: Calendar<'a>,
     ) -> Supply<'a> {

@@ -22,21 +22,21 @@ const LANES_MAX: usize = 16;
 
 /// The jobs that must start, and those that keep coming.
 #[derive(Clone, Debug)]
-pub(super) struct Workload {
+pub(super) struct Workload<'j> {
     /// The jobs of the pool.
     pub(super) jobs: f64,
     /// Those of them that are in the subject's own queue.
     pub(super) own_jobs: f64,
     pub(super) inflow_per_s: f64,
-    pub(super) loads: Vec<Load>,
+    pub(super) loads: Vec<Load<'j>>,
     /// Whether some of the jobs have other limits than `loads`, so that no time follows from those.
     pub(super) limits_differ: bool,
 }
 
 /// What a workload takes from one rate.
 #[derive(Clone, Debug)]
-pub(super) struct Load {
-    pub(super) window: JobWindow,
+pub(super) struct Load<'j> {
+    pub(super) window: JobWindow<'j>,
     /// Whether only the subject's tenant pays it (S84).
     pub(super) is_tenants: bool,
     pub(super) units: f64,
@@ -50,7 +50,12 @@ impl Pool {
     }
 
     /// The work up to and including a job. Other queues of its pool take turns with its own.
-    pub(super) fn workload_before(&self, job: &Applicant, pool: &str, at: Instant) -> Workload {
+    pub(super) fn workload_before<'j>(
+        &self,
+        job: &'j Applicant,
+        pool: &str,
+        at: Instant,
+    ) -> Workload<'j> {
         let has_own_pool = matches!(job.queue.owner, QueueOwner::Spec(_));
         // Jobs with pools of their own meet only at buckets.
         let before = if has_own_pool { 0 } else { job.order };
@@ -107,13 +112,13 @@ impl Pool {
 
     /// All work of the pool of a queued job. At a bucket, the jobs of other pools count if they
     /// precede `until`.
-    pub(super) fn workload_of_pool(
+    pub(super) fn workload_of_pool<'j>(
         &self,
-        job: &Applicant,
+        job: &'j Applicant,
         pool: &str,
         until: u64,
         at: Instant,
-    ) -> Workload {
+    ) -> Workload<'j> {
         let mut work = match job.queue.owner {
             QueueOwner::Spec(_) => self.own_workload(job, pool, 0, true),
             _ => self.own_workload(job, pool, u64::MAX, false),
@@ -131,7 +136,13 @@ impl Pool {
     }
 
     /// The jobs before `order` in the job's queue, and perhaps the job itself.
-    fn own_workload(&self, job: &Applicant, pool: &str, order: u64, with_job: bool) -> Workload {
+    fn own_workload<'j>(
+        &self,
+        job: &'j Applicant,
+        pool: &str,
+        order: u64,
+        with_job: bool,
+    ) -> Workload<'j> {
         let ahead = self
             .waiters
             .jobs_in(&job.queue)
@@ -140,11 +151,11 @@ impl Pool {
         let specs = Vec::from_iter(self.specs_in(job.pool).take(SCANNED_MAX));
         let members: usize = specs.iter().map(|(_, jobs)| jobs).sum();
         let of_tenant = self.gates().tenant_needs_of(job).count();
-        let load = |(position, window): (usize, JobWindow)| {
+        let load = |(position, window): (usize, JobWindow<'j>)| {
             let exempt = specs.iter().filter(|(spec, _)| {
                 let is_pools = window.name == pool && spec.pool_rate.is_some();
                 let mut buckets = spec.buckets();
-                window.unit.is_none() && !is_pools && !buckets.any(|(name, _)| window.name == name)
+                window.is_inline() && !is_pools && !buckets.any(|(name, _)| window.name == name)
             });
             let exempt: usize = exempt.map(|(_, jobs)| jobs).sum();
             // All jobs of a lane have the same rates.
@@ -265,7 +276,11 @@ impl Pool {
     }
 
     /// Adds the backlogs of the other quotas that share a rate with the job's, as if they all went first.
-    pub(super) fn with_relatives(&self, job: &Applicant, mut work: Workload) -> Workload {
+    pub(super) fn with_relatives<'j>(
+        &self,
+        job: &Applicant,
+        mut work: Workload<'j>,
+    ) -> Workload<'j> {
         let others = self
             .definitions
             .family(job.pool)
@@ -277,10 +292,7 @@ impl Pool {
         {
             let jobs = self.waiters.waiting_in(head.pool) as f64;
             for load in &mut work.loads {
-                if head
-                    .quota_needs()
-                    .any(|need| need.window() == load.window.name)
-                {
+                if head.quota_needs().any(|need| need.id() == load.window.name) {
                     load.units += jobs * self.mean_cost(&head.queue, &load.window);
                 }
             }
@@ -297,11 +309,11 @@ impl Pool {
     }
 }
 
-impl Workload {
+impl Workload<'_> {
     /// The seconds that the quota needs to supply a job with these costs (S95).
     fn share(&self, cost: impl Fn(&Load) -> f64) -> f64 {
         let loads = self.loads.iter();
-        let shared = loads.filter(|load| load.window.unit.is_some() && !load.is_tenants);
+        let shared = loads.filter(|load| !load.window.is_inline() && !load.is_tenants);
         let seconds = shared.map(|load| {
             let rate = load.window.rate;
             cost(load) * f64::from(rate.window_s) / rate.count.max(1) as f64
@@ -317,7 +329,7 @@ impl Workload {
         }
     }
 
-    pub(super) fn without_inflow(mut self) -> Workload {
+    pub(super) fn without_inflow(mut self) -> Self {
         self.inflow_per_s = 0.0;
         for load in &mut self.loads {
             load.inflow_per_s = 0.0;

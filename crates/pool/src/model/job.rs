@@ -239,6 +239,13 @@ pub enum Tickets {
     Several(Vec<Ticket>),
 }
 
+impl Attempt {
+    /// Whether its executor has confirmed the start, which made the job active.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.confirmed_at.is_some()
+    }
+}
+
 impl Tickets {
     /// The tickets in acquisition order.
     #[must_use]
@@ -247,6 +254,13 @@ impl Tickets {
             Tickets::None => &[],
             Tickets::One(ticket) => core::slice::from_ref(ticket),
             Tickets::Several(tickets) => tickets,
+        }
+    }
+
+    pub(crate) fn append(&mut self, more: Tickets) {
+        match self {
+            Tickets::None => *self = more,
+            _ => more.as_slice().iter().for_each(|ticket| self.push(*ticket)),
         }
     }
 

@@ -5,9 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::legacy::vendor::Vendor;
 use super::rate::{Rate, supply_us};
 use super::time::Instant;
-use super::vendor::Vendor;
 
 /// While nothing waits, a pace saves up the units of this fraction of a window.
 const IDLE_CREDIT_DIVISOR: i64 = 20;
@@ -22,6 +22,7 @@ pub struct Pace {
     pub(crate) spent_until: Instant,
     /// Until when it keeps a backlog from taking the window in one burst.
     pub(crate) shared_until: Instant,
+    /// Set only on format 4.
     pub(crate) vendor: Vendor,
 }
 

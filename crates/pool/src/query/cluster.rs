@@ -1,6 +1,6 @@
 //! Cluster-wide values: the leader term, time, format and counters.
 
-use crate::engine::Pool;
+use crate::engine::{Pool, ledger};
 use crate::model::command::Claim;
 use crate::model::refund::{LeaderChange, RefundCause};
 use crate::model::stats::Stats;
@@ -61,7 +61,7 @@ impl Pool {
     /// being migrated or compacted. Each entry does a bounded part of that (S120, S148).
     #[must_use]
     pub fn has_maintenance(&self) -> bool {
-        self.windows.has_urgent_maintenance() || self.has_ledger_maintenance()
+        self.windows.has_urgent_maintenance() || ledger::needs_maintenance(self.gates())
     }
 
     /// The format version of the state and its rules. It starts at

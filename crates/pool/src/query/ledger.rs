@@ -59,13 +59,9 @@ impl Pool {
         after: &Arc<str>,
     ) -> Option<Arc<str>> {
         let has_usage = |tenant: &Arc<str>| {
-            let mut rates = self.definitions.rates_of(quota, Some(tenant)).iter();
-            let window = |rate| {
-                self.gates()
-                    .unloaded_window((pool, tenant), rate, self.now())
-            };
+            let mut rates = self.definitions.rates_in(pool, Some(tenant));
             self.windows.tenant(&quota.name, tenant).is_some()
-                || rates.any(|it| window(it).is_some())
+                || rates.any(|rate| self.gates().unloaded_window(&rate, self.now()).is_some())
         };
         let books = self.ledger.members(&quota.name);
         let next = books

@@ -4,9 +4,12 @@
 //! more than one page.
 
 mod access;
+mod authorization;
 mod cluster;
+mod controls;
 mod definitions;
 mod jobs;
+mod launches;
 mod ledger;
 mod metrics;
 pub(crate) mod pools;

@@ -87,7 +87,7 @@ impl RateState {
     /// Adds the rate's names, but neither the job that has reserved it nor its pace.
     pub(crate) fn job_rate(&self, need: &Need<'_>) -> JobRate {
         JobRate {
-            window: need.window().into_owned(),
+            window: need.id().into_owned(),
             cost: need.cost,
             rate: self.rate,
             remaining: self.remaining,
@@ -169,17 +169,17 @@ impl Pool {
         if let Some(known) = self.job(&submission.launch.id) {
             return self.job_rates(&known, at);
         }
-        let Ok(resolved) = self.resolve_launch(submission, None) else {
+        let Ok(resolved) = self.resolver().resolve_launch(submission, None) else {
             return Vec::new();
         };
-        let job = self.applicant_for(submission, &resolved);
+        let job = self.resolver().applicant_for(submission, &resolved);
         self.rates_of(&job, &resolved.pool_name, at)
     }
 
     /// The windows of a take or charge. Empty if it would be rejected.
     #[must_use]
     pub fn quota_use_rates(&self, request: &QuotaUse, at: Instant) -> Vec<JobRate> {
-        let job = self.applicant_of_use(request);
+        let job = self.quota_view().applicant_of_use(request);
         job.map_or_else(
             |_| Vec::new(),
             |it| self.rates_of(&it, &pool_of(&request.quota), at),

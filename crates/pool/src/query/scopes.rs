@@ -167,9 +167,10 @@ impl Pool {
             return None;
         };
         let scope = self.windows.scope(number)?;
+        let head = self.gates().applicant(head)?;
         let window = self
             .gates()
-            .windows_of_job(&self.gates().applicant(head)?)
+            .windows_of_job(&head)
             .into_iter()
             .find(|it| *it.name == *scope.name);
         let rate = window?.rate;

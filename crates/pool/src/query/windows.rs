@@ -86,8 +86,8 @@ impl Pool {
     /// Whether a [`Gate::Rate`](crate::scope::Gate::Rate) with this number is the job's window with this ID.
     #[must_use]
     pub fn is_gate_of(&self, number: ScopeNumber, id: &str) -> bool {
-        match self.definitions.quota_window(id) {
-            Some((_, rate, true)) if number == rate.tenant_gate() => true,
+        match self.definitions.rate_named(id) {
+            Some(rate) if rate.is_tenants() && number == rate.rate.tenant_gate() => true,
             _ => self.scope_name(number) == Some(id),
         }
     }

@@ -3,8 +3,8 @@
 //! The HTTP server checks launches before it proposes. They are checked again when they are applied,
 //! because a concurrent command may have taken the id.
 
-use crate::engine::Pool;
-use crate::engine::jobs::resolve::PendingSpecs;
+use super::Authorizer;
+use crate::engine::resolver::PendingSpecs;
 use crate::model::access::{ApiKey, Role};
 use crate::model::attribute::find_attribute;
 use crate::model::limits::{InvalidField, Limit};
@@ -15,13 +15,10 @@ use crate::parts::access::leaves_limits;
 use alloc::format;
 use alloc::sync::Arc;
 
-impl Pool {
+impl Authorizer<'_> {
     /// Checks that a submitter key may make these launches, in order.
-    ///
-    /// # Errors
-    /// The position and field of the first launch that it may not make.
-    pub fn authorize_submissions(
-        &self,
+    pub(crate) fn authorize_submissions(
+        self,
         key: &ApiKey,
         submissions: &[(usize, Submission<'_>)],
     ) -> Result<(), (usize, InvalidField)> {
@@ -33,14 +30,14 @@ impl Pool {
                 .and_then(|()| self.authorize_lease(key, submission.launch))
                 .map_err(|field| (*position, field))?;
             if has_children {
-                self.add_pending(submission, &mut pending);
+                self.resolver.add_pending(submission, &mut pending);
             }
         }
         Ok(())
     }
 
     fn authorize_launch(
-        &self,
+        self,
         key: &ApiKey,
         submission: &Submission<'_>,
         pending: Option<&PendingSpecs>,
@@ -76,7 +73,7 @@ impl Pool {
             self.is_own_job(key, "workflow.job", &parent.job)?;
         }
         // The launch itself fails with the same error.
-        let Ok(definition) = self.definition_of(launch, pending) else {
+        let Ok(definition) = self.resolver.definition_of(launch, pending) else {
             return Ok(());
         };
         let Some(event) = definition.event else {
@@ -105,8 +102,9 @@ impl Pool {
         // The launch's own limits do not count, or naming a bound key would unlock every event.
         let node_limits = own_node.map_or(&[][..], |node| &node.limits);
         let inherited = || {
-            self.definitions
-                .resolve(&[], Some(event), node_limits, &self.header)
+            self.gates
+                .definitions
+                .resolve(&[], Some(event), node_limits, self.gates.header)
         };
         if key.is_bound() && !key.events.contains(&event.id) && !key.has_pool_of(&inherited()) {
             return deny("an event that the key is bound to, directly or by its capacity key");
@@ -123,12 +121,12 @@ impl Pool {
 
     /// Checks the key that sent a launch, if any, and returns its owner.
     pub(crate) fn authorize_sender(
-        &self,
+        self,
         submission: &Submission<'_>,
     ) -> Result<Option<Arc<str>>, Refusal> {
         let check = |key: &ApiKey| {
             self.authorize_launch(key, submission, None)?;
-            if self.features().isolates_keys() {
+            if self.gates.features().isolates_keys() {
                 self.authorize_isolation(key, submission, None)
             } else {
                 Ok(())
@@ -141,7 +139,7 @@ impl Pool {
 
     /// Checks the key that sent a take or charge for this tenant, if any, and returns its owner (S86).
     pub(crate) fn authorize_use(
-        &self,
+        self,
         request: &QuotaUse,
         tenant: Option<&str>,
         key: Option<&Arc<str>>,

@@ -4,8 +4,8 @@
 //! uses the *owner's form* of the id, `key-HASH-OWNER`. A retry looks for both, so it also finds a
 //! job that was launched on an older format or without an API key.
 
+use super::Authorizer;
 use crate::collections::digest::hash_of;
-use crate::engine::Pool;
 use crate::model::access::{ApiKey, BOOTSTRAP};
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::JobNumber;
@@ -19,11 +19,10 @@ const HASH_DIGITS: usize = 32;
 
 const OWNER_DIGITS: usize = 16;
 
-impl Pool {
+impl Authorizer<'_> {
     /// The id that a request of this API key must use in place of a derived one, if it differs.
-    #[must_use]
-    pub fn scoped_id(&self, key: &str, id: &str) -> Option<Box<str>> {
-        if !self.features().scopes_idempotency_keys() {
+    pub(crate) fn scoped_id(self, key: &str, id: &str) -> Option<Box<str>> {
+        if !self.gates.features().scopes_idempotency_keys() {
             return None;
         }
         let (shared, _) = split(id)?;
@@ -32,31 +31,25 @@ impl Pool {
             id => Some(&*self.access.key(id)?.key),
         };
         let owner = key.map_or(BOOTSTRAP, |key| &key.owner);
-        let is_own = |job: JobNumber| match self.jobs.job_owner(job) {
+        let is_own = |job: JobNumber| match self.gates.jobs.job_owner(job) {
             Some(other) => other == owner,
             None => key.is_none_or(|key| self.owns_job(key, job)),
         };
         let own_form = format!("{shared}-{:016x}", hash_of(owner));
-        let chosen = match self.jobs.holder_of_id(&own_form, &self.header) {
+        let chosen = match self.gates.jobs.holder_of_id(&own_form, self.gates.header) {
             Some(_) => own_form.as_str(),
-            None if is_own(self.jobs.holder_of_id(shared, &self.header)?) => shared,
+            None if is_own(self.gates.jobs.holder_of_id(shared, self.gates.header)?) => shared,
             None => own_form.as_str(),
         };
         (chosen != id).then(|| chosen.into())
     }
 
-    /// Whether a job exists and was launched without an API key.
-    #[must_use]
-    pub fn is_anonymous_job(&self, id: &str) -> bool {
-        let job = self.jobs.holder_of_id(id, &self.header);
-        job.is_some_and(|job| self.jobs.job_owner(job).is_none())
-    }
-
     /// Rejects the form of an id that is reserved for another owner.
-    pub(super) fn authorize_id(&self, key: &ApiKey, id: &str) -> Result<(), InvalidField> {
+    pub(super) fn authorize_id(self, key: &ApiKey, id: &str) -> Result<(), InvalidField> {
         match split(id) {
             Some((_, Some(owner)))
-                if owner != hash_of(&*key.owner) && self.features().scopes_idempotency_keys() =>
+                if owner != hash_of(&*key.owner)
+                    && self.gates.features().scopes_idempotency_keys() =>
             {
                 let allowed = "an id that is not reserved for another owner's idempotency keys";
                 Err(InvalidField::new("id", format!("\"{id}\""), allowed))
@@ -66,7 +59,7 @@ impl Pool {
     }
 
     /// The HTTP server has chosen the id already, but commands in flight may have taken it.
-    pub(crate) fn rescoped_id(&self, id: &str, attributes: &[Attribute]) -> Option<Box<str>> {
+    pub(crate) fn rescoped_id(self, id: &str, attributes: &[Attribute]) -> Option<Box<str>> {
         if !attributes.contains(&Attribute::DerivedId) {
             return None;
         }

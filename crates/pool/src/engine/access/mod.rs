@@ -5,3 +5,21 @@ pub(super) mod derived_ids;
 mod ownership;
 mod restrictions;
 mod servers;
+
+use crate::engine::quotas::QuotaView;
+use crate::engine::resolver::Resolver;
+use crate::parts::access::Access;
+use crate::parts::gates::Gates;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Authorizer<'a> {
+    pub(super) gates: Gates<'a>,
+    pub(super) access: &'a Access,
+    pub(super) resolver: Resolver<'a>,
+}
+
+impl<'a> Authorizer<'a> {
+    fn quota_view(self) -> QuotaView<'a> {
+        QuotaView { gates: self.gates }
+    }
+}

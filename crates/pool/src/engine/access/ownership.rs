@@ -1,24 +1,26 @@
 //! Which jobs belong to an API key (S59).
 
-use crate::engine::Pool;
-use crate::model::access::{ApiKey, BOOTSTRAP, Role};
-use crate::model::attribute::{Attribute, find_attribute};
+use super::Authorizer;
+use crate::model::access::{ApiKey, Role};
 use crate::model::job::JobNumber;
 use crate::model::limits::InvalidField;
 use alloc::format;
 
-impl Pool {
+impl Authorizer<'_> {
     /// Whether a key may act as the launcher of a job. A job without an owner belongs to every key
     /// whose bindings cover it.
-    #[must_use]
-    pub fn owns_job(&self, key: &ApiKey, job: JobNumber) -> bool {
+    pub(crate) fn owns_job(self, key: &ApiKey, job: JobNumber) -> bool {
         if key.role != Role::Submitter {
             return key.role == Role::Admin;
         }
-        if let Some(owner) = self.jobs.owner(job) {
+        if let Some(owner) = self.gates.jobs.owner(job) {
             return *owner == key.owner;
         }
-        let spec = self.jobs.get(job).and_then(|job| self.jobs.spec(job.terms));
+        let spec = self
+            .gates
+            .jobs
+            .get(job)
+            .and_then(|job| self.gates.jobs.spec(job.terms));
         spec.is_some_and(|spec| match &spec.event {
             _ if !key.is_bound() => true,
             Some(event) => key.events.contains(event) || key.has_pool_of(&spec.limits),
@@ -28,26 +30,17 @@ impl Pool {
 
     /// Returns whether the job exists, and fails if it is another owner's.
     pub(super) fn is_own_job(
-        &self,
+        self,
         key: &ApiKey,
         field: &str,
         job: &str,
     ) -> Result<bool, InvalidField> {
-        match self.jobs.holder_of_id(job, &self.header) {
+        match self.gates.jobs.holder_of_id(job, self.gates.header) {
             Some(number) if !self.owns_job(key, number) => {
                 let given = format!("job \"{job}\" of another owner");
                 Err(InvalidField::new(field, given, "a job of the key's owner"))
             }
             known => Ok(known.is_some()),
-        }
-    }
-
-    /// The owner of the key that a launch names. In the copy of a dry run, the sender has none.
-    pub(crate) fn owner_of_sender(&self, attributes: &[Attribute]) -> Option<&str> {
-        let id = find_attribute!(attributes, Key).filter(|_| !self.is_partial)?;
-        match &**id {
-            BOOTSTRAP => Some(BOOTSTRAP),
-            id => Some(&*self.access.key(id)?.key.owner),
         }
     }
 }

@@ -3,8 +3,8 @@
 //! The HTTP server fills in what a launch omits, so that a dry run sees the same launch. `apply`
 //! only checks.
 
-use crate::engine::Pool;
-use crate::engine::jobs::resolve::{Definition, PendingSpecs};
+use super::Authorizer;
+use crate::engine::resolver::{Definition, PendingSpecs};
 use crate::model::access::ApiKey;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Launch, Parent};
@@ -12,6 +12,7 @@ use crate::model::interned_spec::{InternedSpec, pool_name};
 use crate::model::job_spec::{JobSpec, SourcedLimit};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::Refusal;
+use crate::model::quota::Cost;
 use crate::model::restrictions::{check_listed, one_of};
 use crate::model::submission::Submission;
 use alloc::boxed::Box;
@@ -22,10 +23,10 @@ use alloc::vec::Vec;
 /// The longest lease that a key with `unfinished_max` may choose (S117).
 const LEASE_S_MAX: u64 = 3_600;
 
-impl Pool {
+impl Authorizer<'_> {
     /// Gives launches, in order, the tenant, priority and targets that their key implies.
-    pub fn restrict_launches(
-        &self,
+    pub(crate) fn restrict_launches(
+        self,
         key: &ApiKey,
         batch: &mut [(&mut Launch, &mut Vec<Attribute>)],
     ) {
@@ -34,13 +35,14 @@ impl Pool {
         for (launch, attributes) in batch {
             self.restrict_launch(key, launch, attributes, Some(&pending));
             if has_children {
-                self.add_pending(&Submission::new(launch, attributes), &mut pending);
+                self.resolver
+                    .add_pending(&Submission::new(launch, attributes), &mut pending);
             }
         }
     }
 
     fn restrict_launch(
-        &self,
+        self,
         key: &ApiKey,
         launch: &mut Launch,
         attributes: &mut Vec<Attribute>,
@@ -54,7 +56,7 @@ impl Pool {
         }
         self.confine_costs_max(key, launch, attributes, pending);
         // The launch itself fails with the same error.
-        let Ok(definition) = self.definition_of(launch, pending) else {
+        let Ok(definition) = self.resolver.definition_of(launch, pending) else {
             return;
         };
         let inherited = definition.priority(launch);
@@ -85,21 +87,58 @@ impl Pool {
         }
     }
 
+    /// Drops the maximum costs with which a confined key could hold too much of a shared budget (S118).
+    fn confine_costs_max(
+        self,
+        key: &ApiKey,
+        launch: &Launch,
+        attributes: &mut Vec<Attribute>,
+        pending: Option<&PendingSpecs>,
+    ) {
+        let is_confined = self.access.is_confined(key, self.gates.features());
+        let Some(costs) = find_attribute!(attributes, CostsMax)
+            .filter(|_| is_confined)
+            .cloned()
+        else {
+            return;
+        };
+        attributes.retain(|attribute| !matches!(attribute, Attribute::CostsMax(_)));
+        let submission = Submission::new(launch, attributes);
+        if let Ok(resolved) = self.resolver.resolve_launch(&submission, pending) {
+            let job = self.resolver.applicant_for(&submission, &resolved);
+            attributes.push(Attribute::CostsMax(
+                self.quota_view().confine_costs_max(&job, &costs),
+            ));
+        }
+    }
+
+    /// Rejects a confined key's cost that could use up a shared rate without charging its tenant (S118).
+    pub(crate) fn authorize_costs(self, key: &ApiKey, costs: &[Cost]) -> Result<(), InvalidField> {
+        if costs.is_empty() || !self.access.is_confined(key, self.gates.features()) {
+            return Ok(());
+        }
+        self.quota_view().check_confined_costs(costs)
+    }
+
     /// Checks the key's restrictions, and that the launch may leave the pool that it inherits. A
     /// repeated launch creates nothing, and so passes.
     pub(super) fn authorize_isolation(
-        &self,
+        self,
         key: &ApiKey,
         submission: &Submission<'_>,
         pending: Option<&PendingSpecs>,
     ) -> Result<(), InvalidField> {
         let (launch, restrictions) = (submission.launch, self.access.restrictions(key));
         if (restrictions.is_none() && !key.limits)
-            || self.jobs.holder_of_id(&launch.id, &self.header).is_some()
+            || self
+                .gates
+                .jobs
+                .holder_of_id(&launch.id, self.gates.header)
+                .is_some()
         {
             return Ok(());
         }
-        let Ok(definition) = self.definition_of(launch, pending) else {
+        let Ok(definition) = self.resolver.definition_of(launch, pending) else {
             return Ok(());
         };
         if let Some(restrictions) = restrictions {
@@ -119,11 +158,7 @@ impl Pool {
 
     /// Bounds how long a key with `unfinished_max` can hold a slot after it is revoked. `apply` does
     /// not repeat this check, because it does not depend on other commands.
-    pub(super) fn authorize_lease(
-        &self,
-        key: &ApiKey,
-        launch: &Launch,
-    ) -> Result<(), InvalidField> {
+    pub(super) fn authorize_lease(self, key: &ApiKey, launch: &Launch) -> Result<(), InvalidField> {
         let is_limited = || {
             self.access
                 .restrictions(key)
@@ -131,7 +166,12 @@ impl Pool {
         };
         match launch.lease_s.filter(|lease_s| *lease_s > LEASE_S_MAX) {
             Some(lease_s)
-                if is_limited() && self.jobs.holder_of_id(&launch.id, &self.header).is_none() =>
+                if is_limited()
+                    && self
+                        .gates
+                        .jobs
+                        .holder_of_id(&launch.id, self.gates.header)
+                        .is_none() =>
             {
                 let allowed =
                     format!("at most {LEASE_S_MAX}, because the key has `unfinished_max`");
@@ -147,7 +187,7 @@ impl Pool {
 
     /// Checks a launch whose own limits may take it out of the pool or buckets that it inherits.
     fn authorize_departure(
-        &self,
+        self,
         key: &ApiKey,
         submission: &Submission<'_>,
         definition: &Definition<'_>,
@@ -175,23 +215,28 @@ impl Pool {
         };
         let own_node = node.filter(|node| node.event == event_id);
         let (home, inherited) = place(
-            self.definitions.resolve(
+            self.gates.definitions.resolve(
                 &[],
                 event,
                 own_node.map_or(&[][..], |node| &node.limits),
-                &self.header,
+                self.gates.header,
             ),
             own_node.and(launch.parent.as_ref()),
         );
         let node_limits = node.map_or(&[][..], |node| &node.limits);
         let (pool, rules) = place(
-            self.definitions
-                .resolve_for(options, &launch.limits, event, node_limits, &self.header),
+            self.gates.definitions.resolve_for(
+                options,
+                &launch.limits,
+                event,
+                node_limits,
+                self.gates.header,
+            ),
             launch.parent.as_ref(),
         );
         let is_listed = rules.cap_key.as_deref().is_some_and(|it| key.lists_key(it));
         let is_unbinding = key.is_bound() && inherited.cap_key.is_some() && !is_listed;
-        if pool != home && (is_unbinding || self.windows.override_of(&home).is_some()) {
+        if pool != home && (is_unbinding || self.gates.windows.override_of(&home).is_some()) {
             let given = format!("limits that move the job to pool \"{pool}\"");
             let allowed = if is_unbinding {
                 format!("a `cap_key` that the key is bound to, or the limits of \"{home}\"")
@@ -202,7 +247,9 @@ impl Pool {
         }
         let mut buckets = inherited.buckets.iter().map(|it| &it.name);
         let is_dropped = |name: &str| rules.buckets.iter().all(|it| *it.name != *name);
-        match buckets.find(|name| is_dropped(name) && self.windows.override_of(name).is_some()) {
+        match buckets
+            .find(|name| is_dropped(name) && self.gates.windows.override_of(name).is_some())
+        {
             Some(name) => {
                 let allowed = format!("true, because \"{name}\" has an override");
                 Err(InvalidField::new("inherit_rates", false, allowed))
@@ -212,11 +259,8 @@ impl Pool {
     }
 
     /// Checks that a key may add a job after `earlier` others that are not in the state.
-    ///
-    /// # Errors
-    /// Its owner has reached the key's `unfinished_max`.
-    pub fn check_owner_room(&self, key: &ApiKey, earlier: u64) -> Result<(), Refusal> {
-        let unfinished = || self.jobs.unfinished_of(&key.owner);
+    pub(crate) fn check_owner_room(self, key: &ApiKey, earlier: u64) -> Result<(), Refusal> {
+        let unfinished = || self.gates.jobs.unfinished_of(&key.owner);
         match self
             .access
             .restrictions(key)
@@ -230,8 +274,8 @@ impl Pool {
         }
     }
 
-    /// Like [`Pool::check_owner_room`], for the key that a command names.
-    pub(crate) fn check_sender_room(&self, attributes: &[Attribute]) -> Result<(), Refusal> {
+    /// Like [`Authorizer::check_owner_room`], for the key that a command names.
+    pub(crate) fn check_sender_room(self, attributes: &[Attribute]) -> Result<(), Refusal> {
         let id = find_attribute!(attributes, Key)
             .filter(|id| self.access.restrictions_by_id(id).is_some());
         let stored = id.and_then(|id| self.access.key(id));

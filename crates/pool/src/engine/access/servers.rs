@@ -3,34 +3,31 @@
 //! Server ids and groups are both targets, so a worker that chose either freely could receive the
 //! jobs of another server.
 
-use crate::engine::Pool;
+use super::Authorizer;
 use crate::model::access::{ApiKey, GroupSource, Role};
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::definitions::ServerDefinition;
 use crate::model::limits::InvalidField;
-use crate::model::outcome::{Outcome, Refusal};
+use crate::model::outcome::Refusal;
 use crate::model::restrictions::check_listed;
-use crate::parts::fleet::ServerChange;
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::sync::Arc;
 
-impl Pool {
+impl Authorizer<'_> {
     /// Checks that a worker key may store this definition.
-    ///
-    /// # Errors
-    /// The key may not join one of the groups, or use the id.
-    pub fn authorize_definition(
-        &self,
+    pub(crate) fn authorize_definition(
+        self,
         key: &ApiKey,
         definition: &ServerDefinition,
     ) -> Result<(), InvalidField> {
         let ServerDefinition { id, groups, .. } = definition;
-        if let Some(kept) = self.fleet.admin_groups(id) {
+        if let Some(kept) = self.gates.fleet.admin_groups(id) {
             let error = || InvalidField::new("groups", "other groups", "those that an admin set");
             return (kept == &groups[..]).then_some(()).ok_or_else(error);
         }
-        if key.server.is_none() && self.fleet.takes_name(definition) && self.is_group_name(key, id)
+        if key.server.is_none()
+            && self.gates.fleet.takes_name(definition)
+            && self.is_group_name(key, id)
         {
             let allowed = "an id that is not the name of a group, or a key that is bound to it";
             return Err(InvalidField::new("id", format!("server \"{id}\""), allowed));
@@ -41,7 +38,7 @@ impl Pool {
                 .iter()
                 .try_for_each(|it| check_listed("groups", it, allowed));
         }
-        let before = self.fleet.groups_of(id).unwrap_or_default();
+        let before = self.gates.fleet.groups_of(id).unwrap_or_default();
         let mut joined = groups
             .iter()
             .filter(|it| ***it != **id && !before.contains(it));
@@ -59,11 +56,12 @@ impl Pool {
     }
 
     /// Checks that a worker key may receive the jobs of a server's id and current groups.
-    ///
-    /// # Errors
-    /// Another key has put the server in a group that this one may not join, or lists its id.
-    pub fn authorize_membership(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
-        match self.fleet.admin_groups(server) {
+    pub(crate) fn authorize_membership(
+        self,
+        key: &ApiKey,
+        server: &str,
+    ) -> Result<(), InvalidField> {
+        match self.gates.fleet.admin_groups(server) {
             Some(_) => Ok(()),
             None => self
                 .check_groups_listed(key, server)
@@ -72,7 +70,7 @@ impl Pool {
     }
 
     /// Keeps an unbound key with `groups` from serving under a name that another owner uses.
-    fn check_id_unlisted(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+    fn check_id_unlisted(self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
         let Some(groups) = self.access.allowed_groups(key) else {
             return Ok(());
         };
@@ -90,11 +88,16 @@ impl Pool {
         ))
     }
 
-    fn check_groups_listed(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+    fn check_groups_listed(self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
         let Some(allowed) = self.access.allowed_groups(key) else {
             return Ok(());
         };
-        let mut groups = self.fleet.groups_of(server).unwrap_or_default().iter();
+        let mut groups = self
+            .gates
+            .fleet
+            .groups_of(server)
+            .unwrap_or_default()
+            .iter();
         if groups.all(|group| allowed.contains(group)) {
             return Ok(());
         }
@@ -107,8 +110,8 @@ impl Pool {
     }
 
     /// A server that is in a group of its own name shares that name with the group.
-    fn is_server_name(&self, name: &str) -> bool {
-        match self.fleet.groups_of(name) {
+    pub(crate) fn is_server_name(self, name: &str) -> bool {
+        match self.gates.fleet.groups_of(name) {
             Some(groups) => groups.iter().all(|it| **it != *name),
             None => self
                 .access
@@ -118,26 +121,30 @@ impl Pool {
     }
 
     /// A group whose workers are all gone is still known from the keys that list it.
-    fn is_group_name(&self, key: &ApiKey, name: &str) -> bool {
+    fn is_group_name(self, key: &ApiKey, name: &str) -> bool {
         let lists = |groups: &[Box<str>]| groups.iter().any(|it| **it == *name);
         let mut all = self
             .access
             .keys_listing(name)
             .filter_map(|other| self.access.allowed_groups(other));
         !self.access.allowed_groups(key).is_some_and(lists)
-            && (!self.fleet.other_members(name).is_empty() || all.any(lists))
+            && (!self.gates.fleet.other_members(name).is_empty() || all.any(lists))
     }
 
     /// Checks the key that stores a server, if any, and returns who will have chosen its groups.
     pub(crate) fn authorize_groups(
-        &self,
+        self,
         definition: &ServerDefinition,
         attributes: &[Attribute],
     ) -> Result<Option<GroupSource>, Refusal> {
-        let number = self.fleet.capacity().number(&definition.id);
-        let before = number.and_then(|number| self.fleet.group_source(number));
-        let is_same =
-            self.fleet.groups_of(&definition.id).unwrap_or_default() == &definition.groups[..];
+        let number = self.gates.fleet.capacity().number(&definition.id);
+        let before = number.and_then(|number| self.gates.fleet.group_source(number));
+        let is_same = self
+            .gates
+            .fleet
+            .groups_of(&definition.id)
+            .unwrap_or_default()
+            == &definition.groups[..];
         let Some(id) = find_attribute!(attributes, Key) else {
             return Ok(before.filter(|_| is_same));
         };
@@ -163,22 +170,8 @@ impl Pool {
             .or(is_unapproved.then_some(GroupSource::Worker)))
     }
 
-    /// Takes servers out of a group that their own workers joined, once it names a server.
-    pub(crate) fn reserve_server_name(&mut self, name: &str) {
-        let members = self.fleet.unapproved_members(name);
-        if !members.is_empty() && self.is_server_name(name) {
-            for number in members {
-                self.fleet
-                    .apply(number, ServerChange::LeaveGroup(name), &self.header);
-            }
-        }
-    }
-
     /// Checks that a worker key may act for a server, which need not exist.
-    ///
-    /// # Errors
-    /// The key is bound to another server, or another owner's worker uses this one.
-    pub fn authorize_server(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+    pub(crate) fn authorize_server(self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
         if key.role == Role::Admin {
             return Ok(());
         }
@@ -190,11 +183,11 @@ impl Pool {
                 allowed,
             ));
         }
-        if self.fleet.server_owner(server) == Some(&key.owner) {
+        if self.gates.fleet.server_owner(server) == Some(&key.owner) {
             return Ok(());
         }
         if key.server.is_none() && self.access.allowed_groups(key).is_some() {
-            if self.fleet.server_owner(server).is_some() {
+            if self.gates.fleet.server_owner(server).is_some() {
                 let given = format!("server \"{server}\" of another owner");
                 return Err(InvalidField::new(
                     "id",
@@ -213,10 +206,11 @@ impl Pool {
             ));
         }
         let is_in_use = self
+            .gates
             .fleet
             .server_named(server)
             .is_ok_and(|(_, it)| it.online || it.jobs > 0);
-        match self.fleet.server_owner(server) {
+        match self.gates.fleet.server_owner(server) {
             Some(owner) if is_in_use => Err(InvalidField::new(
                 "id",
                 if self.access.restrictions(key).is_some_and(|it| it.reads_own) {
@@ -228,31 +222,5 @@ impl Pool {
             )),
             _ => Ok(()),
         }
-    }
-
-    pub(crate) fn claim_server(
-        &mut self,
-        server: &str,
-        key: &Arc<str>,
-    ) -> Result<Outcome, Refusal> {
-        let (number, _) = self.fleet.server_named(server)?;
-        let owner = self
-            .access
-            .authorized_owner(key, |key| self.authorize_server(key, server))?;
-        self.fleet.set_owner(number, owner);
-        Ok(Outcome::Done)
-    }
-
-    /// Creates a key. One that is bound to a server also takes that name from any group.
-    pub(crate) fn add_key(
-        &mut self,
-        key: &Arc<ApiKey>,
-        attributes: &[Attribute],
-    ) -> Result<Outcome, Refusal> {
-        let is_new = self.access.insert_key(key, attributes, self.now())?;
-        if let Some(server) = key.server.as_ref().filter(|_| is_new) {
-            self.reserve_server_name(server);
-        }
-        Ok(Outcome::Done)
     }
 }

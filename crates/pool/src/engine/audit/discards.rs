@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use super::Auditor;
 use crate::model::audit::{Field, Value};
 use crate::model::named_quota::QuotaRate;
 use crate::model::quota_controls::QuotaReset;
@@ -36,11 +36,18 @@ impl Discards {
     }
 }
 
-impl Pool {
-    pub(super) fn discards_of_quota(&self, request: &QuotaReset) -> Option<Discards> {
-        let quota = &self.definitions.quota_named(&request.quota).ok()?.1.quota;
+impl Auditor<'_> {
+    pub(super) fn discards_of_quota(self, request: &QuotaReset) -> Option<Discards> {
+        let quota = &self
+            .gates
+            .definitions
+            .quota_named(&request.quota)
+            .ok()?
+            .1
+            .quota;
         let tenant = request.tenant.as_deref();
         let rates = self
+            .gates
             .definitions
             .rates_of(quota, tenant)
             .iter()
@@ -48,7 +55,7 @@ impl Pool {
         let amounts = rates.map(|rate| {
             (
                 rate.name().into(),
-                self.used_of(&quota.window_id(rate, tenant)),
+                self.gates.used_of(&quota.window_id(rate, tenant)),
             )
         });
         Some(Discards {
@@ -58,8 +65,8 @@ impl Pool {
         })
     }
 
-    pub(super) fn discards_of_scope(&self, id: &str) -> Discards {
-        let of_quota = self.definitions.quota_of_pool(id).and_then(|quota| {
+    pub(super) fn discards_of_scope(self, id: &str) -> Discards {
+        let of_quota = self.gates.definitions.quota_of_pool(id).and_then(|quota| {
             self.discards_of_quota(&QuotaReset {
                 quota: quota.name.clone(),
                 tenant: None,
@@ -67,17 +74,20 @@ impl Pool {
             })
         });
         of_quota.unwrap_or_else(|| Discards {
-            amounts: vec![(id.into(), self.used_of(id))],
+            amounts: vec![(id.into(), self.gates.used_of(id))],
             ..Discards::default()
         })
     }
 
-    pub(super) fn discards_of_all(&self, keeps_budgets: bool) -> Discards {
-        let now = self.now();
-        let used = self.windows.iter().filter_map(|(number, scope)| {
-            Some((self.windows.read(number, now)?.used(now), &*scope.name))
+    pub(super) fn discards_of_all(self, keeps_budgets: bool) -> Discards {
+        let now = self.gates.now();
+        let used = self.gates.windows.iter().filter_map(|(number, scope)| {
+            Some((
+                self.gates.windows.read(number, now)?.used(now),
+                &*scope.name,
+            ))
         });
-        let is_kept = |id| keeps_budgets && self.is_long_rate(id);
+        let is_kept = |id| keeps_budgets && self.gates.definitions.is_long_rate(id);
         let mut used = Vec::from_iter(used.filter(|(_, id)| !is_kept(id)));
         used.sort_unstable();
         let largest = used.into_iter().rev().take(LISTED_MAX);

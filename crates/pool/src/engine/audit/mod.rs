@@ -13,8 +13,8 @@ mod legacy;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 
-use crate::engine::Pool;
 use crate::engine::audit::change::{Change, CountedOverride, EventVersion};
+use crate::engine::scopes::BackoffSender;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::audit::{Action, Field};
 use crate::model::command::{Command, MemberChange};
@@ -23,25 +23,33 @@ use crate::model::ledger::QuotaCredit;
 use crate::model::legacy::commands::legacy_command;
 use crate::model::named_quota::{Assignment, Quota, pool_of};
 use crate::model::time_change::TimeChange;
-use crate::parts::access::AuditDraft;
+use crate::parts::access::{Access, AuditDraft};
+use crate::parts::gates::Gates;
 use crate::parts::windows::FullOverride;
 
 /// The action, target and change of an audited command.
 type Audited<'a> = (Action, Box<str>, Change<'a>);
 
-impl Pool {
+/// Reads the state before a command, to say what the command will change.
+#[derive(Clone, Copy)]
+pub(super) struct Auditor<'a> {
+    pub(super) gates: Gates<'a>,
+    pub(super) access: &'a Access,
+}
+
+impl<'a> Auditor<'a> {
     /// Returns `None` unless the command is administrative.
     pub(super) fn draft_audit_record(
-        &self,
+        self,
         command: &Command,
         attributes: &[Attribute],
     ) -> Option<AuditDraft> {
-        Some(self.draft(self.change_of(command, attributes)?))
+        Some(self.draft(self.audit_command(command, attributes)?))
     }
 
     /// The record of a change to the override of one limit (S141).
     pub(super) fn draft_limit_record(
-        &self,
+        self,
         scope: &str,
         old: Option<&FullOverride>,
         new: Option<&FullOverride>,
@@ -51,11 +59,11 @@ impl Pool {
             let count = full.r#override.count.map(u64::from);
             Some((&full.r#override, full.large_count.or(count)))
         });
-        self.draft(self.override_change_from(scope, old, new))
+        self.draft(self.audit_override_from(scope, old, new))
     }
 
-    fn draft(&self, (action, target, change): Audited<'_>) -> AuditDraft {
-        let (text, values) = if self.features().audits_values() {
+    fn draft(self, (action, target, change): Audited<'_>) -> AuditDraft {
+        let (text, values) = if self.gates.features().audits_values() {
             (String::new(), Some(diff::values(&change)))
         } else {
             (legacy::describe(&change), None)
@@ -68,32 +76,33 @@ impl Pool {
         }
     }
 
-    fn audited_event(&self, id: &str) -> Option<EventVersion<'_>> {
+    fn audited_event(self, id: &str) -> Option<EventVersion<'a>> {
         Some((
-            &self.definitions.event(id)?.event,
-            self.definitions.event_attributes(id),
+            &self.gates.definitions.event(id)?.event,
+            self.gates.definitions.event_attributes(id),
         ))
     }
 
-    fn override_change<'a>(&'a self, scope: &str, new: Option<CountedOverride<'a>>) -> Audited<'a> {
-        let old = self.windows.override_of(scope);
-        let old = old.map(|r#override| (r#override, self.windows.override_count(scope)));
-        self.override_change_from(scope, old, new)
+    fn audit_override(self, scope: &str, new: Option<CountedOverride<'a>>) -> Audited<'a> {
+        let old = self.gates.windows.override_of(scope);
+        let old = old.map(|r#override| (r#override, self.gates.windows.override_count(scope)));
+        self.audit_override_from(scope, old, new)
     }
 
-    fn override_change_from<'a>(
-        &'a self,
+    fn audit_override_from(
+        self,
         scope: &str,
         old: Option<CountedOverride<'a>>,
         new: Option<CountedOverride<'a>>,
     ) -> Audited<'a> {
         let action = new.map_or(Action::DeleteOverride, |_| Action::PutOverride);
-        let defined = self.features().has_quota_overrides().then(|| {
+        let defined = self.gates.features().has_quota_overrides().then(|| {
             (
-                self.definitions
+                self.gates
+                    .definitions
                     .quota_of_pool(scope)
                     .and_then(|quota| quota.max),
-                self.definitions.quota_rate_of(scope),
+                self.gates.definitions.quota_rate_of(scope),
             )
         });
         (
@@ -103,8 +112,9 @@ impl Pool {
         )
     }
 
-    fn quota_change(&self, name: &str, new: Option<Quota>) -> Audited<'_> {
+    fn audit_quota(self, name: &str, new: Option<Quota>) -> Audited<'a> {
         let old = self
+            .gates
             .definitions
             .quota_named(name)
             .ok()
@@ -115,27 +125,37 @@ impl Pool {
         (action, name.into(), Change::Quota(old, new.map(Box::new)))
     }
 
-    fn plan_change(&self, assignment: &Assignment, attributes: &[Attribute]) -> Audited<'_> {
+    fn audit_plan(self, assignment: &Assignment, attributes: &[Attribute]) -> Audited<'a> {
         let Assignment { quota, tenant, .. } = assignment;
-        let pool = self.definitions.pool_of_quota(quota).unwrap_or_default();
+        let pool = self
+            .gates
+            .definitions
+            .pool_of_quota(quota)
+            .unwrap_or_default();
         let old = (
-            Some(self.definitions.plan_of(quota, tenant).into()),
-            self.definitions.billing_day(pool, tenant),
+            Some(self.gates.definitions.plan_of(quota, tenant).into()),
+            self.gates.definitions.billing_day(pool, tenant),
         );
         (
             Action::AssignPlan,
             QuotaWindow::whole_tenant(quota, tenant).into(),
-            Change::Plan(old, self.assigned(assignment, attributes)),
+            Change::Plan(old, self.gates.definitions.assigned(assignment, attributes)),
         )
     }
 
     /// A repeated credit changes nothing, and leaves no record.
-    fn credit_change(&self, request: &QuotaCredit) -> Option<Audited<'_>> {
-        let quota = &self.definitions.quota_named(&request.quota).ok()?.1.quota;
+    fn audit_credit(self, request: &QuotaCredit) -> Option<Audited<'a>> {
+        let quota = &self
+            .gates
+            .definitions
+            .quota_named(&request.quota)
+            .ok()?
+            .1
+            .quota;
         let (tenant, mut shown) = (request.tenant.as_deref(), Box::new(request.clone()));
         for rate in shown.rates.iter_mut().filter(|_| request.clears) {
-            let scope = self.windows.number(&quota.window_id(rate, tenant));
-            let credit = scope.and_then(|scope| self.windows.credit_at(scope));
+            let scope = self.gates.windows.number(&quota.window_id(rate, tenant));
+            let credit = scope.and_then(|scope| self.gates.windows.credit_at(scope));
             rate.count = credit.map_or(0, |(amount, _)| amount);
         }
         let action = if request.clears {
@@ -147,31 +167,27 @@ impl Pool {
             Some(tenant) => QuotaWindow::whole_tenant(&quota.name, tenant),
             None => pool_of(&quota.name),
         };
-        let is_new = self.repeats_credit(request).is_none();
+        let is_new = request.repeats(self.gates.ledger).is_none();
         is_new.then(|| (action, target.into(), Change::Credit(shown)))
     }
 
     /// A pause that ends no later than the one in effect changes nothing.
-    fn pause_change(
-        &self,
-        scope: &str,
-        for_s: u64,
-        attributes: &[Attribute],
-    ) -> Option<Audited<'_>> {
-        let old = self.backoff_until(scope, self.now());
-        let until = self.backoff_end(for_s, find_attribute!(attributes, Key));
-        (self.features().separates_routine_records() && Some(until) > old)
+    fn audit_pause(self, scope: &str, for_s: u64, attributes: &[Attribute]) -> Option<Audited<'a>> {
+        let old = self.gates.backoff_until(scope, self.gates.now());
+        let until = BackoffSender::new(find_attribute!(attributes, Key), self.access)
+            .end_of(for_s, self.gates.now());
+        (self.gates.features().separates_routine_records() && Some(until) > old)
             .then(|| (Action::BackOff, scope.into(), Change::BackOff(old, until)))
     }
 
-    fn reset_change(&self, command: &Command, attributes: &[Attribute]) -> Option<Audited<'_>> {
+    fn audit_reset(self, command: &Command, attributes: &[Attribute]) -> Option<Audited<'a>> {
         let (action, target) = match command {
             Command::Reset { scope } => (Action::Reset, scope.clone()),
             Command::ResetQuota(request) => (Action::Reset, pool_of(&request.quota).into()),
             _ => (Action::ResetAll, "".into()),
         };
         let change = match command {
-            _ if !self.features().audits_discards() => Change::Reset,
+            _ if !self.gates.features().audits_discards() => Change::Reset,
             Command::Reset { scope } => Change::Discard(self.discards_of_scope(scope)),
             Command::ResetQuota(request) => Change::Discard(self.discards_of_quota(request)?),
             _ => {
@@ -181,25 +197,30 @@ impl Pool {
         Some((action, target, change))
     }
 
-    fn backoff_change(&self, scope: &str) -> Audited<'_> {
-        let change = Change::ClearBackoff(self.backoff_until(scope, self.now()));
+    fn audit_backoff(self, scope: &str) -> Audited<'a> {
+        let change = Change::ClearBackoff(self.gates.backoff_until(scope, self.gates.now()));
         (Action::ClearBackoff, scope.into(), change)
     }
 
-    fn time_change(&self, change: &TimeChange) -> Audited<'_> {
+    fn audit_time(self, change: &TimeChange) -> Audited<'a> {
         (
             Action::SetTime,
             "time".into(),
-            Change::Time(self.now(), change.to.at),
+            Change::Time(self.gates.now(), change.to.at),
         )
     }
 
-    fn change_of<'a>(
-        &'a self,
+    fn audit_command(
+        self,
         command: &'a Command,
         attributes: &'a [Attribute],
     ) -> Option<Audited<'a>> {
-        let category_of = |id| self.definitions.category(id).map(|stored| &stored.category);
+        let category_of = |id| {
+            self.gates
+                .definitions
+                .category(id)
+                .map(|stored| &stored.category)
+        };
 
         Some(match command {
             Command::PutEvent { event, .. } => {
@@ -220,41 +241,41 @@ impl Pool {
                 (Action::DeleteCategory, category.clone(), change)
             }
             Command::PutQuota { quota, .. } => {
-                self.quota_change(&quota.name, Some(quota.with_options_of(attributes)))
+                self.audit_quota(&quota.name, Some(quota.with_options_of(attributes)))
             }
-            Command::AssignPlan(assignment) => self.plan_change(assignment, attributes),
-            Command::CreditQuota(request) => self.credit_change(request)?,
-            Command::BackOff { scope, for_s } => self.pause_change(scope, *for_s, attributes)?,
-            Command::DeleteQuota { quota, .. } => self.quota_change(quota, None),
+            Command::AssignPlan(assignment) => self.audit_plan(assignment, attributes),
+            Command::CreditQuota(request) => self.audit_credit(request)?,
+            Command::BackOff { scope, for_s } => self.audit_pause(scope, *for_s, attributes)?,
+            Command::DeleteQuota { quota, .. } => self.audit_quota(quota, None),
             Command::PutSettings { settings, .. } => {
-                let change = Change::Settings(&self.header.settings, settings);
+                let change = Change::Settings(&self.gates.header.settings, settings);
                 (Action::PutSettings, "".into(), change)
             }
             Command::SetMemoryBudget { .. } | Command::SetFailedRetention { .. } => {
-                self.setting_change(command)?
+                self.audit_setting(command)?
             }
             Command::PutServer { .. }
             | Command::DeleteServer { .. }
-            | Command::DrainServer { .. } => self.server_change(command)?,
+            | Command::DrainServer { .. } => self.audit_server(command)?,
             Command::PutOverride {
                 scope,
                 sizes: r#override,
             } => {
                 let count = find_attribute!(attributes, Count).copied();
                 let count = count.or(r#override.count.map(u64::from));
-                self.override_change(scope, Some((r#override, count)))
+                self.audit_override(scope, Some((r#override, count)))
             }
-            Command::DeleteOverride { scope } => self.override_change(scope, None),
-            Command::ClearBackoff { scope } => self.backoff_change(scope),
+            Command::DeleteOverride { scope } => self.audit_override(scope, None),
+            Command::ClearBackoff { scope } => self.audit_backoff(scope),
             Command::Reset { .. } | Command::ResetAll | Command::ResetQuota(_) => {
-                self.reset_change(command, attributes)?
+                self.audit_reset(command, attributes)?
             }
-            Command::SetTime(change) => self.time_change(change),
+            Command::SetTime(change) => self.audit_time(change),
             Command::ResetStats => (Action::ResetStats, "".into(), Change::Reset),
             Command::CreateKey(_) | Command::RevokeKey { .. } | Command::RequireKeys(_) => {
-                self.access_change(command, attributes)?
+                self.audit_access(command, attributes)?
             }
-            Command::MembersChanged(change) => membership_change(change),
+            Command::MembersChanged(change) => audit_membership(change),
             Command::Takeover
             | Command::Launch(_)
             | Command::CountDenials(_)
@@ -289,8 +310,8 @@ impl Pool {
         })
     }
 
-    fn server_change<'a>(&'a self, command: &'a Command) -> Option<Audited<'a>> {
-        let server_of = |id: &str| Some(&self.fleet.server_named(id).ok()?.1.definition);
+    fn audit_server(self, command: &'a Command) -> Option<Audited<'a>> {
+        let server_of = |id: &str| Some(&self.gates.fleet.server_named(id).ok()?.1.definition);
         Some(match command {
             Command::PutServer { server, .. } => {
                 let old = server_of(&server.id);
@@ -313,18 +334,18 @@ impl Pool {
     }
 
     /// What a command changes that sets one number outside the settings.
-    fn setting_change(&self, command: &Command) -> Option<Audited<'_>> {
+    fn audit_setting(self, command: &Command) -> Option<Audited<'a>> {
         let (target, field, old, new) = match *command {
             Command::SetMemoryBudget { bytes } => (
                 "memory",
                 Field::MemoryBudget,
-                self.jobs.budget_bytes(self.features()),
+                self.gates.jobs.budget_bytes(self.gates.features()),
                 bytes,
             ),
             Command::SetFailedRetention { seconds } => (
                 "retention",
                 Field::FailedRetention,
-                self.jobs.failed_retention_s(self.features()),
+                self.gates.jobs.failed_retention_s(self.gates.features()),
                 seconds,
             ),
             _ => return None,
@@ -337,8 +358,8 @@ impl Pool {
     }
 
     /// What a command about API keys changes, if anything.
-    fn access_change<'a>(
-        &'a self,
+    fn audit_access(
+        self,
         command: &'a Command,
         attributes: &'a [Attribute],
     ) -> Option<Audited<'a>> {
@@ -362,7 +383,7 @@ impl Pool {
     }
 }
 
-fn membership_change(change: &MemberChange) -> Audited<'_> {
+fn audit_membership(change: &MemberChange) -> Audited<'_> {
     let (action, node) = match *change {
         MemberChange::Added { node, .. } => (Action::AddMember, Some(node)),
         MemberChange::Removed { node } => (Action::RemoveMember, Some(node)),

@@ -158,7 +158,7 @@ impl Pool {
         let revision = self
             .header
             .next_revision(before.map(|server| server.revision), if_revision)?;
-        let source = self.authorize_groups(definition, attributes)?;
+        let source = self.authorizer().authorize_groups(definition, attributes)?;
         let takes_name = self.fleet.takes_name(definition);
         let may_expire = attributes.contains(&Attribute::SelfRegistered);
         let number = match known {

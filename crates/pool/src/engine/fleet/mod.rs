@@ -1,3 +1,4 @@
 //! Commands about servers.
 
 mod lifecycle;
+mod ownership;

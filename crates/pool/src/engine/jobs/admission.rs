@@ -10,14 +10,14 @@ use crate::parts::waiters::{Blocker, Decision};
 impl Pool {
     /// Runs admission for a stored job that is new or due (S49).
     pub(super) fn consider(&mut self, number: JobNumber, context: &mut ApplyContext) {
-        self.request_loans(number);
+        self.job_quotas().request_loans(number);
         if let Some(job) = self.gates().applicant(number) {
             self.consider_now(&job, context);
         }
     }
 
     pub(crate) fn consider_now(&mut self, job: &Applicant, context: &mut ApplyContext) {
-        self.claim_take_windows(job);
+        self.scopes().claim_take_windows(job);
         let view = self.waiters_view();
         let found = view.check_gates(job, context.place(), self.now());
         let decision = view.decide(job, found, |head| view.closed_gate(head));
@@ -58,7 +58,7 @@ impl Pool {
         let blocker = self.waiters_view().blocker_of(job, own);
         if reason == Reason::RateLimited {
             self.header.stats.skipped += 1;
-            self.record_throttle(job);
+            self.recorder().record_throttle(job);
             if let Some(Blocker { job, blocked }) = &blocker {
                 self.record_blocked(*blocked, job, RateOutcome::Skipped, context);
             }
@@ -79,12 +79,12 @@ impl Pool {
         self.header.stats.queued_by_rate += u64::from(by_rate);
         self.header.stats.throttled += u64::from(by_rate);
         if by_rate {
-            self.record_throttle(job);
+            self.recorder().record_throttle(job);
         }
         let note = blocked.map_or(Note::QueuedBehind, |blocked| Note::Queued(blocked.reason()));
         self.jobs.log(number, note, now);
         self.notify(number, context);
-        let is_first = self.enqueue(number, job.pool);
+        let is_first = self.scopes().enqueue(number, job.pool);
         // The gates were just checked, so a new head needs no second evaluation.
         if let Some(blocked) = blocked.filter(|_| is_first) {
             self.scheduler().block_arrival(job, blocked.gate);

@@ -12,6 +12,16 @@ use crate::model::validation::truncate;
 /// The description of a job that a forced cancellation ended (S117).
 const FORCED: &str = "cancelled by force; the work may still be running";
 
+/// What an executor says about the end of an attempt.
+#[derive(Clone, Copy)]
+pub(in crate::engine) struct Completion<'a> {
+    pub(in crate::engine) job: &'a str,
+    pub(in crate::engine) attempt: u32,
+    pub(in crate::engine) from: Option<&'a Holder>,
+    pub(in crate::engine) code: i32,
+    pub(in crate::engine) description: &'a str,
+}
+
 impl Pool {
     /// Asks the executor to stop an active job, and clears its deadline. A cancellation replaces a
     /// time limit as the reason.
@@ -66,7 +76,7 @@ impl Pool {
 
     /// Makes a starting job active (S13, S87).
     pub(super) fn confirm(&mut self, number: JobNumber, context: &mut ApplyContext) {
-        self.record_confirmation(number);
+        self.recorder().record_confirmation(number);
         self.jobs.confirm(number, self.now());
         self.header.stats.confirmed += 1;
         self.notify(number, context);
@@ -115,7 +125,7 @@ impl Pool {
             State::Ended(_) => return Err(Refusal::Final),
             State::Active(_) if is_forced => {
                 // Its borrowers would otherwise go on in a slot that another job has taken.
-                for number in self.lender_and_borrowers(number) {
+                for number in self.job_quotas().lender_and_borrowers(number) {
                     self.force_cancel(number, context);
                 }
             }
@@ -183,13 +193,19 @@ impl Pool {
     }
 
     /// Applies a completion with all its attributes.
-    pub(crate) fn complete_attempt(
+    pub(in crate::engine) fn complete_attempt(
         &mut self,
-        (job, attempt, from): (&str, u32, Option<&Holder>),
-        (mut code, description): (i32, &str),
+        completion: Completion<'_>,
         attributes: &[Attribute],
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
+        let Completion {
+            job,
+            attempt,
+            from,
+            mut code,
+            description,
+        } = completion;
         let report = Report::from_attributes(attributes);
         let is_interrupted = attributes.contains(&Attribute::Interrupted);
         let is_about_vendor = |it: &Attribute| {

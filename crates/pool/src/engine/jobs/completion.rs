@@ -27,7 +27,7 @@ impl Pool {
         let pool = job.pool;
         match (&job.state, pool) {
             (State::Ended(_), _) => return violations::report(),
-            (State::Queued, Some(pool)) => self.dequeue(number, pool),
+            (State::Queued, Some(pool)) => self.scopes().dequeue(number, pool),
             _ => {}
         }
         let attempt = self
@@ -49,7 +49,7 @@ impl Pool {
         if let Some((retry, failure)) = retry {
             self.record_failed_server(number, attempt.as_deref());
             let server = attempt.and_then(|attempt| attempt.server);
-            self.end_loans(number);
+            self.job_quotas().end_loans(number);
             self.jobs.delay_retry(number, retry, failure, self.now());
             self.notify_with_server(number, server, context);
         } else {
@@ -84,9 +84,9 @@ impl Pool {
             description,
             last,
         };
-        self.unnest(number);
+        self.job_quotas().unnest(number);
         if let Some(pool) = self.jobs.finish(number, interned, end, &mut self.header) {
-            self.record_end(number, pool, interned);
+            self.recorder().record_end(number, pool, interned);
             self.windows.count_members(pool, -1);
             self.scheduler().drop_unused_scope(pool);
         }

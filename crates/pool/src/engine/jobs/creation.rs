@@ -31,24 +31,28 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> Result<JobNumber, Refusal> {
         let launch = submission.launch;
-        let definition = self.check_launch(submission, None)?;
-        self.check_sender_room(submission.attributes)?;
+        let resolver = self.resolver();
+        let definition = resolver.check_launch(submission, None)?;
+        self.authorizer().check_sender_room(submission.attributes)?;
+        let resolve = || resolver.resolve_unchecked(submission, &definition, context.spec.as_ref());
         let resolved = self
             .needs_limit_check(submission)
-            .then(|| self.resolve_unchecked(submission, &definition, context.spec.as_ref()))
+            .then(resolve)
             .transpose()?;
         if let Some(resolved) = &resolved
-            && let Err(refusal) = self.check_against_limits(submission, resolved)
+            && let Err(refusal) = resolver.check_against_limits(submission, resolved)
         {
-            self.record_oversized(&self.applicant_for(submission, resolved));
+            let job = resolver.applicant_for(submission, resolved);
+            self.recorder().record_oversized(&job);
             return Err(refusal);
         }
         let priority = definition.priority(launch);
-        let timeout_s = self.queue_timeout_of(submission, definition.event);
+        let timeout_s = resolver.queue_timeout_of(submission, definition.event);
         let unresolved = definition.unresolved(launch);
         let inherits_all = definition
             .event
             .filter(|event| inherits_everything(submission, event));
+        // Most launches of an event have the same spec, which is then resolved only once.
         let cached = inherits_all.and_then(|event| self.definitions.inherited_spec(&event.id));
         let spec = match cached.filter(|spec| self.jobs.interner().get(*spec).is_some()) {
             Some(cached) => cached,
@@ -56,7 +60,7 @@ impl Pool {
                 let known = resolved.as_ref().map(|resolved| &resolved.interned);
                 let mut spec = match known.or(context.spec.as_ref()) {
                     Some(known) => Cow::Borrowed(&*known.spec),
-                    None => Cow::Owned(self.resolve_spec(submission, &definition)?),
+                    None => Cow::Owned(resolver.resolve_spec(submission, &definition)?),
                 };
                 if unresolved.is_some() {
                     spec.to_mut().limits.clear();
@@ -118,7 +122,7 @@ impl Pool {
         };
         let number = self.jobs.insert(new, &mut self.header);
         if borrows {
-            self.nest(number, submission.attributes);
+            self.job_quotas().nest(number, submission.attributes);
         }
         if borrows && delay_s == 0 {
             self.consider(number, context);

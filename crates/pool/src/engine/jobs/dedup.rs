@@ -6,47 +6,15 @@
 use crate::collections::violations::Required;
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
-use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::attribute::Attribute;
 use crate::model::command::Launch;
 use crate::model::job::{End, Job, JobNumber, State};
-use crate::model::outcome::Refusal;
 use crate::model::submission::Submission;
 use crate::parts::jobs::NewJob;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 impl Pool {
-    /// The oldest waiting job that this owner's launch would join.
-    pub(crate) fn job_to_join(
-        &self,
-        submission: &Submission<'_>,
-        owner: Option<&str>,
-    ) -> Result<Option<JobNumber>, Refusal> {
-        let Some(key) = find_attribute!(submission.attributes, DedupKey) else {
-            return Ok(None);
-        };
-        let launch = submission.launch;
-        launch
-            .check(self.header.settings.params_bytes_max)
-            .and_then(|()| submission.check_attributes())
-            .map_err(Refusal::Invalid)?;
-        self.definition_of(launch, None)?;
-        let identity = (owner, launch.event.as_deref().unwrap_or_default(), &**key);
-        Ok(self.jobs.waiting_with(identity))
-    }
-
-    /// The id of the job that a launch has joined or would join, instead of creating one (S101).
-    #[must_use]
-    pub fn duplicate_of(&self, submission: &Submission<'_>) -> Option<&str> {
-        find_attribute!(submission.attributes, DedupKey)?;
-        let owner = self.owner_of_sender(submission.attributes);
-        let joined = match self.jobs.holder_of_id(&submission.launch.id, &self.header) {
-            Some(known) => *find_attribute!(self.jobs.attributes(known), DuplicateOf)?,
-            None => self.job_to_join(submission, owner).ok()??,
-        };
-        Some(&*self.jobs.get(joined)?.id)
-    }
-
     /// Gives a waiting job the time and priority of a launch that joined it, where those are more
     /// urgent.
     pub(super) fn expedite(
@@ -58,7 +26,7 @@ impl Pool {
         if !self.features().expedites_for_duplicates() {
             return;
         }
-        let definition = self.definition_of(launch, None).ok();
+        let definition = self.resolver().definition_of(launch, None).ok();
         let priority = definition.map(|definition| definition.priority(launch));
         let Some((job, priority)) = self.jobs.get(joined).zip(priority).required() else {
             return;
@@ -67,10 +35,12 @@ impl Pool {
         let is_due_later = matches!(job.state, State::Delayed { due } if due > wanted);
         if priority > job.priority {
             let queued_in = job.pool.filter(|_| job.state == State::Queued);
-            queued_in.inspect(|pool| self.dequeue(joined, *pool));
+            if let Some(pool) = queued_in {
+                self.scopes().dequeue(joined, pool);
+            }
             self.jobs.set_priority(joined, priority);
             if let Some(pool) = queued_in {
-                self.enqueue(joined, pool);
+                self.scopes().enqueue(joined, pool);
             }
         }
         if !is_due_later {

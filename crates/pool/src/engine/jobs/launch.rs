@@ -14,7 +14,7 @@ impl Pool {
         submission: &Submission<'_>,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        let owner = self.authorize_sender(submission)?;
+        let owner = self.authorizer().authorize_sender(submission)?;
         let fingerprint = fingerprint(submission);
         if let Some(row) = self.jobs.holder_of_id(&submission.launch.id, &self.header) {
             return self
@@ -24,9 +24,9 @@ impl Pool {
         }
         self.check_no_receipt(submission, self.now())?;
         if let Some(original) = find_attribute!(submission.attributes, RetryOf) {
-            return self.rerun(submission, original.number, (fingerprint, owner), context);
+            return self.rerun(submission, original.number, fingerprint, owner, context);
         }
-        if let Some(joined) = self.job_to_join(submission, owner.as_deref())? {
+        if let Some(joined) = self.resolver().job_to_join(submission, owner.as_deref())? {
             self.store_duplicate(submission, fingerprint, owner, joined);
             self.expedite(joined, submission.launch, context);
             return Ok(PendingOutcome::first(joined));
@@ -41,7 +41,7 @@ impl Pool {
         attributes: &[Attribute],
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        let Some(id) = self.rescoped_id(&launch.id, attributes) else {
+        let Some(id) = self.authorizer().rescoped_id(&launch.id, attributes) else {
             return self.launch(&Submission::new(launch, attributes), context);
         };
         let launch = Launch {

@@ -7,12 +7,12 @@ mod creation;
 mod dedup;
 mod launch;
 mod queue_timeouts;
-mod queueing;
 mod reached_limit;
 mod refund;
 mod release;
 mod reports;
 mod reruns;
-pub(crate) mod resolve;
 mod scheduling;
 mod start;
+
+pub(super) use attempts::Completion;

@@ -48,7 +48,7 @@ impl Pool {
         let number = job.number();
         let timeout_s = find_attribute!(self.jobs.attributes(number), QueueTimeout).copied();
         let timeout_s = timeout_s.unwrap_or(0);
-        self.dequeue(number, job.pool);
+        self.scopes().dequeue(number, job.pool);
         self.jobs
             .log(number, Note::QueueTimeout { timeout_s }, self.now());
         self.finish(number, &job.interned, Err(reason), "".into(), None, context);

@@ -56,13 +56,13 @@ fn rate_limit(gates: Gates<'_>, job: &Applicant, scope: ScopeNumber) -> Option<R
     }
     // A tenant's rates are checked first, and may have no scope of their own.
     let id: Box<str> = match gates.closed_tenant_rates(job, now).next() {
-        Some(need) => need.window().into(),
+        Some(need) => need.id().into(),
         None if gates.slowed_until(scope, job.priority(), now).is_some() => {
             return scope_limit(gates, scope, Allowance::Slowdown, false);
         }
         None => (*gates.windows.scope(scope)?.name).into(),
     };
-    let of_quota = gates.definitions.quota_window(&id).map(|(_, rate, _)| rate);
+    let of_quota = gates.definitions.quota_rate_of(&id);
     // An open window keeps the settings of the job that opened it.
     let open = gates.read_named(&id, now).map(|open| open.meter.settings);
     let declared =

@@ -1,7 +1,8 @@
 //! Returns a start that was never confirmed to the windows that counted it (S31, S178).
 //!
-//! The job did no work, and its next attempt is counted again. A window that has ended or was reset
-//! since the start gets nothing.
+//! A job may run only once its confirmation is committed, so an unconfirmed job has done no work. Its
+//! next attempt is charged again, and without the refund it would count twice. A window that has ended
+//! or was reset since the start gets nothing, because it no longer has that start.
 
 use alloc::vec::Vec;
 
@@ -11,56 +12,47 @@ use crate::model::refund::{Refund, RefundCause};
 use crate::parts::gates::JobWindow;
 
 impl Pool {
-    pub(super) fn refund_start(
-        &mut self,
-        number: JobNumber,
-        attempt: &Attempt,
-        cause: RefundCause,
-    ) {
+    pub(super) fn refund(&mut self, number: JobNumber, attempt: &Attempt, cause: RefundCause) {
         let Some(job) = self.gates().applicant(number) else {
             return;
         };
         let windows = self.gates().windows_of_job(&job);
-        let count_of = |window: &JobWindow| self.used_of(&window.name);
-        let before = (self.features().records_refunds())
-            .then(|| Vec::from_iter(windows.iter().map(count_of)));
-        // The ledger refunds the budgets.
-        let charge = self.release_charge(number, true);
-        for window in &windows {
-            if !(window.is_budget && self.keeps_ledger()) {
-                self.refund(&window.name, (&job, attempt), window.cost);
-            }
+        let count_of = |window: &JobWindow<'_>| self.gates().used_of(&window.name);
+        let counts_before = Vec::from_iter(windows.iter().map(count_of));
+        self.scopes().into_gauges().touch_rates(job.pool);
+        self.job_quotas().refund_start(&job, attempt);
+        for window in windows.iter().filter(|window| window.is_inline()) {
+            self.scopes().refund(&window.name, attempt, window.cost);
         }
-        let ancestors = charge.map(|charge| charge.ancestors).unwrap_or_default();
-        self.refund_former_ancestors((&job, attempt), &ancestors, &|unit| {
-            job.cost_of_rate(unit, unit)
-        });
-        if let Some(before) = before {
-            self.record_refund(number, cause, windows.into_iter().zip(before));
+        if self.features().records_refunds() {
+            self.record_refund(number, cause, &windows, &counts_before);
         }
     }
 
-    /// Logs and counts the refund if any window's count is lower than `before`.
+    /// Logs and counts the refund, if it has lowered the count of any window.
     fn record_refund(
         &mut self,
         number: JobNumber,
         cause: RefundCause,
-        before: impl Iterator<Item = (JobWindow, u64)>,
+        windows: &[JobWindow<'_>],
+        counts_before: &[u64],
     ) {
-        let refunds = before.filter_map(|(window, before)| {
-            let used = self.used_of(&window.name);
-            (used < before).then(|| Refund {
-                window: window.name.into(),
-                unit: window.unit,
-                units: before - used,
-                used,
-            })
-        });
-        let windows = Vec::from_iter(refunds).into_boxed_slice();
+        let mut refunds = Vec::new();
+        for (window, &before) in windows.iter().zip(counts_before) {
+            let used = self.gates().used_of(&window.name);
+            if used < before {
+                refunds.push(Refund {
+                    window: window.name.as_str().into(),
+                    unit: window.unit().map(Into::into),
+                    units: before - used,
+                    used,
+                });
+            }
+        }
         if let Some(job) = self.jobs.get(number)
-            && !windows.is_empty()
+            && !refunds.is_empty()
         {
-            let attempt = job.attempt;
+            let (attempt, windows) = (job.attempt, refunds.into_boxed_slice());
             self.jobs
                 .log(number, Note::Refunded { attempt, windows }, self.now());
             self.usage.count_refund(cause);

@@ -65,7 +65,7 @@ impl Pool {
             parent: job.parent.as_deref().cloned(),
             ..Launch::default()
         };
-        let definition = self.definition_of(&launch, None)?;
+        let definition = self.resolver().definition_of(&launch, None)?;
         let event = definition.event;
         if event.is_some_and(|it| it.resolve == ResolveLimits::FirstStart)
             && spec.limits.is_empty()
@@ -118,7 +118,8 @@ impl Pool {
         &mut self,
         submission: &Submission<'_>,
         original: JobNumber,
-        (fingerprint, sender): (u64, Option<Arc<str>>),
+        fingerprint: u64,
+        sender: Option<Arc<str>>,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         let key = find_attribute!(submission.attributes, Key).and_then(|id| self.access.key(id));
@@ -157,11 +158,11 @@ impl Pool {
         submission: &Submission<'_>,
         context: &ApplyContext,
     ) -> Result<(), Refusal> {
-        let resolved = self.resolve_launch(submission, None)?;
-        match self
-            .waiters_view()
-            .decide_now(&self.applicant_for(submission, &resolved), context.place())
-        {
+        let resolved = self.resolver().resolve_launch(submission, None)?;
+        match self.waiters_view().decide_now(
+            &self.resolver().applicant_for(submission, &resolved),
+            context.place(),
+        ) {
             Decision::Abort(reason) | Decision::TimeOut(reason) => {
                 Err(Refusal::NotAdmitted { reason })
             }

@@ -10,7 +10,11 @@ impl Pool {
     /// Evaluates due heads until none remain or the entry's budget is spent.
     pub(crate) fn schedule(&mut self, context: &mut ApplyContext) {
         self.run_pass(context);
-        while self.break_deadlock(context) {
+        while let Some(permit) = self
+            .job_quotas()
+            .next_deadlocked(&mut context.deadlock_budget)
+        {
+            self.end(permit, Err(Reason::ConcurrencyLimited), "".into(), context);
             self.run_pass(context);
         }
     }
@@ -45,14 +49,14 @@ impl Pool {
             self.end(number, Err(Reason::EventMissing), "".into(), context);
             return Verdict::Aborted;
         }
-        self.claim_take_windows(job);
+        self.scopes().claim_take_windows(job);
         match self
             .waiters_view()
             .check_gates(job, context.place(), self.now())
         {
             Ok(server) => {
                 self.scheduler().account_for_start(job);
-                self.dequeue(number, job.pool);
+                self.scopes().dequeue(number, job.pool);
                 self.start(job, server, context);
                 Verdict::Started
             }

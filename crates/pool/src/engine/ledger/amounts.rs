@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use crate::engine::Pool;
+use super::Bookkeeper;
 use crate::model::calendar::Period;
 use crate::model::ledger::{Amounts, Column, Entries, Sums};
 use crate::model::named_quota::UNIT_DEFAULT;
@@ -17,19 +17,22 @@ fn named_cost(job: &Applicant, costs: &[Cost], unit: &str) -> Option<u64> {
     LaunchOptions::named_cost(costs, unit, unit).or_else(|| {
         costs.iter().find(|cost| cost.names_window())?;
         let mut needs = job.quota_needs().chain(job.tenant_costs());
-        let window = needs.find(|need| *need.rate.unit == *unit)?.window();
+        let window = needs.find(|need| *need.rate.unit == *unit)?.id();
         LaunchOptions::named_cost(costs, &window, &window)
     })
 }
 
-/// What a start spends of each unit. A unit without a rate counts only where a cost names it.
-pub(super) fn units_of(job: &Applicant) -> SmallVec<[(&str, i64); 4]> {
+/// An amount for each unit.
+type Units<'a> = SmallVec<[(&'a str, i64); 4]>;
+
+/// What a start spends. A unit without a rate counts only where a cost names it.
+pub(crate) fn units_of(job: &Applicant) -> Units<'_> {
     let rates = job.levels().flat_map(|it| it.stored.quota.all_rates());
     let limited = rates.map(|rate| &*rate.unit).chain([UNIT_DEFAULT]);
     let limited = limited.map(|unit| (unit, Some(1)));
     let costs = &job.options().costs;
     let named = costs.iter().filter(|cost| !cost.names_window());
-    let mut units = SmallVec::<[(&str, i64); 4]>::new();
+    let mut units = Units::new();
     for (unit, default) in limited.chain(named.map(|cost| (&*cost.window, None))) {
         if units.iter().all(|(known, _)| *known != unit)
             && let Some(amount) = named_cost(job, costs, unit).or(default)
@@ -57,7 +60,7 @@ pub(crate) struct Reported<'a> {
     pub(crate) is_confined: bool,
 }
 
-impl Pool {
+impl Bookkeeper<'_> {
     /// What a start adds to the columns of a book, given its [`units_of`].
     pub(super) fn amounts_of_start(
         &mut self,
@@ -72,16 +75,13 @@ impl Pool {
             let column = self.ledger.ensure_unit(book, unit, self.header.now());
             amounts.common.extend(column.map(|it| (it, amount)));
             if may_differ {
-                self.add_adjustments(
-                    (job, book),
-                    (unit, amount),
-                    &mut amounts,
-                    |pool, it| match it {
+                self.add_adjustments(job, book, unit, amount, &mut amounts, |keeper, target| {
+                    match target {
                         Target::Rate(need, _) => need.cost.cast_signed(),
                         Target::Future(_) if !job.is_confined => amount,
-                        Target::Future(of) => amount.min(pool.future_room(job, unit, *of)),
-                    },
-                );
+                        Target::Future(of) => amount.min(keeper.future_room(job, unit, *of)),
+                    }
+                });
             }
         }
         amounts
@@ -90,7 +90,8 @@ impl Pool {
     /// What a report changes about the `charged` amounts, for each unit that it concerns.
     pub(super) fn amounts_of_report<'a>(
         &mut self,
-        (job, book): (&'a Applicant, u32),
+        job: &'a Applicant,
+        book: u32,
         charged: &Amounts,
         reported: Reported<'a>,
     ) -> Vec<(&'a str, Amounts)> {
@@ -101,7 +102,7 @@ impl Pool {
             }
         }
         let changes = units.into_iter().filter_map(|unit| {
-            let change = self.change_of_unit((job, book), unit, charged, reported)?;
+            let change = self.change_of_unit(job, book, unit, charged, reported)?;
             Some((unit, change))
         });
         changes.collect()
@@ -109,7 +110,8 @@ impl Pool {
 
     fn change_of_unit(
         &mut self,
-        (job, number): (&Applicant, u32),
+        job: &Applicant,
+        number: u32,
         unit: &str,
         charged: &Amounts,
         reported: Reported<'_>,
@@ -125,16 +127,15 @@ impl Pool {
         let (amount, mut settled) = (actual.unwrap_or(spent), Amounts::default());
         let was_adjusted = !charged.shared.is_empty() || !charged.tenant.is_empty();
         if reported.is_confined || names_window || was_adjusted {
-            self.add_adjustments((job, number), (unit, amount), &mut settled, |pool, it| {
-                let before = pool.counted_before((job, number), unit, charged, it);
-                match (it, actual) {
+            self.add_adjustments(job, number, unit, amount, &mut settled, |keeper, target| {
+                let before = keeper.counted_before(job, number, unit, charged, target);
+                match (target, actual) {
                     (Target::Rate(need, _), _) => {
-                        let named =
-                            LaunchOptions::named_cost(reported.confined, &need.window(), unit);
+                        let named = LaunchOptions::named_cost(reported.confined, &need.id(), unit);
                         named.map_or(before, u64::cast_signed)
                     }
                     (Target::Future(of), Some(actual)) if reported.is_confined => {
-                        actual.min(before.saturating_add(pool.future_room(job, unit, *of)))
+                        actual.min(before.saturating_add(keeper.future_room(job, unit, *of)))
                     }
                     (Target::Future(_), _) => actual.unwrap_or(before),
                 }
@@ -160,7 +161,8 @@ impl Pool {
 
     fn counted_before(
         &self,
-        (job, book): (&Applicant, u32),
+        job: &Applicant,
+        book: u32,
         unit: &str,
         charged: &Amounts,
         target: &Target<'_>,
@@ -168,18 +170,20 @@ impl Pool {
         let (quota, period) = target.budget(job).unwrap_or(("", Period::Month));
         let is_tenants = matches!(target, Target::Rate(need, _) if need.is_tenants());
         let book = self.ledger.book(book);
-        book.map_or(0, |it| {
-            it.counted(charged, (quota, is_tenants), (unit, period))
+        book.map_or(0, |book| {
+            book.counted(charged, quota, is_tenants, unit, period)
         })
     }
 
     /// Adds the differences between what was spent of a unit and what each budget has `counted`.
     fn add_adjustments(
         &mut self,
-        (job, book): (&Applicant, u32),
-        (unit, spent): (&str, i64),
+        job: &Applicant,
+        book: u32,
+        unit: &str,
+        spent: i64,
         amounts: &mut Amounts,
-        counted: impl Fn(&Pool, &Target<'_>) -> i64,
+        counted: impl Fn(&Self, &Target<'_>) -> i64,
     ) {
         let of_all_shared = counted(self, &Target::Future(None)) - spent;
         for target in targets(job, unit) {
@@ -205,7 +209,7 @@ impl Pool {
     fn future_room(&self, job: &Applicant, unit: &str, of: Option<(usize, Period)>) -> i64 {
         let pool = of.and_then(|(depth, _)| job.pools().nth(depth));
         let period = of.map_or(Period::Month, |(_, period)| period);
-        let room = self.room_within(job, pool, (unit, period.nominal_s()));
+        let room = self.gates().inner_room(job, pool, unit, period.nominal_s());
         room.map_or(i64::MAX, u64::cast_signed)
     }
 }

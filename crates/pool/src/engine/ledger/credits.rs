@@ -1,18 +1,16 @@
-//! Grants, withdraws and ends credits (S151).
+//! Grants and withdraws credits (S151).
 
 use alloc::format;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use super::Bookkeeper;
 use crate::collections::digest::hash_of;
-use crate::engine::Pool;
 use crate::model::id::quoted;
 use crate::model::job::ScopeNumber;
 use crate::model::ledger::{Credit, QuotaCredit};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Refusal};
-use crate::model::time::Instant;
-use crate::parts::ledger::Budget;
+use crate::parts::ledger::{Budget, Ledger};
 
 impl QuotaCredit {
     /// The hashes of its id and of its content. A repeat may change the note.
@@ -21,22 +19,21 @@ impl QuotaCredit {
         let content = hash_of(&(&self.quota, &self.tenant, Vec::from_iter(rates)));
         Some((hash_of(self.id.as_ref().filter(|_| !self.clears)?), content))
     }
+
+    /// Whether a credit with this id was granted, and if so whether it was this one.
+    pub(crate) fn repeats(&self, ledger: &Ledger) -> Option<bool> {
+        let (id, content) = self.identity()?;
+        Some(ledger.credit_request(id)? == content)
+    }
 }
 
-impl Pool {
-    /// Whether a credit with this id was granted, and if so whether it was this one.
-    #[must_use]
-    pub fn repeats_credit(&self, request: &QuotaCredit) -> Option<bool> {
-        let (id, content) = request.identity()?;
-        Some(self.ledger.credit_request(id)? == content)
-    }
-
+impl Bookkeeper<'_> {
     pub(crate) fn credit_quota(&mut self, request: &QuotaCredit) -> Result<Outcome, Refusal> {
-        if let Some(is_same) = self.repeats_credit(request) {
+        if let Some(is_same) = request.repeats(self.ledger) {
             return is_same.then_some(Outcome::Done).ok_or(Refusal::IdConflict);
         }
         let (pool, stored) = self.definitions.quota_named(&request.quota)?;
-        let (stored, tenant, now) = (Arc::clone(stored), request.tenant.as_ref(), self.now());
+        let (tenant, now) = (request.tenant.as_ref(), self.now());
         let rates = self
             .definitions
             .rates_of(&stored.quota, request.tenant.as_deref());
@@ -45,8 +42,8 @@ impl Pool {
         if request.clears {
             let is_named = |rate: &&_| request.rates.iter().any(|it| it.has_window_of(rate));
             for rate in rates.iter().filter(is_named) {
-                if let Some(period) = self.definitions.period_of((pool, tenant), rate, now)
-                    && let Some(budget) = Budget::new((&request.quota, tenant), rate, period.start)
+                if let Some(period) = self.definitions.period_of(pool, tenant, rate, now)
+                    && let Some(budget) = Budget::new(&request.quota, tenant, rate, period.start)
                 {
                     self.ledger.withdraw_credits(budget);
                 }
@@ -62,12 +59,12 @@ impl Pool {
                 })
             });
             self.ledger
-                .add_credits((&request.quota, tenant), credits.collect())?;
+                .add_credits(&request.quota, tenant, credits.collect())?;
         }
         match tenant {
             Some(tenant) => self.reload_tenant(pool, tenant),
             None => self.reload_shared(pool),
-        };
+        }
         Ok(Outcome::Done)
     }
 
@@ -85,24 +82,6 @@ impl Pool {
                 Err(InvalidField::new("quota", quoted(&request.quota), allowed))
             }
             None => Ok(()),
-        }
-    }
-
-    /// Sets what credits add to a scope's capacity and until when, which waiters see as an override.
-    pub(crate) fn change_credit(&mut self, scope: ScopeNumber, credit: Option<(u64, Instant)>) {
-        if self.windows.credit_at(scope) != credit {
-            let before = self.windows.rate_override_at(scope);
-            self.windows.set_credit(scope, credit);
-            self.touch_window(scope);
-            self.scheduler().override_changed(scope, before);
-            self.scheduler().drop_unused_scope(scope);
-        }
-    }
-
-    /// Removes the credits whose period has ended.
-    pub(crate) fn end_credits(&mut self) {
-        while let Some(scope) = self.windows.ended_credit(self.now()) {
-            self.change_credit(scope, None);
         }
     }
 }

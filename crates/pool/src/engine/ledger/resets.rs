@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use super::Bookkeeper;
 use crate::model::calendar::Period;
 use crate::model::date::DAY_US;
 use crate::model::id::QuotaWindow;
@@ -16,7 +16,7 @@ use crate::parts::ledger::ResetTarget;
 /// No month is longer, even with a daylight saving change.
 const MONTH_US_MAX: i64 = 32 * DAY_US;
 
-impl Pool {
+impl Bookkeeper<'_> {
     /// Records a reset of the budgets that `covers` selects: one tenant's, or else the shared ones and
     /// those of all tenants. The caller closes their windows.
     pub(crate) fn post_reset(
@@ -32,24 +32,26 @@ impl Pool {
                 &[ResetTarget::Shared, ResetTarget::AllTenants],
                 covers,
             ),
-        };
+        }
     }
 
     /// The same for a reset by ID: of one window, or of a pool with all its windows.
-    pub(crate) fn post_reset_by_id(&mut self, id: &str) -> Option<()> {
+    pub(crate) fn post_reset_by_id(&mut self, id: &str) {
         let Some(window) = QuotaWindow::parse(id) else {
-            let quota = self.definitions.quota_of_pool(id)?;
-            self.post_reset(self.definitions.pool_of_quota(&quota.name)?, None, &|_| {
-                true
-            });
-            return Some(());
+            let quota = self.definitions.quota_of_pool(id);
+            if let Some(pool) = quota.and_then(|quota| self.definitions.pool_of_quota(&quota.name))
+            {
+                self.post_reset(pool, None, &|_| true);
+            }
+            return;
         };
-        let pool = self.definitions.pool_of_quota(&window.quota)?;
         let tenant = window.tenant.map(Arc::from);
         let target = tenant
             .as_ref()
             .map_or(ResetTarget::Shared, ResetTarget::Tenant);
-        self.post_reset_of(pool, &[target], &|rate| rate.is_named_by(&window))
+        if let Some(pool) = self.definitions.pool_of_quota(&window.quota) {
+            self.post_reset_of(pool, &[target], &|rate| rate.is_named_by(&window));
+        }
     }
 
     /// Records the reset for every target, even one that has no budget yet. A wrong charge is in
@@ -60,12 +62,14 @@ impl Pool {
         pool: ScopeNumber,
         targets: &[ResetTarget<'_>],
         covers: &dyn Fn(&QuotaRate) -> bool,
-    ) -> Option<()> {
-        let stored = Arc::clone(
-            self.definitions
-                .quota_at(pool)
-                .filter(|_| self.keeps_ledger())?,
-        );
+    ) {
+        let Some(stored) = self
+            .definitions
+            .quota_at(pool)
+            .filter(|_| self.keeps_ledger())
+        else {
+            return;
+        };
         let (quota, now) = (&stored.quota, self.now());
         let mut named = Vec::new();
         for target in targets {
@@ -78,7 +82,7 @@ impl Pool {
                     ResetTarget::Tenant(name) => (Some(*name), false),
                     other => (None, matches!(other, ResetTarget::AllTenants)),
                 };
-                let Some(period) = self.definitions.period_of((pool, tenant), rate, now) else {
+                let Some(period) = self.definitions.period_of(pool, tenant, rate, now) else {
                     continue;
                 };
                 let varies = is_of_all
@@ -102,13 +106,12 @@ impl Pool {
                         sequence: 0,
                         skipped: Vec::new(),
                         unit: unit.clone(),
-                        spared: self.spared((book, *target), (quota, unit), covers),
+                        spared: self.spared(book, *target, quota, unit, covers),
                     };
                     self.ledger.reset(book, *target, reset);
                 }
             }
         }
-        Some(())
     }
 
     fn rates_at<'a>(&self, quota: &'a Quota, target: ResetTarget<'_>) -> Vec<&'a QuotaRate> {
@@ -126,8 +129,10 @@ impl Pool {
     /// The budgets of a unit that count a book's spending, other than those of `quota` that are reset.
     fn spared(
         &self,
-        (book, target): (u32, ResetTarget<'_>),
-        (quota, unit): (&Quota, &str),
+        book: u32,
+        target: ResetTarget<'_>,
+        quota: &Quota,
+        unit: &str,
         covers: &dyn Fn(&QuotaRate) -> bool,
     ) -> Vec<(Arc<str>, Period)> {
         let mut spared = BTreeSet::new();

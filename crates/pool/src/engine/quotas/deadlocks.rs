@@ -1,19 +1,14 @@
-//! Aborts a nested permit that waits for slots whose holders all wait for it (S143).
+//! Finds a nested permit that waits for slots whose holders all wait for it (S143).
 //!
 //! A permit is assumed to wait for the permits inside it. A running one can therefore finish if they all
 //! can, and a queued one if it can get each of its slots. Whatever the search has no budget for can finish.
 
 use alloc::collections::BTreeSet;
 
-use crate::engine::Pool;
-use crate::engine::context::ApplyContext;
+use super::JobQuotas;
 use crate::model::job::{JobNumber, Note};
 use crate::model::nesting::Slot;
-use crate::model::outcome::Reason;
 use crate::parts::gates::{Applicant, Gates};
-
-/// How many of the newest nested permits are checked after a limit has changed. Part of the format.
-const RECHECKED_MAX: usize = 1_000;
 
 /// The longest chain of waits that is followed, which bounds the recursion. Part of the format.
 const DEPTH_MAX: usize = 128;
@@ -27,39 +22,28 @@ struct Search<'a> {
     visited: BTreeSet<JobNumber>,
 }
 
-impl Pool {
-    /// Schedules a deadlock check after a change that may have lowered a concurrency limit.
-    pub(crate) fn recheck_nested_waits(&mut self) {
-        self.unchecked_waits
-            .extend(self.jobs.all_nested().take(RECHECKED_MAX));
-        self.unchecked_waits.sort_unstable();
-        self.unchecked_waits.dedup();
-    }
-
-    /// Aborts the last unchecked permit that is deadlocked. Returns whether there was one.
-    pub(crate) fn break_deadlock(&mut self, context: &mut ApplyContext) -> bool {
-        while let Some(number) = self.unchecked_waits.pop() {
-            let job = self
-                .jobs
-                .is_queued(number)
-                .then(|| self.gates().applicant(number));
+impl JobQuotas<'_> {
+    /// The last unchecked permit that is deadlocked, which the caller must abort. `budget` is how many
+    /// more jobs the search may visit in this entry.
+    pub(crate) fn next_deadlocked(&mut self, budget: &mut usize) -> Option<JobNumber> {
+        while let Some(number) = self.waiters.unchecked_waits.pop() {
+            let job = (self.jobs.is_queued(number)).then(|| self.gates().applicant(number));
             let Some(job) = job.flatten() else { continue };
             let mut search = Search {
                 gates: self.gates(),
-                budget: context.deadlock_budget,
+                budget: *budget,
                 live: BTreeSet::new(),
                 visited: BTreeSet::new(),
             };
             let slot = search.deadlocked_slot(&job);
-            context.deadlock_budget = search.budget;
+            *budget = search.budget;
             if let Some(level) = slot.and_then(|slot| job.level(slot.pool)) {
                 let note = Note::Deadlock(level.stored.quota.name.clone());
-                self.jobs.log(number, note, self.now());
-                self.end(number, Err(Reason::ConcurrencyLimited), "".into(), context);
-                return true;
+                self.jobs.log(number, note, self.header.now());
+                return Some(number);
             }
         }
-        false
+        None
     }
 }
 

@@ -6,15 +6,16 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
-use crate::model::attribute::Attribute;
+use super::JobQuotas;
+use crate::collections::violations::Required;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::JobNumber;
 use crate::model::nesting::{Loan, Nesting, Slot};
 
-impl Pool {
+impl JobQuotas<'_> {
     /// Records which permit encloses a new job.
     pub(crate) fn nest(&mut self, number: JobNumber, attributes: &[Attribute]) {
-        if self.features().lends_single_slots()
+        if self.header.features().lends_single_slots()
             && let Some(job) = self.gates().applicant(number)
         {
             let enclosing = self.gates().enclosing_permit(&job, attributes);
@@ -44,10 +45,36 @@ impl Pool {
     }
 
     /// A permit that starts has found slots of its own in place of the loans that it waited for.
-    pub(crate) fn withdraw_loan_requests(&mut self, number: JobNumber) {
+    pub(super) fn withdraw_loan_requests(&mut self, number: JobNumber) {
         let mut nesting = self.jobs.nesting(number).cloned().unwrap_or_default();
         nesting.loans.retain(|loan| loan.is_granted);
         self.jobs.set_nesting(number, Some(nesting));
+    }
+
+    /// A job and the queued and running jobs that use its slot, directly or not, in launch order.
+    pub(crate) fn lender_and_borrowers(&self, lender: JobNumber) -> Vec<JobNumber> {
+        let mut found = Vec::from([lender]);
+        let job = self.jobs.get(lender);
+        let Some((job, pool)) = job.and_then(|job| Some((job, job.pool?))).required() else {
+            return found;
+        };
+        let family = self.definitions.family(pool).into_iter();
+        let jobs = family.flat_map(|pool| {
+            self.jobs
+                .states()
+                .running_in(pool)
+                .chain(self.waiters.queued_in(pool))
+        });
+        let mut lenders = BTreeSet::from([&job.id]);
+        // A borrower is launched after its lender, so one pass finds all.
+        for number in BTreeSet::from_iter(jobs.filter(|number| *number > lender)) {
+            let lender_id = find_attribute!(self.jobs.attributes(number), Borrows);
+            if lender_id.is_some_and(|id| lenders.contains(id)) {
+                lenders.extend(self.jobs.get(number).map(|job| &job.id));
+                found.push(number);
+            }
+        }
+        found
     }
 
     /// Takes a job that neither runs nor waits any more out of the chain of lenders.
@@ -118,10 +145,12 @@ impl Pool {
             .get(number)
             .and_then(|job| job.pool)
             .filter(|_| moves);
-        pool.inspect(|pool| self.dequeue(number, *pool));
+        if let Some(pool) = pool {
+            self.scopes().dequeue(number, pool);
+        }
         self.jobs.set_nesting(number, Some(nesting));
         if let Some(pool) = pool {
-            self.enqueue(number, pool);
+            self.scopes().enqueue(number, pool);
         }
     }
 }

@@ -3,27 +3,23 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use super::{Recorder, legacy};
+use crate::engine::ledger::{LedgerSettlement, units_of};
 use crate::model::command::Executor;
-use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{JobNumber, ScopeNumber, State, queued_at};
-use crate::model::named_quota::{RATES_MAX, UNIT_DEFAULT};
 use crate::model::outcome::Reason;
-use crate::model::quota::{Cost, LaunchOptions, Report, Take};
+use crate::model::quota::{Cost, Report, Take};
 use crate::model::retention::JobResult;
 use crate::model::scope::Gate;
 use crate::model::series::{Activity, UNIT_UNNAMED};
 use crate::model::time::Instant;
-use crate::parts::gates::{Applicant, Level};
-
-/// The rates of a quota and of its tenants, and the default unit.
-const UNITS_MAX: usize = 2 * RATES_MAX + 1;
+use crate::parts::gates::Applicant;
 
 /// The units to count for one window, given the estimate and what a report says.
-type Amount<'a> = &'a dyn Fn(u64, Option<u64>) -> i64;
+pub(super) type Amount<'a> = &'a dyn Fn(u64, Option<u64>) -> i64;
 
-impl Pool {
+impl Recorder<'_> {
     /// Counts an attempt that is being confirmed. Counting no earlier leaves nothing to undo when
     /// a start is refunded.
     pub(crate) fn record_confirmation(&mut self, number: JobNumber) {
@@ -35,28 +31,28 @@ impl Pool {
             let queued = job.meta.iter().nth_back(1).and_then(queued_at);
             let wait_us = queued.map_or(0, |at| attempt.at.since_us(at));
             let applicant = self.gates().applicant_in(pool, number, job);
-            self.record_start(&applicant, &self.ledger_units(&applicant), wait_us);
+            let units = applicant.quota.as_ref().map(|_| units_of(&applicant));
+            self.record_start(&applicant, &units.unwrap_or_default(), wait_us);
         }
     }
 
-    /// Notes that a job was charged. A take or charge needs no confirmation, so it counts at once.
-    pub(crate) fn record_charge(&mut self, applicant: &Applicant, units: &[(&str, i64)]) {
-        if applicant.quota.is_some() {
-            self.touch_rates(applicant.pool);
+    /// Notes that a job's rates were charged. The start itself counts once it is confirmed.
+    pub(crate) fn record_charge(&mut self, job: &Applicant) {
+        if job.quota.is_some() {
+            self.gauges().touch_rates(job.pool);
         } else {
-            self.touch_history(applicant.pool);
+            self.gauges().touch(job.pool);
         }
-        if !applicant.is_take() {
-            return;
-        }
+    }
+
+    /// Counts a take from a quota or a charge to it, which needs no confirmation.
+    pub(crate) fn record_quota_use(&mut self, job: &Applicant, units: &[(&str, i64)]) {
+        self.record_charge(job);
         // It is a job only if it has an id.
-        let line = self
-            .jobs
-            .get(applicant.number())
-            .and_then(|job| job.meta.last());
+        let line = self.jobs.get(job.number()).and_then(|job| job.meta.last());
         let queued = line.and_then(queued_at);
         let wait_us = queued.map_or(0, |at| self.now().since_us(at));
-        self.record_start(applicant, units, wait_us);
+        self.record_start(job, units, wait_us);
     }
 
     fn record_start(&mut self, job: &Applicant, units: &[(&str, i64)], wait_us: i64) {
@@ -66,18 +62,23 @@ impl Pool {
             ..Activity::default()
         };
         let (now, amount) = (self.now(), |estimate: u64, _| estimate.cast_signed());
-        if self.features().has_ledger() && job.quota.is_some() {
+        if self.header.features().has_ledger() && job.quota.is_some() {
             // The ledger recorded the start when it was charged, so only the wait is missing.
             if wait_us > 0 {
                 let wait = Activity { starts: 0, ..start };
-                self.post_activity(job.pool, job.queue.tenant.as_ref(), &wait);
+                self.books()
+                    .post_activity(job.pool, job.queue.tenant.as_ref(), &wait);
             }
-            let when = (now, job.queue.tenant.as_ref());
             for pool in job.pools() {
-                self.record(pool, when, &Activity { units, ..start });
+                self.record(
+                    pool,
+                    now,
+                    job.queue.tenant.as_ref(),
+                    &Activity { units, ..start },
+                );
             }
         } else {
-            self.record_quota_costs(job, now, start, &[], &amount);
+            legacy::record_quota_costs(self, job, now, start, &[], &amount);
         }
         self.record_inline_costs(job, now, start, &[], &amount);
     }
@@ -89,7 +90,7 @@ impl Pool {
             units: &[(UNIT_UNNAMED, take.cost.cast_signed())],
             ..Activity::default()
         };
-        self.record(bucket, (self.now(), None), &activity);
+        self.record(bucket, self.now(), None, &activity);
     }
 
     /// Replaces the estimates of an active attempt with its actual costs, and counts its throttle.
@@ -110,21 +111,28 @@ impl Pool {
                 actual.map_or(0, |actual| actual.cast_signed() - estimate.cast_signed())
             };
             if !is_posted {
-                self.record_quota_costs(applicant, at, Activity::default(), &report.costs, &amount);
+                legacy::record_quota_costs(
+                    self,
+                    applicant,
+                    at,
+                    Activity::default(),
+                    &report.costs,
+                    &amount,
+                );
             }
             self.record_inline_costs(applicant, at, Activity::default(), &report.costs, &amount);
-            self.touch_rates(applicant.pool);
+            self.gauges().touch_rates(applicant.pool);
         }
         if let Some(throttle) = &report.throttle {
             let activity = Activity {
                 backoffs: 1,
                 ..Activity::default()
             };
-            let when = (self.now(), applicant.queue.tenant.as_ref());
-            self.record_with_ancestors(applicant.pool, when, &activity);
+            let (at, tenant) = (self.now(), applicant.queue.tenant.as_ref());
+            self.record_with_ancestors(applicant.pool, tenant, &activity);
             for (name, _) in applicant.interned.buckets() {
                 if throttle.window.as_deref().is_none_or(|named| named == name) {
-                    self.record_in_bucket(name, when, &activity);
+                    self.record_in_bucket(name, at, tenant, &activity);
                 }
             }
         }
@@ -134,15 +142,15 @@ impl Pool {
     pub(crate) fn record_settlement(
         &mut self,
         job: &Applicant,
-        (at, ancestors): (Instant, &[ScopeNumber]),
-        units: &[(&str, i64)],
+        settlement: &LedgerSettlement<'_>,
+        at: Instant,
     ) {
         let activity = Activity {
-            units,
+            units: &Vec::from_iter(settlement.differences()),
             ..Activity::default()
         };
-        for pool in [&job.pool].into_iter().chain(ancestors) {
-            self.record(*pool, (at, job.queue.tenant.as_ref()), &activity);
+        for pool in [&job.pool].into_iter().chain(settlement.ancestors()) {
+            self.record(*pool, at, job.queue.tenant.as_ref(), &activity);
         }
     }
 
@@ -166,10 +174,12 @@ impl Pool {
             }),
             _ => false,
         };
-        let is_of_quota = || self.keeps_ledger() && self.definitions.quota_at(pool).is_some();
+        let is_of_quota = || {
+            self.ledger.is_kept(self.header.features()) && self.definitions.quota_at(pool).is_some()
+        };
         let denied =
             (is_denied && is_of_quota()).then(|| self.gates().applicant_in(pool, number, job));
-        let is_unused_permit = self.features().omits_unused_permits_from_failures()
+        let is_unused_permit = self.header.features().omits_unused_permits_from_failures()
             && spec.spec.executor == Executor::Caller
             && matches!(&job.state, State::Ended(end) if end.is_unused_permit());
         let has_failed =
@@ -180,7 +190,7 @@ impl Pool {
                 ..Activity::default()
             };
             let tenant = self.jobs.launch_options(number).tenant.clone();
-            self.record_with_ancestors(pool, (self.now(), tenant.as_ref()), &activity);
+            self.record_with_ancestors(pool, tenant.as_ref(), &activity);
         }
         if let Some(job) = denied {
             self.record_last_denials(&job);
@@ -195,20 +205,7 @@ impl Pool {
             backoffs: 1,
             ..Activity::default()
         };
-        self.record_with_ancestors(job.pool, (self.now(), job.queue.tenant.as_ref()), &activity);
-    }
-
-    pub(crate) fn record_denials(
-        &mut self,
-        pool: ScopeNumber,
-        tenant: Option<&Arc<str>>,
-        denials: u64,
-    ) {
-        let activity = Activity {
-            denials,
-            ..Activity::default()
-        };
-        self.record_with_ancestors(pool, (self.now(), tenant), &activity);
+        self.record_with_ancestors(job.pool, job.queue.tenant.as_ref(), &activity);
     }
 
     /// Counts an arrival that a rate queues or aborts, in its pool and in the bucket to blame.
@@ -217,31 +214,15 @@ impl Pool {
             throttles: 1,
             ..Activity::default()
         };
-        let when = (self.now(), job.queue.tenant.as_ref());
-        self.record_with_ancestors(job.pool, when, &activity);
+        let (at, tenant) = (self.now(), job.queue.tenant.as_ref());
+        self.record_with_ancestors(job.pool, tenant, &activity);
         if self.records_history()
             && !job.interned.rules.buckets.is_empty()
             && let Err(blocked) = self.waiters_view().check_gates(job, 0, self.now())
             && let Gate::Rate(bucket) = blocked.gate
             && bucket != job.pool
         {
-            self.record(bucket, when, &activity);
-        }
-    }
-
-    /// Adds an activity with its units to a job's quota and to each ancestor.
-    fn record_quota_costs(
-        &mut self,
-        job: &Applicant,
-        at: Instant,
-        activity: Activity<'_>,
-        actual: &[Cost],
-        amount: Amount<'_>,
-    ) {
-        for level in job.levels() {
-            let (units, count) = quota_units(job, level, self.features(), actual, amount);
-            let (when, units) = ((at, job.queue.tenant.as_ref()), &units[..count]);
-            self.record(level.pool, when, &Activity { units, ..activity });
+            self.record(bucket, at, tenant, &activity);
         }
     }
 
@@ -254,7 +235,7 @@ impl Pool {
         actual: &[Cost],
         amount: Amount<'_>,
     ) {
-        let when = (at, job.queue.tenant.as_ref());
+        let tenant = job.queue.tenant.as_ref();
         let of_window = |name: &str| {
             let actual = actual.iter().find(|cost| *cost.window == *name);
             [(
@@ -269,116 +250,63 @@ impl Pool {
                 .pool_rate
                 .and(job.interned.pool_name.as_deref());
             let units = &of_window(name.unwrap_or_default());
-            self.record(job.pool, when, &Activity { units, ..activity });
+            self.record(job.pool, at, tenant, &Activity { units, ..activity });
         }
         for (name, _) in job.interned.buckets() {
             let units = &of_window(name);
-            self.record_in_bucket(name, when, &Activity { units, ..activity });
+            self.record_in_bucket(name, at, tenant, &Activity { units, ..activity });
         }
     }
 
-    fn record(
+    pub(super) fn record(
         &mut self,
         scope: ScopeNumber,
-        when: (Instant, Option<&Arc<str>>),
+        at: Instant,
+        tenant: Option<&Arc<str>>,
         activity: &Activity<'_>,
     ) {
-        if let Some(series) = self.touch_history(scope) {
-            if let (at, Some(tenant)) = when
-                && self.features().keeps_daily_totals()
-                && let Some(stored) = self.definitions.quota_at(scope)
-            {
-                self.usage
-                    .add_to_day(&stored.quota.name, (at, tenant), activity, |at| {
-                        self.definitions.midnight_after(&stored.quota, at)
-                    });
+        let features = self.header.features();
+        if let Some(series) = self.gauges().touch(scope) {
+            if features.keeps_daily_totals() {
+                legacy::add_to_daily_total(self, scope, at, tenant, activity);
             }
             self.usage
-                .add_activity(series, when, activity, self.features());
+                .add_activity(series, (at, tenant), activity, features);
         }
     }
 
-    fn record_with_ancestors(
+    pub(super) fn record_with_ancestors(
         &mut self,
         pool: ScopeNumber,
-        when: (Instant, Option<&Arc<str>>),
+        tenant: Option<&Arc<str>>,
         activity: &Activity<'_>,
     ) {
-        self.post_activity(pool, when.1, activity);
-        self.record(pool, when, activity);
-        for ancestor in Vec::from(self.definitions.ancestors_of(pool)) {
-            self.record(ancestor, when, activity);
+        self.books().post_activity(pool, tenant, activity);
+        for pool in self.definitions.lineage(pool) {
+            self.record(pool, self.now(), tenant, activity);
         }
     }
 
     fn record_in_bucket(
         &mut self,
         name: &str,
-        when: (Instant, Option<&Arc<str>>),
+        at: Instant,
+        tenant: Option<&Arc<str>>,
         activity: &Activity<'_>,
     ) {
         if !self.records_history() {
             return;
         }
         match self.windows.number(name) {
-            Some(scope) => self.record(scope, when, activity),
+            Some(scope) => self.record(scope, at, tenant, activity),
             // A bucket has no scope once its window has expired.
             None => {
                 if let Some((series, _)) = self.usage.series_named(name) {
                     self.usage.open_periods(series, self.now());
                     self.usage
-                        .add_activity(series, when, activity, self.features());
+                        .add_activity(series, (at, tenant), activity, self.header.features());
                 }
             }
         }
     }
-}
-
-/// The amount of each unit of a quota, and their number, for a start that the ledger does not have.
-///
-/// A cost by window ID can be a reservation that mirrors a vendor's limiter, so it counts only if the
-/// unit itself has no cost, and only for the unit's first rate. Format 3 prefers it.
-fn quota_units<'a>(
-    job: &'a Applicant,
-    level: Level<'a>,
-    features: Features,
-    actual: &[Cost],
-    amount: Amount<'_>,
-) -> ([(&'a str, i64); UNITS_MAX], usize) {
-    let (mut units, mut count) = ([("", 0); UNITS_MAX], 0);
-    let mut add = |unit: &'a str, window: &str| {
-        if count < UNITS_MAX && units[..count].iter().all(|(known, _)| *known != unit) {
-            let (preferred, fallback) = if features.records_usage_by_unit() {
-                (unit, window)
-            } else {
-                (window, unit)
-            };
-            let estimate = job.cost_of_rate(preferred, fallback);
-            let actual = LaunchOptions::named_cost(actual, preferred, fallback);
-            units[count] = (unit, amount(estimate, actual));
-            count += 1;
-        }
-    };
-    let (stored, quota) = (level.stored, &level.stored.quota);
-    for (rate, (_, window)) in quota.rates.iter().zip(&stored.windows) {
-        add(&rate.unit, window);
-    }
-    let mut costs = job.options().costs.iter().chain(actual);
-    let names_window = costs.any(Cost::names_window);
-    let tenant = job.queue.tenant.as_deref().filter(|_| names_window);
-    for rate in &level.tenant_limits().rates {
-        let window = tenant.map(|tenant| rate.bucket_id(&quota.name, Some(tenant)));
-        add(&rate.unit, window.as_deref().unwrap_or_default());
-    }
-    add(UNIT_DEFAULT, "");
-    // A unit that only an ancestor or another plan limits is still used here.
-    if !job.ancestors.is_empty() || !quota.options.plans.is_empty() {
-        let levels = job
-            .levels()
-            .filter(|other| level.pool == job.pool || other.pool == level.pool);
-        levels
-            .flat_map(|level| level.stored.quota.all_rates())
-            .for_each(|rate| add(&rate.unit, ""));
-    }
-    (units, count)
 }

@@ -1,5 +1,6 @@
-//! Code that exists only for formats 1 and 2.
+//! Code that exists only for released formats.
 
 pub(crate) mod commands;
 mod escaped;
 pub(crate) mod quote;
+pub(crate) mod vendor;

@@ -6,6 +6,7 @@ use crate::model::access::{
     ApiKey, BOOTSTRAP, KEYS_MAX, KeyHash, REVOKED_MAX, Restrictions, StoredKey,
 };
 use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::format::Features;
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::time::Instant;
@@ -49,6 +50,18 @@ impl Access {
 
     pub(crate) fn restrictions_by_id(&self, key: &str) -> Option<&Arc<Restrictions>> {
         self.tables.key_restrictions.find(key)
+    }
+
+    /// Whether a key has `tenants` or `groups`, which caps what it adds to shared rates (S118).
+    pub(crate) fn is_confined(&self, key: &ApiKey, features: Features) -> bool {
+        let is_restricted =
+            |limits: &Arc<Restrictions>| limits.tenants.is_some() || limits.groups.is_some();
+        features.confines_costs() && self.restrictions(key).is_some_and(is_restricted)
+    }
+
+    pub(crate) fn is_confined_id(&self, key: Option<&Arc<str>>, features: Features) -> bool {
+        let stored = key.and_then(|id| self.key(id));
+        stored.is_some_and(|stored| self.is_confined(&stored.key, features))
     }
 
     /// The keys that list a name in `targets` or `groups`.

@@ -1,6 +1,9 @@
 //! The boundaries of days, weeks and months. The leader supplies them through the log, because the
 //! nodes' time zone databases may differ (S83).
 
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+
 use crate::model::calendar::{Period, ZoneCalendar};
 use crate::model::format::Features;
 use crate::model::id::QuotaWindow;
@@ -10,6 +13,19 @@ use crate::model::time::{Instant, Stamp};
 use crate::parts::definitions::Definitions;
 
 impl Definitions {
+    /// The zones and periods that quotas need but have no calendar for, as after the upgrade to
+    /// format 4.
+    pub(crate) fn missing_calendars(&self, features: Features) -> BTreeSet<(Box<str>, Period)> {
+        let needed = self
+            .quotas_by_pool()
+            .flat_map(|(_, stored)| stored.quota.calendars(features));
+        let mut missing = BTreeSet::from_iter(needed.map(|(zone, period)| (zone.into(), period)));
+        for calendar in self.calendars() {
+            missing.remove(&calendar.key());
+        }
+        missing
+    }
+
     /// The calendars that quotas use (S83).
     pub(crate) fn calendars(&self) -> impl Iterator<Item = &ZoneCalendar> {
         self.tables.calendars.iter().map(|(_, calendar)| calendar)

@@ -11,6 +11,7 @@ mod periods;
 mod plans;
 mod precedence;
 mod quotas;
+mod rates;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,8 @@ use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{ScopeNumber, SpecNumber};
 use crate::parts::definitions::tables::DefinitionsTables;
+
+pub(crate) use rates::RateRef;
 
 /// Invariants:
 /// - An event's category exists, and so does every quota that it names.

@@ -20,6 +20,12 @@ impl Definitions {
         core::iter::once(pool).chain(self.ancestors_of(pool).iter().copied())
     }
 
+    /// Whether one quota limits both pools, as their own or as an ancestor.
+    pub(crate) fn have_common_quota(&self, one: ScopeNumber, other: ScopeNumber) -> bool {
+        let mut lineage = self.lineage(other);
+        lineage.any(|pool| self.is_under(one, pool))
+    }
+
     /// Whether a pool is `other` or one of its descendants.
     pub(crate) fn is_under(&self, pool: ScopeNumber, other: ScopeNumber) -> bool {
         pool == other || self.ancestors_of(pool).contains(&other)

@@ -154,7 +154,8 @@ impl Definitions {
     /// The current period of one of a quota's budgets, or of a tenant's. `None` for any other rate.
     pub(crate) fn period_of(
         &self,
-        (pool, tenant): (ScopeNumber, Option<&Arc<str>>),
+        pool: ScopeNumber,
+        tenant: Option<&Arc<str>>,
         rate: &QuotaRate,
         at: Instant,
     ) -> Option<Range<Instant>> {

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::Definitions;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::id::{check_id, check_key};
 use crate::model::job::ScopeNumber;
 use crate::model::limits::InvalidField;
@@ -53,6 +54,30 @@ impl Definitions {
     /// The rates of a tenant, or without one the shared rates.
     pub(crate) fn rates_of<'a>(&self, quota: &'a Quota, tenant: Option<&str>) -> &'a [QuotaRate] {
         tenant.map_or(&quota.rates, |tenant| &self.limits_of(quota, tenant).rates)
+    }
+
+    /// The plan and billing day that an assignment leaves its tenant with. One that sets only one of them
+    /// keeps the other, unless it replaces both.
+    pub(crate) fn assigned(
+        &self,
+        assignment: &Assignment,
+        attributes: &[Attribute],
+    ) -> (Option<Box<str>>, Option<u8>) {
+        let Assignment {
+            quota,
+            tenant,
+            plan,
+        } = assignment;
+        let pool = self.pool_of_quota(quota).unwrap_or_default();
+        let old_plan = Some(self.plan_of(quota, tenant)).filter(|it| !it.is_empty());
+        match (plan, find_attribute!(attributes, BillingDay).copied()) {
+            (None, None) => (None, None),
+            (plan, day) if attributes.contains(&Attribute::Replaces) => (plan.clone(), day),
+            (plan, day) => (
+                plan.clone().or(old_plan.map(Box::from)),
+                day.or(self.billing_day(pool, tenant)),
+            ),
+        }
     }
 
     pub(crate) fn billing_day(&self, pool: ScopeNumber, tenant: &Arc<str>) -> Option<u8> {

@@ -1,4 +1,4 @@
-//! Stores quotas, and finds the quota and rate behind a window ID (S78).
+//! Stores and finds quotas (S78).
 //!
 //! An edit has three steps, between which the caller moves windows and heads: `pin_scopes` for the new
 //! version, `store_quota` or `remove_quota`, and `release_quota` for the old version.
@@ -76,25 +76,7 @@ impl Definitions {
 
     /// The rate of a quota that has this window ID.
     pub(crate) fn quota_rate_of(&self, window: &str) -> Option<&QuotaRate> {
-        self.quota_window(window).map(|(_, rate, _)| rate)
-    }
-
-    /// The quota and rate that have this window ID, and whether the window is a tenant's.
-    pub(crate) fn quota_window(&self, window: &str) -> Option<(&Quota, &QuotaRate, bool)> {
-        let id = ScopeId::parse(window)?;
-        if let ScopeId::Capacity(name) = id {
-            let quota = &self.quota_named(name).ok()?.1.quota;
-            return Some((quota, quota.rates.first()?, false));
-        }
-        let QuotaWindow {
-            quota: name,
-            tenant,
-            ..
-        } = id.quota_window()?;
-        let quota = &self.quota_named(&name).ok()?.1.quota;
-        let mut rates = self.rates_of(quota, tenant).iter();
-        let rate = rates.find(|rate| quota.window_id(rate, tenant) == window)?;
-        Some((quota, rate, tenant.is_some()))
+        Some(self.rate_named(window)?.rate)
     }
 
     /// The events that name a quota, themselves or in a workflow node.

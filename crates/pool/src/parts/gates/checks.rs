@@ -200,6 +200,11 @@ impl<'a> Gates<'a> {
         }
     }
 
+    /// When the backoff of the pool or bucket with this ID ends, if it lasts beyond `at`.
+    pub(crate) fn backoff_until(self, name: &str, at: Instant) -> Option<Instant> {
+        (self.windows).backoff_of(self.windows.number(name)?, at.max(self.now()))
+    }
+
     pub(crate) fn backs_off(self, gate: Gate) -> bool {
         matches!(gate, Gate::Rate(scope) if self.windows.backoff_of(scope, self.header.now()).is_some())
     }

@@ -28,7 +28,7 @@ impl Gates<'_> {
             return Ok(());
         }
         let windows = self.windows_of(job, pool);
-        check_names(job, (pool, &windows), job.options().costs.iter())
+        check_names(job, pool, &windows, job.options().costs.iter())
     }
 
     /// Rejects a cost above the declared capacity of its window (S62, S81).
@@ -40,7 +40,7 @@ impl Gates<'_> {
         for window in self.windows_of(job, pool) {
             let capacity = window.rate.capacity();
             // The quota's rates, which have a unit, are checked above.
-            if window.unit.is_none() && window.cost > capacity {
+            if window.of_quota.is_none() && window.cost > capacity {
                 let allowed = format!("1 to {capacity}, the capacity of that window");
                 return Err(InvalidField::new(window.name, window.cost, allowed).under("cost"));
             }
@@ -75,7 +75,7 @@ impl Gates<'_> {
         else {
             return Ok(());
         };
-        let (window, reserve) = (need.window(), need.reserve(r#override));
+        let (window, reserve) = (need.id(), need.reserve(r#override));
         let most = need.rate.settings().under(r#override).capacity() - reserve;
         let less = if reserve > 0 { " less its reserve" } else { "" };
         let whose = if need.is_tenants() {
@@ -123,7 +123,8 @@ pub(crate) fn unknown_window<'a>(
 /// Checks that each cost names a window of the job, or its quota's pool or one of its units.
 pub(crate) fn check_names<'a>(
     job: &Applicant,
-    (pool, windows): (&str, &[JobWindow]),
+    pool: &str,
+    windows: &[JobWindow<'_>],
     mut costs: impl Iterator<Item = &'a Cost>,
 ) -> Result<(), InvalidField> {
     let units = job

@@ -6,7 +6,6 @@
 //! after the quota's own.
 
 mod applicant;
-mod budgets;
 mod checks;
 mod costs;
 mod levels;
@@ -14,9 +13,13 @@ mod loans;
 mod needs;
 mod paces;
 mod queues;
+mod rates;
+mod room;
 mod servers;
 mod slots;
 
+use crate::model::format::Features;
+use crate::model::time::Instant;
 use crate::parts::definitions::Definitions;
 use crate::parts::fleet::Fleet;
 use crate::parts::jobs::Jobs;
@@ -25,7 +28,6 @@ use crate::parts::windows::Windows;
 use crate::schema::header::Header;
 
 pub(crate) use applicant::Applicant;
-pub(crate) use budgets::RateOwner;
 pub(crate) use checks::Blocked;
 pub(crate) use costs::{check_names, unknown_window};
 pub(crate) use levels::Level;
@@ -40,4 +42,14 @@ pub(crate) struct Gates<'a> {
     pub(crate) jobs: &'a Jobs,
     pub(crate) ledger: &'a Ledger,
     pub(crate) windows: &'a Windows,
+}
+
+impl Gates<'_> {
+    pub(crate) fn now(self) -> Instant {
+        self.header.now()
+    }
+
+    pub(crate) fn features(self) -> Features {
+        self.header.features()
+    }
 }

@@ -1,61 +1,47 @@
 //! The windows that a job draws on, and how much it needs from each.
 
-use alloc::borrow::Cow;
-use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Deref;
 
 use super::levels::Level;
 use crate::model::id::{QuotaWindow, is_quota_bucket};
 use crate::model::job::ScopeNumber;
 use crate::model::limits::Mode;
-use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::rate::{Rate, RateOverride};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
+use crate::parts::definitions::RateRef;
 use crate::parts::gates::Gates;
 use crate::parts::gates::applicant::Applicant;
 use crate::parts::windows::{OpenWindow, Tenant};
-use crate::schema::header::StoredQuota;
 
-/// Who uses a rate's window.
-#[derive(Clone, Copy, Debug)]
-enum Users<'a> {
-    /// All tenants share the window with this ID.
-    All(&'a str),
-    Tenant(&'a Arc<str>),
-}
-
-/// What a job or take needs from one rate of its quota.
+/// What a job or take needs from one rate of its quota. It dereferences to that rate.
 #[derive(Clone, Debug)]
 pub(crate) struct Need<'a> {
-    users: Users<'a>,
+    of: RateRef<'a>,
     /// The rate's scope. It is a synthetic number if the count is in a tenant's row or only in the
     /// ledger, and `None` if the tenant has neither.
     pub(crate) scope: Option<ScopeNumber>,
     row: Option<Tenant<'a>>,
-    pub(crate) rate: &'a QuotaRate,
     pub(crate) cost: u64,
     /// Whether the job cannot spend this unit, so that only a backoff blocks it here (S161).
     pub(crate) is_free: bool,
-
-    pub(super) quota: &'a Quota,
     pub(super) priority: i8,
-    /// The pool of the quota that has the rate.
-    pub(crate) pool: ScopeNumber,
+}
+
+impl<'a> Deref for Need<'a> {
+    type Target = RateRef<'a>;
+
+    fn deref(&self) -> &RateRef<'a> {
+        &self.of
+    }
 }
 
 impl<'a> Need<'a> {
-    pub(crate) fn window(&self) -> Cow<'a, str> {
-        match self.users {
-            Users::All(window) => window.into(),
-            Users::Tenant(name) => self.rate.bucket_id(&self.quota.name, Some(name)).into(),
-        }
-    }
-
-    pub(crate) fn is_tenants(&self) -> bool {
-        matches!(self.users, Users::Tenant(_))
+    pub(crate) fn into_charge(self) -> (RateRef<'a>, u64) {
+        (self.of, self.cost)
     }
 
     /// Whether this exceeds a tenant's rate that has no scope, and so no gate of its own.
@@ -83,33 +69,48 @@ impl<'a> Need<'a> {
 
 /// One window of a job, with or without a quota.
 #[derive(Clone, Debug)]
-pub(crate) struct JobWindow {
+pub(crate) struct JobWindow<'a> {
     pub(crate) name: String,
     /// The declared settings.
     pub(crate) rate: Rate,
     pub(crate) cost: u64,
-    /// Set for the rates of a quota.
-    pub(crate) unit: Option<Box<str>>,
     pub(crate) reserve: u64,
-    /// Whether the rate has a calendar period.
-    pub(crate) is_budget: bool,
+    /// `None` for an inline rate.
+    pub(crate) of_quota: Option<RateRef<'a>>,
 }
 
-impl JobWindow {
+impl<'a> JobWindow<'a> {
+    /// What a quota's rate counts. An inline rate has no unit.
+    pub(crate) fn unit(&self) -> Option<&'a str> {
+        Some(&self.of_quota.as_ref()?.rate.unit)
+    }
+
+    pub(crate) fn is_inline(&self) -> bool {
+        self.of_quota.is_none()
+    }
+
+    pub(crate) fn is_budget(&self) -> bool {
+        self.of_quota.as_ref().is_some_and(RateRef::is_budget)
+    }
+
     /// Whether it is a quota's rate of a day or more, which tracks the bill and not the vendor's limiter.
     pub(crate) fn is_long(&self) -> bool {
-        self.unit.is_some() && !self.rate.is_short()
+        self.of_quota.is_some() && !self.rate.is_short()
     }
 }
 
 impl Applicant {
+    /// The rate of its `job` limit, unless the rates of a quota replace that (S80).
+    pub(crate) fn inline_pool_rate(&self) -> Option<Rate> {
+        self.interned.pool_rate.filter(|_| self.quota.is_none())
+    }
+
     /// The ID and settings of each rate that is not its quota's. `pool` is the ID of its pool.
     pub(crate) fn inline_rates<'a>(
         &'a self,
         pool: &'a str,
     ) -> impl Iterator<Item = (&'a str, Rate)> {
-        let own = self.interned.pool_rate.filter(|_| self.quota.is_none());
-        let own = own.map(|rate| (pool, rate));
+        let own = self.inline_pool_rate().map(|rate| (pool, rate));
         own.into_iter().chain(self.interned.buckets())
     }
 
@@ -118,56 +119,54 @@ impl Applicant {
         self.levels().flat_map(|level| self.tenant_costs_in(level))
     }
 
+    /// The rates of the job's tenant in one of its quotas.
+    pub(crate) fn tenant_rates_in<'a>(
+        &'a self,
+        level: Level<'a>,
+    ) -> impl Iterator<Item = RateRef<'a>> {
+        level.tenant_limits().rates.iter().map_while(move |rate| {
+            let (quota, tenant) = (&level.stored.quota, self.queue.tenant.as_ref()?);
+            Some(RateRef::of_tenant(level.pool, quota, rate, tenant))
+        })
+    }
+
     pub(crate) fn tenant_costs_in<'a>(
         &'a self,
         level: Level<'a>,
     ) -> impl Iterator<Item = Need<'a>> {
-        level.tenant_limits().rates.iter().map_while(move |rate| {
-            let (quota, name) = (&level.stored.quota, self.queue.tenant.as_ref()?);
+        let tenant = self.queue.tenant.as_deref().unwrap_or_default();
+        self.tenant_rates_in(level).map(move |of| {
             // Composing the ID is slow, and few costs name one.
-            let may_name_it = self
-                .options()
-                .costs
-                .iter()
-                .any(|cost| cost.window.ends_with(&**name));
-            let window = may_name_it.then(|| rate.bucket_id(&quota.name, Some(name)));
-            let window = window.as_deref().unwrap_or(&rate.unit);
-            Some(Need {
-                users: Users::Tenant(name),
-                scope: None,
-                row: None,
-                rate,
-                cost: self.charge_to(window, rate),
-                is_free: self.is_free_at(window, &rate.unit),
-
-                pool: level.pool,
-                quota,
-                priority: self.priority(),
-            })
+            let mut costs = self.options().costs.iter();
+            let id = costs
+                .any(|cost| cost.window.ends_with(tenant))
+                .then(|| of.id());
+            let name = id.as_deref().unwrap_or(&of.rate.unit);
+            self.need_of(of, name)
         })
     }
 
     /// What the job needs from the rates that all tenants of its quota, or of an ancestor, share.
     pub(crate) fn quota_needs(&self) -> impl Iterator<Item = Need<'_>> {
-        self.levels().flat_map(move |level| {
-            let StoredQuota { quota, windows, .. } = level.stored;
-            quota
-                .rates
-                .iter()
-                .zip(windows)
-                .map(move |(rate, (scope, window))| Need {
-                    users: Users::All(window),
-                    row: None,
-                    scope: Some(*scope),
-                    rate,
-                    cost: self.charge_to(window, rate),
-                    is_free: self.is_free_at(window, &rate.unit),
-
-                    pool: level.pool,
-                    quota,
-                    priority: self.priority(),
-                })
+        let rates = self
+            .levels()
+            .flat_map(|level| RateRef::shared(level.pool, level.stored));
+        rates.map(|of| {
+            let id = of.id();
+            self.need_of(of, &id)
         })
+    }
+
+    /// A cost for `name` prevails over one for the rate's unit.
+    fn need_of<'a>(&self, of: RateRef<'a>, name: &str) -> Need<'a> {
+        Need {
+            scope: of.shared_scope(),
+            row: None,
+            cost: self.charge_to(name, of.rate),
+            is_free: self.is_free_at(name, &of.rate.unit),
+            priority: self.priority(),
+            of,
+        }
     }
 }
 
@@ -185,7 +184,7 @@ impl<'a> Gates<'a> {
             let look_up = || (need.pool, self.windows.tenant(&need.quota.name, name));
             let (_, row) = *found.get_or_insert_with(look_up);
             let has_scopes = row.is_none() && self.windows.has_tenant_scopes();
-            let own = has_scopes.then(|| self.windows.number(&need.window()));
+            let own = has_scopes.then(|| self.windows.number(&need.id()));
             let scope = own.flatten().or_else(|| {
                 // An ancestor may have a rate of the same unit and length.
                 let level = if need.pool == job.pool {
@@ -193,7 +192,8 @@ impl<'a> Gates<'a> {
                 } else {
                     need.pool.0
                 };
-                let is_used = row.is_some() || self.unloaded(&need, self.header.now()).is_some();
+                let is_used =
+                    row.is_some() || self.unloaded_window(&need, self.header.now()).is_some();
                 is_used.then(|| ScopeNumber(need.rate.tenant_gate().0 ^ level))
             });
             Need { scope, row, ..need }
@@ -230,14 +230,7 @@ impl<'a> Gates<'a> {
         let stored = need
             .row
             .and_then(|row| row.read(|rate| rate.has_window_of(need.rate), at));
-        stored.or_else(|| self.unloaded(need, at))
-    }
-
-    fn unloaded(self, need: &Need<'_>, at: Instant) -> Option<OpenWindow<'a>> {
-        match need.users {
-            Users::Tenant(name) => self.unloaded_window((need.pool, name), need.rate, at),
-            Users::All(_) => None,
-        }
+        stored.or_else(|| self.unloaded_window(need, at))
     }
 
     /// The scopes of a job's pool, its quota's other rates and its buckets, in gate order. An unused
@@ -290,28 +283,29 @@ impl<'a> Gates<'a> {
     }
 
     /// All windows of a job whose pool has this name, in gate order (S12, S80).
-    pub(crate) fn windows_of(self, job: &Applicant, pool: &str) -> Vec<JobWindow> {
-        let of_quota = self.needs_of(job).map(|need| JobWindow {
-            rate: need.rate.settings(),
-            cost: need.cost,
-            unit: Some(need.rate.unit.clone()),
-            is_budget: need.rate.period().is_some(),
-            reserve: need.reserve(self.override_of(&need)),
-            name: need.window().into_owned(),
-        });
-        let declared = job.inline_rates(pool).map(|(name, rate)| JobWindow {
+    pub(crate) fn windows_of<'j>(self, job: &'j Applicant, pool: &str) -> Vec<JobWindow<'j>> {
+        let of_quota = job
+            .tenant_costs()
+            .chain(job.quota_needs())
+            .map(|need| JobWindow {
+                name: need.id().into_owned(),
+                rate: need.rate.settings(),
+                cost: need.cost,
+                reserve: need.reserve(self.override_of(&need)),
+                of_quota: Some(need.of),
+            });
+        let inline = job.inline_rates(pool).map(|(name, rate)| JobWindow {
             name: name.into(),
             rate,
             cost: job.cost_of(name),
-            unit: None,
             reserve: 0,
-            is_budget: false,
+            of_quota: None,
         });
-        of_quota.chain(declared).collect()
+        of_quota.chain(inline).collect()
     }
 
     /// `windows_of` a job. Empty unless it has a pool.
-    pub(crate) fn windows_of_job(self, job: &Applicant) -> Vec<JobWindow> {
+    pub(crate) fn windows_of_job<'j>(self, job: &'j Applicant) -> Vec<JobWindow<'j>> {
         let pool = self.windows.scope(job.pool);
         pool.map_or_else(Vec::new, |pool| self.windows_of(job, &pool.name))
     }

@@ -58,8 +58,10 @@ impl Book {
     pub(crate) fn counted(
         &self,
         amounts: &Amounts,
-        (quota, is_tenants): (&str, bool),
-        (unit, period): (&str, Period),
+        quota: &str,
+        is_tenants: bool,
+        unit: &str,
+        period: Period,
     ) -> i64 {
         let own = if is_tenants {
             &amounts.tenant
@@ -79,7 +81,8 @@ fn sum_of(entries: impl Iterator<Item = (u8, i64)>, columns: [Option<u8>; 3]) ->
 impl<'a> Budget<'a> {
     /// `None` unless the rate has a period.
     pub(crate) fn new(
-        (quota, tenant): (&'a str, Option<&'a Arc<str>>),
+        quota: &'a str,
+        tenant: Option<&'a Arc<str>>,
         rate: &'a QuotaRate,
         since: Instant,
     ) -> Option<Self> {

@@ -98,7 +98,8 @@ impl Ledger {
 
     pub(crate) fn add_credits(
         &mut self,
-        (quota, tenant): (&str, Option<&Arc<str>>),
+        quota: &str,
+        tenant: Option<&Arc<str>>,
         credits: Vec<Credit>,
     ) -> Result<(), Refusal> {
         let own = self.metadata(quota, tenant);
@@ -137,7 +138,8 @@ impl Ledger {
 
     pub(crate) fn add_former_calendar(
         &mut self,
-        (quota, tenant): (&str, Option<&Arc<str>>),
+        quota: &str,
+        tenant: Option<&Arc<str>>,
         calendar: FormerCalendar,
     ) {
         self.change_metadata(key(quota, tenant), |Metadata { calendars, .. }| {

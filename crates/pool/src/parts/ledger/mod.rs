@@ -29,6 +29,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::format::Features;
 use crate::model::ledger::{AccountKey, Cells, Migration, Position, Segment, Sums};
 use crate::model::time::Instant;
 use crate::parts::ledger::tables::LedgerTables;
@@ -57,6 +58,8 @@ pub(crate) struct Ledger {
     index: Index,
     /// During a batch, what it adds to each total and segment.
     pending_totals: Option<Vec<(Position, u64, Sums)>>,
+    /// Set in the copy of a dry run, where the windows alone count.
+    pub(crate) is_absent: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -103,6 +106,10 @@ impl Index {
 }
 
 impl Ledger {
+    pub(crate) fn is_kept(&self, features: Features) -> bool {
+        features.has_ledger() && !self.is_absent
+    }
+
     /// What the ledger takes of the memory budget. The charge of a running attempt counts with its job.
     pub(crate) fn bytes(&self) -> u64 {
         (self.index.bytes + self.tables.books.len() * ROW_BYTES) as u64

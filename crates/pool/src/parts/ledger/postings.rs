@@ -68,7 +68,8 @@ impl Ledger {
     /// Adds to the open segment of a book. Beyond its share of `budget_bytes`, only the total grows.
     pub(crate) fn post(
         &mut self,
-        (book, tenant): (u32, Option<&Arc<str>>),
+        book: u32,
+        tenant: Option<&Arc<str>>,
         amounts: &Amounts,
         budget_bytes: u64,
         now: Instant,
@@ -203,7 +204,7 @@ impl Ledger {
         })
     }
 
-    pub(crate) fn count_recent_denials(&mut self, book: u32, count: u64, now: Instant) {
+    pub(crate) fn record_denials(&mut self, book: u32, count: u64, now: Instant) {
         let books = &mut self.tables.books;
         books.change(&book, |book| book.denials.add(count, now));
     }

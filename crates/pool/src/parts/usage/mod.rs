@@ -6,9 +6,9 @@
 //! 2. adds activity, such as starts and units, to the open points;
 //! 3. at the end, takes back the touched scopes, reports their levels, and sweeps.
 
-mod days;
 mod index;
 mod last_denials;
+pub(crate) mod legacy;
 mod periods;
 mod reader;
 mod refunds;
@@ -24,13 +24,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::collections::violations::Required;
+use crate::model::format::Features;
 use crate::model::job::ScopeNumber;
 use crate::model::series::{Counts, Point, PointKey, RateLevel, Series, SeriesNumber};
 use crate::model::time::Instant;
 use crate::parts::usage::index::SeriesIndex;
 use crate::parts::usage::tables::UsageTables;
 
-pub(crate) use days::TENANTS_PER_DAY_MAX;
 pub(crate) use last_denials::LastDenial;
 pub(crate) use reader::Reader;
 
@@ -46,10 +46,12 @@ pub(crate) struct Usage {
     index: SeriesIndex,
     /// `None` stands for a scope that got no series, because there are too many.
     touched: BTreeMap<ScopeNumber, Option<Touch>>,
-    days: days::DayIndex,
+    days: legacy::DayIndex,
     /// During a batch, the starts that it adds to the totals and open points of each series.
     pending_totals: Option<Vec<(SeriesNumber, Counts)>>,
     pub(crate) last_denials: last_denials::LastDenials,
+    /// Set in the copy of a dry run, and by a benchmark.
+    pub(crate) is_disabled: bool,
 }
 
 /// A series that the current entry has changed.
@@ -70,6 +72,10 @@ pub(crate) struct Sample {
 }
 
 impl Usage {
+    pub(crate) fn is_recorded(&self, features: Features) -> bool {
+        features.records_usage() && !self.is_disabled
+    }
+
     pub(crate) fn series_named(&self, name: &str) -> Option<(SeriesNumber, &Series)> {
         let number = *self.index.names.get(name)?;
         Some((number, self.tables.series.get(&number).required()?))

@@ -5,7 +5,6 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::Usage;
-use super::days::{TENANTS_PER_DAY_MAX, rest_of_day};
 use crate::collections::prefixed::Prefixed;
 use crate::model::series::{
     Counts, OpenPoint, SeriesNumber, Step, TENANTS_KEPT_MAX, TrackedTenant,
@@ -26,23 +25,7 @@ impl Usage {
             self.rewind_series(number, rewind);
         }
         self.merge_points_from(rewind.to);
-        let days = self.tables.days.iter();
-        let future = days.filter(|(_, day)| day.tenants > 0 && day.start > rewind.to);
-        for (number, quota) in
-            Vec::from_iter(future.map(|(number, day)| (*number, day.quota.clone())))
-        {
-            let today = self
-                .days_of(&quota)
-                .find(|(_, day)| (day.start..day.end).contains(&rewind.to));
-            if let Some((today, _)) = today {
-                self.merge_day(number, today);
-            } else {
-                let hours = rest_of_day(rewind.to, |at| midnight_after(&quota, at));
-                self.tables
-                    .days
-                    .change(&number, |day| (day.start, day.end) = hours);
-            }
-        }
+        self.rewind_days(rewind, midnight_after);
         self.rebuild_indexes();
     }
 
@@ -95,24 +78,5 @@ impl Usage {
                     .insert(key, TrackedTenant { floor: 0, counts });
             }
         }
-    }
-
-    /// Adds a day's totals to another day, and leaves it to be swept.
-    fn merge_day(&mut self, from: u64, into: u64) {
-        let totals = self.daily_totals(from);
-        let totals =
-            Vec::from_iter(totals.map(|(name, counts)| (Arc::clone(name), counts.clone())));
-        let mut tenants = self.tables.days.get(&into).map_or(0, |day| day.tenants);
-        for (name, counts) in totals {
-            let (rows, key) = (&mut self.tables.daily_totals, (into, Prefixed::new(name)));
-            if rows.change(&key, |sum| sum.merge(&counts)).is_none()
-                && tenants < TENANTS_PER_DAY_MAX
-            {
-                rows.insert(key, counts);
-                tenants += 1;
-            }
-        }
-        self.tables.days.change(&into, |day| day.tenants = tenants);
-        self.tables.days.change(&from, |day| day.tenants = 0);
     }
 }

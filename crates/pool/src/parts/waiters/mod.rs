@@ -52,6 +52,7 @@ mod statistics;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod unchecked_waits;
 mod wakeups;
 
 use alloc::boxed::Box;
@@ -132,6 +133,7 @@ pub(crate) struct Waiters {
     /// The number of heads evaluated and segments moved.
     visited: u64,
     passed: SortedMap<QueueKey, managed::oversized::Passed>,
+    pub(crate) unchecked_waits: unchecked_waits::UncheckedWaits,
 }
 
 /// What is known of one pool or bucket. It is created on first use and removed with the scope.

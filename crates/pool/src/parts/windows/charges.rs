@@ -77,9 +77,9 @@ impl Windows {
             scope,
             window: window.number,
         };
-        let paid_as_tenant = || match definitions.quota_window(name) {
-            Some((_, rate, true)) if header.features().compacts_tenants() => {
-                attempt.paid_tenant_window(rate.tenant_gate(), window.number)
+        let paid_as_tenant = || match definitions.rate_named(name) {
+            Some(rate) if rate.is_tenants() && header.features().compacts_tenants() => {
+                attempt.paid_tenant_window(rate.rate.tenant_gate(), window.number)
             }
             _ => false,
         };

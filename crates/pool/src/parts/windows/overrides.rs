@@ -77,6 +77,14 @@ impl Windows {
         }
     }
 
+    pub(crate) fn named_limit_override(
+        &self,
+        id: &str,
+        limit: OverriddenLimit,
+    ) -> Option<FullOverride> {
+        self.limit_override(self.number(id)?, limit)
+    }
+
     /// A copy of what overrides one limit, without the values of the other.
     pub(crate) fn limit_override(
         &self,

@@ -100,7 +100,7 @@ impl Scheduler<'_> {
                 None if need.exceeds_unused_rate() => Opening::Never,
                 None => Opening::Open,
             };
-            (opening, is_skipped(Gate::Rate(job.pool)), need.window())
+            (opening, is_skipped(Gate::Rate(job.pool)), need.id())
         });
         if let Some(window) = last_to_open(of_tenant).map(|it| it.into_owned()) {
             return Gate::Rate(self.windows.ensure_scope(&window, self.header));
@@ -343,7 +343,7 @@ impl WaitersView<'_> {
             |id: &_| matches!(id, GateId::TenantSlot | GateId::ParentTenantSlot(_));
         let mut closed = self.gates.closed_tenant_rates(job, self.now());
         let is_at_limit = (job.pools()).any(|pool| !self.gates.has_tenant_slot(job, pool))
-            || closed.any(|need| !cleared.contains(&GateId::Rate((*need.window()).into())));
+            || closed.any(|need| !cleared.contains(&GateId::Rate((*need.id()).into())));
         self.gates.tenant_backoff(job, self.now()).is_some()
             || (is_at_limit && !cleared.iter().any(is_tenant_slot))
     }

@@ -28,7 +28,7 @@ impl WaitersView<'_> {
         let cost = |window: &str| Size::Units(job.cost_of(window));
         let of_tenant = self.gates.tenant_needs_of(job);
         let mut needs = Vec::from_iter(
-            of_tenant.map(|need| (Resource::Bucket((*need.window()).into()), size_of(&need))),
+            of_tenant.map(|need| (Resource::Bucket((*need.id()).into()), size_of(&need))),
         );
         let amount = job.quota.as_ref().map_or(job.interned.rules.amount, |_| 0);
         // A nested permit ignores holds on slots, because the holder may be waiting for the permit

@@ -90,9 +90,9 @@ impl WaitersView<'_> {
     /// The time that a quota needs to supply the job's costs, or those of `actual` where it has any.
     pub(super) fn share_us(self, job: &Applicant, pool: ScopeNumber, actual: &[Cost]) -> u64 {
         let shares = self.gates.needs_from(job, pool).map(|need| {
-            let cost = LaunchOptions::named_cost(actual, &need.window(), &need.rate.unit);
+            let cost = LaunchOptions::named_cost(actual, &need.id(), &need.rate.unit);
             // Use the estimate, not the maximum cost that a budget reserves.
-            let estimate = || job.cost_of_rate(&need.window(), &need.rate.unit);
+            let estimate = || job.cost_of_rate(&need.id(), &need.rate.unit);
             supply_us(need.rate, cost.unwrap_or_else(estimate))
         });
         let without_rates = || {

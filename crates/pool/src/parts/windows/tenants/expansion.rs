@@ -85,11 +85,18 @@ impl Windows {
         windows.filter(move |(_, window)| window.quota == quota && window.tenant == Some(name))
     }
 
-    /// Gives each window of a tenant's row a scope. Does nothing if it has no row.
-    pub(crate) fn expand(&mut self, quota: &str, name: &str, header: &mut Header) -> Option<()> {
-        let number = self.tenant(quota, name)?.number;
-        let set = self.set_of(number)?;
-        let mut row = self.open_row(number, &set, header.now())?;
+    /// Gives each window of a tenant's row a scope. Returns whether it had a row.
+    pub(crate) fn expand(&mut self, quota: &str, name: &str, header: &mut Header) -> bool {
+        let Some(number) = self.tenant(quota, name).map(|tenant| tenant.number) else {
+            return false;
+        };
+        let set = self.set_of(number);
+        let row = set
+            .as_ref()
+            .and_then(|set| self.open_row(number, set, header.now()));
+        let Some(mut row) = row else {
+            return false;
+        };
         let windows = core::mem::take(&mut row.meters.open);
         self.store_row(row, header.now());
         for (rate, meter) in windows {
@@ -97,7 +104,7 @@ impl Windows {
             self.set_window(scope, Some(meter));
         }
         self.mark_for_packing(quota, name);
-        Some(())
+        true
     }
 
     /// Expands the tenant that a window ID names, if any. Returns whether it had a row.
@@ -106,9 +113,9 @@ impl Windows {
             .has_tenant_rows()
             .then(|| QuotaWindow::parse(id))
             .flatten();
-        window
-            .and_then(|window| self.expand(&window.quota, window.tenant?, header))
-            .is_some()
+        window.is_some_and(|QuotaWindow { quota, tenant, .. }| {
+            tenant.is_some_and(|tenant| self.expand(&quota, tenant, header))
+        })
     }
 
     pub(crate) fn mark_for_packing(&mut self, quota: &str, name: &str) {

@@ -44,8 +44,10 @@ impl Windows {
     /// Gives all rows of a plan other rates, or the same ones with other period ends.
     pub(crate) fn edit_tenants(
         &mut self,
-        (quota, plan): (&str, &str),
-        (before, after): (&[QuotaRate], &[QuotaRate]),
+        quota: &str,
+        plan: &str,
+        before: &[QuotaRate],
+        after: &[QuotaRate],
         header: &mut Header,
         definitions: &Definitions,
     ) {
@@ -93,7 +95,8 @@ impl Windows {
     /// Forgets what the rows of a quota have used of these rates.
     pub(crate) fn reset_tenant_rates(
         &mut self,
-        (quota, plan): (&str, Option<&str>),
+        quota: &str,
+        plan: Option<&str>,
         discarded: Vec<QuotaRate>,
         stamp: Stamp,
     ) {

@@ -32,7 +32,8 @@ impl Windows {
     /// Charges rates of a tenant whose windows are in its row.
     pub(crate) fn charge_tenant<'a>(
         &mut self,
-        (quota, name): (&str, &Arc<str>),
+        quota: &str,
+        name: &Arc<str>,
         costs: impl Iterator<Item = (&'a QuotaRate, u64)>,
         header: &mut Header,
         definitions: &Definitions,

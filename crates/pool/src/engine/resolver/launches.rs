@@ -1,0 +1,430 @@
+//! Resolves a launch to its job spec and pool (S7, S9).
+
+use super::{Resolver, legacy};
+use crate::engine::quotas::QuotaView;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::{Executor, Launch};
+use crate::model::definitions::{Event, EventKind, Node, ResolveLimits};
+use crate::model::format::Features;
+use crate::model::interned_spec::{InternedSpec, pool_name};
+use crate::model::job::{JobNumber, State, Unresolved};
+use crate::model::job_spec::{JobSpec, SourcedLimit};
+use crate::model::limits::{InvalidField, LIMITS_MAX};
+use crate::model::memory::HEADROOM_WAITERS_MAX;
+use crate::model::outcome::Refusal;
+use crate::model::queue_order::order;
+use crate::model::quota::LaunchOptions;
+use crate::model::submission::Submission;
+use crate::parts::gates::Applicant;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// The specs of earlier launches in a batch, by job id. Later launches may use them as parents.
+pub(crate) type PendingSpecs = BTreeMap<Box<str>, Arc<JobSpec>>;
+
+/// The definition that a launch refers to.
+pub(crate) struct Definition<'a> {
+    pub(crate) event: Option<&'a Event>,
+    pub(crate) node: Option<&'a Node>,
+    /// The targets of the node's workflow job, if steps inherit them (S109).
+    workflow_targets: &'a [Box<str>],
+}
+
+impl Definition<'_> {
+    fn is_first_start(&self) -> bool {
+        self.event
+            .is_some_and(|event| event.resolve == ResolveLimits::FirstStart)
+    }
+
+    /// Whether limits are resolved when the job is due instead of at launch (S8).
+    pub(crate) fn is_late(&self, launch: &Launch) -> bool {
+        self.is_first_start() && launch.delay_s.unwrap_or(0) > 0
+    }
+
+    /// What the job must keep if its limits are resolved later.
+    pub(crate) fn unresolved(&self, launch: &Launch) -> Option<Box<Unresolved>> {
+        self.is_late(launch).then(|| {
+            Box::new(Unresolved {
+                launch: launch.limits.clone(),
+                node: self
+                    .node
+                    .map(|node| node.limits.clone())
+                    .unwrap_or_default(),
+            })
+        })
+    }
+
+    pub(crate) fn is_callers(&self, launch: &Launch) -> bool {
+        self.is_workflow() || launch.executor == Some(Executor::Caller)
+    }
+
+    pub(crate) fn priority(&self, launch: &Launch) -> i8 {
+        let inherited = self.event.map(|event| event.priority);
+        launch.priority.or(inherited).unwrap_or(0)
+    }
+
+    /// The targets of the launch, or else of its event, or else of its workflow.
+    pub(crate) fn targets<'a>(&'a self, launch: &'a Launch) -> &'a [Box<str>] {
+        let lists = [launch.targets.as_ref(), self.event.map(|it| &it.targets)];
+        let first = lists.into_iter().flatten().find(|it| !it.is_empty());
+        first.map_or(self.workflow_targets, Vec::as_slice)
+    }
+
+    fn is_workflow(&self) -> bool {
+        self.event
+            .is_some_and(|event| event.kind == EventKind::Workflow)
+    }
+}
+
+/// A launch with defaults and inherited limits applied.
+pub(crate) struct ResolvedLaunch {
+    pub(crate) interned: Arc<InternedSpec>,
+    /// `None` if it has none.
+    pub(crate) options: Option<Arc<LaunchOptions>>,
+    pub(crate) priority: i8,
+    pub(crate) pool_name: String,
+    /// Whether limits are resolved only when the job is due (S8).
+    pub(crate) is_late: bool,
+    /// The queue timeout of the launch or its event (S88).
+    pub(crate) timeout_s: Option<u64>,
+}
+
+/// Rejects too many limits (S4).
+fn check_resolved(limits: &[SourcedLimit], features: Features) -> Result<(), Refusal> {
+    let count = limits
+        .iter()
+        .filter(|it| it.limit.quota_name().is_none())
+        .count();
+    if count > LIMITS_MAX {
+        let given = format!("{count} limits from all sources");
+        let allowed = format!("at most {LIMITS_MAX} limits per job");
+        return Err(Refusal::Invalid(InvalidField::new(
+            "limits", given, allowed,
+        )));
+    }
+    if features.waits_for_servers() {
+        Ok(())
+    } else {
+        legacy::check_queue_has_gate(limits)
+    }
+}
+
+impl<'a> Resolver<'a> {
+    /// The queue timeout of a launch, or else of its event (S88).
+    pub(crate) fn queue_timeout_of(
+        self,
+        submission: &Submission<'_>,
+        event: Option<&Event>,
+    ) -> Option<u64> {
+        let inherited = || {
+            find_attribute!(
+                self.gates.definitions.event_attributes(&event?.id),
+                QueueTimeout
+            )
+        };
+        find_attribute!(submission.attributes, QueueTimeout)
+            .or_else(inherited)
+            .copied()
+    }
+
+    /// Validates a launch against the state, and looks up its event and workflow node.
+    pub(crate) fn check_launch(
+        self,
+        submission: &Submission<'_>,
+        pending: Option<&'a PendingSpecs>,
+    ) -> Result<Definition<'a>, Refusal> {
+        let launch = submission.launch;
+        let settings = &self.gates.header.settings;
+        launch
+            .check(settings.params_bytes_max)
+            .and_then(|()| submission.check_attributes())
+            .map_err(Refusal::Invalid)?;
+        let is_full = self
+            .gates
+            .jobs
+            .check_cluster_room(self.gates.header)
+            .is_err();
+        if is_full && !self.may_use_headroom(submission) {
+            return Err(Refusal::ClusterFull);
+        }
+        let definition = self.definition_of(launch, pending)?;
+        if definition.is_workflow() && launch.executor == Some(Executor::Server) {
+            let allowed = "`caller` or no value, because a workflow is executed by its caller";
+            let wrong = InvalidField::new("executor", "`server`", allowed);
+            return Err(Refusal::Invalid(wrong));
+        }
+        let is_callers = definition.is_callers(launch);
+        if let (Some(lease_s), false) = (launch.lease_s, is_callers) {
+            let allowed =
+                "no value unless `executor` is `caller`; jobs on a server use the worker's lease";
+            let wrong = InvalidField::new("lease_s", format!("{lease_s}"), allowed);
+            return Err(Refusal::Invalid(wrong));
+        }
+        submission
+            .check_shareable(is_callers)
+            .map_err(Refusal::Invalid)?;
+        let has_action = definition
+            .event
+            .is_some_and(|event| event.on_start.is_some());
+        if submission.attributes.contains(&Attribute::Confirm) && (!is_callers || has_action) {
+            let allowed = if is_callers {
+                "false, because the event's start action precedes the confirmation"
+            } else {
+                "false unless `executor` is `caller`"
+            };
+            return Err(Refusal::Invalid(InvalidField::new(
+                "confirm", true, allowed,
+            )));
+        }
+        if is_full && self.joins_backlog(submission, &definition)? {
+            return Err(Refusal::ClusterFull);
+        }
+        Ok(definition)
+    }
+
+    fn may_use_headroom(self, submission: &Submission<'_>) -> bool {
+        let is_permit = submission.attributes.contains(&Attribute::Confirm);
+        is_permit
+            && submission.launch.delay_s.unwrap_or(0) == 0
+            && self.gates.jobs.has_permit_headroom(self.gates.header)
+    }
+
+    fn joins_backlog(
+        self,
+        submission: &Submission<'_>,
+        definition: &Definition<'_>,
+    ) -> Result<bool, Refusal> {
+        let pool = self
+            .gates
+            .windows
+            .number(&self.resolve_checked(submission, definition)?.pool_name);
+        Ok(pool.is_some_and(|pool| self.waiters.waiting_in(pool) >= HEADROOM_WAITERS_MAX))
+    }
+
+    /// Resolves a launch against the current definitions and the `pending` launches before it.
+    pub(crate) fn resolve_launch(
+        self,
+        submission: &Submission<'_>,
+        pending: Option<&PendingSpecs>,
+    ) -> Result<ResolvedLaunch, Refusal> {
+        self.resolve_checked(submission, &self.check_launch(submission, pending)?)
+    }
+
+    pub(crate) fn resolve_checked(
+        self,
+        submission: &Submission<'_>,
+        definition: &Definition<'_>,
+    ) -> Result<ResolvedLaunch, Refusal> {
+        let resolved = self.resolve_unchecked(submission, definition, None)?;
+        self.check_against_limits(submission, &resolved)?;
+        Ok(resolved)
+    }
+
+    /// `known` is the launch's spec, if an earlier launch of its batch has resolved it.
+    pub(crate) fn resolve_unchecked(
+        self,
+        submission: &Submission<'_>,
+        definition: &Definition<'_>,
+        known: Option<&Arc<InternedSpec>>,
+    ) -> Result<ResolvedLaunch, Refusal> {
+        let Submission {
+            launch, options, ..
+        } = submission;
+        let interned = match known {
+            Some(known) => Arc::clone(known),
+            None => self
+                .gates
+                .jobs
+                .interner()
+                .describe(self.resolve_spec(submission, definition)?),
+        };
+        let pool_name = pool_name(&interned, launch.parent.as_ref(), &launch.id).into_owned();
+        Ok(ResolvedLaunch {
+            interned,
+            options: (!options.is_default()).then(|| Arc::new(options.clone())),
+            priority: definition.priority(launch),
+            pool_name,
+            is_late: definition.is_late(launch),
+            timeout_s: self.queue_timeout_of(submission, definition.event),
+        })
+    }
+
+    /// Checks the lender, the costs and the tenant.
+    pub(crate) fn check_against_limits(
+        self,
+        submission: &Submission<'_>,
+        resolved: &ResolvedLaunch,
+    ) -> Result<(), Refusal> {
+        let options = &submission.options;
+        self.check_lender(submission, resolved)
+            .map_err(Refusal::Invalid)?;
+        if submission.has_costs() {
+            let (job, pool) = (
+                self.applicant_for(submission, resolved),
+                &*resolved.pool_name,
+            );
+            let names = self.gates.check_cost_names(&job, pool);
+            names
+                .and_then(|()| self.gates.check_capacities(&job, pool))
+                .map_err(Refusal::Invalid)?;
+        }
+        if options.tenant.is_some()
+            && let Some(quota) = self.gates.definitions.quota_of_pool(&resolved.pool_name)
+        {
+            QuotaView { gates: self.gates }.check_tenant_room(quota, options.tenant.as_deref())?;
+        }
+        Ok(())
+    }
+
+    /// The job that a launch would create.
+    pub(crate) fn applicant_for(
+        self,
+        submission: &Submission<'_>,
+        resolved: &ResolvedLaunch,
+    ) -> Applicant {
+        let launch = submission.launch;
+        let interned = Arc::clone(&resolved.interned);
+        // No scope or spec has number 0, so a new one looks empty.
+        let pool = self.gates.windows.number(&resolved.pool_name);
+        let spec = interned.has_own_pool(launch.parent.as_ref()).then(|| {
+            let spec = self.gates.jobs.interner().find(&interned.spec);
+            spec.unwrap_or_default()
+        });
+        let options = resolved.options.clone();
+        let order = order(resolved.priority, JobNumber(self.gates.header.last.job + 1));
+        let job = Applicant {
+            may_wait: resolved.timeout_s != Some(0),
+            ..self
+                .gates
+                .new_applicant(pool.unwrap_or_default(), interned, options, spec, order)
+        };
+        let job = self.gates.with_costs_max(job, submission.attributes);
+        self.gates.with_lender(job, submission.attributes)
+    }
+
+    pub(crate) fn definition_of(
+        self,
+        launch: &Launch,
+        pending: Option<&'a PendingSpecs>,
+    ) -> Result<Definition<'a>, Refusal> {
+        let (mut node, mut workflow_targets) = (None, &[][..]);
+        if let Some(parent) = &launch.parent {
+            let spec = self.parent_spec(&parent.job, pending);
+            let spec = spec.ok_or_else(|| Refusal::UnknownParent {
+                job: parent.job.clone(),
+            })?;
+            if self.gates.features().steps_inherit_targets() {
+                workflow_targets = &spec.targets;
+            }
+            let found = spec.nodes.iter().find(|node| node.id == parent.node);
+            node = Some(found.ok_or_else(|| Refusal::UnknownNode {
+                node: parent.node.clone(),
+            })?);
+        }
+        let event_id = launch.event.as_ref().or_else(|| node?.event.as_ref());
+        let event = match event_id {
+            None => None,
+            Some(id) => {
+                let missing = || Refusal::EventMissing { event: id.clone() };
+                Some(&self.gates.definitions.event(id).ok_or_else(missing)?.event)
+            }
+        };
+        if let Some(event) = event.filter(|event| !event.enabled) {
+            let event = event.id.clone();
+            return Err(Refusal::EventDisabled { event });
+        }
+        Ok(Definition {
+            event,
+            node,
+            workflow_targets,
+        })
+    }
+
+    /// The spec of an unfinished or pending job.
+    fn parent_spec(self, job: &str, pending: Option<&'a PendingSpecs>) -> Option<&'a JobSpec> {
+        let known = self
+            .gates
+            .jobs
+            .number_of_job(job)
+            .and_then(|it| self.gates.jobs.get(it));
+        match known.filter(|known| !matches!(known.state, State::Ended(_))) {
+            Some(known) => self.gates.jobs.spec(known.terms).map(|spec| &**spec),
+            None => pending?.get(job).map(|spec| &**spec),
+        }
+    }
+
+    /// Builds the job spec from the current definitions (S7).
+    pub(crate) fn resolve_spec(
+        self,
+        submission: &Submission<'_>,
+        definition: &Definition<'_>,
+    ) -> Result<JobSpec, Refusal> {
+        let Submission {
+            launch, options, ..
+        } = submission;
+        let first_start = definition.is_first_start();
+        let Definition { event, node, .. } = definition;
+        let node_limits = node.map_or(&[][..], |node| &node.limits);
+        let limits = self.gates.definitions.resolve_for(
+            options,
+            &launch.limits,
+            *event,
+            node_limits,
+            self.gates.header,
+        );
+        if !first_start {
+            check_resolved(&limits, self.gates.features())?;
+        }
+        if let Some(quota) = limits.iter().find_map(|it| it.limit.quota_name()) {
+            self.gates.definitions.quota_named(quota)?;
+        }
+        let workflow = definition.is_workflow();
+        Ok(JobSpec {
+            event: event.map(|event| event.id.clone()),
+            limits,
+            targets: definition.targets(launch).to_vec(),
+            algo: event.map(|event| event.algo).unwrap_or_default(),
+            executor: if workflow {
+                Executor::Caller
+            } else {
+                launch.executor.unwrap_or_default()
+            },
+            nodes: event.map(|event| event.nodes.clone()).unwrap_or_default(),
+            on_start: event.and_then(|event| event.on_start.clone()),
+        })
+    }
+
+    /// The length of the parameters that this launch's job has, or would have.
+    pub(crate) fn params_len(self, launch: &Launch) -> usize {
+        let inherited = || {
+            self.definition_of(launch, None)
+                .ok()?
+                .event?
+                .params
+                .as_deref()
+        };
+        let params = match self
+            .gates
+            .jobs
+            .holder_of_id(&launch.id, self.gates.header)
+            .and_then(|it| self.gates.jobs.job_behind(it))
+        {
+            Some(number) => self.gates.jobs.params_of(number),
+            None => launch.params.as_deref().or_else(inherited),
+        };
+        params.map_or(0, <[u8]>::len)
+    }
+
+    /// Lets later launches of a batch name this one as their parent.
+    pub(crate) fn add_pending(self, submission: &Submission<'_>, pending: &mut PendingSpecs) {
+        if let Ok(resolved) = self.resolve_launch(submission, Some(pending)) {
+            pending
+                .entry(submission.launch.id.clone())
+                .or_insert(Arc::clone(&resolved.interned.spec));
+        }
+    }
+}

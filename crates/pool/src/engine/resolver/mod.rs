@@ -1,0 +1,36 @@
+//! Works out what a launch would create, without changing the state. `apply` and dry runs share it.
+
+mod duplicates;
+mod launches;
+mod legacy;
+mod lenders;
+
+use alloc::sync::Arc;
+
+use crate::model::access::BOOTSTRAP;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::parts::access::Access;
+use crate::parts::gates::Gates;
+use crate::parts::waiters::Waiters;
+
+pub(crate) use launches::{Definition, PendingSpecs, ResolvedLaunch};
+
+#[derive(Clone, Copy)]
+pub(crate) struct Resolver<'a> {
+    pub(super) gates: Gates<'a>,
+    pub(super) access: &'a Access,
+    pub(super) waiters: &'a Waiters,
+    /// Whether this is the copy of a dry run, which has no keys and owners.
+    pub(super) is_partial: bool,
+}
+
+impl<'a> Resolver<'a> {
+    /// The owner of the API key that a command names.
+    pub(crate) fn owner_of_sender(self, attributes: &[Attribute]) -> Option<&'a str> {
+        let id: &Arc<str> = find_attribute!(attributes, Key).filter(|_| !self.is_partial)?;
+        match &**id {
+            BOOTSTRAP => Some(BOOTSTRAP),
+            id => Some(&*self.access.key(id)?.key.owner),
+        }
+    }
+}
