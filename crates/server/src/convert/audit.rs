@@ -9,7 +9,7 @@ use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, 
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::to_api::{self, text, time};
-use super::{keys, named_quotas, names};
+use super::{keys, named_quotas, names, window_labels};
 
 /// Shown in place of start-action header values.
 pub(crate) const REDACTED: &str = "<redacted>";
@@ -127,7 +127,7 @@ pub(crate) fn subject(pool: &Pool, record: &AuditRecord) -> (Option<String>, Opt
         | Action::ClearCredits
         | Action::ClearBackoff
         | Action::AssignPlan => {
-            let label = named_quotas::WindowLabel::of(pool, &record.target);
+            let label = window_labels::WindowLabel::of(pool, &record.target);
             (label.quota, label.tenant)
         }
         _ => (None, None),

@@ -39,7 +39,7 @@ pub(crate) fn stored_withdrawal(
 /// Omits a budget that has been removed since.
 pub(crate) fn view(pool: &Pool, request: &QuotaCredit, at: Instant) -> CreditView {
     let tenant = request.tenant.as_deref();
-    let mut own = limits(pool, (&request.quota, tenant), &Visibility::ALL, at);
+    let mut own = limits(pool, &request.quota, tenant, &Visibility::ALL, at);
     own.retain(|limit| limit.quota == *request.quota && limit.tenant.as_deref() == tenant);
     let named = request
         .rates

@@ -14,7 +14,8 @@ use super::visibility::Visibility;
 
 pub(crate) fn limits(
     pool: &Pool,
-    (quota, tenant): (&str, Option<&str>),
+    quota: &str,
+    tenant: Option<&str>,
     visibility: &Visibility,
     at: Instant,
 ) -> Vec<LimitUsage> {
@@ -67,12 +68,12 @@ fn limit(pool: &Pool, view: &LimitView<'_>, at: Instant) -> LimitUsage {
         let kind = if is_max { "max" } else { "queue" };
         (shown.kind, shown.name) = (kind.to_owned(), kind.to_owned());
         shown.r#override = max_override(pool, id).filter(|_| is_max && view.tenant.is_none());
-        shown.usage = rate_usage(("jobs", view.usage.clone()));
+        shown.usage = rate_usage("jobs", view.usage.clone());
         return shown;
     };
     (shown.kind, shown.name) = ("rate".to_owned(), defined.name());
     (shown.rate, shown.r#override) = (rate(defined), rate_override(pool, id));
-    shown.usage = rate_usage((&defined.unit, view.usage.clone()));
+    shown.usage = rate_usage(&defined.unit, view.usage.clone());
     shown.usage.runs_out_at = pool.runs_out_at(quota, &view.usage, at).map(time);
     shown.usage.vendor = pool.vendor_limit(id, at).map(|vendor| {
         let mut pace = VendorLimit::default();

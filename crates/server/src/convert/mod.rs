@@ -4,6 +4,7 @@
 //! on either side does not compile until it is converted.
 
 pub(crate) mod audit;
+pub(crate) mod costs;
 pub(crate) mod credits;
 pub(crate) mod from_api;
 pub(crate) mod keys;
@@ -12,20 +13,22 @@ mod meta_log;
 pub(crate) mod named_quotas;
 pub(crate) mod names;
 pub(crate) mod normalize;
+pub(crate) mod pools;
 pub(crate) mod quota_controls;
-pub(crate) mod quotas;
-pub(crate) mod rates;
 pub(crate) mod reasons;
 mod redact;
 pub(crate) mod rejections;
+pub(crate) mod reports;
 pub(crate) mod selector;
 pub(crate) mod status;
 pub(crate) mod submission;
 pub(crate) mod summary;
+pub(crate) mod takes;
 pub(crate) mod to_api;
 pub(crate) mod usage;
 pub(crate) mod visibility;
 pub(crate) mod why;
+pub(crate) mod window_labels;
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,7 @@
-//! Converts named quotas, their usage, and takes and charges (S78-S86).
+//! Converts the definitions of named quotas, and the current usage of a quota or tenant (S78-S85).
 
 use std::collections::BTreeMap;
 
-use fermata_api::jobs::Job;
 use fermata_api::named_quotas::{
     self as api, QuotaUsage, RateUsage, TIME_ZONE_DEFAULT, TenantUsage,
 };
@@ -11,14 +10,13 @@ use fermata_pool::Pool;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::{InvalidField, Style};
 use fermata_pool::named_quota::{
-    Length, Period, Plan, Quota, QuotaRate, QuotaUse, calendar_name, pool_of, split_calendar_name,
+    Length, Period, Plan, Quota, QuotaRate, calendar_name, pool_of, split_calendar_name,
 };
 use fermata_pool::query::{self, Stored};
 use fermata_pool::time::{Calendar, Instant};
 
 use super::from_api::{self, invalid};
 use super::limits::{limits, mark_scarcest, own_rates};
-use super::quotas::costs;
 use super::status;
 use super::to_api::{self, time};
 use super::visibility::Visibility;
@@ -135,7 +133,8 @@ pub(crate) fn view(
     pool: &Pool,
     stored: &Stored<'_, Quota>,
     visibility: &Visibility,
-    (at, calendar): (Instant, Calendar<'_>),
+    at: Instant,
+    calendar: Calendar<'_>,
 ) -> api::Quota {
     let name = &stored.definition.name;
     let mut shown = definition(stored.definition);
@@ -143,13 +142,13 @@ pub(crate) fn view(
     shown.pool = Some(pool_of(name));
     shown.usage = usage(pool, name, at);
     if let Some(usage) = &mut shown.usage {
-        usage.limits = limits(pool, (name, None), visibility, at);
+        usage.limits = limits(pool, name, None, visibility, at);
         usage.rates = own_rates(&usage.limits, name);
         let id = pool_of(name);
         (usage.status, usage.status_detail, usage.condition) =
-            status::status(pool, (&id, None), visibility, at);
+            status::status(pool, &id, None, visibility, at);
         mark_scarcest(&mut usage.limits, name, usage.condition.as_ref());
-        usage.flow = status::flow(pool, &id, (at, calendar));
+        usage.flow = status::flow(pool, &id, at, calendar);
         usage.backoff_until = pool.backoff_until(&id, at).map(time);
         usage.ancestors = pool
             .quota_lineage(name)
@@ -248,7 +247,7 @@ pub(super) fn rate(rate: &QuotaRate) -> Option<api::QuotaRate> {
     Some(shown.with_unit(&*rate.unit))
 }
 
-fn period(rate: &QuotaRate) -> Option<api::Period> {
+pub(super) fn period(rate: &QuotaRate) -> Option<api::Period> {
     match rate.period()?.1 {
         Period::Day => Some(api::Period::Day),
         Period::Week => Some(api::Period::Week),
@@ -266,7 +265,10 @@ pub(crate) fn usage(pool: &Pool, name: &str, at: Instant) -> Option<QuotaUsage> 
     shown.running = usage.running;
     shown.queued = usage.queued;
     let units = quota.rates.iter().map(|rate| &*rate.unit);
-    shown.rates = units.zip(usage.rates).map(rate_usage).collect();
+    shown.rates = units
+        .zip(usage.rates)
+        .map(|(unit, usage)| rate_usage(unit, usage))
+        .collect();
     Some(shown)
 }
 
@@ -285,11 +287,14 @@ pub(crate) fn tenant(pool: &Pool, name: &str, tenant: &str, at: Instant) -> Opti
     shown.running = usage.running;
     shown.queued = usage.queued;
     let units = rates.iter().map(|rate| &*rate.unit);
-    shown.rates = units.zip(usage.rates).map(rate_usage).collect();
+    shown.rates = units
+        .zip(usage.rates)
+        .map(|(unit, usage)| rate_usage(unit, usage))
+        .collect();
     Some(shown)
 }
 
-pub(super) fn rate_usage((unit, usage): (&str, query::RateUsage)) -> RateUsage {
+pub(super) fn rate_usage(unit: &str, usage: query::RateUsage) -> RateUsage {
     let mut shown = RateUsage::default();
     shown.window = usage.window;
     unit.clone_into(&mut shown.unit);
@@ -300,66 +305,4 @@ pub(super) fn rate_usage((unit, usage): (&str, query::RateUsage)) -> RateUsage {
     shown.resets_at = usage.resets_at.map(time);
     shown.backoff_until = usage.backoff_until.map(time);
     shown
-}
-
-/// What a pool or window has to do with a quota. All fields are unset for any other.
-#[derive(Default)]
-pub(crate) struct WindowLabel {
-    pub(crate) quota: Option<String>,
-    pub(crate) unit: Option<String>,
-    pub(crate) period: Option<api::Period>,
-    pub(crate) tenant: Option<String>,
-}
-
-impl WindowLabel {
-    pub(crate) fn of(pool: &Pool, id: &str) -> Self {
-        // The window of a removed rate stays until it expires, so the id is the better source.
-        if let Some(window) = QuotaWindow::parse(id) {
-            return Self {
-                unit: (!window.is_whole_tenant()).then(|| window.unit.to_owned()),
-                quota: Some(window.quota.into_owned()),
-                period: pool.quota_rate_of(id).and_then(period),
-                tenant: window.tenant.map(str::to_owned),
-            };
-        }
-        pool.quota_of_pool(id)
-            .map_or_else(Self::default, |quota| Self {
-                quota: Some(quota.name.to_string()),
-                unit: quota.rates.first().map(|rate| rate.unit.to_string()),
-                period: quota.rates.first().and_then(period),
-                tenant: None,
-            })
-    }
-}
-
-/// The windows of a quota's pool other than its own and its tenants'.
-pub(crate) fn further_windows<'a>(
-    pool: &'a Pool,
-    id: &str,
-) -> impl Iterator<Item = String> + use<'a> {
-    pool.quota_of_pool(id).into_iter().flat_map(|quota| {
-        let rates = quota.rates.iter().skip(1);
-        rates.map(move |rate| quota.window_id(rate, None))
-    })
-}
-
-/// A take of priority 0 that does not wait. It is not validated.
-pub(crate) fn quota_use(
-    name: &str,
-    cost: BTreeMap<String, u64>,
-    tenant: Option<String>,
-) -> QuotaUse {
-    let mut request = QuotaUse::new(name);
-    request.costs = costs(cost);
-    request.tenant = tenant.map(Into::into);
-    request
-}
-
-/// The request that a stored take stands for, without its id and timeout.
-pub(crate) fn use_of_job(job: Job) -> QuotaUse {
-    let mut request = quota_use(&job.quota.unwrap_or_default(), job.cost, job.tenant);
-    request.priority = job.priority.get();
-    request.id = Some(job.id.into());
-    request.timeout_s = job.queue_timeout_s.unwrap_or(0);
-    request
 }

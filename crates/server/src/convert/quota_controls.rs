@@ -13,8 +13,9 @@ use fermata_pool::named_quota::{QuotaLimits, QuotaOverride, QuotaReset};
 use fermata_pool::time::Instant;
 
 use super::from_api::{invalid, number};
-use super::named_quotas::{self, WindowLabel, stored_rates};
+use super::named_quotas::{self, stored_rates};
 use super::to_api::{text, time};
+use super::window_labels::WindowLabel;
 
 pub(super) fn named_rate(
     unit: String,

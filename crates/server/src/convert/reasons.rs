@@ -1,4 +1,7 @@
 //! Classifies and describes the pool's reasons, after hiding what the reader may not see (S113, S163).
+//!
+//! The pool reports reasons as data, and they become text only here. The CLI and the dashboard
+//! print that text as it is.
 
 use fermata_api::condition::{self, ConditionState as State, Severity};
 use fermata_api::flow::PoolStatus;
@@ -10,10 +13,10 @@ use fermata_pool::named_quota::QuotaRate;
 use fermata_pool::outlook::Stall;
 use fermata_pool::query::JobRate;
 
-use super::named_quotas::WindowLabel;
 use super::names;
 use super::to_api::time;
 use super::visibility::Visibility;
+use super::window_labels::WindowLabel;
 
 /// The reason's code, state, severity and released status.
 fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity, PoolStatus) {

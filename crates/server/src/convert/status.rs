@@ -23,7 +23,8 @@ type Status = (Option<PoolStatus>, Option<String>, Option<Condition>);
 /// The status of a pool or bucket, or of one tenant of a quota's pool.
 pub(crate) fn status(
     pool: &Pool,
-    (id, tenant): (&str, Option<&str>),
+    id: &str,
+    tenant: Option<&str>,
     visibility: &Visibility,
     at: Instant,
 ) -> Status {
@@ -78,7 +79,7 @@ pub(super) fn add_status(
     shown: &mut pools::Pool,
 ) {
     (shown.status, shown.status_detail, shown.condition) =
-        status(state, (&shown.id, None), visibility, at);
+        status(state, &shown.id, None, visibility, at);
     shown.recent_failures = state.recent_failures(&shown.id, at);
     let (events, has_more) = state.events_in(&shown.id, EVENTS_MAX);
     shown.events = events.into_iter().map(str::to_owned).collect();
@@ -118,11 +119,7 @@ pub(crate) fn failed_pool(state: &Pool, id: &str, at: Instant) -> Option<pools::
 }
 
 /// `None` for a quiet pool, and for the pool of a single job.
-pub(crate) fn flow(
-    state: &Pool,
-    id: &str,
-    (at, calendar): (Instant, Calendar<'_>),
-) -> Option<Flow> {
+pub(crate) fn flow(state: &Pool, id: &str, at: Instant, calendar: Calendar<'_>) -> Option<Flow> {
     if matches!(ScopeId::parse(id), Some(ScopeId::Job(_))) {
         return None;
     }

@@ -10,8 +10,8 @@ use fermata_pool::command::{Command, Launch, Submission};
 use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::Refusal;
 
+use super::costs::costs;
 use super::from_api::{self, invalid};
-use super::quotas::costs;
 
 /// A validated launch.
 #[derive(Clone)]

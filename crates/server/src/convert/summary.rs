@@ -9,7 +9,7 @@ use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::query::JobView;
 use fermata_pool::time::Instant;
 
-use super::quotas::costs_by_window;
+use super::costs::costs_by_window;
 use super::rejections::reason;
 use super::selector::result_of;
 use super::to_api::{standing, state, text, time};

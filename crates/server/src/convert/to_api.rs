@@ -20,8 +20,8 @@ use fermata_pool::server::Server;
 use fermata_pool::terms::{Source, SourcedLimit};
 use fermata_pool::time::Instant;
 
+use super::costs::costs_by_window;
 use super::meta_log;
-use super::quotas::costs_by_window;
 use super::rejections::reason;
 use super::visibility::Visibility;
 

@@ -13,13 +13,13 @@ use fermata_pool::scope::Gate;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::why::{self, What, Why};
 
-use super::named_quotas::WindowLabel;
-use super::rates::{nested_window, overridden};
+use super::pools::{nested_window, overridden};
 use super::reasons;
 use super::rejections::reason;
 use super::status::whole_second;
 use super::to_api::{mode, queue_timeout_s, standing, time};
 use super::visibility::Visibility;
+use super::window_labels::WindowLabel;
 
 /// What an explanation needs from a job or a launch.
 struct Subject<'a> {
@@ -36,32 +36,34 @@ pub(crate) fn of_job(
     pool: &Pool,
     view: &JobView<'_>,
     why: &Why<'_>,
-    seen: (Instant, Calendar<'_>),
+    at: Instant,
+    calendar: Calendar<'_>,
 ) -> Explanation {
     let subject = Subject {
         id: &view.job.id,
         options: pool.launch_options(view.number),
-        rates: pool.job_rates(view, seen.0),
+        rates: pool.job_rates(view, at),
         priority: view.job.priority,
         times_out_at: pool.queue_deadline(view.number),
         outlook: why
             .position
-            .and_then(|_| pool.job_outlook(&view.job.id, seen.0, seen.1)),
+            .and_then(|_| pool.job_outlook(&view.job.id, at, calendar)),
     };
-    explain(pool, &subject, why, seen)
+    explain(pool, &subject, why, at, calendar)
 }
 
 pub(crate) fn of_dry_run(
     pool: &Pool,
     job: &Submission<'_>,
     why: &Why<'_>,
-    seen: (Instant, Calendar<'_>),
+    at: Instant,
+    calendar: Calendar<'_>,
 ) -> Explanation {
     let launch = job.launch;
     let original = pool.duplicate_of(job);
     let repeated = || pool.holder_of_id(&launch.id).map(|_| &*launch.id);
     if let Some(known) = original.or_else(repeated).and_then(|id| pool.job(id)) {
-        let mut view = of_job(pool, &known, why, seen);
+        let mut view = of_job(pool, &known, why, at, calendar);
         view.deduplicated = original.is_some();
         return view;
     }
@@ -75,24 +77,25 @@ pub(crate) fn of_dry_run(
     let subject = Subject {
         id: &launch.id,
         options: job.options(),
-        rates: pool.submission_rates(job, seen.0),
+        rates: pool.submission_rates(job, at),
         outlook: why
             .position
-            .and_then(|_| pool.launch_outlook(job, seen.0, seen.1)),
+            .and_then(|_| pool.launch_outlook(job, at, calendar)),
         priority: launch.priority.or(event.map(|it| it.priority)).unwrap_or(0),
         times_out_at: timeout_s.and_then(|timeout_s| {
             let seconds = i64::try_from(launch.delay_s.unwrap_or(0) + timeout_s).ok()?;
-            Some(seen.0.plus_us(seconds * 1_000_000))
+            Some(at.plus_us(seconds * 1_000_000))
         }),
     };
-    explain(pool, &subject, why, seen)
+    explain(pool, &subject, why, at, calendar)
 }
 
 fn explain(
     pool: &Pool,
     subject: &Subject<'_>,
     why: &Why<'_>,
-    seen: (Instant, Calendar<'_>),
+    at: Instant,
+    calendar: Calendar<'_>,
 ) -> Explanation {
     let quota = why
         .pool
@@ -107,7 +110,7 @@ fn explain(
     // The quota and each of its ancestors has one slot gate, in this order.
     let mut owners = lineage();
     let gates = why.gates.iter().map(|view| {
-        let mut shown = gate(pool, why, view, seen);
+        let mut shown = gate(pool, why, view, at, calendar);
         if let GateDetail::Slot { amount, .. } = shown.what
             && let Some((depth, quota)) = owners.next()
         {
@@ -122,7 +125,7 @@ fn explain(
                 };
             }
         }
-        add_rate(pool, subject, seen.0, &mut shown);
+        add_rate(pool, subject, at, &mut shown);
         shown
     });
     let tenant = subject.options.tenant.as_deref();
@@ -142,7 +145,7 @@ fn explain(
             .iter()
             .any(|gate| !gate.open && matches!(gate.what, GateDetail::Rate { .. }));
         let cause = pool
-            .denial(&subject.rates, whose, seen.0, seen.1)
+            .denial(&subject.rates, whose, at, calendar)
             .filter(|_| is_held);
         let cause = cause.or_else(|| pool.server_reason(outlook.lacks_server?));
         // The cause names the job's own limits, or a job that `redact_why` checks.
@@ -276,7 +279,8 @@ fn gate(
     pool: &Pool,
     why: &Why<'_>,
     view: &why::GateView<'_>,
-    seen: (Instant, Calendar<'_>),
+    at: Instant,
+    calendar: Calendar<'_>,
 ) -> GateStatus {
     let pool_name = why.pool.as_deref().unwrap_or_default();
     let mut shown = GateStatus::new(match &view.what {
@@ -304,7 +308,7 @@ fn gate(
             max: (*max).into(),
             window: open
                 .as_deref()
-                .map(|view| Box::new(nested_window(pool, view, seen))),
+                .map(|view| Box::new(nested_window(pool, view, at, calendar))),
             r#override: sizes.map(|sizes| overridden(pool, name, sizes)),
             ahead: ahead.iter().map(ToString::to_string).collect(),
         },

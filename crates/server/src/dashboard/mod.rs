@@ -2,6 +2,8 @@
 //!
 //! They hold no data, so they need no API key. Browsers revalidate them on every load and therefore
 //! see an upgrade at once.
+//!
+//! The bundle is committed, so `cargo build` needs no Node.js.
 
 use std::sync::LazyLock;
 

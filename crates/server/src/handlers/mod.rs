@@ -1,48 +1,36 @@
-//! Request handlers, one file per resource. Leader forwarding has already chosen the node.
+//! Request handlers, one directory per resource. Leader forwarding has already chosen the node.
+//!
+//! | Directory | Handles |
+//! |---|---|
+//! | `jobs` | Launching, reading, ending and rerunning jobs |
+//! | `definitions` | Events, categories and settings |
+//! | `pools` | Pools and buckets, with their windows, overrides and backoffs |
+//! | `workers` | Servers and their polls |
+//! | `quotas` | Named quotas, their tenants, plans and credits |
+//! | `takes` | Takes and charges, which use a rate without running a job |
+//! | `usage` | Usage history and spending |
+//! | `batch` | Several requests in one |
+//! | `access` | API keys, ownership and the audit log |
+//! | `cluster` | Membership, leadership, upgrades and backups |
+//!
+//! Limits on events need only the first four, which import nothing from `quotas` or `takes`.
+//!
+//! The files here serve several resources. Start with `operation`, which runs every launch, take,
+//! heartbeat, completion and cancellation.
 
-pub(crate) mod attempts;
-pub(crate) mod audit;
-pub(crate) mod backoffs;
-pub(crate) mod backup;
+pub(crate) mod access;
 pub(crate) mod batch;
-mod billing_months;
-mod bulk;
-pub(crate) mod bulk_cancel;
 pub(crate) mod cluster;
-pub(crate) mod credits;
 pub(crate) mod definitions;
-pub(crate) mod dry_run;
-pub(crate) mod failures;
-pub(crate) mod full_queue;
-mod hidden;
-pub(crate) mod impact;
+mod full_queue;
+mod idempotency_keys;
 pub(crate) mod jobs;
-pub(crate) mod keys;
-pub(crate) mod launch;
-pub(crate) mod leader;
-pub(crate) mod memory;
-pub(crate) mod named_quotas;
 mod operation;
-pub(crate) mod ownership;
-pub(crate) mod pagination;
-pub(crate) mod plans;
-pub(crate) mod poll;
-pub(crate) mod pool_list;
+mod pagination;
 pub(crate) mod pools;
-pub(crate) mod quota_controls;
-pub(crate) mod quota_use;
-pub(crate) mod rate_headers;
-pub(crate) mod request_checks;
-pub(crate) mod retention;
-pub(crate) mod retry;
-pub(crate) mod servers;
-pub(crate) mod spending;
-pub(crate) mod take;
-mod take_batch;
-mod take_responses;
-pub(crate) mod tenants;
-pub(crate) mod time;
-pub(crate) mod upgrade;
+pub(crate) mod quotas;
+mod rate_headers;
+mod revisions;
+pub(crate) mod takes;
 pub(crate) mod usage;
-pub(crate) mod watch;
-pub(crate) mod why;
+pub(crate) mod workers;

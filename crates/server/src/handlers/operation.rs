@@ -1,8 +1,9 @@
-//! Runs the requests that may be items of a batch. Their own routes use the same steps.
+//! Runs the requests that may be items of a batch. On its own route, such a request is a batch of
+//! one.
 //!
 //! Each operation is *prepared*, which authorizes it and yields its command. The commands are then
-//! proposed together, and each outcome is *finished* into a [`Reply`]. The resource's own file has
-//! both steps.
+//! proposed together, and each outcome is *finished* into a [`Reply`]. Both steps are in the
+//! resource's directory, `jobs` or `takes`.
 
 use std::mem;
 use std::sync::Arc;
@@ -19,22 +20,20 @@ use futures_util::future::join;
 use http::StatusCode;
 use tokio::time::timeout_at;
 
-use super::attempts::Heartbeat;
-use super::launch::response::Form;
-use super::launch::single::SingleLaunch;
-use super::ownership::Confirmation;
-use super::quota_use::{QuotaRequest, SharedUse};
-use super::take::RateResult;
-use super::take_batch::BatchedTakes;
+use super::access::ownership::Confirmation;
+use super::jobs::attempts::Heartbeat;
+use super::jobs::launch::response::Form;
+use super::jobs::launch::single::SingleLaunch;
+use super::takes::list::TakeList;
+use super::takes::quota::{QuotaRequest, SharedUse};
+use super::takes::rate::RateResult;
 use crate::convert::visibility::Visibility;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{self, ApiError, json};
 use crate::state::AppState;
 use crate::state::budget::Share;
-
-/// How many unknown quota names of one list get a suggestion, which costs a search.
-const SUGGESTIONS_MAX: usize = 4;
+use crate::state::rejections::Suggestions;
 
 /// A parsed request.
 pub(super) enum Operation {
@@ -58,7 +57,7 @@ pub(super) enum Step {
 /// the denial waits until all earlier proposals are applied.
 pub(super) enum Unverified {
     Take(QuotaRequest, Arc<SharedUse>),
-    Batch(Box<BatchedTakes>),
+    TakeList(Box<TakeList>),
 }
 
 /// What is needed to finish an operation whose command was proposed.
@@ -68,7 +67,7 @@ pub(super) enum Pending {
     /// Has the count of a counted take.
     UseQuota(Arc<SharedUse>, Option<u32>),
     Withdrawal(Arc<SharedUse>, Arc<str>),
-    TakeBatch(Box<BatchedTakes>),
+    TakeList(Box<TakeList>),
     TakeRate(Take),
     /// A cancellation of this job, or the completion of this attempt.
     End(Box<str>, Option<u32>),
@@ -76,8 +75,7 @@ pub(super) enum Pending {
 
 /// The result of an operation, from which its response is built.
 pub(super) enum Reply {
-    /// Also has whether the launch joined another job (S101).
-    Launched(JobOutcome, bool),
+    Launched(Launched),
     Job(Box<str>),
     Attempt(AttemptAnswer),
     /// Has the number of takes granted, if there was a count (S114).
@@ -86,7 +84,14 @@ pub(super) enum Reply {
     /// The id of a take that waits its turn.
     Waiting(Arc<str>),
     Rate(Take, RateResult),
-    Takes(Box<BatchedTakes>),
+    Takes(Box<TakeList>),
+}
+
+/// A launch that the pool has applied.
+pub(super) struct Launched {
+    pub(super) outcome: JobOutcome,
+    /// Whether it joined another job instead of creating one (S101).
+    pub(super) has_joined: bool,
 }
 
 /// Runs operations of one sender, which share their quorum confirmations and their proposal.
@@ -104,11 +109,11 @@ pub(super) struct Runner<'a> {
     pub(super) may_free_quota: bool,
     /// Whether a command was applied or may still be.
     pub(super) has_effect: bool,
+    pub(super) suggestions: Suggestions,
     body_bytes: usize,
     /// The cluster has at least this format.
     format: u32,
     missing_formats: Vec<(u32, ApiError)>,
-    unknown_quotas: Vec<(Refusal, ProblemDetails)>,
 }
 
 /// The operations by their next step, each with its position.
@@ -160,10 +165,10 @@ impl<'a> Runner<'a> {
             uses: Vec::new(),
             may_free_quota: false,
             has_effect: false,
+            suggestions: Suggestions::ForEachName(Vec::new()),
             body_bytes,
             format: FORMAT_FIRST,
             missing_formats: Vec::new(),
-            unknown_quotas: Vec::new(),
         }
     }
 
@@ -180,7 +185,9 @@ impl<'a> Runner<'a> {
             step = self.finish(pending, &mut outcomes.into_iter())?;
         }
         let reply = match step {
-            Step::Done(reply) if !matches!(&reply, Reply::Launched(it, _) if it.repeated) => reply,
+            Step::Done(reply) if !matches!(&reply, Reply::Launched(it) if it.outcome.repeated) => {
+                reply
+            }
             step => {
                 let mut progress = Progress::new(1);
                 progress.record(0, Ok(step));
@@ -190,9 +197,7 @@ impl<'a> Runner<'a> {
         };
         let (app, visibility) = (self.app, &self.visibility);
         Ok(match reply {
-            Reply::Launched(outcome, has_joined) => {
-                app.respond_to_launch((&outcome, has_joined), form, visibility)
-            }
+            Reply::Launched(launched) => app.respond_to_launch(&launched, form, visibility),
             Reply::Job(id) => json(StatusCode::OK, &app.job(&id, visibility)?),
             Reply::Attempt(answer) => json(StatusCode::OK, &answer),
             Reply::Charged(it, granted) => app.receipt_response(&it.request, granted),
@@ -225,10 +230,32 @@ impl<'a> Runner<'a> {
         self.complete(progress).await
     }
 
+    /// Like [`Self::run`] for prepared steps that form one request, so a failed proposal fails them
+    /// all. The commands are proposed as they are, under a `share` that the caller has reserved.
+    pub(super) async fn run_as_one(
+        &mut self,
+        steps: Vec<Result<Step, ApiError>>,
+        share: Option<Share>,
+    ) -> Result<Vec<Result<Reply, ApiError>>, ApiError> {
+        let mut progress = Progress::new(steps.len());
+        for (place, step) in steps.into_iter().enumerate() {
+            progress.record(place, step);
+        }
+        let commands = mem::take(&mut progress.commands);
+        let outcomes = self
+            .app
+            .propose_reserved(self.deadline, commands, share)
+            .await?;
+        self.finish_all(&mut progress, outcomes);
+        Ok(self.complete(progress).await)
+    }
+
+    /// Runs the remaining steps, and returns a result for each operation.
     async fn complete(&mut self, mut progress: Progress) -> Vec<Result<Reply, ApiError>> {
-        match progress.heartbeats.is_empty() {
-            true => self.commit_all(&mut progress).await,
-            false => self.commit_and_renew(&mut progress).await,
+        if progress.heartbeats.is_empty() {
+            self.commit_all(&mut progress).await;
+        } else {
+            self.commit_and_renew(&mut progress).await;
         }
         let replies = progress.replies.into_iter();
         let mut replies: Vec<_> = replies
@@ -267,9 +294,17 @@ impl<'a> Runner<'a> {
             Pending::Withdrawal(shared, id) => {
                 outcome().and_then(|_| self.finish_withdrawal(shared, &id))
             }
-            Pending::TakeBatch(takes) => self.finish_batch(takes, outcomes),
+            Pending::TakeList(takes) => self.finish_take_list(takes, outcomes),
             Pending::TakeRate(take) => self.finish_rate_take(take, outcome()?),
             Pending::End(job, attempt) => self.finish_end(job, attempt, outcome()?),
+        }
+    }
+
+    /// Finishes the pending operations with the outcomes of their proposal.
+    fn finish_all(&mut self, progress: &mut Progress, outcomes: Vec<Outcome>) {
+        let mut outcomes = outcomes.into_iter();
+        for (place, pending) in mem::take(&mut progress.pending) {
+            progress.record(place, self.finish(pending, &mut outcomes));
         }
     }
 
@@ -320,19 +355,15 @@ impl<'a> Runner<'a> {
     /// Returns whether the commands were applied.
     async fn commit(&mut self, progress: &mut Progress) -> bool {
         let commands = mem::take(&mut progress.commands);
-        let pending = mem::take(&mut progress.pending);
         let proposed = self.propose(commands).await;
         self.has_effect |= !proposed.as_ref().is_err_and(|error| error.is_no_leader);
         match proposed {
             Ok(outcomes) => {
-                let mut outcomes = outcomes.into_iter();
-                for (place, pending) in pending {
-                    progress.record(place, self.finish(pending, &mut outcomes));
-                }
+                self.finish_all(progress, outcomes);
                 true
             }
             Err(error) => {
-                for (place, _) in pending {
+                for (place, _) in mem::take(&mut progress.pending) {
                     progress.record(place, Err(error.clone()));
                 }
                 false
@@ -342,14 +373,15 @@ impl<'a> Runner<'a> {
 
     /// Waits until earlier proposals are applied by a confirmed leader. A commit proves both.
     async fn verify(&mut self, progress: &mut Progress, has_committed: bool) {
-        let confirmed = match has_committed {
-            true => Ok(()),
-            false => self.confirm_proposals().await,
+        let confirmed = if has_committed {
+            Ok(())
+        } else {
+            self.confirm_proposals().await
         };
         for (place, request) in mem::take(&mut progress.unverified) {
             let step = confirmed.clone().and_then(|()| match request {
                 Unverified::Take(take, shared) => Ok(self.finish_denial(take, shared)),
-                Unverified::Batch(takes) => self.finish_denied_batch(takes),
+                Unverified::TakeList(takes) => self.finish_denied_take_list(takes),
             });
             progress.record(place, step);
         }
@@ -381,16 +413,8 @@ impl<'a> Runner<'a> {
 
     /// Like [`AppState::rejection`], with a bounded number of searches.
     pub(super) fn rejection(&mut self, refusal: Refusal) -> ProblemDetails {
-        let known = &mut self.unknown_quotas;
-        if let Some((_, problem)) = known.iter().find(|(it, _)| *it == refusal) {
-            return problem.clone();
-        }
-        if !matches!(refusal, Refusal::UnknownQuota { .. }) || known.len() == SUGGESTIONS_MAX {
-            return self.app.refusal(refusal);
-        }
-        let problem = self.app.rejection(refusal.clone(), &self.visibility);
-        known.push((refusal, problem.clone()));
-        problem
+        self.suggestions
+            .rejection(self.app, refusal, &self.visibility)
     }
 }
 

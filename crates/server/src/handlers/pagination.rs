@@ -7,9 +7,7 @@ use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{Page, PageQuery};
 use fermata_pool::Pool;
-use fermata_pool::query::TenantView;
 
-use crate::convert::visibility::Visibility;
 use crate::state::AppState;
 
 pub(crate) fn items_max(limit: Option<u32>) -> usize {
@@ -42,28 +40,6 @@ pub(crate) fn after<T: FromStr>(given: Option<&str>) -> Result<Option<T>, Proble
 }
 
 impl AppState {
-    /// Returns one page of the visible tenants of a pool, the largest backlog first.
-    pub(crate) fn page_by_backlog<T>(
-        &self,
-        query: &PageQuery,
-        (id, visibility): (&str, &Visibility),
-        convert: impl Fn(&Pool, &TenantView<'_>) -> Option<T>,
-    ) -> Result<Page<T>, ProblemDetails> {
-        let cursor: Option<Numbered<String>> = after(query.after.as_deref())?;
-        let cursor = cursor.as_ref().map(|it| (it.0, it.1.as_str()));
-        let tenants = |pool: &Pool, _: &str, most: usize| -> Vec<(String, T)> {
-            let tenants = pool.tenants_by_backlog(id, cursor);
-            let tenants = tenants.filter(|it| visibility.sees_tenant(it.tenant));
-            let tenants = tenants.filter_map(|it| {
-                Some((format!("{}/{}", it.waiting, it.tenant), convert(pool, &it)?))
-            });
-            tenants.take(most).collect()
-        };
-        let Page { items, after } = self.page(query, tenants, |it: &(String, T)| it.0.clone());
-        let items = items.into_iter().map(|(_, item)| item).collect();
-        Ok(Page { items, after })
-    }
-
     /// Returns one page in id order. `take` receives the cursor and the maximum number of items.
     pub(crate) fn page<T>(
         &self,

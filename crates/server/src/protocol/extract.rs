@@ -14,6 +14,7 @@ use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Uri};
 use percent_encoding::percent_decode_str;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::convert::from_api;
@@ -366,3 +367,8 @@ pub(crate) fn flag(uri: &Uri, name: &str, value: &str) -> bool {
     let query = uri.query().unwrap_or("").as_bytes();
     form_urlencoded::parse(query).any(|(key, given)| key == name && given == value)
 }
+
+/// The body of a request that takes no fields.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct EmptyBody {}

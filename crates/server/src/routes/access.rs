@@ -6,7 +6,7 @@ use fermata_api::routes;
 use fermata_pool::format::API_KEYS;
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::keys;
+use crate::handlers::access::keys;
 use crate::middleware::auth::policy::Access::{Admin, AdminKey, Identified, Public, Viewer};
 use crate::middleware::auth::{logout, session};
 use crate::openapi::schemas::{inline, of, page};

@@ -7,13 +7,14 @@ use fermata_api::routes;
 use fermata_pool::format::{FORMAT_LATEST, TIME_CHANGES};
 
 use super::route::{Route, delete, get, post};
-use crate::handlers::{audit, backup, cluster, leader, time, upgrade};
+use crate::handlers::access::audit;
+use crate::handlers::cluster::{backup, leader, members, time, upgrade};
 use crate::middleware::auth::policy::Access::{Admin, Viewer};
 use crate::openapi::schemas::{inline, of, page};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(routes::CLUSTER, Viewer, cluster::get)
+        get(routes::CLUSTER, Viewer, members::get)
             .for_billing()
             .unfiltered()
             .local()
@@ -28,7 +29,7 @@ pub(super) fn routes() -> Vec<Route> {
             .describe("get_leader", "Get or wait for the leader", |it| {
                 it.query(inline::<LeaderQuery>).ok(&[of::<LeaderView>])
             }),
-        post(routes::MEMBERS, Admin, cluster::add_member).describe(
+        post(routes::MEMBERS, Admin, members::add_member).describe(
             "add_member",
             "Add a node",
             |it| {
@@ -39,12 +40,12 @@ pub(super) fn routes() -> Vec<Route> {
             .ok(&[of::<ClusterStatus>])
             },
         ),
-        delete(routes::MEMBER, Admin, cluster::remove_member).describe(
+        delete(routes::MEMBER, Admin, members::remove_member).describe(
             "remove_member",
             "Remove a node",
             |it| it.integer_id(3).no_content(),
         ),
-        post(routes::TRANSFER, Admin, cluster::transfer).describe(
+        post(routes::TRANSFER, Admin, members::transfer).describe(
             "transfer_leadership",
             "Transfer leadership",
             |it| {

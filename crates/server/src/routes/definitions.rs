@@ -7,7 +7,7 @@ use fermata_api::settings::{MemoryBudget, MemoryView, Retention, Settings};
 use fermata_pool::format::{FAILED_JOBS, MEMORY_BUDGET};
 
 use super::route::{Route, delete, get, put};
-use crate::handlers::{definitions, memory, retention};
+use crate::handlers::definitions::{categories, events, memory, retention, settings};
 use crate::middleware::auth::policy::Access::{Admin, Viewer};
 use crate::openapi::schemas::{inline, of, page};
 
@@ -17,37 +17,37 @@ const EVENT: &str = r#"{"limits": [
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(routes::EVENTS, Viewer, definitions::list_events)
+        get(routes::EVENTS, Viewer, events::list)
             .filtered()
             .preconditions()
             .describe("list_events", "List events", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<EventDefinition>])
             }),
-        put(routes::EVENT, Admin, definitions::put_event)
+        put(routes::EVENT, Admin, events::put)
             .preconditions()
             .describe("put_event", "Create or replace an event", |it| {
                 it.body(&[of::<EventDefinition>], EVENT)
                     .ok(&[of::<EventDefinition>])
                     .with_revision()
             }),
-        get(routes::EVENT, Viewer, definitions::get_event)
+        get(routes::EVENT, Viewer, events::get)
             .filtered()
             .preconditions()
             .describe("get_event", "Get an event", |it| {
                 it.ok(&[of::<EventDefinition>]).with_revision()
             }),
-        delete(routes::EVENT, Admin, definitions::delete_event)
+        delete(routes::EVENT, Admin, events::delete)
             .preconditions()
             .describe("delete_event", "Delete an event", |it| {
                 it.no_content().with_revision()
             }),
-        get(routes::CATEGORIES, Viewer, definitions::list_categories)
+        get(routes::CATEGORIES, Viewer, categories::list)
             .filtered()
             .preconditions()
             .describe("list_categories", "List categories", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<Category>])
             }),
-        put(routes::CATEGORY, Admin, definitions::put_category)
+        put(routes::CATEGORY, Admin, categories::put)
             .preconditions()
             .describe("put_category", "Create or replace a category", |it| {
                 it.body(
@@ -57,24 +57,24 @@ pub(super) fn routes() -> Vec<Route> {
                 .ok(&[of::<Category>])
                 .with_revision()
             }),
-        get(routes::CATEGORY, Viewer, definitions::get_category)
+        get(routes::CATEGORY, Viewer, categories::get)
             .filtered()
             .preconditions()
             .describe("get_category", "Get a category", |it| {
                 it.ok(&[of::<Category>]).with_revision()
             }),
-        delete(routes::CATEGORY, Admin, definitions::delete_category)
+        delete(routes::CATEGORY, Admin, categories::delete)
             .preconditions()
             .describe("delete_category", "Delete a category", |it| {
                 it.no_content().with_revision()
             }),
-        get(routes::SETTINGS, Viewer, definitions::get_settings)
+        get(routes::SETTINGS, Viewer, settings::get)
             .unfiltered()
             .preconditions()
             .describe("get_settings", "Get the settings", |it| {
                 it.ok(&[of::<Settings>]).with_revision()
             }),
-        put(routes::SETTINGS, Admin, definitions::put_settings)
+        put(routes::SETTINGS, Admin, settings::put)
             .preconditions()
             .describe("put_settings", "Replace the settings", |it| {
                 it.body(&[of::<Settings>], r#"{"retention_s": 7200}"#)

@@ -13,7 +13,7 @@ use fermata_api::why::{DryRunResponse, Explanation};
 use fermata_pool::format::{FAILED_JOBS, QUOTA_CONTROLS};
 
 use super::route::{Route, get, post};
-use crate::handlers::{attempts, bulk_cancel, failures, jobs, launch, retry, why};
+use crate::handlers::jobs::{attempts, bulk_cancel, failures, launch, read, rerun, why};
 use crate::middleware::auth::policy::Access::{Admin, Executor, Submitter, Viewer};
 use crate::middleware::launch_ids;
 use crate::middleware::leader_forwarding::{
@@ -59,12 +59,12 @@ pub(super) fn routes() -> Vec<Route> {
                     )
                     .errors(&[429])
             }),
-        get(routes::JOBS, Viewer, jobs::list)
+        get(routes::JOBS, Viewer, read::list)
             .filtered()
             .describe("list_jobs", "List jobs", |it| {
                 it.query(inline::<JobSearch>).ok(&[page::<Job>])
             }),
-        get(routes::JOB, Viewer, jobs::get)
+        get(routes::JOB, Viewer, read::get)
             .filtered()
             .waits_for_job()
             .describe("get_job", "Get or wait for a job", |it| {
@@ -111,7 +111,7 @@ pub(super) fn routes() -> Vec<Route> {
 /// Routes that rerun jobs, or cancel many.
 pub(super) fn incident_routes() -> Vec<Route> {
     vec![
-        post(routes::JOB_RETRY, Submitter, retry::one)
+        post(routes::JOB_RETRY, Submitter, rerun::one)
             .filtered()
             .needs_format(FAILED_JOBS)
             .describe(
@@ -127,7 +127,7 @@ pub(super) fn incident_routes() -> Vec<Route> {
                     .errors(&[429])
                 },
             ),
-        post(routes::RETRY, Submitter, retry::step)
+        post(routes::RETRY, Submitter, rerun::step)
             .filtered()
             .needs_format(FAILED_JOBS)
             .describe("retry_jobs", "Rerun matching jobs", |it| {

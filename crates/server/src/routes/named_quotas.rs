@@ -19,9 +19,9 @@ use fermata_pool::format::{LEDGER, LIMIT_OVERRIDES, NAMED_QUOTAS, QUOTA_CONTROLS
 use serde_json::Value;
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::{
-    backoffs, credits, named_quotas, plans, quota_controls, quota_use, spending, tenants,
-};
+use crate::handlers::quotas::{backoffs, credits, definitions, overrides, plans, tenants};
+use crate::handlers::takes;
+use crate::handlers::usage::spending;
 use crate::middleware::auth::policy::Access::{Admin, Submitter, Viewer};
 use crate::openapi::Operation;
 use crate::openapi::schemas::{Schemas, inline, of, page};
@@ -42,7 +42,7 @@ const RESET: &str = r#"{"rates": [{"unit": "tokens", "period": "month"}], "dry_r
 
 pub(super) fn routes() -> Vec<Route> {
     let mut routes = vec![
-        post(routes::QUOTA_TAKE, Submitter, quota_use::take)
+        post(routes::QUOTA_TAKE, Submitter, takes::quota::take)
             .filtered()
             .needs_format(NAMED_QUOTAS)
             .waits_for_take()
@@ -51,7 +51,7 @@ pub(super) fn routes() -> Vec<Route> {
                 with_receipt(it.optional_body(&[of::<QuotaTake>], COST), &[take_receipt])
                     .errors(&[429])
             }),
-        post(routes::QUOTA_CHARGE, Submitter, quota_use::charge)
+        post(routes::QUOTA_CHARGE, Submitter, takes::quota::charge)
             .filtered()
             .needs_format(NAMED_QUOTAS)
             .describe("charge_quota", "Record usage of a quota", |it| {
@@ -60,13 +60,13 @@ pub(super) fn routes() -> Vec<Route> {
                     &[of::<QuotaReceipt>],
                 )
             }),
-        get(routes::QUOTAS, Viewer, named_quotas::list)
+        get(routes::QUOTAS, Viewer, definitions::list)
             .filtered()
             .needs_format(NAMED_QUOTAS)
             .describe("list_quotas", "List quotas", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<Quota>])
             }),
-        put(routes::QUOTA, Admin, named_quotas::put)
+        put(routes::QUOTA, Admin, definitions::put)
             .needs_format(NAMED_QUOTAS)
             .preconditions()
             .describe("put_quota", "Create or replace a quota", |it| {
@@ -75,14 +75,14 @@ pub(super) fn routes() -> Vec<Route> {
                     .ok(&[of::<Quota>])
                     .with_revision()
             }),
-        get(routes::QUOTA, Viewer, named_quotas::get)
+        get(routes::QUOTA, Viewer, definitions::get)
             .for_billing()
             .filtered()
             .needs_format(NAMED_QUOTAS)
             .describe("get_quota", "Get a quota and its usage", |it| {
                 named(it).ok(&[of::<Quota>]).with_revision()
             }),
-        delete(routes::QUOTA, Admin, named_quotas::delete)
+        delete(routes::QUOTA, Admin, definitions::delete)
             .needs_format(NAMED_QUOTAS)
             .preconditions()
             .describe("delete_quota", "Delete a quota", |it| {
@@ -130,7 +130,7 @@ fn views() -> [Route; 3] {
                     .ok_as("text/csv")
                     .ok(&[of::<Spending>])
             }),
-        post(routes::QUOTA_CHECK, Viewer, named_quotas::check)
+        post(routes::QUOTA_CHECK, Viewer, definitions::check)
             .needs_format(NAMED_QUOTAS)
             .describe("check_quota", "Check a quota without storing it", |it| {
                 named(it)
@@ -142,39 +142,27 @@ fn views() -> [Route; 3] {
 
 fn controls() -> Vec<Route> {
     vec![
-        get(
-            routes::QUOTA_OVERRIDES,
-            Viewer,
-            quota_controls::list_overrides,
-        )
-        .needs_format(QUOTA_CONTROLS)
-        .describe("list_quota_overrides", "List a quota's overrides", |it| {
-            named(it).ok(&[of::<QuotaOverrides>])
-        }),
-        post(
-            routes::QUOTA_OVERRIDES,
-            Admin,
-            quota_controls::set_overrides,
-        )
-        .needs_format(QUOTA_CONTROLS)
-        .describe("override_quota", "Override limits of a quota", |it| {
-            named(it)
-                .body(&[of::<QuotaOverrideRequest>], OVERRIDE)
-                .ok(&[of::<QuotaOverrides>])
-        }),
-        delete(
-            routes::QUOTA_OVERRIDES,
-            Admin,
-            quota_controls::clear_overrides,
-        )
-        .needs_format(QUOTA_CONTROLS)
-        .describe("clear_quota_overrides", "Clear a quota's overrides", |it| {
-            named(it).query(inline::<ClearQuery>).no_content()
-        }),
+        get(routes::QUOTA_OVERRIDES, Viewer, overrides::list)
+            .needs_format(QUOTA_CONTROLS)
+            .describe("list_quota_overrides", "List a quota's overrides", |it| {
+                named(it).ok(&[of::<QuotaOverrides>])
+            }),
+        post(routes::QUOTA_OVERRIDES, Admin, overrides::set)
+            .needs_format(QUOTA_CONTROLS)
+            .describe("override_quota", "Override limits of a quota", |it| {
+                named(it)
+                    .body(&[of::<QuotaOverrideRequest>], OVERRIDE)
+                    .ok(&[of::<QuotaOverrides>])
+            }),
+        delete(routes::QUOTA_OVERRIDES, Admin, overrides::clear)
+            .needs_format(QUOTA_CONTROLS)
+            .describe("clear_quota_overrides", "Clear a quota's overrides", |it| {
+                named(it).query(inline::<ClearQuery>).no_content()
+            }),
         post(
             routes::QUOTA_OVERRIDES_CLEAR,
             Admin,
-            quota_controls::clear_limits,
+            overrides::clear_limits,
         )
         .needs_format(LIMIT_OVERRIDES)
         .describe(
@@ -186,7 +174,7 @@ fn controls() -> Vec<Route> {
                     .ok(&[of::<QuotaOverrides>])
             },
         ),
-        post(routes::QUOTA_BACKOFF, Submitter, backoffs::extend_quota)
+        post(routes::QUOTA_BACKOFF, Submitter, backoffs::extend)
             .filtered()
             .needs_format(QUOTA_CONTROLS)
             .describe("back_off_quota", "Pause a quota or a tenant", |it| {
@@ -197,12 +185,12 @@ fn controls() -> Vec<Route> {
                     )
                     .ok(&[of::<BackoffView>])
             }),
-        delete(routes::QUOTA_BACKOFF, Admin, backoffs::clear_quota)
+        delete(routes::QUOTA_BACKOFF, Admin, backoffs::clear)
             .needs_format(QUOTA_CONTROLS)
             .describe("clear_quota_backoff", "Resume a quota or a tenant", |it| {
                 named(it).query(inline::<ClearQuery>).no_content()
             }),
-        post(routes::QUOTA_RESET, Admin, quota_controls::reset)
+        post(routes::QUOTA_RESET, Admin, overrides::reset)
             .needs_format(QUOTA_CONTROLS)
             .describe("reset_quota", "Reset rates of a quota", |it| {
                 named(it)

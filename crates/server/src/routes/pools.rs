@@ -9,19 +9,19 @@ use fermata_api::stats::Statistics;
 use serde_json::{Value, json};
 
 use super::route::{Route, delete, get, put};
-use crate::handlers::{impact, pool_list, pools};
+use crate::handlers::pools::{impact, list, overrides, read, stats, windows};
 use crate::middleware::auth::policy::Access::{Admin, Viewer};
 use crate::openapi::schemas::{Schemas, inline, of, page};
 use crate::stream;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(routes::POOLS, Viewer, pool_list::list)
-            .filtered()
-            .describe("list_pools", "List pools", |it| {
-                it.query(inline::<PoolsQuery>).ok(&[page::<Pool>])
-            }),
-        get(routes::POOL, Viewer, pools::get)
+        get(routes::POOLS, Viewer, list::get).filtered().describe(
+            "list_pools",
+            "List pools",
+            |it| it.query(inline::<PoolsQuery>).ok(&[page::<Pool>]),
+        ),
+        get(routes::POOL, Viewer, read::get)
             .filtered()
             .describe("get_pool", "Get a pool", |it| {
                 it.scope_id().ok(&[of::<Pool>])
@@ -31,32 +31,32 @@ pub(super) fn routes() -> Vec<Route> {
             "Preview an override or reset",
             |it| it.query(inline::<ImpactQuery>).ok(&[of::<ImpactView>]),
         ),
-        get(routes::WINDOWS, Viewer, pools::list_windows)
+        get(routes::WINDOWS, Viewer, windows::list)
             .filtered()
             .describe("list_windows", "List open windows", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<Window>])
             }),
-        delete(routes::WINDOWS, Admin, pools::reset_windows).describe(
+        delete(routes::WINDOWS, Admin, windows::reset_all).describe(
             "reset_windows",
             "Reset all windows",
             |it| it.query(inline::<ResetQuery>).no_content(),
         ),
-        get(routes::WINDOW, Viewer, pools::get_window)
+        get(routes::WINDOW, Viewer, windows::get)
             .filtered()
             .describe("get_window", "Get a window", |it| {
                 it.scope_id().ok(&[of::<Window>])
             }),
-        delete(routes::WINDOW, Admin, pools::reset_window).describe(
+        delete(routes::WINDOW, Admin, windows::reset).describe(
             "reset_window",
             "Reset a window",
             |it| it.scope_id().no_content(),
         ),
-        get(routes::OVERRIDES, Viewer, pools::list_overrides)
+        get(routes::OVERRIDES, Viewer, overrides::list)
             .filtered()
             .describe("list_overrides", "List overrides", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<OverrideView>])
             }),
-        put(routes::OVERRIDE, Admin, pools::put_override).describe(
+        put(routes::OVERRIDE, Admin, overrides::put).describe(
             "put_override",
             "Create or replace an override",
             |it| {
@@ -68,20 +68,20 @@ pub(super) fn routes() -> Vec<Route> {
                     .ok(&[of::<OverrideView>])
             },
         ),
-        get(routes::OVERRIDE, Viewer, pools::get_override)
+        get(routes::OVERRIDE, Viewer, overrides::get)
             .filtered()
             .describe("get_override", "Get an override", |it| {
                 it.scope_id().ok(&[of::<OverrideView>])
             }),
-        delete(routes::OVERRIDE, Admin, pools::delete_override).describe(
+        delete(routes::OVERRIDE, Admin, overrides::delete).describe(
             "delete_override",
             "Delete an override",
             |it| it.scope_id().no_content(),
         ),
-        get(routes::STATS, Viewer, pools::stats).describe("get_stats", "Get the counters", |it| {
+        get(routes::STATS, Viewer, stats::get).describe("get_stats", "Get the counters", |it| {
             it.ok(&[of::<Statistics>])
         }),
-        delete(routes::STATS, Admin, pools::reset_stats).describe(
+        delete(routes::STATS, Admin, stats::reset).describe(
             "reset_stats",
             "Reset the counters",
             |it| it.no_content(),

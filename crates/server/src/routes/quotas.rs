@@ -7,13 +7,14 @@ use fermata_api::routes;
 use fermata_pool::format::QUOTAS;
 
 use super::route::{Route, delete, get, post};
-use crate::handlers::{backoffs, pools, take};
+use crate::handlers::pools::{backoffs, tenants};
+use crate::handlers::takes;
 use crate::middleware::auth::policy::Access::{Admin, Submitter, Viewer};
 use crate::openapi::schemas::{inline, of, page};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        post(routes::RATE_TAKE, Submitter, take::take)
+        post(routes::RATE_TAKE, Submitter, takes::rate::take)
             .unfiltered()
             .needs_format(QUOTAS)
             .describe("take_rate", "Take units from a rate bucket", |it| {
@@ -45,7 +46,7 @@ pub(super) fn routes() -> Vec<Route> {
             .describe("list_backoffs", "List active backoffs", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<BackoffView>])
             }),
-        get(routes::POOL_TENANTS, Viewer, pools::list_tenants)
+        get(routes::POOL_TENANTS, Viewer, tenants::list)
             .filtered()
             .needs_format(QUOTAS)
             .describe("list_tenants", "List a pool's waiting tenants", |it| {

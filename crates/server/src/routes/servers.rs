@@ -6,7 +6,7 @@ use fermata_api::servers::{LeaveRequest, PollResponse, ServerBody, ServerView, W
 use fermata_api::trace::PollTraces;
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::{poll, servers};
+use crate::handlers::workers::{poll, servers};
 use crate::middleware::auth::policy::Access::{Admin, Viewer, Worker};
 use crate::openapi::schemas::{inline, merged, of, page};
 

@@ -5,13 +5,13 @@ use fermata_api::usage::{UsageHistory, UsageQuery};
 use fermata_pool::format::USAGE_HISTORY;
 
 use super::route::{Route, get};
-use crate::handlers::usage;
+use crate::handlers::usage::history;
 use crate::middleware::auth::policy::Access::Viewer;
 use crate::openapi::schemas::{inline, of};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(routes::USAGE, Viewer, usage::get)
+        get(routes::USAGE, Viewer, history::get)
             .filtered()
             .needs_format(USAGE_HISTORY)
             .describe("get_usage", "Get the usage history of a pool", |it| {

@@ -4,7 +4,7 @@ use fermata_api::routes;
 use fermata_api::watches::{WatchRequest, WatchResponse};
 
 use super::route::{Route, post};
-use crate::handlers::watch;
+use crate::handlers::jobs::watch;
 use crate::middleware::auth::policy::Access::Viewer;
 use crate::openapi::schemas::of;
 

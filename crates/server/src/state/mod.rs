@@ -10,7 +10,7 @@ mod full_disks;
 pub(crate) mod metrics;
 pub(crate) mod notifications;
 pub(crate) mod polls;
-mod rejections;
+pub(crate) mod rejections;
 pub(crate) mod start_actions;
 pub(crate) mod take_leases;
 pub(crate) mod unread;

@@ -1,6 +1,6 @@
 //! Wakes long polls when an applied entry affects their job or server.
 //!
-//! A notification carries no data; the waiter reads the state again. Spurious wakeups are therefore
+//! A notification is only a hint; the waiter reads the state again. Spurious wakeups are therefore
 //! harmless, and after missed entries (a slow reader or a snapshot) all waiters are woken.
 //! Otherwise only the affected ones wake, so idle polls cost nothing.
 

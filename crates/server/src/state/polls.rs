@@ -1,5 +1,5 @@
 //! Tracks each worker's polls on the leader, to detect missing attempts and to avoid repeating
-//! updates. This state is not replicated. See `handlers::poll` for the protocol.
+//! updates. This state is not replicated. See `handlers::workers::poll` for the protocol.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Mutex, PoisonError};

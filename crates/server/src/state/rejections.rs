@@ -1,7 +1,5 @@
 //! Adds what the state knows to the pool's rejections.
 
-use std::mem;
-
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::outcome::Refusal;
 
@@ -12,6 +10,50 @@ use crate::state::AppState;
 /// Bounds the search for a similar quota name. It compares this many names from the start of the
 /// list, and as many with the same first character.
 const CANDIDATES_MAX: usize = 500;
+
+/// How many distinct unknown quota names of one batch get a suggestion.
+const SUGGESTIONS_MAX: usize = 4;
+
+/// Which unknown quotas of one request get a suggested name. Each suggestion costs a search.
+pub(crate) enum Suggestions {
+    /// The first few distinct names, wherever they occur. Has the problems built so far.
+    ForEachName(Vec<(Refusal, ProblemDetails)>),
+    /// Only the first occurrence of any name.
+    ForFirst,
+    Exhausted,
+}
+
+impl Suggestions {
+    /// Like [`AppState::rejection`], but without a suggestion once the searches are used up.
+    pub(crate) fn rejection(
+        &mut self,
+        app: &AppState,
+        refusal: Refusal,
+        visibility: &Visibility,
+    ) -> ProblemDetails {
+        if !matches!(refusal, Refusal::UnknownQuota { .. }) {
+            return app.refusal(refusal);
+        }
+        match self {
+            Self::ForEachName(known) => {
+                if let Some((_, problem)) = known.iter().find(|(it, _)| *it == refusal) {
+                    return problem.clone();
+                }
+                if known.len() == SUGGESTIONS_MAX {
+                    return app.refusal(refusal);
+                }
+                let problem = app.rejection(refusal.clone(), visibility);
+                known.push((refusal, problem.clone()));
+                problem
+            }
+            Self::ForFirst => {
+                *self = Self::Exhausted;
+                app.rejection(refusal, visibility)
+            }
+            Self::Exhausted => app.refusal(refusal),
+        }
+    }
+}
 
 impl AppState {
     /// Builds the error response. A full cluster is blamed on its disks if they are the cause.
@@ -34,21 +76,6 @@ impl AppState {
             problem.detail = format!("{}; did you mean \"{name}\"?", problem.detail);
         }
         problem
-    }
-
-    /// Like [`Self::rejection`] for the items of a batch, which get one search in total.
-    pub(crate) fn batch_rejections<'a>(
-        &'a self,
-        visibility: &'a Visibility,
-    ) -> impl FnMut(Refusal) -> ProblemDetails + 'a {
-        let mut has_searched = false;
-        move |refusal| {
-            let is_unknown = matches!(refusal, Refusal::UnknownQuota { .. });
-            match is_unknown && !mem::replace(&mut has_searched, true) {
-                true => self.rejection(refusal, visibility),
-                false => self.refusal(refusal),
-            }
-        }
     }
 
     pub(crate) fn unknown_quota(&self, name: &str, visibility: &Visibility) -> ProblemDetails {

@@ -24,7 +24,7 @@ pub(crate) fn is_leased(job: &Job) -> bool {
 
 impl AppState {
     /// The lease for a take that may wait, if the cluster's format has one.
-    pub(crate) fn take_lease(&self) -> Option<Attribute> {
+    pub(crate) fn lease_of_take(&self) -> Option<Attribute> {
         let features = self.replica.read(Pool::features);
         features.leases_takes().then_some(Attribute::Lease(LEASE_S))
     }

@@ -14,7 +14,7 @@ use super::history::Columns;
 use super::row::Row;
 use super::table::Table;
 use crate::convert::visibility::Visibility;
-use crate::convert::{quotas, to_api};
+use crate::convert::{costs, pools, to_api};
 
 const TENANTS_MAX: usize = 50;
 /// How far a shared pool's jobs are searched for those that the reader sees.
@@ -75,15 +75,10 @@ impl<'a> PoolEvent<'a> {
             let tenants = pool.tenants_by_backlog(id, None).take(JOBS_SEARCHED_MAX);
             let tenants = tenants.filter(|it| visibility.sees_tenant(it.tenant));
             let tenants =
-                tenants.map(|it| visibility.redact_tenant(pool, quotas::tenant(pool, id, &it)));
+                tenants.map(|it| visibility.redact_tenant(pool, pools::tenant(pool, id, &it)));
             Self {
                 id,
-                row: Row::named(
-                    pool,
-                    id,
-                    visibility,
-                    (at, &|at| replica.boundaries_after(at)),
-                ),
+                row: Row::named(pool, id, visibility, at, &|at| replica.boundaries_after(at)),
                 queue: queue.map(|view| job(pool, &view)).collect(),
                 running: running.map(|view| job(pool, &view)).collect(),
                 tenant_queues: tenants.take(TENANTS_MAX).collect(),
@@ -114,6 +109,6 @@ fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
         launched_at: to_api::time(job.launched_at),
         started_at: job.current().map(|attempt| to_api::time(attempt.at)),
         tenant: options.tenant.as_deref().map(str::to_owned),
-        cost: quotas::costs_by_window(&options.costs),
+        cost: costs::costs_by_window(&options.costs),
     }
 }

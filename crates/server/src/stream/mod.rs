@@ -4,6 +4,9 @@
 //! reconnects needs no cursor. One task, the publisher, reads the state for all streams and encodes
 //! each distinct topic once per [`Visibility`]. It sleeps while there are no streams.
 //!
+//! The five minutes of the live charts are in each node's memory (`history`). The dashboard reads
+//! longer ranges from the usage history.
+//!
 //! # Caveats
 //!
 //! - The state is read in short steps, so the rows of one event may reflect different log entries.

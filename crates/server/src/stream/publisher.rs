@@ -20,7 +20,7 @@ use super::starts::Starts;
 use super::table::Table;
 use super::topic::Topic;
 use crate::convert::visibility::Visibility;
-use crate::convert::{rates, to_api};
+use crate::convert::{pools, to_api};
 use crate::state::AppState;
 
 const TICK: Duration = Duration::from_millis(500);
@@ -160,7 +160,7 @@ impl<'a> Publisher<'a> {
             Topic::Jobs(selection) => {
                 encode("jobs", &jobs::read(replica, selection, visibility).await)
             }
-            Topic::Stats => encode("stats", &replica.read(rates::stats)),
+            Topic::Stats => encode("stats", &replica.read(pools::stats)),
         }
     }
 }

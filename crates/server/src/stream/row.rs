@@ -15,7 +15,7 @@ use fermata_pool::time::{Boundaries, Calendar, Instant};
 use serde::Serialize;
 
 use crate::convert::visibility::Visibility;
-use crate::convert::{rates, status, to_api};
+use crate::convert::{self, status, to_api};
 
 #[derive(Clone, Serialize)]
 pub(super) struct Row {
@@ -82,19 +82,19 @@ impl Row {
         state: &Pool,
         id: &str,
         visibility: &Visibility,
-        seen: (Instant, Calendar<'_>),
+        at: Instant,
+        calendar: Calendar<'_>,
     ) -> Option<Self> {
-        match state.scope_view(id, seen.0) {
-            Some(view) => Some(Self::new(state, view, visibility, seen.0)?.with_flow(state, seen)),
-            None => Some(Self::of_pool(
-                state,
-                status::failed_pool(state, id, seen.0)?,
-            )),
+        match state.scope_view(id, at) {
+            Some(view) => {
+                Some(Self::new(state, view, visibility, at)?.with_flow(state, at, calendar))
+            }
+            None => Some(Self::of_pool(state, status::failed_pool(state, id, at)?)),
         }
     }
 
-    pub(super) fn with_flow(mut self, state: &Pool, seen: (Instant, Calendar<'_>)) -> Self {
-        self.flow = status::flow(state, &self.id, seen);
+    pub(super) fn with_flow(mut self, state: &Pool, at: Instant, calendar: Calendar<'_>) -> Self {
+        self.flow = status::flow(state, &self.id, at, calendar);
         self
     }
 
@@ -108,7 +108,7 @@ impl Row {
         let name = view.pool.name;
         // Without a window, the conversion makes no forecast and never uses the calendar.
         let window = view.pool.window.take();
-        let pool = rates::pool(state, &view.pool, visibility, (at, &Boundaries::utc));
+        let pool = convert::pools::pool(state, &view.pool, visibility, at, &Boundaries::utc);
         let backoff_until = pool.backoff_until;
         let jobs = pool.running + pool.waiting + pool.delayed + pool.recent_failures;
         if jobs == 0 && window.is_none() && pool.r#override.is_none() && backoff_until.is_none() {
@@ -133,7 +133,7 @@ impl Row {
         row.backoff_key
             .take_if(|id| !visibility.sees_key(state, id));
         row.window = window.zip(usage).map(|(window, usage)| Window {
-            used: rates::used(&usage),
+            used: convert::pools::used(&usage),
             max: usage.max,
             window_s: window.settings.window_s,
             style: to_api::style(window.settings.style),

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use tokio::task::yield_now;
 
 use super::row::Row;
-use crate::convert::named_quotas::further_windows;
 use crate::convert::visibility::Visibility;
+use crate::convert::window_labels::further_windows;
 
 pub(super) const ROWS_MAX: usize = 50_000;
 const ROWS_PER_STEP: usize = 250;
@@ -101,7 +101,7 @@ impl Table {
                 let calendar = |at| replica.boundaries_after(at);
                 let rows = step
                     .iter()
-                    .filter_map(|id| Row::named(pool, id, visibility, (at, &calendar)));
+                    .filter_map(|id| Row::named(pool, id, visibility, at, &calendar));
                 table.rows.extend(rows);
             });
             yield_now().await;
@@ -152,7 +152,7 @@ impl Table {
                     // Half of the rows are left for pools that have jobs.
                     *budget = budget.checked_sub(1).filter(|it| *it >= ROWS_MAX / 2)?;
                     self.rows
-                        .extend(Row::named(pool, last, &Visibility::ALL, (at, &calendar)));
+                        .extend(Row::named(pool, last, &Visibility::ALL, at, &calendar));
                 }
             }
             Some(last.to_owned())
@@ -179,12 +179,12 @@ impl Table {
                 last = view.pool.name;
                 let row = Row::new(pool, view, &Visibility::ALL, at);
                 self.rows
-                    .extend(row.map(|it| it.with_flow(pool, (at, &calendar))));
+                    .extend(row.map(|it| it.with_flow(pool, at, &calendar)));
                 // Scanning `quota:` instead would visit the windows of every tenant.
                 for id in further_windows(pool, last) {
                     *budget = budget.saturating_sub(1);
                     self.rows
-                        .extend(Row::named(pool, &id, &Visibility::ALL, (at, &calendar)));
+                        .extend(Row::named(pool, &id, &Visibility::ALL, at, &calendar));
                 }
             }
             Some(last.to_owned())

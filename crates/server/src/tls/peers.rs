@@ -1,7 +1,7 @@
 //! The peer transport, with mutual TLS.
 //!
-//! The replica receives a connection only after its handshake, so it never decodes a frame from a
-//! rejected peer.
+//! The replica knows no TLS. It receives a connection only after its handshake, so it never decodes
+//! a frame from a rejected peer.
 
 use std::collections::VecDeque;
 use std::io;

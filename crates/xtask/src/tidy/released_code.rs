@@ -12,7 +12,7 @@ const MODULES: &[&str] = &["compat", "legacy"];
 const BOUNDARY: &[&str] = &[
     "crates/pool/src/engine/apply.rs",
     "crates/pool/src/engine/audit/mod.rs",
-    "crates/server/src/handlers/launch/single.rs",
+    "crates/server/src/handlers/jobs/launch/single.rs",
 ];
 
 /// A dependency with its own `legacy` module.

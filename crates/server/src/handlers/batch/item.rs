@@ -12,10 +12,10 @@ use http::Uri;
 use serde::de::DeserializeOwned;
 
 use super::permits::ParsedPermit;
-use crate::convert::{from_api, quotas};
-use crate::handlers::launch::single::{IdSource, SingleLaunch};
+use crate::convert::{from_api, takes};
+use crate::handlers::jobs::launch::single::{IdSource, SingleLaunch};
 use crate::handlers::operation::Operation;
-use crate::handlers::quota_use::QuotaRequest;
+use crate::handlers::takes::quota::QuotaRequest;
 use crate::idempotency::job_id::IdSeed;
 use crate::protocol::extract;
 use crate::protocol::principal::Principal;
@@ -146,7 +146,7 @@ impl Parser<'_> {
             }
             Kind::RateTake => {
                 let name = name()?;
-                Operation::TakeRate(quotas::take(parse(body.as_bytes())?, name.into())?)
+                Operation::TakeRate(takes::rate_take(parse(body.as_bytes())?, name.into())?)
             }
             Kind::Heartbeat => {
                 Operation::Heartbeat(job()?, optional::<HeartbeatRequest>(body)?.attempt)

@@ -3,6 +3,10 @@
 //! Items are authorized before they are applied, so one that depends on an earlier item must wait
 //! for it. The batch is therefore cut into *segments* of independent items, each with one proposal.
 //! Most batches are one segment.
+//!
+//! An HTTP request costs far more CPU than a decision does, so clients combine concurrent requests
+//! into a batch. A batch never waits for a job or take to start. The client adds what is queued to
+//! a watch (`jobs::watch`).
 
 mod item;
 mod output;
@@ -25,8 +29,8 @@ use tokio::time::Instant;
 pub(crate) use self::item::Authorize;
 use self::item::{Item, Parser};
 use self::output::Output;
-use super::launch::response::Form;
-use super::operation::{Operation, Runner};
+use crate::handlers::jobs::launch::response::Form;
+use crate::handlers::operation::{Operation, Runner};
 use crate::idempotency::job_id::IdSeed;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract;
@@ -56,9 +60,10 @@ pub(crate) async fn batch(
         let problem = ProblemDetails::new(ErrorCode::InvalidRequest, detail);
         return Err(problem.with_field(IDEMPOTENCY_KEY).into());
     }
-    let form = match extract::prefers_minimal(request.headers()) {
-        true => Form::Minimal,
-        false => Form::Full,
+    let form = if extract::prefers_minimal(request.headers()) {
+        Form::Minimal
+    } else {
+        Form::Full
     };
     let parser = Parser {
         app,

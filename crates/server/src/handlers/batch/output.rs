@@ -13,9 +13,9 @@ use serde::Serialize;
 use crate::convert::rejections::unknown_job;
 use crate::convert::summary;
 use crate::convert::visibility::Visibility;
-use crate::handlers::launch::response::{Form, mark_minimal};
+use crate::handlers::jobs::launch::response::{Form, mark_minimal};
 use crate::handlers::operation::Reply;
-use crate::handlers::quota_use::SharedUse;
+use crate::handlers::takes::quota::SharedUse;
 use crate::protocol::response::{ApiError, denial_body};
 use crate::state::AppState;
 
@@ -121,12 +121,12 @@ impl<'a> Output<'a> {
         let (app, ok) = (self.app, StatusCode::OK);
         let is_minimal = self.form == Form::Minimal;
         Ok(match reply {
-            Reply::Launched(outcome, has_joined) if is_minimal => {
-                let job = app.launch_summary((&outcome, has_joined), &self.visibility)?;
+            Reply::Launched(launched) if is_minimal => {
+                let job = app.launch_summary(&launched, &self.visibility)?;
                 self.write(StatusCode::CREATED, &job)
             }
-            Reply::Launched(outcome, has_joined) => {
-                let job = app.launched_job((&outcome, has_joined), &self.visibility)?;
+            Reply::Launched(launched) => {
+                let job = app.launched_job(&launched, &self.visibility)?;
                 self.write(StatusCode::CREATED, &job)
             }
             Reply::Job(id) => self.write_job(ok, &id)?,

@@ -3,7 +3,7 @@
 use fermata_pool::attribute::Attribute;
 use fermata_pool::trace::TraceContext;
 
-use crate::handlers::launch::single::SingleLaunch;
+use crate::handlers::jobs::launch::single::SingleLaunch;
 
 pub(super) struct ParsedPermit<'a> {
     /// The body before and after the id.

@@ -1,4 +1,7 @@
 //! Finds the route of a request, and the role that it needs.
+//!
+//! Each route declares its role, and a request for anything else is denied. The same lookup finds
+//! the handler.
 
 use std::ops::Range;
 

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::{credentials, token};
 use crate::config::OverTls;
 use crate::convert::{keys, to_api};
-use crate::handlers::keys::no_store;
+use crate::handlers::access::keys::no_store;
 use crate::middleware::load_shedding::drain_later;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json};

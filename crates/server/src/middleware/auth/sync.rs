@@ -2,6 +2,9 @@
 //!
 //! A sync gets a read index from a leader with a quorum, and waits until it is applied here.
 //! Heartbeats would not do: a follower still gets them when it is partitioned with its leader.
+//!
+//! Requests are checked against the local copy. Syncing it in the background bounds how long a
+//! partitioned node accepts a revoked key.
 
 use std::time::Duration;
 

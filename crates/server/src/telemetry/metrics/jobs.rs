@@ -8,7 +8,7 @@ use fermata_replica::Replica;
 
 use super::scrape::Scrape;
 use super::seconds;
-use crate::convert::rates::refunds;
+use crate::convert::pools::refunds;
 
 pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
     let (counts, oldest) = replica.read(|pool| (pool.job_counts(), pool.oldest_queued_at()));

@@ -8,8 +8,8 @@ use fermata_replica::Replica;
 
 use super::scrape::Scrape;
 use super::usage;
-use crate::convert::named_quotas::further_windows;
-use crate::convert::rates;
+use crate::convert::pools;
+use crate::convert::window_labels::further_windows;
 
 /// A value is `None` where it does not apply, such as the queue of a bucket.
 struct Usage {
@@ -30,7 +30,7 @@ impl Usage {
             running: pool.map(|pool| pool.running.into()),
             queued: pool.map(|pool| pool.waiting as f64),
             concurrency_limit: pool.and_then(|pool| pool.amount).map(f64::from),
-            rate_used: window.map(|window| rates::used(window) as f64),
+            rate_used: window.map(|window| pools::used(window) as f64),
             rate_limit: window.map(|window| window.max as f64),
         }
     }

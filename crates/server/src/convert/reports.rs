@@ -1,0 +1,61 @@
+//! Converts what an executor reports when a job ends: its costs, a throttle, and a vendor's
+//! readings.
+
+use std::collections::BTreeMap;
+
+use fermata_api::problem::ProblemDetails;
+use fermata_api::quotas::Throttled;
+use fermata_api::vendor;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::format::Features;
+use fermata_pool::id::check_key;
+use fermata_pool::named_quota::{VendorReading, VendorRefusal};
+use fermata_pool::quota::{Report, Throttle};
+
+use super::costs::costs;
+use super::from_api::invalid;
+
+/// Builds a report without validating its window ids. A vendor can ask for any backoff, so a long
+/// one is shortened to what the format allows.
+pub(crate) fn report(
+    cost: BTreeMap<String, u64>,
+    throttled: Option<Throttled>,
+    features: Features,
+) -> Report {
+    Report {
+        costs: costs(cost),
+        throttle: throttled.map(|it| Throttle {
+            retry_after_s: it.retry_after_s.min(features.backoff_s_max()),
+            window: it.window.map(Into::into),
+        }),
+    }
+}
+
+pub(crate) fn tenant_only(throttled: Option<&Throttled>) -> Option<Attribute> {
+    throttled?.tenant.then_some(Attribute::TenantOnly)
+}
+
+pub(crate) fn vendor(given: Vec<vendor::VendorReading>) -> Option<Attribute> {
+    let readings = Vec::from_iter(given.into_iter().map(|given| {
+        let mut reading = VendorReading::default();
+        (reading.unit, reading.limit, reading.remaining) =
+            (given.unit.into(), given.limit, given.remaining);
+        (reading.reset_ms, reading.per_seconds) = (given.reset_ms, given.per_seconds);
+        reading
+    }));
+    (!readings.is_empty()).then_some(Attribute::Vendor(readings))
+}
+
+pub(crate) fn refused(given: &vendor::VendorRefusal) -> Attribute {
+    let mut refusal = VendorRefusal::default();
+    (refusal.is_repeat, refusal.retry_after_s) = (given.repeat, given.retry_after_s);
+    Attribute::Refused(refusal)
+}
+
+pub(crate) fn usage_id(given: Option<String>) -> Result<Option<Attribute>, ProblemDetails> {
+    given
+        .iter()
+        .try_for_each(|id| check_key("usage_id", id))
+        .map_err(invalid)?;
+    Ok(given.map(|id| Attribute::UsageId(id.into())))
+}

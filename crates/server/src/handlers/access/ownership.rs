@@ -1,0 +1,284 @@
+//! Applies a key's bindings and ownership to jobs and servers (S58, S59).
+
+use std::sync::Arc;
+
+use fermata_api::auth::Denial;
+use fermata_pool::Pool;
+use fermata_pool::access::{ApiKey, Role};
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Command, Executor, Holder, ServerDefinition};
+use fermata_pool::job::State;
+use fermata_pool::named_quota::QuotaUse;
+use fermata_pool::outcome::Refusal;
+use fermata_pool::quota::Report;
+
+use crate::convert::rejections::{self, unknown_job};
+use crate::protocol::deadline::Deadline;
+use crate::protocol::principal::Principal;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+
+/// What a request does to a server.
+#[derive(Clone, Copy)]
+pub(crate) enum ServerAction<'a> {
+    Use,
+    Poll,
+    Define(&'a ServerDefinition),
+    Delete,
+}
+
+/// One quorum confirmation for all checks of a request, made when the first of them needs it.
+pub(crate) struct Confirmation {
+    deadline: Deadline,
+    result: Option<Result<(), ApiError>>,
+}
+
+impl Confirmation {
+    pub(crate) fn new(deadline: Deadline) -> Self {
+        let result = None;
+        Self { deadline, result }
+    }
+
+    pub(in crate::handlers) async fn wait(&mut self, app: &AppState) -> Result<(), ApiError> {
+        if let Some(result) = &self.result {
+            return result.clone();
+        }
+        let result = Box::pin(app.confirm(self.deadline)).await;
+        self.result.insert(result).clone()
+    }
+}
+
+impl AppState {
+    /// The id of the sender's key, unless the format cannot store owners.
+    pub(crate) fn owning_key(&self, principal: &Principal) -> Option<Arc<str>> {
+        let key = principal.key.as_ref()?;
+        let is_stored = principal.replicated_key().is_some()
+            || self.replica.read(Pool::features).has_api_keys();
+        is_stored.then(|| Arc::clone(&key.id))
+    }
+
+    /// Names the sender of a backoff, throttle or server, if the format stores it.
+    pub(crate) fn sender_attribute(&self, principal: &Principal) -> Option<Attribute> {
+        let key = principal.key.as_ref()?;
+        let is_stored = self.replica.read(Pool::features).isolates_keys();
+        is_stored.then(|| Attribute::Key(Arc::clone(&key.id)))
+    }
+
+    /// Names the sender of a report if `apply` may limit it: a throttle, or the costs of a restricted
+    /// key (S106, S118).
+    pub(crate) fn reporter_attribute(
+        &self,
+        principal: &Principal,
+        report: &Report,
+    ) -> Option<Attribute> {
+        let has_limited_costs = !report.costs.is_empty() && principal.restrictions.is_some();
+        (report.throttle.is_some() || has_limited_costs)
+            .then(|| self.sender_attribute(principal))?
+    }
+
+    /// Clients do not retry a denial, so a quorum confirms the state before one is returned.
+    pub(in crate::handlers) async fn authorize(
+        &self,
+        principal: &Principal,
+        confirmation: &mut Confirmation,
+        check: impl Fn(&Pool, &ApiKey) -> Result<(), ApiError>,
+    ) -> Result<(), ApiError> {
+        let Some(key) = principal.restricted_key() else {
+            return Ok(());
+        };
+        if self.replica.read(|pool| check(pool, key)).is_ok() {
+            return Ok(());
+        }
+        confirmation.wait(self).await?;
+        self.replica.read(|pool| check(pool, key))
+    }
+
+    /// Checks that the sender may take from a quota or charge it, and repeats only its own request.
+    pub(crate) async fn authorize_use(
+        &self,
+        principal: &Principal,
+        confirmation: &mut Confirmation,
+        request: &QuotaUse,
+    ) -> Result<(), ApiError> {
+        let check = |pool: &Pool, key: &ApiKey| {
+            let (tenant, priority) = (request.tenant.as_deref(), request.priority);
+            key.authorize_quota(&request.quota)
+                .and_then(|()| principal.restrictions().authorize_work(tenant, priority))
+                .and_then(|()| pool.authorize_costs(key, &request.costs))
+                .map_err(|fault| ApiError::forbidden_field(key, fault))?;
+            let held = request
+                .id
+                .as_deref()
+                .filter(|id| pool.holder_of_id(id).is_some());
+            let earlier = held.and_then(|id| pool.job(id));
+            earlier.map_or(Ok(()), |it| {
+                require(
+                    pool.owns_job(key, it.number),
+                    key,
+                    "does not own job",
+                    &it.job.id,
+                )
+            })
+        };
+        self.authorize(principal, confirmation, check).await
+    }
+
+    /// Checks that the sender may cancel or rerun a job.
+    pub(crate) async fn authorize_cancel(
+        &self,
+        principal: &Principal,
+        confirmation: &mut Confirmation,
+        job: &str,
+    ) -> Result<(), ApiError> {
+        let visibility = &principal.visibility();
+        let check = |pool: &Pool, key: &ApiKey| {
+            let view = pool.job(job).filter(|it| visibility.sees_job(pool, it));
+            let view = view.ok_or_else(|| unknown_job(job))?;
+            require(
+                pool.owns_job(key, view.number),
+                key,
+                "does not own job",
+                job,
+            )
+        };
+        self.authorize(principal, confirmation, check).await
+    }
+
+    /// Checks that the sender may confirm, renew or complete an attempt.
+    pub(crate) async fn authorize_attempt(
+        &self,
+        principal: &Principal,
+        confirmation: &mut Confirmation,
+        job: &str,
+        attempt: Option<u32>,
+    ) -> Result<(), ApiError> {
+        let visibility = &principal.visibility();
+        let check = |pool: &Pool, key: &ApiKey| {
+            let view = pool.job(job).filter(|it| visibility.sees_job(pool, it));
+            let view = view.ok_or_else(|| unknown_job(job))?;
+            let is_current = attempt.is_none_or(|attempt| attempt == view.job.attempt);
+            let is_executor = match (view.terms.executor, view.server) {
+                (Executor::Caller, _) => pool.owns_job(key, view.number),
+                _ if key.role != Role::Worker => false,
+                (_, Some(server)) if is_current => pool.authorize_server(key, server).is_ok(),
+                // Reports about an ended job change nothing.
+                _ if matches!(view.job.state, State::Ended(_)) => true,
+                // That attempt could start on another server before this command is applied.
+                _ => return Err(rejections::refusal(Refusal::StaleAttempt).into()),
+            };
+            require(is_executor, key, "is not the executor of job", job)
+        };
+        let checked = self.authorize(principal, confirmation, check).await;
+        checked.map_err(|error| self.with_job(job, visibility, error))
+    }
+
+    pub(crate) async fn authorize_server(
+        &self,
+        principal: &Principal,
+        deadline: Deadline,
+        server: &str,
+        action: ServerAction<'_>,
+    ) -> Result<(), ApiError> {
+        let visibility = principal.visibility();
+        let check = |pool: &Pool, key: &ApiKey| {
+            if !visibility.sees_server(pool, server) {
+                reject_hidden_server(pool, key, server, action)?;
+            }
+            pool.authorize_server(key, server)
+                .and_then(|()| match action {
+                    ServerAction::Poll => pool.authorize_membership(key, server),
+                    ServerAction::Define(definition) => pool.authorize_definition(key, definition),
+                    ServerAction::Use | ServerAction::Delete => Ok(()),
+                })
+                .map_err(|fault| ApiError::forbidden_field(key, fault))?;
+            let Some(stored) = pool.server(server) else {
+                return Ok(());
+            };
+            // A worker must not undo an operator's decision, also not by registering anew.
+            let is_enabled = stored.definition.enabled;
+            match action {
+                ServerAction::Use | ServerAction::Poll => Ok(()),
+                ServerAction::Define(new) => require(
+                    is_enabled || !new.enabled,
+                    key,
+                    "cannot enable server",
+                    server,
+                ),
+                ServerAction::Delete => {
+                    let is_own =
+                        key.server.is_some() || pool.server_owner(server) == Some(&key.owner);
+                    require(is_own, key, "does not own server", server)?;
+                    let cause = "cannot delete the groups that an admin gave server";
+                    require(pool.admin_groups(server).is_none(), key, cause, server)?;
+                    require(is_enabled, key, "cannot delete disabled server", server)
+                }
+            }
+        };
+        self.authorize(principal, &mut Confirmation::new(deadline), check)
+            .await
+    }
+
+    /// Authorizes a poll, and makes the sender the server's owner if it is not yet.
+    pub(crate) async fn claim_server(
+        &self,
+        principal: &Principal,
+        deadline: Deadline,
+        worker: &Holder,
+    ) -> Result<(), ApiError> {
+        let Some(key) = &principal.key else {
+            return Ok(());
+        };
+        let server = &worker.server;
+        self.authorize_server(principal, deadline, server, ServerAction::Poll)
+            .await?;
+        let must_claim = self.replica.read(|pool| {
+            // A late poll of a replaced worker must not take the server back.
+            let is_superseded = pool
+                .server(server)
+                .is_some_and(|it| it.superseded.contains(&worker.incarnation));
+            pool.features().has_api_keys()
+                && !is_superseded
+                && pool.server_owner(server) != Some(&key.owner)
+        });
+        if must_claim {
+            let command = Command::ClaimServer {
+                server: server.clone(),
+                key: Arc::clone(&key.id),
+            };
+            Box::pin(self.propose(deadline, command)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// A server that the key does not see is absent, except that its id is taken (S113).
+fn reject_hidden_server(
+    pool: &Pool,
+    key: &ApiKey,
+    server: &str,
+    action: ServerAction<'_>,
+) -> Result<(), ApiError> {
+    match action {
+        ServerAction::Use | ServerAction::Poll | ServerAction::Delete => {
+            Err(crate::handlers::workers::servers::unknown(server).into())
+        }
+        ServerAction::Define(_) => {
+            let is_other = key.server.as_deref().is_some_and(|it| it != server);
+            // The binding's own error does not tell whether the server exists.
+            require(
+                is_other || pool.server(server).is_none(),
+                key,
+                "does not own server",
+                server,
+            )
+        }
+    }
+}
+
+fn require(is_allowed: bool, key: &ApiKey, cause: &str, id: &str) -> Result<(), ApiError> {
+    if is_allowed {
+        return Ok(());
+    }
+    let detail = format!("API key \"{}\" {cause} \"{id}\"", key.id);
+    Err(ApiError::denied(Denial::Forbidden, detail))
+}

@@ -1,0 +1,393 @@
+//! Confirmation, heartbeat, completion and cancellation of a job.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
+use fermata_api::jobs::{
+    AttemptAnswer, CancelOptions, CompletionReport, HeartbeatRequest, JobState, StartedRequest,
+};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::query::CallQuery;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Claim, Command, Executor};
+use fermata_pool::format::{QUOTA_OPTIONS, QUOTAS};
+use fermata_pool::limits::InvalidField;
+use fermata_pool::outcome::{Outcome, Refusal};
+use fermata_pool::query::JobView;
+use fermata_pool::{Pool, job};
+use fermata_replica::Leadership;
+use http::StatusCode;
+use tokio::time::timeout_at;
+
+use crate::convert::from_api::invalid;
+use crate::convert::rejections::{self, unknown_job};
+use crate::convert::reports;
+use crate::convert::to_api::{self, Detail};
+use crate::convert::visibility::Visibility;
+use crate::handlers::access::ownership::Confirmation;
+use crate::handlers::operation::{Operation, Pending, Reply, Runner, Step};
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{Id, Json, OptionalJson, Query};
+use crate::protocol::principal::Principal;
+use crate::protocol::response::{ApiError, json};
+use crate::state::AppState;
+use crate::state::capacity::RequestSlot;
+
+pub(crate) async fn cancel(
+    State(app): State<AppState>,
+    principal: Principal,
+    Extension(deadline): Extension<Deadline>,
+    Id(job): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    OptionalJson(options): OptionalJson<CancelOptions>,
+) -> Result<Response, ApiError> {
+    app.run_alone(&principal, deadline, Operation::Cancel(job, options))
+        .await
+}
+
+pub(crate) async fn started(
+    State(app): State<AppState>,
+    principal: Principal,
+    Extension(deadline): Extension<Deadline>,
+    Extension(slot): Extension<Arc<RequestSlot>>,
+    Id(job): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(StartedRequest { attempt }): Json<StartedRequest>,
+) -> Result<Response, ApiError> {
+    let visibility = &principal.visibility();
+    let confirmation = &mut Confirmation::new(deadline);
+    app.authorize_attempt(&principal, confirmation, &job, Some(attempt))
+        .await?;
+    let command = Command::Started {
+        job: job.clone(),
+        attempt,
+        from: None,
+    };
+    let confirmed = async {
+        app.wait_until_confirmable(deadline, &slot, &job, attempt, visibility)
+            .await?;
+        app.replica.caller_came(&job);
+        app.propose_for_job(deadline, &job, visibility, command)
+            .await
+    };
+    let confirmed = confirmed.await;
+    confirmed.map_err(|error| with_attempt_detail(error, attempt))?;
+    let answer = app
+        .replica
+        .read(|pool| pool.job(&job).as_ref().map(attempt_status));
+    let answer = answer.ok_or_else(|| unknown_job(&job))?;
+    Ok(json(StatusCode::OK, &answer))
+}
+
+pub(crate) async fn completed(
+    State(app): State<AppState>,
+    principal: Principal,
+    Extension(deadline): Extension<Deadline>,
+    Id(job): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(body): Json<CompletionReport>,
+) -> Result<Response, ApiError> {
+    app.run_alone(&principal, deadline, Operation::Complete(job, body))
+        .await
+}
+
+pub(crate) async fn heartbeat(
+    State(app): State<AppState>,
+    principal: Principal,
+    Extension(deadline): Extension<Deadline>,
+    Id(job): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    OptionalJson(body): OptionalJson<HeartbeatRequest>,
+) -> Result<Response, ApiError> {
+    let operation = Operation::Heartbeat(job, body.attempt);
+    app.run_alone(&principal, deadline, operation).await
+}
+
+/// An authorized heartbeat.
+pub(in crate::handlers) struct Heartbeat {
+    job: Box<str>,
+    attempt: Option<u32>,
+    /// A server's job has no lease of its own; the worker's polls keep it alive.
+    runs_on_server: bool,
+}
+
+impl Runner<'_> {
+    pub(in crate::handlers) async fn prepare_cancel(
+        &mut self,
+        job: Box<str>,
+        options: CancelOptions,
+    ) -> Result<Step, ApiError> {
+        if let Some(key) = self.principal.restricted_key().filter(|_| options.force) {
+            // An owner could otherwise exceed `max` on the workers.
+            let fault = InvalidField::new("force", "`force`", "no `force` without the admin role");
+            return Err(ApiError::forbidden_field(key, fault));
+        }
+        self.app
+            .authorize_cancel(self.principal, &mut self.confirmation, &job)
+            .await?;
+        let force = options.force.then_some(Attribute::Force);
+        let command = Command::Cancel { job: job.clone() }.with(Vec::from_iter(force));
+        Ok(Step::Propose(command, Pending::End(job, None)))
+    }
+
+    pub(in crate::handlers) async fn prepare_completion(
+        &mut self,
+        job: Box<str>,
+        body: CompletionReport,
+    ) -> Result<Step, ApiError> {
+        let (app, principal, attempt) = (self.app, self.principal, body.attempt);
+        app.authorize_attempt(principal, &mut self.confirmation, &job, Some(attempt))
+            .await?;
+        let description = description("description", body.description)?;
+        let (tenant_only, vendor) = (
+            reports::tenant_only(body.throttled.as_ref()),
+            reports::vendor(body.vendor),
+        );
+        if tenant_only.is_some() || vendor.is_some() {
+            self.require_format(QUOTA_OPTIONS).await?;
+        }
+        let report = reports::report(body.cost, body.throttled, app.replica.read(Pool::features));
+        if !report.is_empty() {
+            report.check().map_err(invalid)?;
+            self.require_format(QUOTAS).await?;
+            let checked = app.replica.read(|pool| pool.check_report(&job, &report));
+            checked.map_err(invalid)?;
+        }
+        let command = Command::Completed {
+            job: job.clone(),
+            attempt,
+            code: body.code,
+            description,
+            from: None,
+        };
+        let refused = body.refused.as_ref().map(reports::refused);
+        let may_slow = vendor.is_some() || refused.is_some();
+        let sender = app
+            .reporter_attribute(principal, &report)
+            .or_else(|| may_slow.then(|| app.sender_attribute(principal))?);
+        let mut attributes = report.into_attributes();
+        let usage_id = reports::usage_id(body.usage_id)?;
+        attributes.extend(
+            [sender, tenant_only, vendor, refused, usage_id]
+                .into_iter()
+                .flatten(),
+        );
+        let command = command.with(attributes);
+        Ok(Step::Propose(command, Pending::End(job, Some(attempt))))
+    }
+
+    /// A rejection includes the job, which saves the executor a request.
+    pub(in crate::handlers) fn finish_end(
+        &self,
+        job: Box<str>,
+        attempt: Option<u32>,
+        outcome: Outcome,
+    ) -> Result<Step, ApiError> {
+        let Outcome::Refused(refusal) = outcome else {
+            return Ok(Step::Done(Reply::Job(job)));
+        };
+        let error = rejections::refusal(refusal).into();
+        let error = self.app.with_job(&job, &self.visibility, error);
+        Err(match attempt {
+            Some(attempt) => with_attempt_detail(error, attempt),
+            None => error,
+        })
+    }
+
+    pub(in crate::handlers) async fn prepare_heartbeat(
+        &mut self,
+        job: Box<str>,
+        attempt: Option<u32>,
+    ) -> Result<Step, ApiError> {
+        self.app
+            .authorize_attempt(self.principal, &mut self.confirmation, &job, attempt)
+            .await?;
+        // An unknown job may just mean that this node is a deposed leader, which the renewal detects.
+        let executor = |pool: &Pool| Some(pool.job(&job)?.terms.executor);
+        let runs_on_server = self.app.replica.read(executor) == Some(Executor::Server);
+        Ok(Step::Renew(Heartbeat {
+            job,
+            attempt,
+            runs_on_server,
+        }))
+    }
+
+    pub(in crate::handlers) fn finish_heartbeat(
+        &self,
+        heartbeat: &Heartbeat,
+    ) -> Result<Step, ApiError> {
+        self.app.replica.read(|pool| {
+            let view = pool.job(&heartbeat.job);
+            let view = view.ok_or_else(|| unknown_job(&heartbeat.job))?;
+            let answer = attempt_status(&view);
+            match heartbeat_rejection(&view.job.id, answer, heartbeat.attempt) {
+                None => Ok(Step::Done(Reply::Attempt(answer))),
+                Some(mut problem) => {
+                    let job = to_api::job(pool, &view, Detail::Full(&self.visibility));
+                    problem.job = Some(Box::new(job));
+                    Err(problem.into())
+                }
+            }
+        })
+    }
+}
+
+/// Checks that the sender still owns the attempt, by the same rules as a confirmation (S14).
+fn heartbeat_rejection(id: &str, now: AttemptAnswer, given: Option<u32>) -> Option<ProblemDetails> {
+    let is_other = given.is_some_and(|given| given != now.attempt);
+    if now.state.is_final() && !is_other {
+        let detail = format!("job \"{id}\" has ended");
+        return Some(ProblemDetails::new(ErrorCode::Final, detail));
+    }
+    let is_running = matches!(now.state, JobState::Starting | JobState::Active);
+    let given = given.filter(|_| is_other || !is_running)?;
+    Some(stale(now.attempt, given))
+}
+
+fn stale(now: u32, given: u32) -> ProblemDetails {
+    let detail = if now == given {
+        format!("attempt {given} has ended, and the job may start again")
+    } else {
+        format!("got attempt {given}, but the current attempt is {now}")
+    };
+    ProblemDetails::new(ErrorCode::StaleAttempt, detail).with_field("attempt")
+}
+
+/// Adds the requested and the current attempt number to a `stale_attempt` error.
+fn with_attempt_detail(mut error: ApiError, given: u32) -> ApiError {
+    if error.problem.code == ErrorCode::StaleAttempt
+        && let Some(view) = error.problem.job.take()
+    {
+        error.problem = stale(view.attempt, given).into();
+        error.problem.job = Some(view);
+    }
+    error
+}
+
+/// Why a confirmation cannot be proposed yet.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum NotReady {
+    /// The start action has not finished.
+    Pending,
+    /// The attempt has not started on this node. The confirmation's own log entry could start it,
+    /// which would skip its start action.
+    NotStarted(Refusal),
+}
+
+impl AppState {
+    /// Returns a result for each heartbeat. All share one quorum confirmation.
+    pub(in crate::handlers) async fn renew_leases(
+        &self,
+        deadline: Deadline,
+        heartbeats: &[Heartbeat],
+    ) -> Vec<Result<(), ApiError>> {
+        let of_callers = heartbeats.iter().filter(|it| !it.runs_on_server);
+        let jobs = Vec::from_iter(of_callers.map(|it| &*it.job));
+        let mut heard = match timeout_at(deadline.at, self.replica.callers_heard(&jobs)).await {
+            Ok(Ok(heard)) => heard.into_iter(),
+            Ok(Err(error)) => return vec![Err(error.into()); heartbeats.len()],
+            Err(_) => return vec![Err(ApiError::quorum_timeout()); heartbeats.len()],
+        };
+        let result = |it: &Heartbeat| match (!it.runs_on_server).then(|| heard.next()).flatten() {
+            // The job's state reports these, as for a server's job.
+            None | Some(Ok(()) | Err(Refusal::Final | Refusal::UnknownJob)) => Ok(()),
+            Some(Err(refusal)) => Err(rejections::refusal(refusal).into()),
+        };
+        heartbeats.iter().map(result).collect()
+    }
+
+    /// Returns `None` if the confirmation can be proposed in this term.
+    pub(crate) fn not_ready(
+        &self,
+        pool: &Pool,
+        claim: Claim,
+        job: &str,
+        attempt: u32,
+    ) -> Option<NotReady> {
+        let Some(view) = pool.job(job) else {
+            return Some(NotReady::NotStarted(Refusal::UnknownJob));
+        };
+        match view.job.attempt.cmp(&attempt) {
+            Ordering::Less => Some(NotReady::NotStarted(Refusal::StaleAttempt)),
+            Ordering::Equal if self.start_actions.is_pending(claim, &view) => {
+                Some(NotReady::Pending)
+            }
+            Ordering::Equal | Ordering::Greater => None,
+        }
+    }
+
+    /// Checks with a quorum that the attempt has started, then waits for its start action, if any.
+    async fn wait_until_confirmable(
+        &self,
+        deadline: Deadline,
+        slot: &RequestSlot,
+        job: &str,
+        attempt: u32,
+        visibility: &Visibility,
+    ) -> Result<(), ApiError> {
+        let not_ready = || {
+            let Leadership::Leader { claim } = *self.replica.leadership().borrow() else {
+                return None;
+            };
+            self.replica
+                .read(|pool| self.not_ready(pool, claim, job, attempt))
+        };
+        if let Some(NotReady::NotStarted(_)) = not_ready() {
+            // This node may not have applied the start yet.
+            self.confirm(deadline).await?;
+        }
+        match not_ready() {
+            None => return Ok(()),
+            Some(NotReady::NotStarted(refusal)) => {
+                return Err(self.with_job(job, visibility, rejections::refusal(refusal).into()));
+            }
+            Some(NotReady::Pending) => {}
+        }
+        slot.hold()?;
+        let listener = self.notifications.jobs.listen(job);
+        loop {
+            let notified = listener.next();
+            if not_ready().is_none() {
+                return Ok(());
+            }
+            if timeout_at(deadline.at, notified).await.is_err() {
+                let detail = "the start action has not finished; retry the confirmation";
+                return Err(ProblemDetails::new(ErrorCode::StartActionPending, detail).into());
+            }
+        }
+    }
+}
+
+/// Checks the length of a description (S11).
+pub(crate) fn description(field: &str, given: Option<String>) -> Result<Box<str>, ProblemDetails> {
+    let text = given.unwrap_or_default();
+    if text.len() > DESCRIPTION_BYTES_MAX {
+        let detail = format!(
+            "invalid {field}: got {} bytes, expected at most {DESCRIPTION_BYTES_MAX}",
+            text.len()
+        );
+        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field));
+    }
+    Ok(text.into())
+}
+
+fn attempt_status(view: &JobView<'_>) -> AttemptAnswer {
+    let job = view.job;
+    AttemptAnswer {
+        state: to_api::state(&job.state),
+        attempt: job.attempt,
+        lease_s: match view.terms.executor {
+            Executor::Caller => job.lease.as_deref().map(|lease| lease.lease_s.into()),
+            Executor::Server => None,
+        },
+        cancel: match &job.state {
+            job::State::Delayed { .. } | job::State::Queued => false,
+            job::State::Starting(attempt) | job::State::Active(attempt) => attempt.stop.is_some(),
+            job::State::Ended(_) => true,
+        },
+    }
+}

@@ -1,0 +1,75 @@
+//! Renews the lease of a repeated launch with `confirm` (S41, S87).
+//!
+//! The response to such a launch may be the permit, and its holder counts the lease from when it
+//! sent the request. A first launch starts the lease after that time. A repeat must renew it, or the
+//! leader would count from the first one and could free the slot while the holder still runs.
+
+use fermata_pool::attribute::Attribute;
+use fermata_pool::outcome::{JobOutcome, Refusal};
+use tokio::time::timeout_at;
+
+use crate::handlers::operation::{Launched, Reply, Runner};
+use crate::protocol::deadline::Deadline;
+use crate::protocol::response::ApiError;
+use crate::state::AppState;
+
+impl Runner<'_> {
+    /// A launch whose lease cannot be renewed becomes an unknown outcome.
+    pub(in crate::handlers) async fn renew_repeated_launches(
+        &self,
+        replies: &mut [Result<Reply, ApiError>],
+    ) {
+        let (mut places, mut outcomes) = (Vec::new(), Vec::new());
+        for (place, reply) in replies.iter_mut().enumerate() {
+            if let Ok(Reply::Launched(Launched { outcome, .. })) = reply
+                && self.app.needs_renewal(outcome)
+            {
+                places.push(place);
+                outcomes.push(outcome);
+            }
+        }
+        if places.is_empty() {
+            return;
+        }
+        let renewed = Box::pin(self.app.renew_repeated(self.deadline, outcomes)).await;
+        for (place, is_renewed) in places.into_iter().zip(renewed) {
+            if !is_renewed {
+                replies[place] = Err(ApiError::unknown());
+            }
+        }
+    }
+}
+
+impl AppState {
+    fn needs_renewal(&self, outcome: &JobOutcome) -> bool {
+        outcome.repeated
+            && !outcome.standing.is_final()
+            && self.replica.read(|pool| {
+                // The renewal reports a job that is gone.
+                let job = pool.job(&outcome.job);
+                job.is_none_or(|it| pool.job_attributes(it.number).contains(&Attribute::Confirm))
+            })
+    }
+
+    /// Renews each lease, or updates the outcome if its job has ended meanwhile. Returns false for
+    /// those whose outcome is unknown. That is never `no_leader`, because a launch was applied.
+    async fn renew_repeated(
+        &self,
+        deadline: Deadline,
+        outcomes: Vec<&mut JobOutcome>,
+    ) -> Vec<bool> {
+        let jobs = Vec::from_iter(outcomes.iter().map(|it| &*it.job));
+        let Ok(Ok(heard)) = timeout_at(deadline.at, self.replica.callers_heard(&jobs)).await else {
+            return vec![false; outcomes.len()];
+        };
+        let finish = |(outcome, heard): (&mut JobOutcome, Result<(), Refusal>)| match heard {
+            Ok(()) => true,
+            Err(Refusal::Final) => {
+                let standing = self.replica.read(|pool| pool.standing(&outcome.job));
+                standing.map(|it| outcome.standing = it).is_some()
+            }
+            Err(_) => false,
+        };
+        outcomes.into_iter().zip(heard).map(finish).collect()
+    }
+}

@@ -1,0 +1,310 @@
+//! Builds the responses to launches, in full or minimal form.
+
+use std::cell::Cell;
+
+use axum::response::Response;
+use fermata_api::batch::JobSummary;
+use fermata_api::headers::{PREFERENCE_APPLIED, RETURN_MINIMAL};
+use fermata_api::jobs::{
+    AbortReason, BatchResponse, BatchResult, Job, MinimalBatchResponse, MinimalJob,
+};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_pool::Pool;
+use fermata_pool::outcome::{JobOutcome, JobStatus};
+use http::{HeaderValue, StatusCode};
+use serde::{Serialize, Serializer};
+
+use super::list::in_batch;
+use crate::convert::visibility::Visibility;
+use crate::convert::{names, pools, reasons, summary, to_api};
+use crate::handlers::full_queue::{self, Cause};
+use crate::handlers::operation::Launched;
+use crate::handlers::rate_headers::{self, Rate};
+use crate::protocol::response::{self, json, large_json};
+use crate::state::AppState;
+
+/// Fits a job with a few limits, without its parameters.
+const RESULT_BYTES_TYPICAL: usize = 640;
+
+/// The JSON form of [`BatchResponse`]. Each result is written as soon as it is built, while its
+/// memory is still in the cache and can be reused for the next.
+#[derive(Serialize)]
+#[serde(bound = "I: Iterator<Item = BatchResult>")]
+struct LazyBatchResponse<I> {
+    #[serde(serialize_with = "drain")]
+    results: Cell<Option<I>>,
+}
+
+fn drain<S: Serializer>(
+    results: &Cell<Option<impl Iterator<Item = BatchResult>>>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(results.take().into_iter().flatten())
+}
+
+/// How much a response says about each job. A problem always has the full job.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Form {
+    Full,
+    /// Only the id and state, taken from the result of applying the launch.
+    Minimal,
+}
+
+pub(crate) fn mark_minimal(mut response: Response) -> Response {
+    let value = HeaderValue::from_static(RETURN_MINIMAL);
+    response.headers_mut().insert(PREFERENCE_APPLIED, value);
+    response
+}
+
+fn created_or_rejected(launched: Result<Job, ProblemDetails>) -> Response {
+    match launched {
+        Ok(job) => json(StatusCode::CREATED, &job),
+        Err(problem) => response::problem(&problem),
+    }
+}
+
+fn with_rate(rate: Option<Rate>, mut response: Response) -> Response {
+    if let Some(rate) = rate {
+        rate.write(response.headers_mut());
+    }
+    response
+}
+
+fn describe_each<T>(
+    items: Vec<Result<Launched, ProblemDetails>>,
+    describe: impl Fn(&Launched) -> Result<T, ProblemDetails>,
+) -> impl Iterator<Item = Result<T, ProblemDetails>> {
+    let items = items.into_iter().enumerate();
+    items.map(move |(place, item)| describe(&item?).map_err(|problem| in_batch(problem, place)))
+}
+
+/// Returns the job's id, even if it was aborted, or `None` if no job was created.
+fn launched_id(result: &BatchResult) -> Option<&str> {
+    let aborted = || result.problem.as_ref()?.job.as_deref();
+    let job = result.job.as_deref().or_else(aborted)?;
+    Some(&job.id)
+}
+
+impl AppState {
+    pub(in crate::handlers) fn respond_to_launch(
+        &self,
+        launched: &Launched,
+        form: Form,
+        visibility: &Visibility,
+    ) -> Response {
+        let response = match form {
+            Form::Full => created_or_rejected(self.launched_job(launched, visibility)),
+            Form::Minimal => match self.minimal(launched, visibility) {
+                Ok(job) => mark_minimal(json(StatusCode::CREATED, &job)),
+                Err(problem) => response::problem(&problem),
+            },
+        };
+        self.with_rate_headers(&[&launched.outcome.job], response)
+    }
+
+    pub(in crate::handlers) fn launched_job(
+        &self,
+        launched: &Launched,
+        visibility: &Visibility,
+    ) -> Result<Job, ProblemDetails> {
+        let outcome = &launched.outcome;
+        let mut job = self.job(&outcome.job, visibility)?;
+        job.deduplicated = launched.has_joined;
+        self.explain(job, outcome, visibility)
+    }
+
+    pub(in crate::handlers) fn launch_summary(
+        &self,
+        launched: &Launched,
+        visibility: &Visibility,
+    ) -> Result<JobSummary, ProblemDetails> {
+        let outcome = &launched.outcome;
+        let read = |pool: &Pool| Some(summary::job(pool, &pool.job(&outcome.job)?));
+        match self.replica.read(read).filter(|it| it.reason.is_none()) {
+            Some(mut job) => {
+                job.deduplicated = launched.has_joined;
+                Ok(job)
+            }
+            // The error for an aborted job includes the full job, even in a minimal response.
+            None => self.launched_job(launched, visibility).map(Into::into),
+        }
+    }
+
+    /// The problems in `items` must already name their positions.
+    pub(super) fn respond_to_list(
+        &self,
+        items: Vec<Result<Launched, ProblemDetails>>,
+        params_bytes: usize,
+        form: Form,
+        visibility: &Visibility,
+    ) -> Response {
+        let ids: Vec<&str> = items.iter().flatten().map(|it| &*it.outcome.job).collect();
+        let rate = self.tightest_rate(&ids);
+        let response = match form {
+            Form::Full => {
+                let bytes = items.len() * RESULT_BYTES_TYPICAL + params_bytes;
+                let jobs = describe_each(items, |it| self.launched_job(it, visibility));
+                let results = Cell::new(Some(jobs.map(BatchResult::from)));
+                large_json(StatusCode::OK, &LazyBatchResponse { results }, bytes)
+            }
+            Form::Minimal => {
+                let batch: MinimalBatchResponse =
+                    describe_each(items, |it| self.minimal(it, visibility)).collect();
+                mark_minimal(json(StatusCode::OK, &batch))
+            }
+        };
+        with_rate(rate, response)
+    }
+
+    fn minimal(
+        &self,
+        launched: &Launched,
+        visibility: &Visibility,
+    ) -> Result<MinimalJob, ProblemDetails> {
+        let outcome = &launched.outcome;
+        if matches!(outcome.standing, JobStatus::Aborted { .. }) {
+            self.explain(self.job(&outcome.job, visibility)?, outcome, visibility)?;
+        }
+        let state = to_api::standing(&outcome.standing);
+        let mut job = MinimalJob::new(String::from(&*outcome.job), state);
+        job.deduplicated = launched.has_joined;
+        Ok(job)
+    }
+
+    /// A repeat of a rejected launch gets no retry time, because it can never succeed (S40).
+    fn explain(
+        &self,
+        job: Job,
+        outcome: &JobOutcome,
+        visibility: &Visibility,
+    ) -> Result<Job, ProblemDetails> {
+        self.launched(job, visibility).map_err(|mut problem| {
+            if outcome.repeated {
+                problem.retry_after_ms = None;
+            }
+            problem
+        })
+    }
+
+    /// Like [`Job::launched`], with details of the limit that rejected the job.
+    pub(crate) fn launched(
+        &self,
+        job: Job,
+        visibility: &Visibility,
+    ) -> Result<Job, ProblemDetails> {
+        job.launched()
+            .map_err(|problem| self.explain_rejection(*problem, visibility))
+    }
+
+    fn explain_rejection(
+        &self,
+        mut problem: ProblemDetails,
+        visibility: &Visibility,
+    ) -> ProblemDetails {
+        // A deadlock has its own detail, and time does not resolve it.
+        let Some(job) = problem.job.take_if(|job| job.deadlock.is_none()) else {
+            return problem;
+        };
+        if problem.code == ErrorCode::RateLimited
+            && let Some(cause) = self.blocking_rate(&job.id, visibility)
+        {
+            problem.detail = format!("{}; {cause}", problem.detail);
+        }
+        if let Some(cause) = self.blocking_limit(&job, visibility) {
+            problem.detail = format!("{}; {}", problem.detail, cause.detail);
+            problem.field = cause.field;
+        }
+        problem.detail.extend(self.overridden(&job.id));
+        problem.retry_after_ms = self.replica.read(|pool| {
+            // Use the last replicated timestamp, not the local clock: it is never ahead of the
+            // leader's time.
+            let at = pool.stamp().at;
+            let admits = pool.admits_at(&job.id, at, &self.calendar())?;
+            Some(to_api::millis_until(admits, at))
+        });
+        problem.job = Some(job);
+        problem
+    }
+
+    fn blocking_rate(&self, job: &str, visibility: &Visibility) -> Option<String> {
+        self.replica.read(|pool| {
+            let (view, at) = (pool.job(job)?, pool.stamp().at);
+            let (rates, name) = (pool.job_rates(&view, at), pool.pool_name(&view));
+            let tenant = pool.launch_options(view.number).tenant.as_deref();
+            let denial = pool.denial(
+                &rates,
+                (&name.unwrap_or_default(), tenant),
+                at,
+                &self.calendar(),
+            )?;
+            Some(reasons::denial(pool, &denial, visibility))
+        })
+    }
+
+    /// Describes the lack of a slot, server or place in the queue that rejected the job.
+    fn blocking_limit(&self, job: &Job, visibility: &Visibility) -> Option<Cause> {
+        let name = job.pool.as_deref()?;
+        let detail = match job.reason? {
+            AbortReason::QueueFull => {
+                let cause =
+                    |pool: &Pool| full_queue::cause(pool, name, job.tenant.as_deref(), visibility);
+                return Some(self.replica.read(cause));
+            }
+            AbortReason::ConcurrencyLimited => self
+                .replica
+                .read(|pool| full_queue::no_slot(pool, name, job.tenant.as_deref())),
+            AbortReason::NoServer => self.replica.read(|pool| {
+                let targets = pool.job(&job.id)?.terms.targets.join(", ");
+                let of = if targets.is_empty() {
+                    String::new()
+                } else {
+                    format!(" matching {targets}")
+                };
+                Some(format!(
+                    "no server{of} is online and enabled with enough free capacity"
+                ))
+            })?,
+            _ => return None,
+        };
+        Some(Cause {
+            detail,
+            field: None,
+        })
+    }
+
+    /// Describes the pool's override, if any, since an operator may have blocked the pool.
+    fn overridden(&self, job: &str) -> Option<String> {
+        self.replica.read(|pool| {
+            let name = pool.pool_name(&pool.job(job)?)?;
+            let r#override = pools::describe_overrides(pool, &name)?;
+            Some(format!(
+                "; {} is overridden: {override}",
+                names::owner(pool, &name)
+            ))
+        })
+    }
+
+    pub(crate) fn launch_response(&self, job: Job, visibility: &Visibility) -> Response {
+        let id = job.id.clone();
+        self.with_rate_headers(&[&id], created_or_rejected(self.launched(job, visibility)))
+    }
+
+    /// Adds the headers of the jobs' tightest rate limit.
+    pub(crate) fn with_rate_headers(&self, ids: &[&str], response: Response) -> Response {
+        with_rate(self.tightest_rate(ids), response)
+    }
+
+    pub(crate) fn batch_response(&self, batch: &BatchResponse) -> Response {
+        let ids: Vec<&str> = batch.results.iter().filter_map(launched_id).collect();
+        self.with_rate_headers(&ids, json(StatusCode::OK, batch))
+    }
+
+    /// Returns `None` if none of the jobs has a rate limit.
+    fn tightest_rate(&self, ids: &[&str]) -> Option<Rate> {
+        let calendar = self.calendar();
+        self.replica.read(|pool| {
+            let jobs = ids.iter().filter_map(|id| pool.job(id));
+            rate_headers::tightest(pool, jobs, pool.stamp().at, &calendar)
+        })
+    }
+}

@@ -1,0 +1,16 @@
+//! Jobs, from launch to rerun.
+//!
+//! `launch` creates jobs, and `attempts` confirms, renews, completes and cancels one. `read`, `why`
+//! and `watch` report on jobs. `bulk_cancel`, `rerun` and `failures` act on many, in the bounded
+//! steps of `bulk`.
+
+pub(crate) mod attempts;
+pub(super) mod bulk;
+pub(crate) mod bulk_cancel;
+pub(crate) mod failures;
+pub(crate) mod launch;
+mod params;
+pub(crate) mod read;
+pub(crate) mod rerun;
+pub(crate) mod watch;
+pub(crate) mod why;

@@ -1,0 +1,241 @@
+//! Reruns one job, or matching jobs in bounded steps (S100).
+//!
+//! Steps go from the oldest job to the newest, so that the reruns keep their order.
+
+use std::collections::HashSet;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::incidents::{RetryProblem, RetryProgress, RetryRequest};
+use fermata_api::jobs::{JobResult, JobSearch};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::query::CallQuery;
+use fermata_pool::Pool;
+use fermata_pool::attribute::{Attribute, find_attribute};
+use fermata_pool::format::FAILED_JOBS;
+use fermata_pool::job::JobNumber;
+use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
+use fermata_pool::query::{JobSelector, JobView};
+use fermata_pool::rerun::BulkKind;
+use http::StatusCode;
+
+use super::bulk::{self, JOBS_MAX, ROWS_MAX};
+use super::launch::hidden::hidden_refusal;
+use crate::convert::rejections::{self, unknown_job};
+use crate::convert::submission::NewJob;
+use crate::handlers::operation::Runner;
+use crate::idempotency::job_id;
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{EmptyBody, Id, Json, OptionalJson, Query};
+use crate::protocol::principal::Principal;
+use crate::protocol::response::{ApiError, json};
+use crate::state::{AppState, unexpected};
+
+/// A step ends once its launches have this many bytes of parameters.
+const PARAMS_BYTES_MAX: usize = 2 << 20;
+
+fn rerun(pool: &Pool, view: &JobView<'_>) -> Result<NewJob, Refusal> {
+    NewJob::rerun(pool, view.number, &job_id::choose(None, None, 0))
+}
+
+fn rerun_is_gone(id: &str) -> ProblemDetails {
+    let detail = format!("job \"{id}\" was already rerun, and its rerun is no longer retained");
+    ProblemDetails::new(ErrorCode::Final, detail)
+}
+
+pub(crate) async fn one(
+    State(app): State<AppState>,
+    principal: Principal,
+    Extension(deadline): Extension<Deadline>,
+    Id(id): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    OptionalJson(EmptyBody {}): OptionalJson<EmptyBody>,
+) -> Result<Response, ApiError> {
+    let visibility = &principal.visibility();
+    let mut runner = Runner::new(&app, &principal, deadline, 0);
+    // A new leader may not have applied the job's end yet.
+    let confirmation = &mut runner.confirmation;
+    confirmation.wait(&app).await?;
+    app.authorize_cancel(&principal, confirmation, &id).await?;
+    let (earlier, job) = app.replica.read(|pool| {
+        let view = pool.job(&id).filter(|it| visibility.sees_job(pool, it));
+        let view = view.ok_or_else(|| unknown_job(&id))?;
+        let earlier = find_attribute!(pool.job_attributes(view.number), RetriedAs);
+        let retained = |link| {
+            let id = pool.linked_id(link);
+            let is_retained = pool.job(id).is_some_and(|it| it.number == link.number);
+            is_retained.then(|| id.to_owned())
+        };
+        Ok::<_, ProblemDetails>((earlier.map(retained), rerun(pool, &view)))
+    })?;
+    // A repeat succeeds even if the event or the key's room has changed since.
+    if let Some(earlier) = earlier {
+        let earlier = earlier.ok_or_else(|| rerun_is_gone(&id))?;
+        return Ok(json(StatusCode::OK, &app.job(&earlier, visibility)?));
+    }
+    let explain = |refusal| match refusal {
+        Refusal::Final => rerun_is_gone(&id),
+        Refusal::UnknownJob => unknown_job(&id),
+        other => app.rejection(other, visibility),
+    };
+    let job = runner.authorize_launch(job.map_err(explain)?).await?;
+    let command = job.into_command(runner.owner.as_slice());
+    let outcome = match app.propose_with(deadline, command, explain).await? {
+        Outcome::Job(outcome) => outcome,
+        outcome => return Err(unexpected(&outcome)),
+    };
+    let job = app.job(&outcome.job, visibility)?;
+    if outcome.repeated {
+        return Ok(json(StatusCode::OK, &job));
+    }
+    Ok(json(StatusCode::CREATED, &app.launched(job, visibility)?))
+}
+
+pub(crate) async fn step(
+    State(app): State<AppState>,
+    principal: Principal,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(mut body): Json<RetryRequest>,
+) -> Result<Response, ApiError> {
+    // A preview proposes nothing, and must not promise what the format cannot do.
+    app.require_format(FAILED_JOBS).await?;
+    if body.reason.is_none() {
+        body.result.get_or_insert(JobResult::Failed);
+    }
+    let mut filter = filter(&body)?;
+    filter.dismissed = Some(false);
+    filter.owner = principal.restricted_key().map(|key| Box::from(&*key.owner));
+    // A step that finds nothing commits nothing, so a deposed leader would not notice.
+    app.confirm(deadline).await?;
+    let (mut progress, reruns) = app
+        .replica
+        .read(|pool| plan(pool, &principal, &filter, &body));
+    let has_timeout = app
+        .replica
+        .read(|pool| Vec::from_iter(reruns.iter().map(|(_, job)| job.has_queue_timeout(pool))));
+    if body.dry_run {
+        progress.retried = reruns.len() as u64;
+        progress.may_time_out = has_timeout.into_iter().map(u64::from).sum();
+        return Ok(json(StatusCode::OK, &progress));
+    }
+    let sender = app.owning_key(&principal).map(Attribute::Key);
+    let (originals, commands): (Vec<_>, Vec<_>) = reruns
+        .into_iter()
+        .map(|(original, job)| (original, job.into_command(sender.as_slice())))
+        .unzip();
+    let continues = body.after.is_some();
+    (body.after, body.through) = (None, None);
+    let step = bulk::step(BulkKind::Retry, &body, continues);
+    let outcomes = app.propose_step(actor, deadline, step, commands).await?;
+    for ((original, outcome), has_timeout) in originals.into_iter().zip(outcomes).zip(has_timeout) {
+        match outcome {
+            Outcome::Job(job) if job.repeated => progress.already_retried += 1,
+            Outcome::Job(job) => match job.standing {
+                JobStatus::Aborted { reason } => {
+                    count_refusal(
+                        &mut progress,
+                        original,
+                        Refusal::NotAdmitted { reason },
+                        rejections::refusal,
+                    );
+                }
+                JobStatus::Queued => {
+                    progress.retried += 1;
+                    progress.may_time_out += u64::from(has_timeout);
+                }
+                _ => progress.retried += 1,
+            },
+            Outcome::Refused(Refusal::Final) => progress.already_retried += 1,
+            Outcome::Refused(refusal) => {
+                count_refusal(&mut progress, original, refusal, |it| app.refusal(it));
+            }
+            outcome => return Err(unexpected(&outcome)),
+        }
+    }
+    Ok(json(StatusCode::OK, &progress))
+}
+
+fn filter(body: &RetryRequest) -> Result<JobSelector, ProblemDetails> {
+    if body.result == Some(JobResult::Succeeded) {
+        let allowed = "failed, cancelled or rejected";
+        return Err(bulk::invalid("result", "succeeded", allowed));
+    }
+    bulk::filter(&JobSearch::from(body))
+}
+
+/// Counts the jobs of a step that need no launch, and returns the others with their reruns.
+fn plan(
+    pool: &Pool,
+    principal: &Principal,
+    filter: &JobSelector,
+    body: &RetryRequest,
+) -> (RetryProgress, Vec<(String, NewJob)>) {
+    let through = body.through.unwrap_or(pool.last_job_number().0);
+    let page = pool.select_jobs(filter, body.after.map(JobNumber), JOBS_MAX, ROWS_MAX);
+    let mut progress = RetryProgress::default();
+    progress.through = through;
+    progress.after = page.next.map(|it| it.0).filter(|next| *next < through);
+    let (mut reruns, mut params_bytes) = (Vec::new(), 0);
+    for view in page.jobs.iter().take_while(|it| it.number.0 <= through) {
+        if params_bytes >= PARAMS_BYTES_MAX {
+            progress.after = Some(view.number.0 - 1);
+            break;
+        }
+        let attributes = pool.job_attributes(view.number);
+        let has_run_again = find_attribute!(attributes, RetryOf).is_some() && view.job.attempt > 0;
+        if find_attribute!(attributes, RetriedAs).is_some() {
+            progress.already_retried += 1;
+        } else if has_run_again && !body.again {
+            progress.failed_again += 1;
+        } else {
+            params_bytes += view.params.map_or(0, <[u8]>::len);
+            let original = String::from(&*view.job.id);
+            match rerun(pool, view).and_then(|job| restricted(pool, principal, job)) {
+                Ok(job) => reruns.push((original, job)),
+                Err(refusal) => {
+                    count_refusal(&mut progress, original, refusal, rejections::refusal);
+                }
+            }
+        }
+    }
+    (progress, reruns)
+}
+
+/// Treats a rerun as a launch by the sender's key, so that a preview counts what the key may not do.
+fn restricted(pool: &Pool, principal: &Principal, mut job: NewJob) -> Result<NewJob, Refusal> {
+    let Some(key) = principal.restricted_key() else {
+        return Ok(job);
+    };
+    pool.restrict_launches(key, &mut [job.parts_mut()]);
+    if let Some(refusal) =
+        hidden_refusal(pool, &principal.visibility(), &job.launch, &HashSet::new())
+    {
+        return Err(refusal);
+    }
+    pool.authorize_submissions(key, &[(0, job.submission())])
+        .map_err(|(_, fault)| Refusal::Invalid(fault))?;
+    Ok(job)
+}
+
+fn count_refusal(
+    progress: &mut RetryProgress,
+    job: String,
+    refusal: Refusal,
+    explain: impl FnOnce(Refusal) -> ProblemDetails,
+) {
+    match refusal {
+        Refusal::NotAdmitted { .. }
+        | Refusal::ClusterFull
+        | Refusal::OwnerFull { .. }
+        | Refusal::TenantsFull { .. } => {
+            progress.rejected += 1;
+        }
+        _ => progress.not_retryable += 1,
+    }
+    let problem = explain(refusal);
+    progress.add_problem(RetryProblem::new(job, problem.code, problem.detail));
+}

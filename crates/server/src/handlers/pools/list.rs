@@ -1,0 +1,160 @@
+//! `GET /v1/pools`, by id or with pools in trouble first. It includes pools that have only failures left.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::condition::Severity;
+use fermata_api::flow::{PoolSort, PoolsQuery};
+use fermata_api::pools;
+use fermata_api::query::{Page, PageQuery};
+use fermata_ids::{CAPACITY, EVENT, JOB, NODE};
+use fermata_pool::Pool;
+use fermata_pool::id::ScopeId;
+use fermata_pool::time::Instant;
+use http::StatusCode;
+use tokio::task::yield_now;
+
+use crate::convert::pools::named_pool;
+use crate::convert::status;
+use crate::convert::visibility::{Visibility, select};
+use crate::handlers::pagination::{self, Numbered, items_max};
+use crate::protocol::extract::Query;
+use crate::protocol::response::{ApiError, json};
+use crate::state::AppState;
+
+const POOLS_PER_STEP: usize = 250;
+/// Ranking reads at most this many steps for each kind of pool.
+const STEPS_MAX: usize = 200;
+/// The pools of single jobs can be as numerous as jobs, so they follow all others unranked.
+const UNRANKED: u64 = 99;
+
+/// The severity, the backlog and the id.
+type Place = (u64, Reverse<u64>, String);
+
+pub(crate) async fn get(
+    State(app): State<AppState>,
+    visibility: Visibility,
+    Query(query): Query<PoolsQuery>,
+) -> Result<Response, ApiError> {
+    let (sort, query) = query.into_parts();
+    let at = app.replica.now();
+    let ids = match sort {
+        PoolSort::Status => by_status(&app, &visibility, &query, at).await?,
+        _ => {
+            let ids = |pool: &Pool, after: &str, most| by_id(pool, &visibility, after, most, at);
+            app.page(&query, ids, String::clone)
+        }
+    };
+    let mut items = Vec::new();
+    for step in ids.items.chunks(POOLS_PER_STEP) {
+        app.replica.read(|pool| {
+            let view = |id: &String| named_pool(pool, id, &visibility, at, &app.calendar());
+            items.extend(step.iter().filter_map(view));
+        });
+        yield_now().await;
+    }
+    let after = ids.after;
+    Ok(json(StatusCode::OK, &Page::<pools::Pool> { items, after }))
+}
+
+fn by_id(
+    pool: &Pool,
+    visibility: &Visibility,
+    after: &str,
+    most: usize,
+    at: Instant,
+) -> Vec<String> {
+    let live = pool.pools(after, at).map(|view| view.name).take(most);
+    let failed = pool.pools_with_recent_failures(after, at).take(most);
+    let all = BTreeSet::from_iter(live.chain(failed.map(|(id, _)| id)));
+    let all = all.into_iter().map(str::to_owned);
+    let named = |id: &str| exists(pool, id, at).then(|| id.to_owned());
+    let ids = select(visibility.scopes(pool), after, all, named);
+    ids.take(most).collect()
+}
+
+fn exists(pool: &Pool, id: &str, at: Instant) -> bool {
+    pool.pool(id, at).is_some() || pool.recent_failures(id, at) > 0
+}
+
+fn place(pool: &Pool, id: String, at: Instant) -> Place {
+    if matches!(ScopeId::parse(&id), Some(ScopeId::Job(_))) {
+        return (UNRANKED, Reverse(0), id);
+    }
+    let (status, _, condition) = status::status(pool, &id, None, &Visibility::ALL, at);
+    // A spent budget has the same released status as a rate that is merely full.
+    let is_critical = condition.is_some_and(|it| it.severity == Severity::Critical);
+    let waiting = pool.pool(&id, at).map_or(0, |view| view.waiting);
+    (
+        status.map_or(UNRANKED, |it| 2 * it as u64 + u64::from(!is_critical)),
+        Reverse(waiting),
+        id,
+    )
+}
+
+/// Up to `most` pools of one kind after a cursor, by id.
+fn of_kind(pool: &Pool, prefix: &str, after: &str, most: usize, at: Instant) -> Vec<String> {
+    let live = pool.scope_views(after, at).map(|view| view.pool.name);
+    let live = live.take_while(|id| id.starts_with(prefix)).take(most);
+    let failed = pool.pools_with_recent_failures(after, at).map(|(id, _)| id);
+    let failed = failed.take_while(|id| id.starts_with(prefix)).take(most);
+    let ids = BTreeSet::from_iter(live.chain(failed)).into_iter();
+    ids.take(most).map(str::to_owned).collect()
+}
+
+/// Ranks the pools in short steps, and keeps the first after the cursor.
+async fn by_status(
+    app: &AppState,
+    visibility: &Visibility,
+    query: &PageQuery,
+    at: Instant,
+) -> Result<Page<String>, ApiError> {
+    let cursor: Option<Numbered<Numbered<String>>> = pagination::after(query.after.as_deref())?;
+    let cursor =
+        cursor.map(|Numbered(severity, Numbered(waiting, id))| (severity, Reverse(waiting), id));
+    let most = items_max(query.limit) + 1;
+    let mut first = BTreeSet::<Place>::new();
+    let mut consider = |pool: &Pool, ids: Vec<String>| {
+        for place in ids.into_iter().map(|id| place(pool, id, at)) {
+            if cursor.as_ref().is_none_or(|cursor| place > *cursor) {
+                first.insert(place);
+            }
+            if first.len() > most {
+                first.pop_last();
+            }
+        }
+    };
+    if let Some(ids) = app.replica.read(|pool| visibility.scopes(pool)) {
+        app.replica.read(|pool| {
+            let ids = ids.into_iter().filter(|id| exists(pool, id, at));
+            consider(pool, ids.collect());
+        });
+    } else {
+        for prefix in [CAPACITY, EVENT, NODE] {
+            let mut after = prefix.to_owned();
+            for _ in 0..STEPS_MAX {
+                let last = app.replica.read(|pool| {
+                    let ids = of_kind(pool, prefix, &after, POOLS_PER_STEP, at);
+                    let last = ids.get(POOLS_PER_STEP - 1).cloned();
+                    consider(pool, ids);
+                    last
+                });
+                let Some(last) = last else { break };
+                after = last;
+                yield_now().await;
+            }
+        }
+        let unranked = cursor.as_ref().filter(|(rank, ..)| *rank == UNRANKED);
+        let after = unranked.map_or(JOB, |(_, _, id)| id.as_str());
+        app.replica
+            .read(|pool| consider(pool, of_kind(pool, JOB, after, most, at)));
+    }
+    let has_more = first.len() == most && first.pop_last().is_some();
+    let last = first.last().filter(|_| has_more);
+    Ok(Page {
+        after: last.map(|(severity, Reverse(waiting), id)| format!("{severity}/{waiting}/{id}")),
+        items: first.into_iter().map(|(_, _, id)| id).collect(),
+    })
+}

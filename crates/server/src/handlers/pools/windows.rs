@@ -1,0 +1,105 @@
+//! `/v1/windows`: reading and resetting the rate windows of pools and buckets.
+
+use std::borrow::Cow;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::pools::Window;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::query::{CallQuery, PageQuery, ResetQuery};
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Command;
+use http::StatusCode;
+use tokio::task::yield_now;
+
+use crate::convert::pools;
+use crate::convert::visibility::{Visibility, select};
+use crate::handlers::pagination::items_max;
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{Query, Scope};
+use crate::protocol::response::{ApiError, json, no_content};
+use crate::state::AppState;
+
+pub(crate) async fn list(
+    State(app): State<AppState>,
+    visibility: Visibility,
+    Query(query): Query<PageQuery>,
+) -> Response {
+    /// Many tenants in a row may have no open window, so the state is read in short steps.
+    const IDS_PER_STEP: usize = 1_000;
+
+    let (at, most) = (app.replica.now(), items_max(query.limit));
+    let (mut items, mut cursor) = (Vec::new(), Some(query.after.clone().unwrap_or_default()));
+    while let Some(after) = cursor {
+        cursor = app.replica.read(|pool| {
+            let named = |id: &str| Some(Cow::Owned(id.to_owned()));
+            let ids = select(
+                visibility.scopes(pool),
+                &after,
+                pool.window_ids(&after),
+                named,
+            );
+            let mut last = None;
+            for id in ids.take(IDS_PER_STEP) {
+                let view = pool.window_with_id(&id, at);
+                items.extend(
+                    view.map(|view| pools::window(pool, &view, &visibility, at, &app.calendar())),
+                );
+                if items.len() > most {
+                    return None;
+                }
+                last = Some(id);
+            }
+            last.map(Cow::into_owned)
+        });
+        yield_now().await;
+    }
+    let page = app.page(&query, |_, _, _| items, |window: &Window| window.id.clone());
+    json(StatusCode::OK, &page)
+}
+
+pub(crate) async fn get(
+    State(app): State<AppState>,
+    visibility: Visibility,
+    Scope(id): Scope,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    let at = app.replica.now();
+    let view = app.replica.read(|pool| {
+        let view = pool
+            .window(&id, at)
+            .filter(|_| visibility.sees_scope(pool, &id))?;
+        Some(pools::window(pool, &view, &visibility, at, &app.calendar()))
+    });
+    let view = view.ok_or_else(|| {
+        let detail = format!("window \"{id}\" not found; the next job start opens one");
+        ProblemDetails::new(ErrorCode::UnknownWindow, detail)
+    })?;
+    Ok(json(StatusCode::OK, &view))
+}
+
+pub(crate) async fn reset(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Scope(scope): Scope,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    app.propose_by(actor, deadline, Command::Reset { scope })
+        .await?;
+    Ok(no_content())
+}
+
+pub(crate) async fn reset_all(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Query(query): Query<ResetQuery>,
+) -> Result<Response, ApiError> {
+    let keeps = (query.keep_budgets == Some(true)).then_some(Attribute::KeepBudgets);
+    let command = Command::ResetAll.with(Vec::from_iter(keeps));
+    app.propose_by(actor, deadline, command).await?;
+    Ok(no_content())
+}

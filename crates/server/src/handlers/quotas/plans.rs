@@ -1,0 +1,101 @@
+//! Assigning tenants to plans and billing days (S132, S152).
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::named_quotas::PlanAssignment;
+use fermata_api::query::CallQuery;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Command;
+use fermata_pool::limits::InvalidField;
+use fermata_pool::named_quota::Assignment;
+use http::{HeaderMap, StatusCode};
+
+use super::definitions::period_starts;
+use crate::convert::from_api::invalid;
+use crate::convert::limits::limits;
+use crate::convert::named_quotas;
+use crate::convert::visibility::Visibility;
+use crate::protocol::actor::Actor;
+use crate::protocol::deadline::Deadline;
+use crate::protocol::extract::{Json, Key, Query, Tenant, prefers_representation};
+use crate::protocol::response::{ApiError, json, no_content};
+use crate::state::AppState;
+use crate::warnings::limits::{of_budgets, rate_overridden};
+use crate::warnings::tenants::{NewLimits, oversized_jobs};
+
+pub(crate) async fn assign(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Key(name): Key,
+    Tenant(tenant): Tenant,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    Json(body): Json<PlanAssignment>,
+) -> Result<Response, ApiError> {
+    if body.plan.is_empty() && body.starts_on.is_none() {
+        let allowed = "one of the quota's plans, unless starts_on is given";
+        return Err(invalid(InvalidField::new("plan", "no value", allowed)).into());
+    }
+    let command = command(&app, &name, &tenant, body);
+    app.propose_by(actor, deadline, command).await?;
+    tenant_with_warnings(&app, &name, &tenant)
+}
+
+pub(crate) async fn unassign(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Key(name): Key,
+    Tenant(tenant): Tenant,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let command = command(&app, &name, &tenant, PlanAssignment::default());
+    app.propose_by(actor, deadline, command).await?;
+    if prefers_representation(&headers) {
+        return tenant_with_warnings(&app, &name, &tenant);
+    }
+    Ok(no_content())
+}
+
+fn tenant_with_warnings(app: &AppState, name: &str, tenant: &str) -> Result<Response, ApiError> {
+    let at = app.replica.now();
+    let usage = app.replica.read(|pool| {
+        let mut usage = named_quotas::tenant(pool, name, tenant, at)?;
+        let limits = limits(pool, name, Some(tenant), &Visibility::ALL, at).into_iter();
+        let own = limits.filter(|limit| limit.quota == name && limit.tenant.is_some());
+        usage.overrides = own.filter_map(|limit| limit.r#override).collect();
+        usage.warnings = of_budgets(pool, name, Some(tenant), at);
+        usage.warnings.extend(
+            usage
+                .rates
+                .iter()
+                .filter_map(|rate| rate_overridden(pool, &rate.window)),
+        );
+        let quota = pool.quota(name)?.definition;
+        let moved = NewLimits::from([(tenant.into(), pool.tenant_limits(quota, tenant))]);
+        usage
+            .warnings
+            .extend(oversized_jobs(&pool.oversized_for(quota, &moved)));
+        Some(usage)
+    });
+    Ok(json(
+        StatusCode::OK,
+        &usage.ok_or_else(|| app.unknown_quota(name, &Visibility::ALL))?,
+    ))
+}
+
+fn command(app: &AppState, name: &str, tenant: &str, body: PlanAssignment) -> Command {
+    let mut assignment = Box::<Assignment>::default();
+    (assignment.quota, assignment.tenant) = (name.into(), tenant.into());
+    assignment.plan = (!body.plan.is_empty()).then(|| body.plan.into());
+    let quota = app
+        .replica
+        .read(|pool| Some(pool.quota(name)?.definition.clone()));
+    let starts = quota.and_then(|quota| period_starts(app, &quota));
+    let day = body.starts_on.map(Attribute::BillingDay);
+    let replaces = body.replace.then_some(Attribute::Replaces);
+    let attributes = [starts, day, replaces].into_iter().flatten();
+    Command::AssignPlan(assignment).with(attributes.collect())
+}

@@ -1,0 +1,147 @@
+//! Listing, finding and reading the tenants of a quota.
+
+use std::iter::once_with;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use fermata_api::flow::{TenantSort, TenantsQuery};
+use fermata_api::named_quotas::TenantUsage;
+use fermata_api::query::{CallQuery, Page, PageQuery};
+use fermata_api::usage::SpendingQuery;
+use fermata_pool::Pool;
+use fermata_pool::format::{LEDGER, NAMED_QUOTAS};
+use fermata_pool::named_quota::pool_of;
+use http::StatusCode;
+use tokio::time::sleep;
+
+use crate::convert::limits::limits;
+use crate::convert::visibility::{Visibility, select};
+use crate::convert::{named_quotas, status};
+use crate::handlers::pagination::items_max;
+use crate::handlers::pools::tenants::unsupported_search;
+use crate::handlers::usage::history::STEP_PAUSE;
+use crate::handlers::usage::spending::spending;
+use crate::protocol::extract::{Key, Query, Tenant};
+use crate::protocol::response::{ApiError, json};
+use crate::state::AppState;
+
+const NAMES_PER_STEP: usize = 250;
+/// One request searches 100,000 names.
+const STEPS_MAX: usize = 400;
+
+pub(crate) async fn get(
+    State(app): State<AppState>,
+    visibility: Visibility,
+    Key(name): Key,
+    Tenant(tenant): Tenant,
+    Query(CallQuery { .. }): Query<CallQuery>,
+) -> Result<Response, ApiError> {
+    app.require_format(NAMED_QUOTAS).await?;
+    app.require_visible(&name, Some(&tenant), &visibility)?;
+    let (at, mut query) = (app.replica.now(), SpendingQuery::default());
+    query.tenant = Some(tenant.to_string());
+    let view = app.replica.read(|pool| {
+        let mut view = named_quotas::tenant(pool, &name, &tenant, at)?;
+        let plan_in = |quota: &str| {
+            Some((
+                pool.tenant_plan(quota, &tenant)?.to_owned(),
+                quota.to_owned(),
+            ))
+        };
+        (view.plan, view.plan_quota) = pool
+            .quota_lineage(&name)
+            .find_map(|it| plan_in(&it.name))
+            .unzip();
+        view.quota = Some(name.to_string());
+        (_, _, view.condition) =
+            status::status(pool, &pool_of(&name), Some(&tenant), &visibility, at);
+        view.limits = limits(pool, &name, Some(&tenant), &visibility, at);
+        if pool.format() >= LEDGER {
+            view.spending = spending(&app, pool, &name, &query, &visibility, at).ok();
+        }
+        Some(view)
+    });
+    let view = view.ok_or_else(|| app.unknown_quota(&name, &visibility))?;
+    Ok(json(StatusCode::OK, &view))
+}
+
+pub(crate) async fn list(
+    State(app): State<AppState>,
+    visibility: Visibility,
+    Key(name): Key,
+    Query(mut query): Query<TenantsQuery>,
+) -> Result<Response, ApiError> {
+    app.require_format(NAMED_QUOTAS).await?;
+    app.require_visible(&name, None, &visibility)?;
+    let (at, text) = (app.replica.now(), query.search.take());
+    let (sort, query) = query.into_parts();
+    let view = |pool: &Pool, tenant: &str| named_quotas::tenant(pool, &name, tenant, at);
+    let page = match (sort, text) {
+        (TenantSort::Backlog, Some(_)) => return Err(unsupported_search().into()),
+        (TenantSort::Backlog, None) => {
+            app.page_by_backlog(&query, &pool_of(&name), &visibility, |pool, it| {
+                view(pool, it.tenant)
+            })?
+        }
+        (_, Some(text)) => {
+            let Page { items, after } =
+                search(&app, &name, &text.to_lowercase(), &visibility, &query).await;
+            let items = app
+                .replica
+                .read(|pool| items.iter().filter_map(|it| view(pool, it)).collect());
+            Page { items, after }
+        }
+        (_, None) => {
+            let tenants = |pool: &Pool, after: &str, most| {
+                let all = pool.quota_tenants(&name, after);
+                let tenants =
+                    select(visibility.tenants(), after, all, |it| Some(it.into())).take(most);
+                tenants.filter_map(|it| view(pool, &it)).collect()
+            };
+            app.page(&query, tenants, |it: &TenantUsage| it.tenant.clone())
+        }
+    };
+    Ok(json(StatusCode::OK, &page))
+}
+
+/// `text` is in lower case. The cursor is the last name that was read, so a page can be short.
+async fn search(
+    app: &AppState,
+    quota: &str,
+    text: &str,
+    visibility: &Visibility,
+    query: &PageQuery,
+) -> Page<Arc<str>> {
+    let (mut items, mut after) = (
+        Vec::new(),
+        Arc::from(query.after.as_deref().unwrap_or_default()),
+    );
+    'scan: for _ in 0..STEPS_MAX {
+        // Lazy, because a key with its own list of tenants needs no scan.
+        let all = once_with(|| {
+            app.replica
+                .read(|pool| pool.known_tenants(quota, &after, NAMES_PER_STEP))
+        });
+        let names = Vec::from_iter(select(visibility.tenants(), &after, all.flatten(), |it| {
+            Some(it.into())
+        }));
+        if names.is_empty() {
+            return Page { items, after: None };
+        }
+        for name in names {
+            if name.to_lowercase().contains(text) {
+                if items.len() == items_max(query.limit) {
+                    break 'scan;
+                }
+                items.push(Arc::clone(&name));
+            }
+            after = name;
+        }
+        sleep(STEP_PAUSE).await;
+    }
+    Page {
+        items,
+        after: Some(after.to_string()),
+    }
+}

@@ -1,0 +1,161 @@
+//! The receipts, denials and headers of takes and charges.
+
+use axum::response::Response;
+use fermata_api::jobs::{AbortReason, Job, JobState};
+use fermata_api::named_quotas::QuotaReceipt;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_pool::Pool;
+use fermata_pool::condition::Measure;
+use fermata_pool::named_quota::{QuotaUse, pool_of};
+use http::StatusCode;
+
+use super::rate::retry_delay_ms;
+use crate::convert::visibility::Visibility;
+use crate::convert::{named_quotas, pools, reasons, takes, to_api};
+use crate::handlers::full_queue;
+use crate::handlers::rate_headers::{self, Rate};
+use crate::protocol::response::{self, json};
+use crate::state::AppState;
+
+impl AppState {
+    /// The response to a take that waited and has ended. The node itself cancels a take that times
+    /// out, so only a cancellation before the timeout (`is_early`) is reported as one.
+    pub(crate) fn ended_take_response(
+        &self,
+        job: Job,
+        is_early: bool,
+        visibility: &Visibility,
+    ) -> Response {
+        if is_early && job.reason == Some(AbortReason::Cancelled) {
+            let detail = format!("take \"{}\" was cancelled while it waited", job.id);
+            return response::problem(&ProblemDetails::new(ErrorCode::Final, detail));
+        }
+        let is_charged = job.state == JobState::Complete;
+        let request = takes::use_of_job(job);
+        if is_charged {
+            return self.receipt_response(&request, None);
+        }
+        let denial = response::problem(&self.deny_use(&request, visibility));
+        self.with_quota_headers(&request, denial)
+    }
+
+    /// A lower bound on the wait until the take succeeds, or `None` if time alone does not help.
+    fn quota_wait_ms(&self, request: &QuotaUse) -> Option<u64> {
+        let now = self.replica.now();
+        self.replica.read(|pool| {
+            let at = now.max(pool.stamp().at);
+            let opens_at = pool.quota_use_opens_at(request, at, &self.calendar())?;
+            Some(to_api::millis_until(opens_at, at))
+        })
+    }
+
+    pub(in crate::handlers) fn receipt_response(
+        &self,
+        request: &QuotaUse,
+        granted: Option<u32>,
+    ) -> Response {
+        self.with_quota_headers(
+            request,
+            json(StatusCode::OK, &self.receipt(request, granted)),
+        )
+    }
+
+    pub(in crate::handlers) fn receipt(
+        &self,
+        request: &QuotaUse,
+        granted: Option<u32>,
+    ) -> QuotaReceipt {
+        let at = self.replica.now();
+        let usage = self
+            .replica
+            .read(|pool| named_quotas::usage(pool, &request.quota, at));
+        let mut receipt = QuotaReceipt::default();
+        receipt.quota = request.quota.to_string();
+        // The quota may have been deleted since, but the take has succeeded.
+        receipt.usage = usage.unwrap_or_default();
+        receipt.granted = granted;
+        receipt
+    }
+
+    /// A take with a timeout is denied at once only if it cannot queue. With a `queue` of 0, the
+    /// blocked gate is the cause (S80).
+    pub(super) fn deny_wait(&self, request: &QuotaUse, visibility: &Visibility) -> ProblemDetails {
+        let name = pool_of(&request.quota);
+        let cause = self.replica.read(|pool| {
+            pool.quota_of_pool(&name)?;
+            let has_queue = pool
+                .limits(&request.quota, None, pool.stamp().at)
+                .iter()
+                .all(|limit| limit.measure != Measure::Queue || limit.usage.limit > 0);
+            has_queue.then(|| full_queue::cause(pool, &name, request.tenant.as_deref(), visibility))
+        });
+        let Some(cause) = cause else {
+            return self.deny_use(request, visibility);
+        };
+        let mut problem = self.denial(request, ErrorCode::QueueFull, &cause.detail);
+        problem.field = cause.field;
+        problem
+    }
+
+    pub(super) fn deny_use(&self, request: &QuotaUse, visibility: &Visibility) -> ProblemDetails {
+        let (name, at) = (pool_of(&request.quota), self.replica.now());
+        let cause = self.replica.read(|pool| {
+            let needs = pool.quota_use_rates(request, at);
+            let overridden = || {
+                pool.quota_lineage(&request.quota).find_map(|quota| {
+                    let id = pool_of(&quota.name);
+                    let r#override = pools::describe_overrides(pool, &id)?;
+                    Some(format!(
+                        "quota \"{}\" is overridden: {override}",
+                        quota.name
+                    ))
+                })
+            };
+            let denial = pool.denial(
+                &needs,
+                (&name, request.tenant.as_deref()),
+                at,
+                &self.calendar(),
+            );
+            denial
+                .map(|reason| reasons::denial(pool, &reason, visibility))
+                .or_else(overridden)
+        });
+        let mut cause = cause.unwrap_or_else(|| {
+            format!(
+                "quota \"{}\" is in use by waiting jobs or other takes",
+                request.quota
+            )
+        });
+        let usage = |pool: &Pool| Some(pool.quota_usage(&request.quota, None, at)?.queued);
+        if request.timeout_s == 0 && self.replica.read(usage) > Some(0) {
+            cause.push_str("; other work is waiting, so set timeout_s to get a turn");
+        }
+        self.denial(request, ErrorCode::RateLimited, &cause)
+    }
+
+    fn denial(&self, request: &QuotaUse, code: ErrorCode, cause: &str) -> ProblemDetails {
+        let mut problem = ProblemDetails::new(code, format!("take denied; {cause}"));
+        problem.retry_after_ms = self.quota_wait_ms(request).map(retry_delay_ms);
+        problem
+    }
+
+    pub(in crate::handlers) fn with_quota_headers(
+        &self,
+        request: &QuotaUse,
+        mut response: Response,
+    ) -> Response {
+        if let Some(rate) = self.tightest_rate_of_use(request) {
+            rate.write(response.headers_mut());
+        }
+        response
+    }
+
+    fn tightest_rate_of_use(&self, request: &QuotaUse) -> Option<Rate> {
+        let at = self.replica.now();
+        self.replica.read(|pool| {
+            let needs = pool.quota_use_rates(request, at);
+            rate_headers::tightest_of(pool, needs, at, &self.calendar())
+        })
+    }
+}

@@ -1,0 +1,5 @@
+//! Workers, which the API calls servers: their definitions and drains, and the poll that delivers
+//! jobs to them.
+
+pub(crate) mod poll;
+pub(crate) mod servers;

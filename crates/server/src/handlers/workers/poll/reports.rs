@@ -1,0 +1,261 @@
+//! Commits a poll's drain flag, confirmations and completions.
+//!
+//! They form one proposal, in that order. The commit confirms the leader, so it also renews the
+//! lease. Reports are idempotent (S40), so a worker resends a failed poll in full.
+
+use std::collections::HashSet;
+
+use fermata_api::jobs::JobState;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::servers::{AttemptRef, AttemptResult, CompletedAttempt};
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Command;
+use fermata_pool::format::Features;
+use fermata_pool::id::{QuotaWindow, check_scope_name, is_unit};
+use fermata_pool::job::CODE_INTERRUPTED;
+use fermata_pool::outcome::Outcome;
+use fermata_pool::quota::{CODE_THROTTLED, Report};
+use fermata_replica::ServerLease;
+use tokio::time::timeout_at;
+
+use super::attempt_of;
+use crate::convert::{from_api, rejections, reports, to_api};
+use crate::handlers::jobs::attempts::{NotReady, description};
+use crate::protocol::principal::Principal;
+use crate::protocol::response::ApiError;
+use crate::state::polls::Poll;
+use crate::state::{AppState, unexpected};
+
+/// Confirmations and completions, each with its command.
+pub(super) struct Reports {
+    started: Vec<(AttemptRef, Command)>,
+    completed: Vec<(AttemptRef, Command)>,
+    /// The size of the descriptions.
+    bytes: usize,
+}
+
+/// The renewed lease and one result per report, in request order.
+pub(super) struct Renewal {
+    pub(super) lease: ServerLease,
+    pub(super) started: Vec<AttemptResult>,
+    pub(super) completed: Vec<AttemptResult>,
+}
+
+impl Renewal {
+    pub(super) fn without_reports(lease: ServerLease) -> Self {
+        Self {
+            lease,
+            started: Vec::new(),
+            completed: Vec::new(),
+        }
+    }
+
+    /// Whether the worker is waiting for any result.
+    pub(super) fn has_results(&self) -> bool {
+        !self.started.is_empty() || !self.completed.is_empty()
+    }
+}
+
+impl Reports {
+    /// Validates the reports and converts them to commands.
+    pub(super) fn read(
+        poll: &Poll,
+        started: Vec<AttemptRef>,
+        completed: Vec<CompletedAttempt>,
+        features: Features,
+        sender: impl Fn(&Report) -> Option<Attribute>,
+    ) -> Result<Self, ProblemDetails> {
+        let mut reports = Self {
+            started: Vec::with_capacity(started.len()),
+            completed: Vec::with_capacity(completed.len()),
+            bytes: 0,
+        };
+        for (position, confirmed) in started.into_iter().enumerate() {
+            let command = Command::Started {
+                job: from_api::id(&format!("started[{position}].job"), &confirmed.job)?,
+                attempt: confirmed.attempt,
+                from: Some(poll.holder.clone()),
+            };
+            reports.started.push((confirmed, command));
+        }
+        for (position, ended) in completed.into_iter().enumerate() {
+            let field = format!("completed[{position}]");
+            let attempt = attempt_of(&ended);
+            reports.bytes += ended.description.as_ref().map_or(0, String::len);
+            let tenant_only = reports::tenant_only(ended.throttled.as_ref())
+                .filter(|_| features.backs_off_tenants());
+            let report = reports::report(ended.cost, ended.throttled, features);
+            let (report, mut code) = storable(report, ended.code, features);
+            let key = sender(&report);
+            let mut attributes = report.into_attributes();
+            attributes.extend(key);
+            attributes.extend(tenant_only);
+            if ended.requeue && features.requeues_interrupted_jobs() {
+                attributes.push(Attribute::Interrupted);
+            } else if ended.requeue && code == 0 {
+                code = CODE_INTERRUPTED;
+            }
+            let command = Command::Completed {
+                job: from_api::id(&format!("{field}.job"), &ended.job)?,
+                attempt: attempt.attempt,
+                code,
+                description: description(&format!("{field}.description"), ended.description)?,
+                from: Some(poll.holder.clone()),
+            };
+            let command = command.with(attributes);
+            reports.completed.push((attempt, command));
+        }
+        Ok(reports)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.started.is_empty() && self.completed.is_empty()
+    }
+}
+
+impl AppState {
+    /// Like [`Self::commit_reports`], within the owner's share of the proposal queue. A job that
+    /// the sender does not see is reported as unknown (S113).
+    pub(super) async fn commit_reports_of(
+        &self,
+        principal: &Principal,
+        poll: &Poll,
+        reports: Reports,
+    ) -> Result<Renewal, ApiError> {
+        let count = reports.started.len() + reports.completed.len();
+        let _share = self
+            .capacity
+            .reserve_commands(principal, count, reports.bytes)?;
+        let visibility = principal.visibility();
+        let mut hidden = HashSet::new();
+        if !visibility.is_all() {
+            let reported = reports.started.iter().chain(&reports.completed);
+            let jobs = reported.map(|(attempt, _)| &attempt.job);
+            self.replica.read(|pool| {
+                hidden.extend(jobs.filter(|id| !visibility.sees_job_id(pool, id)).cloned());
+            });
+        }
+        let mut renewal = self.commit_reports(poll, reports).await?;
+        let results = renewal.started.iter_mut().chain(&mut renewal.completed);
+        for result in results.filter(|it| hidden.contains(&it.job)) {
+            (result.state, result.error) = (None, Some(ErrorCode::UnknownJob));
+        }
+        Ok(renewal)
+    }
+
+    /// Commits the reports and renews the lease (S41). Confirmations that are not ready get an
+    /// error and stay out of the log.
+    async fn commit_reports(&self, poll: &Poll, reports: Reports) -> Result<Renewal, ApiError> {
+        // Every offered attempt started in this term or an earlier one.
+        let not_ready: Vec<Option<NotReady>> = self.replica.read(|pool| {
+            let confirmed = reports.started.iter().map(|(attempt, _)| attempt);
+            let not_ready = confirmed
+                .map(|AttemptRef { job, attempt }| self.not_ready(pool, poll.claim, job, *attempt));
+            not_ready.collect()
+        });
+        let draining = self
+            .starts_to_drain(poll)
+            .then(|| Command::ServerDraining(poll.holder.clone()));
+        let says_drain = draining.is_some();
+        let (started, confirmations): (Vec<_>, Vec<_>) = reports.started.into_iter().unzip();
+        let (completed, ends): (Vec<_>, Vec<_>) = reports.completed.into_iter().unzip();
+        let ready = confirmations.into_iter().zip(&not_ready);
+        let ready = ready.filter_map(|(command, not_ready)| not_ready.is_none().then_some(command));
+        let commands: Vec<Command> = draining.into_iter().chain(ready).chain(ends).collect();
+        let late = if commands.is_empty() {
+            ApiError::quorum_timeout
+        } else {
+            ApiError::unknown
+        };
+        let reporting = self.replica.server_reported(poll.holder.clone(), commands);
+        let (lease, outcomes) = timeout_at(poll.hold.deadline.at, reporting)
+            .await
+            .map_err(|_| late())??;
+        let mut outcomes = outcomes.into_iter();
+        if says_drain && let Some(Outcome::Refused(refusal)) = outcomes.next() {
+            return Err(rejections::refusal(refusal).into());
+        }
+        let mut result = |attempt: AttemptRef| match outcomes.next() {
+            Some(outcome) => self.result(attempt, outcome),
+            None => Err(ApiError::unknown()),
+        };
+        let confirmed = started.into_iter().zip(not_ready);
+        let confirmed = confirmed.map(|(attempt, not_ready)| match not_ready {
+            None => result(attempt),
+            Some(NotReady::Pending) => Ok(pending(attempt)),
+            Some(NotReady::NotStarted(refusal)) => self.result(attempt, Outcome::Refused(refusal)),
+        });
+        Ok(Renewal {
+            lease,
+            started: confirmed.collect::<Result<_, _>>()?,
+            completed: completed
+                .into_iter()
+                .map(result)
+                .collect::<Result<_, _>>()?,
+        })
+    }
+
+    /// Whether the poll reports a drain that the state does not have yet.
+    fn starts_to_drain(&self, poll: &Poll) -> bool {
+        poll.draining
+            && self.replica.read(|pool| {
+                let server = pool.server(&poll.server);
+                server.is_some_and(|server| !server.draining)
+            })
+    }
+
+    fn result(&self, attempt: AttemptRef, outcome: Outcome) -> Result<AttemptResult, ApiError> {
+        let (state, error) = match outcome {
+            Outcome::Job(outcome) => (Some(to_api::standing(&outcome.standing)), None),
+            Outcome::Refused(refusal) => {
+                let standing = self.replica.read(|pool| pool.standing(&attempt.job));
+                let state = standing.as_ref().map(to_api::standing);
+                (state, Some(rejections::code(&refusal)))
+            }
+            outcome @ (Outcome::Done | Outcome::Stored { .. }) => return Err(unexpected(&outcome)),
+        };
+        Ok(AttemptResult {
+            job: attempt.job,
+            attempt: attempt.attempt,
+            state,
+            error,
+        })
+    }
+}
+
+/// Reduces a report to what the cluster can store, and returns it with the exit code. Rejecting it
+/// would make the worker repeat the poll until its lease expires.
+fn storable(mut report: Report, code: i32, features: Features) -> (Report, i32) {
+    if !features.has_quotas() {
+        // As when a throttled job cannot be requeued (S67), it must not count as a success.
+        let is_throttled = report.throttle.is_some() && code == 0;
+        return (
+            Report::default(),
+            if is_throttled { CODE_THROTTLED } else { code },
+        );
+    }
+    // No job uses a malformed window id, so dropping it has the same effect (S65, S67).
+    let is_valid = |window: &str| {
+        let needs_named_quotas = QuotaWindow::parse(window).is_some();
+        check_scope_name("window", window).is_ok()
+            && (features.has_named_quotas() || !needs_named_quotas)
+    };
+    let is_valid_unit = |unit: &str| features.has_named_quotas() && is_unit(unit);
+    report
+        .costs
+        .retain(|cost| is_valid(&cost.window) || is_valid_unit(&cost.window));
+    if let Some(throttle) = &mut report.throttle {
+        throttle.window.take_if(|window| !is_valid(window));
+    }
+    (report, code)
+}
+
+/// The result of a confirmation that arrived before the start action finished.
+fn pending(attempt: AttemptRef) -> AttemptResult {
+    AttemptResult {
+        job: attempt.job,
+        attempt: attempt.attempt,
+        state: Some(JobState::Starting),
+        error: Some(ErrorCode::StartActionPending),
+    }
+}

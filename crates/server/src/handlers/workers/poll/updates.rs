@@ -1,0 +1,120 @@
+//! Compares a poll with the replicated state to find offers, stop orders and missing attempts.
+
+use std::collections::BTreeMap;
+
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::servers::{AttemptRef, JobOffer, StopOrder, StopReason};
+use fermata_pool::job::State as JobState;
+use fermata_pool::{Pool, time as pool_time};
+
+use crate::convert::to_api;
+use crate::handlers::workers::servers;
+use crate::state::polls::{Poll, Updates, attempt_ref};
+use crate::state::start_actions::StartActions;
+
+/// Maximum offers per response. The next poll gets the rest.
+const OFFERS_MAX: usize = 1_000;
+/// Maximum parameter bytes per response. The first offer is always included.
+const OFFERED_PARAMS_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+impl Poll {
+    /// Whether the worker confirms that it no longer relies on an earlier, longer lease.
+    pub(super) fn acknowledges_shorter_lease(&self) -> bool {
+        let lease = self.arrival.lease.whole();
+        self.arrival.longest > lease && self.lease.is_some_and(|told| told <= lease)
+    }
+
+    /// Returns the `active` attempts that the poll omits, with their confirmation times.
+    pub(super) fn unlisted(&self, pool: &Pool) -> BTreeMap<AttemptRef, Option<pool_time::Instant>> {
+        pool.held_by(&self.server)
+            .filter_map(|view| match &view.job.state {
+                JobState::Active(attempt) => {
+                    let active = attempt_ref(&view.job.id, view.job.attempt);
+                    Some((active, attempt.confirmed_at))
+                }
+                _ => None,
+            })
+            .filter(|(active, _)| !self.holds.contains(active) && !self.ended.contains(active))
+            .collect()
+    }
+
+    /// Collects the current instructions for this worker.
+    pub(super) fn updates(
+        &self,
+        pool: &Pool,
+        actions: &StartActions,
+    ) -> Result<Updates, ProblemDetails> {
+        let server = pool
+            .server(&self.server)
+            .ok_or_else(|| servers::unknown(&self.server))?;
+        if server.incarnation.as_deref() != Some(&*self.holder.incarnation) {
+            let detail = format!(
+                "incarnation {} was superseded by a newer worker",
+                self.incarnation
+            );
+            let problem = ProblemDetails::new(ErrorCode::Superseded, detail);
+            return Err(problem.with_field("incarnation"));
+        }
+        Ok(Updates {
+            launches: self.launches(pool, actions),
+            stop: self.stop(pool),
+            drain: server.draining && !self.draining,
+        })
+    }
+
+    fn launches(&self, pool: &Pool, actions: &StartActions) -> Vec<JobOffer> {
+        let mut launches = Vec::new();
+        let mut params_bytes = 0;
+        for view in pool.held_by(&self.server) {
+            let JobState::Starting(attempt) = &view.job.state else {
+                continue;
+            };
+            let is_held = self
+                .holds
+                .contains(&attempt_ref(&view.job.id, view.job.attempt));
+            if is_held || actions.is_pending(self.claim, &view) {
+                continue;
+            }
+            params_bytes += view.params.map_or(0, <[u8]>::len);
+            let is_full = launches.len() == OFFERS_MAX
+                || (!launches.is_empty() && params_bytes > OFFERED_PARAMS_BYTES_MAX);
+            if is_full {
+                break;
+            }
+            launches.push(to_api::offer(pool, &view, attempt));
+        }
+        launches
+    }
+
+    fn stop(&self, pool: &Pool) -> Vec<StopOrder> {
+        let held = self.holds.iter().filter(|held| !self.ended.contains(held));
+        let mut stop: Vec<StopOrder> = held
+            .filter_map(|held| {
+                let reason = self.stop_reason(pool, held)?;
+                Some(StopOrder {
+                    job: held.job.clone(),
+                    attempt: held.attempt,
+                    reason,
+                })
+            })
+            .collect();
+        stop.sort_unstable_by(|one, two| (&one.job, one.attempt).cmp(&(&two.job, two.attempt)));
+        stop
+    }
+
+    fn stop_reason(&self, pool: &Pool, held: &AttemptRef) -> Option<StopReason> {
+        let Some(view) = pool.job(&held.job) else {
+            return Some(StopReason::Stale);
+        };
+        if view.job.attempt != held.attempt || view.server != Some(&*self.server) {
+            return Some(StopReason::Stale);
+        }
+        match &view.job.state {
+            JobState::Starting(_) => None,
+            JobState::Active(attempt) => attempt.stop.map(to_api::stop),
+            JobState::Delayed { .. } | JobState::Queued | JobState::Ended(_) => {
+                Some(StopReason::Stale)
+            }
+        }
+    }
+}
