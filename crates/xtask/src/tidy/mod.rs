@@ -7,6 +7,7 @@ mod imports;
 mod layers;
 mod layout;
 mod links;
+mod pool_methods;
 mod released_code;
 mod size;
 mod source;
@@ -53,6 +54,7 @@ pub(crate) fn run(root: &Path) -> bool {
             layers::check(&tree, &mut findings);
             layout::check(&tree, &mut findings);
             links::check(root, &tree, &mut findings);
+            pool_methods::check(&tree, &mut findings);
             released_code::check(&tree, &mut findings);
             test_rules::check(&tree, &mut findings);
             size::check(&tree, &mut findings);

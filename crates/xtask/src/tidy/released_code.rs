@@ -12,6 +12,17 @@ const MODULES: &[&str] = &["compat", "legacy"];
 const BOUNDARY: &[&str] = &[
     "crates/pool/src/engine/apply.rs",
     "crates/pool/src/engine/audit/mod.rs",
+    "crates/pool/src/engine/ledger/mod.rs",
+    "crates/pool/src/engine/quotas/edit/change.rs",
+    "crates/pool/src/engine/quotas/edit/plans.rs",
+    "crates/pool/src/engine/quotas/edit/steps.rs",
+    "crates/pool/src/engine/quotas/settlement.rs",
+    "crates/pool/src/engine/resolver/launches.rs",
+    "crates/pool/src/engine/resolver/lenders.rs",
+    "crates/pool/src/engine/timers.rs",
+    "crates/pool/src/engine/usage/activity.rs",
+    "crates/pool/src/model/pace.rs",
+    "crates/pool/src/parts/usage/mod.rs",
     "crates/server/src/handlers/jobs/launch/single.rs",
 ];
 

@@ -10,6 +10,7 @@ mod harness;
 mod layers;
 mod layout;
 mod links;
+mod pool_methods;
 mod released_code;
 mod shared_build;
 mod sizes;

@@ -3,12 +3,14 @@
 //! By default, the test replays a few logs from [`released_logs`] and compares them with
 //! `tests/released/digests.tsv`. `scripts/replay-test` builds the released pools and names their
 //! directory in `FERMATA_RELEASED_POOLS`. The test then runs them on `FERMATA_REPLAY_SEEDS` seeds,
-//! and with `FERMATA_REPLAY_UPDATE` first rewrites that file from their output.
+//! and with `FERMATA_REPLAY_UPDATE` first rewrites that file from their output. `FERMATA_REPLAY_BASE`
+//! names a further commit, which is compared on the newest format.
 
 use super::env_number;
 use super::released_logs::{self, STORED_SEEDS};
 use fermata_pool::Pool;
 use fermata_pool::command::Entry;
+use fermata_pool::format::FORMAT_LATEST;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -29,7 +31,7 @@ const SEEDS: u64 = 40;
 struct Case {
     /// The release, generator and seed.
     name: String,
-    commit: &'static str,
+    commit: String,
     log: Vec<Entry>,
 }
 
@@ -48,7 +50,7 @@ impl Case {
     }
 
     fn released_digests(&self, drivers: &Path) -> Vec<u64> {
-        let mut driver = Command::new(drivers.join(self.commit))
+        let mut driver = Command::new(drivers.join(&self.commit))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -77,15 +79,15 @@ fn rows(text: &str) -> impl Iterator<Item = [&str; 3]> {
     })
 }
 
-fn for_each_case(seeds: u64, mut visit: impl FnMut(Case)) {
+fn for_each_case(releases: &str, seeds: u64, mut visit: impl FnMut(Case)) {
     let generators = released_logs::generators();
     for seed in 0..seeds {
-        for [version, commit, format] in rows(RELEASES) {
+        for [version, commit, format] in rows(releases) {
             let format = format.parse().expect("a format");
             for (name, generator) in &generators {
                 visit(Case {
                     name: format!("{version} {name} {seed}"),
-                    commit,
+                    commit: commit.to_owned(),
                     log: released_logs::generate(generator, seed, format),
                 });
             }
@@ -106,7 +108,7 @@ fn hash_digests(digests: Vec<u64>) -> String {
 
 fn store_digests(drivers: &Path) {
     let mut text = DIGESTS_HEADER.to_owned();
-    for_each_case(STORED_SEEDS, |case| {
+    for_each_case(RELEASES, STORED_SEEDS, |case| {
         let log = hash(case.encoded_log());
         let digests = hash_digests(case.released_digests(drivers));
         let _ = writeln!(text, "{}\t{log}\t{digests}", case.name);
@@ -120,13 +122,15 @@ fn compare_with_stored_digests() {
         .map(|[name, log, digests]| (name, (log, digests)))
         .collect();
     let (mut changed_logs, mut changed_digests) = (Vec::new(), Vec::new());
-    for_each_case(STORED_SEEDS, |case| match stored.remove(&*case.name) {
-        Some((log, digests)) if log == hash(case.encoded_log()) => {
-            if digests != hash_digests(case.current_digests()) {
-                changed_digests.push(case.name);
+    for_each_case(RELEASES, STORED_SEEDS, |case| {
+        match stored.remove(&*case.name) {
+            Some((log, digests)) if log == hash(case.encoded_log()) => {
+                if digests != hash_digests(case.current_digests()) {
+                    changed_digests.push(case.name);
+                }
             }
+            _ => changed_logs.push(case.name),
         }
-        _ => changed_logs.push(case.name),
     });
     changed_logs.extend(stored.into_keys().map(String::from));
     assert!(
@@ -144,7 +148,11 @@ fn compare_with_stored_digests() {
 
 fn compare_with_released_pools(drivers: &Path, seeds: u64) {
     let (mut logs, mut entries) = (0, 0);
-    for_each_case(seeds, |case| {
+    let mut releases = RELEASES.to_owned();
+    if let Ok(commit) = std::env::var("FERMATA_REPLAY_BASE") {
+        let _ = writeln!(releases, "base\t{commit}\t{FORMAT_LATEST}");
+    }
+    for_each_case(&releases, seeds, |case| {
         let (released, current) = (case.released_digests(drivers), case.current_digests());
         if let Some(position) = released.iter().zip(&current).position(|(a, b)| a != b) {
             for (index, entry) in (1..).zip(&case.log[..=position]) {
