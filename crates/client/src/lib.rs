@@ -85,6 +85,8 @@
 
 #![forbid(unsafe_code)]
 
+// The layers, from the top: `compat` (deprecated items), `permit` and `worker`, `endpoints` (one file per
+// resource), `transport` (node selection, retries, batches and the watch), and `response` (decoding).
 mod batches;
 mod compat;
 mod description;

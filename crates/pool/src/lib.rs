@@ -16,7 +16,7 @@
 //! | `compat` | Released methods that wrap current ones |
 //! | `explain` | Predictions: why a job waits, forecasts, dry runs |
 //! | `query` | Read-only views |
-//! | `engine` | `Pool`, its commands, snapshots and restore |
+//! | `engine` | `Pool`, its commands, snapshots and restore, and the types that do their work |
 //! | `parts` | The parts of the state, each with its own tables and indexes |
 //! | `schema` | The header and the kinds of stored row |
 //! | `model` | Data types, validation and rate windows |

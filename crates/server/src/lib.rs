@@ -3,12 +3,13 @@
 //! The server makes no decisions about jobs. It converts requests to commands for the replica, and
 //! outcomes to responses. Each module imports only from those listed after it:
 //!
-//! - `listener`, `tls`, `routes`: connections, handshakes and routing.
+//! - `listener`, `tls`, `routes`, `openapi`: connections, handshakes, routing and the OpenAPI document.
 //! - `middleware`: load shedding, long polls, format checks and leader forwarding.
 //! - `handlers`, `stream`, `dashboard`, `telemetry`: the endpoints.
 //! - `start_actions`: HTTP requests that the leader sends before it offers an attempt.
 //! - `state`: the replica handle, capacity limits, notifications and the leader's bookkeeping.
 //! - `protocol`, `idempotency`: extractors, responses, job ids and request fingerprints.
+//! - `compat`, `warnings`: released signatures and clients; the likely mistakes in an edit.
 //! - `convert`, `config`: conversion between stored and HTTP types; limits and options.
 //!
 //! Tasks run on the runtime that calls [`serve`]. The binary uses a dedicated one, so that HTTP

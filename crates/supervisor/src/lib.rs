@@ -7,6 +7,10 @@
 //! That guarantee needs Linux. On macOS the tree is the command's process group, and a descendant
 //! that leaves the group keeps running; `reaper/group.rs` lists the differences.
 //!
+//! Executing the binary for each reaper would dominate the start latency, so a worker keeps a fork server.
+//! The binary's only unsafe code is in this crate: that fork, the steps between fork and exec, and reading
+//! or setting which signals are ignored.
+//!
 //! # Requirements
 //!
 //! Helper processes re-execute the current binary. Before it starts any thread, `main` must call

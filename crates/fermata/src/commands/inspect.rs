@@ -1,4 +1,7 @@
 //! `fermata inspect`: verifies and summarizes the data directory of a stopped node.
+//!
+//! It is the only command that imports `replica` directly. Opening the stores writes to them, so it works
+//! on a copy.
 
 use std::path::PathBuf;
 

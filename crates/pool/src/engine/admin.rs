@@ -35,6 +35,7 @@ impl Pool {
     ) -> Result<Outcome, Refusal> {
         settings.check().map_err(Refusal::Invalid)?;
         check_revision(if_revision, self.header.settings_revision)?;
+        // A worker counts on the longer lease until it has acknowledged the shorter one.
         let told_s = self.header.settings.server_lease_s();
         if settings.server_lease_s() < told_s {
             self.fleet

@@ -9,6 +9,7 @@
 //! | [`Recorder`] | The usage history |
 //! | [`Bookkeeper`] | The ledger, and the windows of budgets |
 //! | [`Scopes`] | Windows, queues, overrides and backoffs |
+//! | [`Gauges`] | Which scopes the usage history samples |
 //! | [`Scheduler`] | Which queued job is looked at next |
 //! | [`Auditor`], [`Authorizer`], [`Resolver`], [`QuotaView`], [`WaitersView`], [`Gates`] | Nothing |
 
@@ -19,7 +20,7 @@ use crate::engine::ledger::Bookkeeper;
 use crate::engine::quotas::edit::QuotaEditor;
 use crate::engine::quotas::{JobQuotas, QuotaView};
 use crate::engine::resolver::Resolver;
-use crate::engine::scopes::Scopes;
+use crate::engine::scopes::{Gauges, Scopes};
 use crate::engine::usage::Recorder;
 use crate::parts::gates::Gates;
 use crate::parts::waiters::{Scheduler, WaitersView};
@@ -78,6 +79,10 @@ impl Pool {
 
     pub(crate) fn scopes(&mut self) -> Scopes<'_> {
         self.bookkeeper().into_scopes()
+    }
+
+    pub(super) fn gauges(&mut self) -> Gauges<'_> {
+        self.scopes().into_gauges()
     }
 
     pub(super) fn bookkeeper(&mut self) -> Bookkeeper<'_> {

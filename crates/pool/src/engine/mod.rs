@@ -1,4 +1,15 @@
 //! `Pool` and its commands. Every change starts at [`Pool::apply`], and is a sequence of calls to the parts.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `apply`, `timers`, `takeover` | One log entry: the advance of time, a new leader, then the commands |
+//! | `jobs`, `fleet`, `takes` | The commands that start and end work |
+//! | `snapshot`, `restore` | The state as rows |
+//! | `borrows` | Lends the parts to the types of the modules below, which do not know `Pool` |
+//! | `resolver`, `access`, `audit` | What a launch means, what a key may do, and what an admin changed |
+//! | `scopes`, `usage` | Changes windows and queues, and records that |
+//! | `quotas`, `ledger` | Named quotas and their spending. Inline limits need neither |
+//! | `legacy` | Upgrades the state of a released format |
 
 mod access;
 mod admin;

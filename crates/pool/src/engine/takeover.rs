@@ -1,4 +1,11 @@
 //! The first entry of a new leader, which refunds the jobs that were starting (S39, S41, S179).
+//!
+//! Windows are replicated, so the new leader has every count. It does not know which starts the old one
+//! had offered to their executors, because offers are not logged. It therefore requeues every job that is
+//! not confirmed: `requeue` calls `release`, which calls `refund`. A confirmed job keeps running.
+//!
+//! The takeover also records the leader's term. `apply` rejects the entries of any other term, so a
+//! deposed leader can start nothing.
 
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
@@ -43,6 +50,7 @@ impl Pool {
         let starting = Vec::from_iter(starting.map(|(_, number)| *number));
         let earlier_refunds = self.usage.refunds(RefundCause::Takeover);
         for number in &starting {
+            // The start is unconfirmed, so this refunds it.
             self.requeue(*number, RequeueCause::Takeover, context);
         }
         if self.features().records_refunds() {

@@ -27,7 +27,7 @@ impl Pool {
         self.scopes().wake_heads();
         // Jobs that are already queued go before those whose delay ends now.
         self.schedule(context);
-        self.consider_due(now, context);
+        self.admit_due(now, context);
         self.schedule(context);
         self.time_out_queued(context);
     }
@@ -85,7 +85,7 @@ impl Pool {
     }
 
     /// Admits due jobs in launch order (S12).
-    fn consider_due(&mut self, now: Instant, context: &mut ApplyContext) {
+    fn admit_due(&mut self, now: Instant, context: &mut ApplyContext) {
         let due = self.jobs.states().due(Timer::Delay, now);
         let mut numbers = Vec::from_iter(due.take(context.budget));
         numbers.sort_unstable();

@@ -2,6 +2,8 @@
 //!
 //! A *pace* is a token bucket with a small burst, which a job must pass besides the rate's window.
 //! It *earns* units as time passes, and a job starts once its cost has been earned.
+//!
+//! A lower count would instead make large jobs oversized, and would compete with an admin's override.
 
 use serde::{Deserialize, Serialize};
 

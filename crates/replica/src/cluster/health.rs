@@ -2,6 +2,8 @@
 //!
 //! Heartbeats prove only that the leader is alive, so a follower asks the leader to confirm its
 //! quorum. Nothing is written to the log.
+//!
+//! Concurrent callers share a round.
 
 use super::membership::{is_committed_voter, responsive_within};
 use super::progress::quorum_last_index;

@@ -2,6 +2,8 @@
 //!
 //! A probe opens a new connection, because an old one says nothing about whether others can connect.
 //! The peer reports its disk, its clocks and the nodes that its own probes fail to reach.
+//!
+//! Health, and a leader's decision to transfer leadership, both come from these probes.
 
 use super::hazards;
 use crate::core::Core;

@@ -1,6 +1,9 @@
 //! Decides when to take a snapshot and when to purge the log behind it.
 //!
 //! Every node decides for itself, from its own state and disk.
+//!
+//! To return disk space, it also takes one when its jobs have shrunk by half, and purges a log that
+//! outweighs the snapshot.
 
 use crate::cluster::hazards;
 use crate::core::Core;

@@ -1,4 +1,6 @@
 //! Handles Raft's requests: votes, leadership transfers, appends and heartbeats.
+//!
+//! Heartbeats are answered from the vote in memory, so that liveness does not wait for the disk.
 
 use crate::cluster::failover;
 use crate::core::Core;

@@ -1,6 +1,9 @@
 //! Stops this node when the leader finds that it lost acknowledged entries.
 //!
 //! See [`crate::peer::acknowledged`] for the detection.
+//!
+//! That happens if its directory was restored from an old copy. The node could then elect a leader that
+//! lacks the same entries, so it verifies the loss, marks its directory and stops for good.
 
 use crate::core::Core;
 use crate::format::raft::Vote;

@@ -2,6 +2,9 @@
 //!
 //! Only a snapshot lets a node delete its log and the jobs that have ended. New work must therefore
 //! stop while one still fits.
+//!
+//! Nodes report their headroom to each other, and the leader's HTTP server refuses work before it is
+//! proposed.
 
 use super::monitor::DiskUsage;
 use super::state_machine::Shared;

@@ -9,6 +9,8 @@
 //!
 //! The newest connection wins, because a leader reconnects long before this node notices that the
 //! old connection is dead.
+//!
+//! The sender also starts over if the receiver is too old to resume.
 
 use super::database::{Database, KEY_PARTIAL, chunk_key, key_number};
 use super::snapshot::{

@@ -15,7 +15,7 @@ mod jobs;
 mod named_quotas;
 mod node;
 mod pools;
-mod quotas;
+mod rates;
 mod route;
 mod servers;
 mod usage;
@@ -46,7 +46,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         watches::routes(),
         servers::routes(),
         named_quotas::routes(),
-        quotas::routes(),
+        rates::routes(),
         definitions::routes(),
         pools::routes(),
         usage::routes(),

@@ -1,4 +1,7 @@
 //! Starts, queues or aborts a new or due job, as Waiters decides (S15–S17).
+//!
+//! A launch gets here through `launch.rs`, which recognizes a repeat, and `creation.rs`, which stores the
+//! job. One that is queued starts later from `scheduling.rs`.
 
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
@@ -8,15 +11,16 @@ use crate::parts::gates::{Applicant, Blocked};
 use crate::parts::waiters::{Blocker, Decision};
 
 impl Pool {
-    /// Runs admission for a stored job that is new or due (S49).
-    pub(super) fn consider(&mut self, number: JobNumber, context: &mut ApplyContext) {
+    /// [`Pool::admit`] for a job of which only the number is at hand, such as a retry that is due (S49).
+    pub(super) fn admit_stored(&mut self, number: JobNumber, context: &mut ApplyContext) {
         self.job_quotas().request_loans(number);
         if let Some(job) = self.gates().applicant(number) {
-            self.consider_now(&job, context);
+            self.admit(&job, context);
         }
     }
 
-    pub(crate) fn consider_now(&mut self, job: &Applicant, context: &mut ApplyContext) {
+    /// Starts a job if its gates are open and nobody is ahead of it. Otherwise its limits say whether it waits.
+    pub(crate) fn admit(&mut self, job: &Applicant, context: &mut ApplyContext) {
         self.scopes().claim_take_windows(job);
         let view = self.waiters_view();
         let found = view.check_gates(job, context.place(), self.now());

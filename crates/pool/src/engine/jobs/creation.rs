@@ -125,7 +125,7 @@ impl Pool {
             self.job_quotas().nest(number, submission.attributes);
         }
         if borrows && delay_s == 0 {
-            self.consider(number, context);
+            self.admit_stored(number, context);
         } else if let Some(pool) = pool.filter(|_| delay_s == 0) {
             let own_pool_spec = interned
                 .has_own_pool(launch.parent.as_ref())
@@ -135,7 +135,7 @@ impl Pool {
             let arrival = gates.new_applicant(pool, interned, options, own_pool_spec, order);
             let mut arrival = gates.with_costs_max(arrival, submission.attributes);
             arrival.may_wait = timeout_s != Some(0);
-            self.consider_now(&arrival, context);
+            self.admit(&arrival, context);
         } else {
             self.jobs
                 .delay(number, self.now().plus_s(delay_s), self.now());
@@ -221,7 +221,7 @@ impl Pool {
                 return;
             }
         }
-        self.consider(number, context);
+        self.admit_stored(number, context);
     }
 
     /// Whether the job's quota exists, and no cost exceeds the declared capacity (S62, S79).

@@ -19,7 +19,7 @@ impl Pool {
         let windows = self.gates().windows_of_job(&job);
         let count_of = |window: &JobWindow<'_>| self.gates().used_of(&window.name);
         let counts_before = Vec::from_iter(windows.iter().map(count_of));
-        self.scopes().into_gauges().touch_rates(job.pool);
+        self.gauges().touch_rates(job.pool);
         self.job_quotas().refund_start(&job, attempt);
         for window in windows.iter().filter(|window| window.is_inline()) {
             self.scopes().refund(&window.name, attempt, window.cost);

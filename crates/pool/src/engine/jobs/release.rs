@@ -16,7 +16,7 @@ impl Pool {
     /// confirmed (S31). Returns `None` if the job is not running.
     pub(super) fn release(&mut self, number: JobNumber, cause: RefundCause) -> Option<Released> {
         let Released { attempt, pool } = self.jobs.release(number)?;
-        self.scopes().into_gauges().touch(pool);
+        self.gauges().touch(pool);
         if !self.jobs.is_uncounted(number) {
             self.windows.count_running(pool, -1);
         }

@@ -81,7 +81,7 @@ impl Pool {
         }
         let number = self.store_take(request, attributes, &job, owner, waits);
         if waits {
-            self.consider_now(&job, context);
+            self.admit(&job, context);
         } else {
             self.notify(number, context);
         }

@@ -1,4 +1,8 @@
 //! Commands that stand for several, and have an outcome for each (S167, S168). Stored since format 5.
+//!
+//! Every node decodes and applies each command, so many calls are cheaper as one. A batch of takes lists
+//! tenants and costs under one idempotency key. A permit is a job with its own id, so clients send those as
+//! ordinary items, and the leader combines similar consecutive ones.
 
 mod permits;
 mod takes;

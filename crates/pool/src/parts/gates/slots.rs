@@ -1,4 +1,6 @@
 //! Counts the slots of a job's pools. A quota's slots are also used by the jobs of its descendants.
+//!
+//! They are summed when needed, so that a change of parents moves no state.
 
 use alloc::sync::Arc;
 

@@ -1,5 +1,8 @@
 //! The jobs: their rows, ids, states, listings and retention.
 //!
+//! Jobs that were launched alike share one job spec, so a queued job takes under 400 bytes plus its params
+//! (`scripts/bench/pool weigh`).
+//!
 //! ```text
 //! insert ─► queued ─start─► starting ─confirm─► active
 //!            │ ▲ ▲             │                  │

@@ -3,6 +3,9 @@
 //! The state is read and verified in memory first. The new store is then built in a subdirectory,
 //! since the data directory may be a mount point, and moved into place. After a crash, a node
 //! refuses to start until the same command has been run again.
+//!
+//! A backup is a snapshot with a header. It becomes the first snapshot of the new cluster, whose log
+//! indexes continue above the old ones.
 
 mod salvage;
 mod seed;
