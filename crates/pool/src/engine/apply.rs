@@ -156,7 +156,7 @@ impl Pool {
         match self.jobs.get(number).required() {
             Some(job) => Outcome::Job(JobOutcome {
                 job: Arc::clone(&job.id),
-                standing: self.status_of(job),
+                standing: self.gates().status_of(job),
                 repeated,
             }),
             None => Outcome::Refused(Refusal::UnknownJob),

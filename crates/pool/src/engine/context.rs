@@ -3,8 +3,8 @@
 use crate::collections::violations::Required;
 use crate::engine::Pool;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{Job, JobNumber, ServerNumber, State};
-use crate::model::outcome::{JobStatus, Move, Outcome, RateCheck};
+use crate::model::job::{JobNumber, ServerNumber};
+use crate::model::outcome::{Move, Outcome, RateCheck};
 use crate::model::trace::TraceContext;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -91,32 +91,8 @@ impl Pool {
         let left = server.and_then(|server| self.fleet.get(server));
         context.moves.push(Move {
             job: Arc::clone(&job.id),
-            standing: self.status_of(job),
+            standing: self.gates().status_of(job),
             left: left.map(|server| Arc::clone(&server.definition.id)),
         });
-    }
-
-    pub(crate) fn status_of(&self, job: &Job) -> JobStatus {
-        let server_id = |number: Option<ServerNumber>| {
-            number
-                .and_then(|it| self.fleet.get(it))
-                .map(|server| Arc::clone(&server.definition.id))
-        };
-        match &job.state {
-            State::Delayed { .. } => JobStatus::Delayed,
-            State::Queued => JobStatus::Queued,
-            State::Starting(attempt) => JobStatus::Starting {
-                attempt: job.attempt,
-                server: server_id(attempt.server),
-            },
-            State::Active(attempt) => JobStatus::Active {
-                attempt: job.attempt,
-                server: server_id(attempt.server),
-            },
-            State::Ended(end) => match end.result {
-                Ok(code) => JobStatus::Complete { code },
-                Err(reason) => JobStatus::Aborted { reason },
-            },
-        }
     }
 }

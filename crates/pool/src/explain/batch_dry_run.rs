@@ -16,10 +16,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::partial_copy::WorkingSet;
 use crate::engine::Pool;
 use crate::engine::resolver::{PendingSpecs, ResolvedLaunch};
 use crate::engine::restore::RestoreError;
+use crate::explain::dry_run::DryRunner;
+use crate::explain::partial_copy::WorkingSet;
 use crate::explain::report::Why;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Command, Entry, Executor};
@@ -37,7 +38,7 @@ use crate::parts::jobs::Timer;
 /// Maximum number of jobs and servers to copy. Copying blocks the state machine.
 pub const ROWS_MAX: usize = 20_000;
 
-/// The same for the tenants' queues in the dry run of a reset. Each costs as much as many jobs.
+/// Maximum number of queues to copy for the dry run of a reset. Each costs as much as many jobs.
 const RESET_QUEUES_MAX: u64 = 1_000;
 
 /// Why a batch dry run failed.
@@ -76,29 +77,26 @@ pub struct Rehearsal<'a> {
     is_random: bool,
 }
 
-impl Pool {
-    /// Prepares a dry run of a batch launched at `at`.
-    ///
-    /// # Errors
-    /// The batch involves too many jobs and servers.
-    pub fn dry_run_batch<'a>(
-        &self,
+impl DryRunner<'_> {
+    /// See `Pool::dry_run_batch`.
+    pub(super) fn dry_run_batch<'c>(
+        self,
         batch: &[Submission<'_>],
         at: Instant,
-        calendar: Calendar<'a>,
-    ) -> Result<Rehearsal<'a>, RehearsalError> {
-        let at = at.max(self.now());
+        calendar: Calendar<'c>,
+    ) -> Result<Rehearsal<'c>, RehearsalError> {
+        let at = at.max(self.pool.now());
         let (touched, is_uncontended) = self.working_set(batch)?;
         let mut pool = self
             .copy_of(&touched)
             .map_err(RehearsalError::Inconsistent)?;
         for receipt in batch
             .iter()
-            .filter_map(|one| self.receipt_of(&one.launch.id, one.attributes))
+            .filter_map(|one| self.pool.receipt_of(&one.launch.id, one.attributes))
         {
             pool.receipts.insert(*receipt, None);
         }
-        pool.advance_copy(at, calendar);
+        advance_copy(&mut pool, at, calendar);
         Ok(Rehearsal {
             pool,
             at,
@@ -108,30 +106,28 @@ impl Pool {
         })
     }
 
-    /// How many waiting jobs and takes a reset at `at` would start, unless there are too many to copy.
-    ///
-    /// # Errors
-    /// Returns the rejection that the reset would get.
-    pub fn dry_run_reset(
-        &self,
+    /// See `Pool::dry_run_reset`.
+    pub(super) fn dry_run_reset(
+        self,
         request: &QuotaReset,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Result<Option<u64>, Refusal> {
-        let (scope, stored) = self.definitions.quota_named(&request.quota)?;
+        let (scope, stored) = self.pool.definitions.quota_named(&request.quota)?;
         request
             .check(
                 &stored.quota,
-                self.definitions
+                self.pool
+                    .definitions
                     .rates_of(&stored.quota, request.tenant.as_deref()),
             )
             .map_err(Refusal::Invalid)?;
-        if self.waiters_view().waiting_under(scope, None) == 0 {
+        if self.pool.waiters_view().waiting_under(scope, None) == 0 {
             return Ok(Some(0));
         }
-        let family = self.definitions.family(scope).into_iter();
+        let family = self.pool.definitions.family(scope).into_iter();
         if family
-            .map(|pool| self.waiters.waiting_queues(pool))
+            .map(|pool| self.pool.waiters.waiting_queues(pool))
             .sum::<u64>()
             > RESET_QUEUES_MAX
         {
@@ -146,59 +142,53 @@ impl Pool {
         let Some(mut pool) = copy else {
             return Ok(None);
         };
-        pool.advance_copy(at.max(self.now()), calendar);
+        advance_copy(&mut pool, at.max(self.pool.now()), calendar);
         let waiting = pool.waiters_view().waiting_under(scope, None);
         pool.apply_extra(Command::ResetQuota(Box::new(request.clone())));
         // One entry starts only half as many jobs as the copy may hold.
-        pool.advance_copy(pool.now(), calendar);
+        let now = pool.now();
+        advance_copy(&mut pool, now, calendar);
         Ok(Some(waiting.saturating_sub(
             pool.waiters_view().waiting_under(scope, None),
         )))
     }
 
-    /// Handles passed deadlines, as a real entry would.
-    fn advance_copy(&mut self, at: Instant, calendar: Calendar<'_>) {
-        let boundaries = calendar(at);
-        let entry = Entry {
-            claim: self.claim(),
-            stamp: Stamp { at, boundaries },
-            commands: Vec::new(),
-        };
-        self.apply(0, &entry);
-    }
-
-    fn working_set(&self, batch: &[Submission<'_>]) -> Result<(WorkingSet, bool), RehearsalError> {
+    /// The rows that a batch needs, and whether no job outside them competes with it.
+    fn working_set(self, batch: &[Submission<'_>]) -> Result<(WorkingSet, bool), RehearsalError> {
         let mut touched = WorkingSet::default();
-        let mut is_uncontended = self.jobs.states().deadlines(Timer::Delay).is_empty();
+        let mut is_uncontended = self.pool.jobs.states().deadlines(Timer::Delay).is_empty();
         let mut before = PendingSpecs::new();
         for submission in batch {
             let launch = submission.launch;
             touched.events.extend(launch.event.clone());
             let parent = launch.parent.as_ref().map(|parent| &*parent.job);
-            if let Some(parent) = parent.and_then(|parent| self.jobs.number_of_job(parent)) {
+            if let Some(parent) = parent.and_then(|parent| self.pool.jobs.number_of_job(parent)) {
                 touched.jobs.insert(parent);
             }
             touched.owner = self
+                .pool
                 .resolver()
                 .owner_of_sender(submission.attributes)
                 .map(Box::from);
             let joined = self
+                .pool
                 .resolver()
                 .job_to_join(submission, touched.owner.as_deref());
-            let row = self.jobs.row_with_id(&launch.id);
+            let row = self.pool.jobs.row_with_id(&launch.id);
             let earlier = [
                 row,
-                self.jobs.number_of_job(&launch.id),
+                self.pool.jobs.number_of_job(&launch.id),
                 joined.ok().flatten(),
             ];
             for known in earlier.into_iter().flatten() {
                 touched.jobs.insert(known);
-                let pool = self.jobs.get(known).and_then(|job| job.pool);
+                let pool = self.pool.jobs.get(known).and_then(|job| job.pool);
                 touched.pools.extend(pool);
             }
             // The copy will reject this launch too. For a wrong cost, it needs the limits of the
             // job and of its tenant.
-            let resolve = |it: &Submission<'_>| self.resolver().resolve_launch(it, Some(&before));
+            let resolve =
+                |it: &Submission<'_>| self.pool.resolver().resolve_launch(it, Some(&before));
             let without_costs = || {
                 let tenant = find_attribute!(submission.attributes, Tenant)
                     .cloned()
@@ -214,12 +204,15 @@ impl Pool {
             let interned = &resolved.interned;
             touched.specs.extend(self.stored_spec(&resolved));
             touched.events.extend(interned.spec.event.clone());
-            let pool = self.windows.number(&resolved.pool_name);
-            is_uncontended &= !self.has_queued_contenders(pool.unwrap_or_default(), interned);
+            let pool = self.pool.windows.number(&resolved.pool_name);
+            is_uncontended &= !self
+                .contention()
+                .has_queued_contenders(pool.unwrap_or_default(), interned);
             touched.pools.extend(pool);
-            let job = self.resolver().applicant_for(submission, &resolved);
+            let job = self.pool.resolver().applicant_for(submission, &resolved);
             touched.jobs.extend(
-                self.waiters
+                self.pool
+                    .waiters
                     .managed_head_of(&job.queue)
                     .map(|head| head.rank.job),
             );
@@ -236,20 +229,20 @@ impl Pool {
     }
 
     /// Adds the jobs of the affected pools, and what all the jobs refer to.
-    fn touch_dependencies(&self, touched: &mut WorkingSet) -> Result<(), RehearsalError> {
+    fn touch_dependencies(self, touched: &mut WorkingSet) -> Result<(), RehearsalError> {
         let relatives = Vec::from_iter(
             touched
                 .pools
                 .iter()
-                .flat_map(|pool| self.definitions.family(*pool)),
+                .flat_map(|pool| self.pool.definitions.family(*pool)),
         );
         touched.pools.extend(relatives);
         self.touch_pools(touched)?;
         for number in touched.jobs.clone() {
-            let Some(job) = self.jobs.get(number) else {
+            let Some(job) = self.pool.jobs.get(number) else {
                 continue;
             };
-            let interned = self.jobs.interned(job);
+            let interned = self.pool.jobs.interned(job);
             touched.specs.insert(job.terms);
             touched.events.extend(interned.spec.event.clone());
             let attempt = job.current();
@@ -261,7 +254,7 @@ impl Pool {
             let pool = job.pool.filter(|pool| !touched.pools.contains(pool));
             touched.others.extend(pool);
             self.touch_buckets(&interned, touched);
-            if let Some(job) = self.gates().applicant(number) {
+            if let Some(job) = self.pool.gates().applicant(number) {
                 self.touch_needs(&job, touched);
             }
         }
@@ -269,28 +262,31 @@ impl Pool {
     }
 
     /// Adds the heads that hold the spec's buckets or servers (S64).
-    fn touch_holders(&self, interned: &InternedSpec, touched: &mut WorkingSet) {
-        let managed = self.waiters.managed();
+    fn touch_holders(self, interned: &InternedSpec, touched: &mut WorkingSet) {
+        let managed = self.pool.waiters.managed();
         let holders = interned.shared.iter().filter_map(|it| managed.holder(it));
         touched.jobs.extend(holders.map(|holder| holder.job));
     }
 
     /// The existing spec that a launch would share, and so would not add to the memory in use.
-    fn stored_spec(&self, launch: &ResolvedLaunch) -> Option<SpecNumber> {
+    fn stored_spec(self, launch: &ResolvedLaunch) -> Option<SpecNumber> {
         let mut spec = Cow::<JobSpec>::Borrowed(&launch.interned.spec);
         if launch.is_late {
             spec.to_mut().limits.clear();
         }
-        self.jobs.interner().find(&spec)
+        self.pool.jobs.interner().find(&spec)
     }
 
-    fn touch_needs(&self, job: &Applicant, touched: &mut WorkingSet) {
+    fn touch_needs(self, job: &Applicant, touched: &mut WorkingSet) {
+        touched.buckets.extend(
+            self.pool
+                .gates()
+                .needs_of(job)
+                .filter_map(|need| need.scope),
+        );
         touched
             .buckets
-            .extend(self.gates().needs_of(job).filter_map(|need| need.scope));
-        touched
-            .buckets
-            .extend(self.gates().tenant_backoff(job, self.now()));
+            .extend(self.pool.gates().tenant_backoff(job, self.pool.now()));
         for level in job.levels() {
             touched.buckets.insert(level.pool);
             touched.tenants.extend(
@@ -302,22 +298,22 @@ impl Pool {
         }
     }
 
-    fn touch_buckets(&self, interned: &InternedSpec, touched: &mut WorkingSet) {
+    fn touch_buckets(self, interned: &InternedSpec, touched: &mut WorkingSet) {
         let buckets = interned.rules.buckets.iter();
-        let numbers = buckets.filter_map(|it| self.windows.number(&it.name));
+        let numbers = buckets.filter_map(|it| self.pool.windows.number(&it.name));
         touched.buckets.extend(numbers);
     }
 
     fn touch_servers(
-        &self,
+        self,
         interned: &InternedSpec,
         touched: &mut WorkingSet,
     ) -> Result<(), RehearsalError> {
         if interned.spec.executor == Executor::Server {
-            let targeted = self.fleet.capacity().targeted(&interned.spec.targets);
+            let targeted = self.pool.fleet.capacity().targeted(&interned.spec.targets);
             for server in targeted.take(ROWS_MAX + 1) {
                 touched.servers.insert(server);
-                let reserver = self.waiters.managed().reserver(server);
+                let reserver = self.pool.waiters.managed().reserver(server);
                 touched.jobs.extend(reserver.map(|it| it.job));
             }
         }
@@ -325,10 +321,11 @@ impl Pool {
     }
 
     /// Adds the running and queued jobs of the affected pools.
-    fn touch_pools(&self, touched: &mut WorkingSet) -> Result<(), RehearsalError> {
+    fn touch_pools(self, touched: &mut WorkingSet) -> Result<(), RehearsalError> {
         for pool in touched.pools.clone() {
-            let running = || self.jobs.states().running_in(pool).take(ROWS_MAX + 1);
+            let running = || self.pool.jobs.states().running_in(pool).take(ROWS_MAX + 1);
             if self
+                .pool
                 .waiters
                 .waiting_in(pool)
                 .saturating_add(running().count())
@@ -336,15 +333,15 @@ impl Pool {
             {
                 return Err(RehearsalError::TooLarge);
             }
-            let waiting = || self.waiters.queued_in(pool);
+            let waiting = || self.pool.waiters.queued_in(pool);
             touched.jobs.extend(waiting());
             touched.jobs.extend(running());
-            let managed = waiting().filter(|job| self.waiters.managed().get(*job).is_some());
-            let plain = self.windows.head(pool).map(|head| head.job);
+            let managed = waiting().filter(|job| self.pool.waiters.managed().get(*job).is_some());
+            let plain = self.pool.windows.head(pool).map(|head| head.job);
             let heads = plain.into_iter().chain(managed);
-            let specs = heads.filter_map(|head| Some(self.jobs.get(head)?.terms));
+            let specs = heads.filter_map(|head| Some(self.pool.jobs.get(head)?.terms));
             for spec in specs.collect::<BTreeSet<_>>() {
-                if let Some(interned) = self.jobs.interner().get(spec) {
+                if let Some(interned) = self.pool.jobs.interner().get(spec) {
                     self.touch_holders(interned, touched);
                     self.touch_servers(interned, touched)?;
                 }
@@ -352,6 +349,17 @@ impl Pool {
         }
         touched.check_size()
     }
+}
+
+/// Handles the deadlines of a copy that have passed by `at`, as a real entry would.
+fn advance_copy(copy: &mut Pool, at: Instant, calendar: Calendar<'_>) {
+    let boundaries = calendar(at);
+    let entry = Entry {
+        claim: copy.claim(),
+        stamp: Stamp { at, boundaries },
+        commands: Vec::new(),
+    };
+    copy.apply(0, &entry);
 }
 
 impl WorkingSet {

@@ -4,15 +4,16 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::limits::{LimitView, Measure, Owner};
-use super::outlook::Stall;
-use super::reason::{Cause, Reason};
-use crate::engine::Pool;
+use crate::explain::limits::{LimitReader, LimitView, Measure};
+use crate::explain::outlook::Stall;
+use crate::explain::reason::{Cause, Reason};
+use crate::explain::stall::Stalls;
 use crate::model::id::QuotaWindow;
 use crate::model::named_quota::{Quota, pool_of};
 use crate::model::series::{Counts, Step};
 use crate::model::time::{Instant, SECOND_US};
-use crate::query::RateUsage;
+use crate::parts::gates::Gates;
+use crate::query::{QueryView, RateUsage};
 
 /// A budget that is at least this full is running out, however slowly it is being spent.
 const RUNNING_OUT_PERCENT: u64 = 90;
@@ -26,80 +27,106 @@ fn last_minutes(minutes: i64, at: Instant) -> Range<Instant> {
     at.plus_us(-minutes * 60 * SECOND_US)..at.plus_us(1)
 }
 
-impl Pool {
-    /// What holds up or endangers the work of a pool or bucket, or of one tenant of a quota's pool. What the
-    /// next job waits for comes first.
-    #[must_use]
-    pub fn reasons(&self, id: &str, tenant: Option<&str>, at: Instant) -> Vec<Reason> {
-        let at = at.max(self.now());
+/// Collects the reasons why work is held up or at risk.
+#[derive(Clone, Copy)]
+pub(super) struct Conditions<'a> {
+    gates: Gates<'a>,
+    query: QueryView<'a>,
+}
+
+impl<'a> Conditions<'a> {
+    pub(super) fn new(query: QueryView<'a>) -> Self {
+        Self {
+            gates: query.gates,
+            query,
+        }
+    }
+
+    fn limit_reader(self) -> LimitReader<'a> {
+        LimitReader::new(self.query)
+    }
+
+    fn stalls(self) -> Stalls<'a> {
+        Stalls::new(self.query)
+    }
+
+    /// See `Pool::reasons`.
+    pub(super) fn reasons(self, id: &str, tenant: Option<&str>, at: Instant) -> Vec<Reason> {
+        let at = at.max(self.gates.now());
         let mut reasons = Vec::from_iter(match tenant {
-            Some(tenant) => self.tenant_stall(id, tenant, at),
-            None => self.first_stall(id, at),
+            Some(tenant) => self.stalls().tenant_stall(id, tenant, at),
+            None => self.stalls().first_stall(id, at),
         });
         if tenant.is_none() {
-            self.add_lanes_without_server(id, &mut reasons);
+            self.stalls().add_lanes_without_server(id, &mut reasons);
         }
-        if let Some(quota) = self.definitions.quota_of_pool(id) {
-            self.add_quota_reasons(id, (quota, tenant), at, &mut reasons);
+        if let Some(quota) = self.gates.definitions.quota_of_pool(id) {
+            self.add_quota_reasons(id, quota, tenant, at, &mut reasons);
             return reasons;
         }
         if let Some(window) = QuotaWindow::parse(id)
-            && let Some(quota) = self.quota(&window.quota)
+            && let Some(quota) = self.query.quota(&window.quota)
         {
-            let mut limits = self.rate_limits((quota.definition, window.tenant), at);
+            let mut limits = self
+                .limit_reader()
+                .rate_limits(quota.definition, window.tenant, at);
             let limit = limits.find(|limit| limit.usage.window == id);
             reasons.extend(limit.and_then(|limit| self.rate_reason(limit, &reasons, at)));
         } else if reasons.is_empty()
             && self
+                .query
                 .window_usage(id, at)
                 .is_some_and(|it| it.remaining == 0)
         {
             reasons.push(Cause::UsedUp.of(id, None));
         }
-        reasons.extend(self.failures(id, at));
+        reasons.extend(self.failure_reason(id, at));
         reasons
     }
 
     fn add_quota_reasons(
-        &self,
+        self,
         id: &str,
-        (quota, tenant): Owner<'_>,
+        quota: &Quota,
+        tenant: Option<&str>,
         at: Instant,
         reasons: &mut Vec<Reason>,
     ) {
         if reasons.is_empty() && tenant.is_none() {
             let mut further = quota.rates.iter().skip(1);
             reasons.extend(
-                further.find_map(|rate| self.first_stall(&quota.window_id(rate, None), at)),
+                further
+                    .find_map(|rate| self.stalls().first_stall(&quota.window_id(rate, None), at)),
             );
         }
-        let mut denials = self.recent_denials(&quota.name, at);
+        let mut denials = self.query.recent_denials(&quota.name, at);
         // A tenant at its own limit uses up none of the shared ones, so nothing else would name it.
         let denied = (denials > 0)
             .then(|| self.most_denied(id, tenant, at))
             .flatten();
         let shown = tenant.or(denied.as_ref().map(|(_, name)| &**name));
-        let mut owners = self.owners(&quota.name, shown);
+        let mut owners = self.limit_reader().owners(&quota.name, shown);
         if tenant.is_none() && shown.is_some() {
             // The shared limits of a descendant hold up that tenant, but not this quota.
             owners.retain(|(owner, of)| {
                 of.is_some()
                     || self
+                        .query
                         .quota_lineage(&quota.name)
                         .any(|it| it.name == owner.name)
             });
         }
-        for owner @ (quota, tenant) in owners {
+        for (quota, tenant) in owners {
             let whole = tenant.map(|tenant| QuotaWindow::whole_tenant(&quota.name, tenant));
             self.add_suspension(&whole.unwrap_or_else(|| pool_of(&quota.name)), at, reasons);
-            for limit in self.rate_limits(owner, at) {
+            for limit in self.limit_reader().rate_limits(quota, tenant, at) {
                 self.add_suspension(&limit.usage.window, at, reasons);
                 reasons.extend(self.rate_reason(limit, reasons, at));
             }
         }
         match tenant {
             Some(_) => denials = denials.min(denied.map_or(0, |(count, _)| count)),
-            None => reasons.extend(self.failures(id, at)),
+            None => reasons.extend(self.failure_reason(id, at)),
         }
         reasons.extend((denials > 0).then(|| Cause::Denials(denials).of(id, None)));
         reasons.extend(
@@ -108,15 +135,16 @@ impl Pool {
         );
     }
 
-    fn add_suspension(&self, id: &str, at: Instant, reasons: &mut Vec<Reason>) {
+    fn add_suspension(self, id: &str, at: Instant, reasons: &mut Vec<Reason>) {
         let reason = self
+            .gates
             .windows
             .number(id)
-            .and_then(|scope| self.suspension(scope, at));
+            .and_then(|scope| self.stalls().suspension(scope, at));
         reasons.extend(reason.filter(|reason| !reasons.contains(reason)));
     }
 
-    fn rate_reason(&self, limit: LimitView<'_>, known: &[Reason], at: Instant) -> Option<Reason> {
+    fn rate_reason(self, limit: LimitView<'_>, known: &[Reason], at: Instant) -> Option<Reason> {
         let (Measure::Rate(rate), usage) = (limit.measure, limit.usage) else {
             return None;
         };
@@ -133,7 +161,7 @@ impl Pool {
                 .then(|| Cause::UsedUp.of(&id, resets_at));
         }
         // Running work may still return what it has reserved.
-        if is_short && !self.may_open_on_settlement(&id, needed, at) {
+        if is_short && !self.limit_reader().may_open_on_settlement(&id, needed, at) {
             let is_spent =
                 !is_oversized && (limit.tenant.is_some() || percent >= SPENT_PERCENT_MIN);
             return Some(if is_spent {
@@ -143,6 +171,7 @@ impl Pool {
             });
         }
         let runs_out_at = self
+            .query
             .runs_out_at(&limit.quota.name, &usage, at)
             .filter(|time| *time > at);
         (runs_out_at.is_some() || percent >= RUNNING_OUT_PERCENT)
@@ -151,14 +180,14 @@ impl Pool {
 
     /// The cost of the job that waits for a rate, or else of the last denied request if that is
     /// still relevant.
-    fn required_cost(&self, usage: &RateUsage, stall: Option<&Stall>, at: Instant) -> Option<u64> {
+    fn required_cost(self, usage: &RateUsage, stall: Option<&Stall>, at: Instant) -> Option<u64> {
         if let Some(Stall::Rate { window, cost, .. }) = stall
             && *window == usage.window
             && (1..=usage.limit).contains(cost)
         {
             return Some(*cost);
         }
-        let refused = self.usage.last_denials.get(&usage.window)?;
+        let refused = self.query.usage.last_denials.get(&usage.window)?;
         let is_within = |minutes| last_minutes(minutes, at).contains(&refused.at);
         let stands = if refused.cost > usage.limit {
             // A client may lower such a cost and ask again, so it counts only while nothing else happens.
@@ -170,10 +199,10 @@ impl Pool {
         stands.then_some(refused.cost)
     }
 
-    fn failures(&self, id: &str, at: Instant) -> Option<Reason> {
-        let open = Some(self.recent_failures_under(id, at)).filter(|open| *open > 0)?;
+    fn failure_reason(self, id: &str, at: Instant) -> Option<Reason> {
+        let open = Some(self.query.recent_failures_under(id, at)).filter(|open| *open > 0)?;
         let mut recent = Counts::default();
-        if let Some(reader) = self.usage.reader(id, Step::Minute) {
+        if let Some(reader) = self.query.usage.reader(id, Step::Minute) {
             let points = reader
                 .periods(last_minutes(10, at))
                 .filter_map(|at| reader.point(at));
@@ -181,7 +210,7 @@ impl Pool {
         }
         let are_many = recent.failures.min(open) >= FAILED_PERMITS_MIN.max(recent.starts / 5);
         // A permit's caller sees its error, but a worker's job waits for somebody to rerun it.
-        let cause = if are_many || self.has_failed_worker_jobs(id, at) {
+        let cause = if are_many || self.query.has_failed_worker_jobs(id, at) {
             Cause::Failing(open)
         } else {
             Cause::FailedPermits(open)
@@ -189,9 +218,9 @@ impl Pool {
         Some(cause.of(id, None))
     }
 
-    fn tenant_memory_cause(&self, quota: &Quota) -> Option<Cause> {
+    fn tenant_memory_cause(self, quota: &Quota) -> Option<Cause> {
         quota.tenant_rates().next()?;
-        let memory = self.tenant_memory(&quota.name)?;
+        let memory = self.query.quota_view().tenant_memory(&quota.name)?;
         if memory.is_full() {
             return Some(Cause::TenantMemoryFull);
         }
@@ -201,10 +230,12 @@ impl Pool {
             .then_some(Cause::TenantMemory(percent))
     }
 
-    /// The most recent denials that the history has for one tenant, or those of `only`.
-    fn most_denied(&self, id: &str, only: Option<&str>, at: Instant) -> Option<(u64, Arc<str>)> {
+    /// The tenant with the most denials in the last minute, and their number. With `only`, no other
+    /// tenant counts.
+    fn most_denied(self, id: &str, only: Option<&str>, at: Instant) -> Option<(u64, Arc<str>)> {
         let only = only.map(Arc::from);
         let tenants = self
+            .query
             .usage
             .reader(id, Step::Minute)?
             .tenants(&last_minutes(1, at), only.as_ref());

@@ -10,7 +10,6 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
 use crate::explain::forecast::Forecast;
 use crate::explain::report::SHOWN_MAX;
 use crate::model::command::Executor;
@@ -23,9 +22,9 @@ use crate::model::rate::RateOverride;
 use crate::model::scope::Gate;
 use crate::model::server::{Server, is_targeted};
 use crate::model::time::Instant;
-use crate::parts::gates::Applicant;
+use crate::parts::gates::{Applicant, Gates};
 use crate::parts::jobs::Timer;
-use crate::parts::waiters::ManagedHead;
+use crate::parts::waiters::{ManagedHead, Waiters, WaitersView};
 
 /// Bounds each scan for competing jobs.
 const SCANNED_JOBS_MAX: usize = 4 * SHOWN_MAX;
@@ -46,9 +45,30 @@ pub(crate) struct Contender<'a> {
     pub(crate) has_options: bool,
 }
 
-impl Pool {
+/// Finds the other jobs that compete with a job.
+#[derive(Clone, Copy)]
+pub(super) struct Contention<'a> {
+    gates: Gates<'a>,
+    waiters: &'a Waiters,
+}
+
+impl<'a> Contention<'a> {
+    pub(super) fn new(view: WaitersView<'a>) -> Self {
+        Self {
+            gates: view.gates,
+            waiters: view.waiters,
+        }
+    }
+
+    fn waiters_view(self) -> WaitersView<'a> {
+        WaitersView {
+            waiters: self.waiters,
+            gates: self.gates,
+        }
+    }
+
     /// Whether queued jobs of other pools need this job's buckets or limited server capacity.
-    pub(super) fn has_queued_contenders(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
+    pub(super) fn has_queued_contenders(self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
         let mut buckets = interned.rules.buckets.iter();
         buckets.any(|bucket| self.bucket_has_contenders(pool, &bucket.name))
             || self.servers_are_contested(pool, interned)
@@ -56,61 +76,66 @@ impl Pool {
     }
 
     /// Whether jobs of other quotas are queued or delayed for limits that this pool shares.
-    pub(super) fn relatives_have_waiters(&self, pool: ScopeNumber) -> bool {
+    pub(super) fn relatives_have_waiters(self, pool: ScopeNumber) -> bool {
         let waits = |other| {
             other != pool
-                && (self.waiters.waiting_in(other) > 0 || self.jobs.states().delayed_in(other) > 0)
+                && (self.waiters.waiting_in(other) > 0
+                    || self.gates.jobs.states().delayed_in(other) > 0)
         };
-        self.definitions.has_relatives(pool) && self.definitions.family(pool).into_iter().any(waits)
+        self.gates.definitions.has_relatives(pool)
+            && self.gates.definitions.family(pool).into_iter().any(waits)
     }
 
-    pub(super) fn is_paced(&self, job: &Applicant, at: Instant) -> bool {
-        let mut slowdowns = job.pools().filter_map(|pool| self.windows.slowdown(pool));
+    pub(super) fn is_paced(self, job: &Applicant, at: Instant) -> bool {
+        let mut slowdowns = job
+            .pools()
+            .filter_map(|pool| self.gates.windows.slowdown(pool));
         slowdowns.any(|slowdown| at < slowdown.until())
             || job
                 .quota_needs()
-                .any(|need| self.gates().pace_credit(&need, at).is_some())
+                .any(|need| self.gates.pace_credit(&need, at).is_some())
     }
 
     /// Whether a job near the front of a queue is oversized, or may be when an override ends. The queue's order
     /// then says little about who starts next.
-    pub(super) fn may_pass_over(&self, job: &Applicant) -> bool {
+    pub(super) fn may_pass_over(self, job: &Applicant) -> bool {
         let jobs = self
             .waiters
             .jobs_in(&job.queue)
-            .filter(|_| job.quota.is_some() && self.features().passes_oversized_jobs());
+            .filter(|_| job.quota.is_some() && self.gates.features().passes_oversized_jobs());
         let front = jobs
             .into_iter()
             .flat_map(|jobs| jobs.iter().take(SCANNED_JOBS_MAX))
             .filter(|order| *order != job.order);
         let may_exceed = |job: &Applicant| {
-            self.gates().is_passed_over(job)
+            self.gates.is_passed_over(job)
                 || self
-                    .gates()
+                    .gates
                     .needs_of(job)
                     .any(|need| need.units(RateOverride::default()).is_none())
         };
         front
-            .filter_map(|order| self.gates().applicant(job_of(order)))
+            .filter_map(|order| self.gates.applicant(job_of(order)))
             .any(|other| may_exceed(&other) || may_exceed(job))
     }
 
     /// Whether managed heads may need the job's buckets. All jobs of a lane need the same as its head.
-    fn meets_managed_heads(&self, contender: Contender<'_>) -> bool {
+    fn meets_managed_heads(self, contender: Contender<'_>) -> bool {
         let mut shared = contender.interned.shared.iter();
         self.waiters.has_managed_heads()
-            && (!self.features().has_lanes() || shared.any(|it| self.waiters.managed().needs(it)))
+            && (!self.gates.features().has_lanes()
+                || shared.any(|it| self.waiters.managed().needs(it)))
     }
 
-    fn bucket_has_contenders(&self, pool: ScopeNumber, bucket: &str) -> bool {
+    fn bucket_has_contenders(self, pool: ScopeNumber, bucket: &str) -> bool {
         let demand = self.waiters.demand().buckets.get(bucket);
         demand.is_some_and(|demand| demand.pools.has_other(pool))
     }
 
     /// Whether another pool may use one of the job's buckets before `until`, because its job is
     /// ahead or the bucket opens earlier.
-    pub(super) fn is_contested(
-        &self,
+    pub(super) fn buckets_are_contested(
+        self,
         contender: Contender<'_>,
         forecast: &Forecast,
         at: Instant,
@@ -135,52 +160,52 @@ impl Pool {
 
     /// When a holder may give up a gate that is still closed: at its queue timeout (S88), or at any
     /// time if its tenant's other work can close one of that tenant's gates (S84).
-    pub(super) fn earliest_release(&self, holder: &Applicant, at: Instant) -> Option<Instant> {
+    pub(super) fn earliest_release(self, holder: &Applicant, at: Instant) -> Option<Instant> {
         let limits = holder.own_level().map(|level| level.tenant_limits());
         let is_limited = limits.is_some_and(|it| it.max.is_some() || !it.rates.is_empty());
         let has_other_work = holder.queue.tenant.as_ref().is_some_and(|tenant| {
             self.waiters.waiting_of(holder.pool, tenant) > 1
-                || !self.jobs.states().deadlines(Timer::Delay).is_empty()
+                || !self.gates.jobs.states().deadlines(Timer::Delay).is_empty()
         });
         if is_limited && has_other_work {
             Some(at)
         } else {
-            self.jobs.queue_deadline(holder.number())
+            self.gates.jobs.queue_deadline(holder.number())
         }
     }
 
     /// Whether an earlier job may preempt a hold, or change the capacity that it leaves for
     /// backfilling (S92, S93).
-    pub(super) fn may_lose_hold(&self, holder: &ManagedHead, held: Gate) -> bool {
+    pub(super) fn may_lose_hold(self, holder: &ManagedHead, held: Gate) -> bool {
         let is_first = self
             .waiters
             .managed()
             .first_in(holder.job.pool)
             .is_some_and(|it| it.rank == holder.rank);
         let scope = match held {
-            Gate::Rate(scope) => self.windows.scope(scope),
+            Gate::Rate(scope) => self.gates.windows.scope(scope),
             _ => None,
         };
         // Two pools are expected: the holder's and the blocked job's. Only a third can interfere.
         let demand = scope.and_then(|scope| self.waiters.demand().buckets.get(&*scope.name));
         let has_third_pool = demand.is_some_and(|it| it.pools.0.iter().nth(2).is_some());
-        self.features().schedules_fairly()
+        self.gates.features().schedules_fairly()
             && (!is_first
                 || has_third_pool
-                || self.definitions.has_relatives(holder.job.pool)
+                || self.gates.definitions.has_relatives(holder.job.pool)
                 || self.waiters.keeps_gates(holder.rank.job)
-                || !self.jobs.states().deadlines(Timer::Delay).is_empty())
+                || !self.gates.jobs.states().deadlines(Timer::Delay).is_empty())
     }
 
     /// Whether the job needs a server while another head has reserved one (S94).
-    pub(super) fn may_meet_reservation(&self, job: &Applicant) -> bool {
+    pub(super) fn may_meet_reservation(self, job: &Applicant) -> bool {
         let mut reservations = self.waiters.managed().reservations();
         job.interned.spec.executor == Executor::Server
             && reservations.any(|(head, _)| head.job != job.number())
     }
 
     /// Whether other pools may exhaust one of the job's `skip` buckets.
-    pub(super) fn may_be_skipped(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
+    pub(super) fn others_may_cause_skip(self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
         let mut skips = interned.rules.buckets.iter();
         skips.any(|bucket| {
             bucket.mode == Mode::Skip && self.bucket_has_contenders(pool, &bucket.name)
@@ -188,7 +213,7 @@ impl Pool {
     }
 
     /// Whether other pools compete for the job's servers, and none of those is unlimited.
-    pub(super) fn servers_are_contested(&self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
+    pub(super) fn servers_are_contested(self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
         let waiting = &self.waiters.demand().servers;
         interned.spec.executor == Executor::Server
             && !waiting.is_empty()
@@ -200,9 +225,14 @@ impl Pool {
 
     /// Whether a targeted server matches, assuming so beyond [`SHOWN_MAX`] servers. False if a
     /// scanned server has unlimited capacity.
-    fn any_server_for(&self, targets: &[Box<str>], predicate: impl Fn(&Server) -> bool) -> bool {
-        let numbers = self.fleet.capacity().targeted(targets).take(SHOWN_MAX + 1);
-        let servers = numbers.filter_map(|number| self.fleet.get(number));
+    fn any_server_for(self, targets: &[Box<str>], predicate: impl Fn(&Server) -> bool) -> bool {
+        let numbers = self
+            .gates
+            .fleet
+            .capacity()
+            .targeted(targets)
+            .take(SHOWN_MAX + 1);
+        let servers = numbers.filter_map(|number| self.gates.fleet.get(number));
         let servers: Vec<&Server> = servers.collect();
         let is_bounded = !servers.iter().any(|server| server.room() == u32::MAX);
         is_bounded && (servers.len() > SHOWN_MAX || servers.into_iter().any(predicate))
@@ -211,7 +241,7 @@ impl Pool {
     /// Whether a delayed job that is due by `until` competes for the job's slot, buckets or
     /// servers.
     pub(super) fn has_delayed_contenders(
-        &self,
+        self,
         contender: Contender<'_>,
         forecast: &Forecast,
         at: Instant,
@@ -219,26 +249,29 @@ impl Pool {
     ) -> bool {
         let until = until.plus_us(TICK_LATE_US);
         let due = self
+            .gates
             .jobs
             .states()
             .deadlines(Timer::Delay)
             .range(..=(until, JobNumber(u64::MAX)));
         let others = due.filter(|(_, number)| *number != job_of(contender.order));
         let mut others = others.enumerate();
-        others.any(|(seen, other)| {
-            seen >= SCANNED_JOBS_MAX || self.may_take(*other, contender, forecast, at)
+        others.any(|(seen, &(due, number))| {
+            seen >= SCANNED_JOBS_MAX
+                || self.delayed_job_competes(due, number, contender, forecast, at)
         })
     }
 
     /// Whether a delayed job, once due, may queue ahead of this job or take what it needs.
-    fn may_take(
-        &self,
-        (due, number): (Instant, JobNumber),
+    fn delayed_job_competes(
+        self,
+        due: Instant,
+        number: JobNumber,
         contender: Contender<'_>,
         forecast: &Forecast,
         at: Instant,
     ) -> bool {
-        let Some(other) = self.jobs.get(number) else {
+        let Some(other) = self.gates.jobs.get(number) else {
             return false;
         };
         // Unresolved limits could name any resource (S8).
@@ -246,16 +279,17 @@ impl Pool {
             return true;
         };
         let has_options = contender.has_options
-            || self.jobs.options(number).is_some()
-            || self.definitions.quota_at(pool).is_some();
+            || self.gates.jobs.options(number).is_some()
+            || self.gates.definitions.quota_at(pool).is_some();
         if pool == contender.pool {
             // A later job never overtakes one that waits in the same queue (S17).
             return has_options
                 || contender.due.is_some()
                 || order_of(number, other) < contender.order;
         }
-        let wants = self.jobs.interned(other);
-        let awaits_slot = self.features().has_slot_modes() && wants.slot_mode() == Some(Mode::Wait);
+        let wants = self.gates.jobs.interned(other);
+        let awaits_slot =
+            self.gates.features().has_slot_modes() && wants.slot_mode() == Some(Mode::Wait);
         let ends = !has_options && !other.put_back && wants.rules.never_waits() && !awaits_slot;
         let takes = |bucket: &Bucket| {
             // A job that cannot wait is aborted if the bucket is exhausted when it is due.
@@ -275,7 +309,7 @@ impl Pool {
             || self.share_servers(contender.interned, &wants)
     }
 
-    fn share_servers(&self, one: &InternedSpec, other: &InternedSpec) -> bool {
+    fn share_servers(self, one: &InternedSpec, other: &InternedSpec) -> bool {
         one.spec.executor == Executor::Server
             && other.spec.executor == Executor::Server
             && self.any_server_for(&other.spec.targets, |server| {
@@ -283,8 +317,8 @@ impl Pool {
             })
     }
 
-    fn bucket_opens(&self, forecast: &Forecast, bucket: &str, at: Instant) -> Option<Instant> {
-        match self.windows.number(bucket) {
+    fn bucket_opens(self, forecast: &Forecast, bucket: &str, at: Instant) -> Option<Instant> {
+        match self.gates.windows.number(bucket) {
             Some(number) => forecast.opens(Gate::Rate(number)).next(at),
             None => Some(at),
         }
@@ -293,12 +327,12 @@ impl Pool {
     /// Lists up to [`SHOWN_MAX`] heads of other pools that may use the bucket first, by priority and
     /// launch order (S19). Scans at most [`SCANNED_JOBS_MAX`] jobs ahead, and as many other pools.
     pub(super) fn ahead_at(
-        &self,
+        self,
         contender: Contender<'_>,
         bucket: &str,
         forecast: &Forecast,
         at: Instant,
-    ) -> Vec<&str> {
+    ) -> Vec<&'a str> {
         let Some(demand) = self.waiters.demand().buckets.get(bucket) else {
             return Vec::new();
         };
@@ -322,12 +356,12 @@ impl Pool {
         pools.remove(&contender.pool);
         let heads = pools.into_iter().filter_map(|pool| {
             let (head, _) = self.waiters_view().first_head(pool)?;
-            Some(order_of(head, self.jobs.get(head)?))
+            Some(order_of(head, self.gates.jobs.get(head)?))
         });
         let heads: BTreeSet<u64> = heads.collect();
         let heads = heads.into_iter().take(SHOWN_MAX);
         heads
-            .filter_map(|order| self.jobs.get(job_of(order)))
+            .filter_map(|order| self.gates.jobs.get(job_of(order)))
             .map(|job| &*job.id)
             .collect()
     }

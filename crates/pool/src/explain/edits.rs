@@ -4,11 +4,11 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::backlog::SCANNED_MAX;
-use super::limits::Measure;
-use super::workload::POOLS_MAX;
-use crate::engine::Pool;
 use crate::engine::quotas::edit::QuotaEdit;
+use crate::explain::backlog::SCANNED_MAX;
+use crate::explain::limits::{LimitReader, Measure};
+use crate::explain::stall::Stalls;
+use crate::explain::workload::POOLS_MAX;
 use crate::model::calendar::{Period, split_calendar_name};
 use crate::model::id::QuotaWindow;
 use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
@@ -17,32 +17,58 @@ use crate::model::queue::QueueKey;
 use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
+use crate::parts::gates::Gates;
 use crate::parts::ledger::Budget;
+use crate::parts::waiters::Waiters;
+use crate::query::QueryView;
 
 /// Bounds the search of every descendant for the queues of every named tenant.
 const QUEUE_LOOKUPS_MAX: usize = 100_000;
 
-impl Pool {
-    /// Checks a definition against the quota's parents, assignments and overrides.
-    ///
-    /// # Errors
-    /// The refusal that storing it would get.
-    pub fn check_quota(&self, quota: &Quota) -> Result<(), Refusal> {
-        let edit = QuotaEdit::new(self.gates(), quota.clone());
-        edit.check_state(self.gates()).map(drop)
+/// Previews an edit or a reset of a quota.
+#[derive(Clone, Copy)]
+pub(super) struct EditPreview<'a> {
+    gates: Gates<'a>,
+    waiters: &'a Waiters,
+    query: QueryView<'a>,
+}
+
+impl<'a> EditPreview<'a> {
+    pub(super) fn new(query: QueryView<'a>) -> Self {
+        Self {
+            gates: query.gates,
+            waiters: query.waiters,
+            query,
+        }
     }
 
-    /// What a budget would have counted and been credited by now, even if the quota lacks it yet.
-    #[must_use]
-    pub fn budget_use(
-        &self,
-        (quota, tenant): (&str, Option<&Arc<str>>),
+    fn limit_reader(self) -> LimitReader<'a> {
+        LimitReader::new(self.query)
+    }
+
+    fn stalls(self) -> Stalls<'a> {
+        Stalls::new(self.query)
+    }
+
+    /// See `Pool::check_quota`.
+    pub(super) fn check_quota(self, quota: &Quota) -> Result<(), Refusal> {
+        let edit = QuotaEdit::new(self.gates, quota.clone());
+        edit.check_state(self.gates).map(drop)
+    }
+
+    /// See `Pool::budget_use`.
+    pub(super) fn budget_use(
+        self,
+        quota: &str,
+        tenant: Option<&Arc<str>>,
         rate: &QuotaRate,
         at: Instant,
     ) -> Option<(u64, u64)> {
         let old = self
+            .limit_reader()
             .rate_limits(
-                (self.quota(quota)?.definition, tenant.map(|name| &**name)),
+                self.query.quota(quota)?.definition,
+                tenant.map(|name| &**name),
                 at,
             )
             .find(|limit| match limit.measure {
@@ -53,32 +79,38 @@ impl Pool {
             (_, Some(old)) => return Some((old.usage.used, old.usage.credit)),
             ((name, Period::Month), _) => {
                 let (pool, (zone, starts_on)) = (
-                    self.definitions.pool_of_quota(quota)?,
+                    self.gates.definitions.pool_of_quota(quota)?,
                     split_calendar_name(name),
                 );
                 let billing_day =
-                    tenant.and_then(|tenant| self.definitions.billing_day(pool, tenant));
-                self.definitions
+                    tenant.and_then(|tenant| self.gates.definitions.billing_day(pool, tenant));
+                self.gates
+                    .definitions
                     .month_at((zone, billing_day.unwrap_or(starts_on)), at)
             }
             // The cluster may not know this zone's weeks yet, and today is part of the current one.
-            ((zone, _), _) => self.definitions.day_at(zone, at),
+            ((zone, _), _) => self.gates.definitions.day_at(zone, at),
         };
         let budget = Budget::new(quota, tenant, rate, period.start)?;
-        Some((self.ledger.count(budget), self.ledger.credit(budget)))
+        Some((
+            self.gates.ledger.count(budget),
+            self.gates.ledger.credit(budget),
+        ))
     }
 
-    /// The jobs at the front of a queue that a rate of this definition could never admit, each with that rate and
-    /// its cost. It checks the tenants in `moved` against those limits, and then the largest queues of the others.
-    #[must_use]
-    pub fn oversized_under<'a>(
-        &'a self,
+    /// See `Pool::oversized_under`.
+    pub(super) fn oversized_under(
+        self,
         quota: &'a Quota,
         moved: &BTreeMap<Arc<str>, &'a TenantLimits>,
     ) -> Vec<(&'a str, &'a QuotaRate, u64)> {
-        let pools = self.definitions.pool_of_quota(&quota.name).into_iter();
+        let pools = self
+            .gates
+            .definitions
+            .pool_of_quota(&quota.name)
+            .into_iter();
         let queues = pools
-            .flat_map(|pool| self.definitions.subtree(pool))
+            .flat_map(|pool| self.gates.definitions.subtree(pool))
             .flat_map(|pool| {
                 let largest = self.waiters.largest_backlogs(pool, None).take(SCANNED_MAX);
                 let others = largest.filter(|(tenant, _)| !moved.contains_key(*tenant));
@@ -93,16 +125,19 @@ impl Pool {
         jobs
     }
 
-    /// Like [`Pool::oversized_under`], for the tenants in `moved` alone.
-    #[must_use]
-    pub fn oversized_for<'a>(
-        &'a self,
+    /// See `Pool::oversized_for`.
+    pub(super) fn oversized_for(
+        self,
         quota: &'a Quota,
         moved: &BTreeMap<Arc<str>, &'a TenantLimits>,
     ) -> Vec<(&'a str, &'a QuotaRate, u64)> {
-        let pools = self.definitions.pool_of_quota(&quota.name).into_iter();
+        let pools = self
+            .gates
+            .definitions
+            .pool_of_quota(&quota.name)
+            .into_iter();
         let queues = pools
-            .flat_map(|pool| self.definitions.subtree(pool))
+            .flat_map(|pool| self.gates.definitions.subtree(pool))
             .filter(|pool| self.waiters.waiting_in(*pool) > 0)
             .flat_map(|pool| {
                 moved
@@ -112,22 +147,22 @@ impl Pool {
         self.oversized_in(queues.take(QUEUE_LOOKUPS_MAX), quota, moved)
     }
 
-    fn oversized_in<'a>(
-        &'a self,
+    fn oversized_in(
+        self,
         queues: impl Iterator<Item = QueueKey>,
         quota: &'a Quota,
         moved: &BTreeMap<Arc<str>, &'a TenantLimits>,
     ) -> Vec<(&'a str, &'a QuotaRate, u64)> {
         let firsts = queues.filter_map(|queue| self.waiters.jobs_in(&queue)?.first());
         let oversized = firsts.take(POOLS_MAX * SCANNED_MAX).filter_map(|order| {
-            let job = self.gates().applicant(job_of(order))?;
+            let job = self.gates.applicant(job_of(order))?;
             let owners = [None]
                 .into_iter()
                 .chain(job.queue.tenant.as_deref().map(Some));
             let mut rates = owners.flat_map(|tenant| {
                 let rates = match tenant.and_then(|tenant| moved.get(tenant)) {
                     Some(limits) => &limits.rates,
-                    None => self.definitions.rates_of(quota, tenant),
+                    None => self.gates.definitions.rates_of(quota, tenant),
                 };
                 rates.iter().map(move |rate| (rate, tenant))
             });
@@ -135,11 +170,13 @@ impl Pool {
                 let id = quota.window_id(rate, tenant);
                 let (cost, capacity) = (
                     job.charge_to(&id, rate),
-                    self.rate_under_override(&id, rate.settings()).capacity(),
+                    self.query
+                        .rate_under_override(&id, rate.settings())
+                        .capacity(),
                 );
                 let reserve = tenant.map_or(quota.reserve(capacity, job.priority()), |_| 0);
                 (capacity > 0 && cost + reserve > capacity).then_some((
-                    &*self.jobs.get(job.number())?.id,
+                    &*self.gates.jobs.get(job.number())?.id,
                     rate,
                     cost,
                 ))
@@ -148,12 +185,11 @@ impl Pool {
         oversized.collect()
     }
 
-    /// How many waiting jobs of a quota and its descendants would start if its pool or window `id` were reset,
-    /// or with `resets_all` every quota. It assumes that each pool's jobs are like its first.
-    #[must_use]
-    pub fn starts_after_reset(&self, id: &str, resets_all: bool, at: Instant) -> Option<u64> {
-        let (owner, _) = self.gates().quota_of_window(self.windows.number(id)?)?;
+    /// See `Pool::starts_after_reset`.
+    pub(super) fn starts_after_reset(self, id: &str, resets_all: bool, at: Instant) -> Option<u64> {
+        let (owner, _) = self.gates.quota_of_window(self.gates.windows.number(id)?)?;
         let whole = self
+            .gates
             .definitions
             .quota_of_pool(id)
             .map(|quota| QuotaWindow::prefix(&quota.name));
@@ -165,18 +201,21 @@ impl Pool {
                     .is_some_and(|prefix| window.starts_with(prefix))
         };
         let heads = self
+            .gates
             .definitions
             .subtree(owner)
-            .filter_map(|pool| self.waiters_view().first_head(pool));
+            .filter_map(|pool| self.query.waiters_view().first_head(pool));
         let (mut taken, mut total) = (BTreeMap::new(), 0);
         for (head, _) in heads
             .filter(|(_, gate)| matches!(gate, Gate::Rate(_)))
             .take(POOLS_MAX)
         {
-            let head = self.gates().applicant(head)?;
+            let head = self.gates.applicant(head)?;
             // A reset ends no backoff.
-            if head.pools().any(|pool| self.suspension(pool, at).is_some())
-                || self.gates().tenant_backoff(&head, at).is_some()
+            if head
+                .pools()
+                .any(|pool| self.stalls().suspension(pool, at).is_some())
+                || self.gates.tenant_backoff(&head, at).is_some()
             {
                 continue;
             }
@@ -185,7 +224,8 @@ impl Pool {
             let tenants = self.waiters.tenants_in(head.pool).max(1);
             let of_tenant = head.tenant_costs().count();
             for (position, rate) in self
-                .rates_of(&head, self.scope_name(head.pool)?, at)
+                .query
+                .rates_of_job(&head, self.query.scope_name(head.pool)?, at)
                 .into_iter()
                 .enumerate()
             {
@@ -206,6 +246,7 @@ impl Pool {
                 ));
             }
             let limits = self
+                .limit_reader()
                 .limits(&head.quota.as_ref()?.quota.name, None, at)
                 .into_iter();
             let slots =

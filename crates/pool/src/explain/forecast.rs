@@ -7,6 +7,9 @@
 //! [`Forecast::predict`] goes from gate to gate as the scheduler would (S20). Each step advances to a
 //! later interval, so there are few steps. Other jobs are not simulated and can change the result in
 //! either direction; [`super::contention`] detects those already waiting.
+//!
+//! `why`, dry runs, `Retry-After` and `RateLimit` all use this forecast. If other jobs compete, the
+//! result is a lower bound, which [`super::backlog`] raises by the summed costs ahead.
 
 use crate::model::limits::Mode;
 use crate::model::outcome::Reason;

@@ -4,9 +4,8 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
 use crate::explain::forecast::Forecast;
-use crate::explain::prediction::Subject;
+use crate::explain::prediction::{Predictor, Subject};
 use crate::explain::report::{GateView, SHOWN_MAX, ServerRoom, What};
 use crate::model::command::Executor;
 use crate::model::interned_spec::InternedSpec;
@@ -27,12 +26,12 @@ const SCANNED_SERVERS_MAX: usize = 4 * SHOWN_MAX;
 /// Bounds the scan for a slot's holders, which skips the permits that have borrowed it.
 const SCANNED_HOLDERS_MAX: usize = 4 * SHOWN_MAX;
 
-impl Pool {
+impl<'a> Predictor<'a> {
     pub(super) fn gate_views(
-        &self,
+        self,
         subject: &Subject<'_>,
         forecast: &Forecast,
-    ) -> Vec<GateView<'_>> {
+    ) -> Vec<GateView<'a>> {
         let Applicant { pool, interned, .. } = &subject.job;
         let rules = &interned.rules;
         let over_time = |gate, what| {
@@ -47,38 +46,41 @@ impl Pool {
         let of_quota = |need: Need<'_>| {
             let gate = Gate::Rate(need.scope.unwrap_or_default());
             let (mode, count) = (
-                self.gates().mode_at(&subject.job, Gate::Rate(*pool)),
+                self.gates.mode_at(&subject.job, Gate::Rate(*pool)),
                 saturate(need.rate.count),
             );
-            let mut view = over_time(gate, self.rate_of(&need.id(), mode, count, subject.at));
+            let mut view = over_time(
+                gate,
+                self.describe_rate(&need.id(), mode, count, subject.at),
+            );
             // An unused window has no gate of its own.
             view.is_open &= need.scope.is_some() || need.units(RateOverride::default()).is_some();
             view
         };
         let backoff = self
-            .gates()
+            .gates
             .tenant_backoff(&subject.job, subject.at)
             .and_then(|scope| {
                 Some(over_time(
                     Gate::Rate(scope),
-                    self.rate_of(self.scope_name(scope)?, None, 0, subject.at),
+                    self.describe_rate(self.query.scope_name(scope)?, None, 0, subject.at),
                 ))
             });
         let mut gates = Vec::from_iter(backoff);
-        gates.extend(self.gates().tenant_needs_of(&subject.job).map(of_quota));
+        gates.extend(self.gates.tenant_needs_of(&subject.job).map(of_quota));
         let amount = quota.map_or(rules.amount, |quota| quota.max.map_or(0, saturate));
-        gates.push(over_time(Gate::Slot, self.slot_of(*pool, amount)));
+        gates.push(over_time(Gate::Slot, self.describe_slot(*pool, amount)));
+        let needs_in = |pool| {
+            subject
+                .job
+                .quota_needs()
+                .filter(move |need| need.pool == pool)
+        };
         let own = Gate::Rate(*pool);
         if quota.is_some_and(|quota| !quota.rates.is_empty()) {
-            gates.extend(
-                subject
-                    .job
-                    .quota_needs()
-                    .filter(|need| need.pool == *pool)
-                    .map(of_quota),
-            );
+            gates.extend(needs_in(*pool).map(of_quota));
         } else if let Some(settings) = rules.rate.filter(|_| quota.is_none()) {
-            let rate = self.rate_of(subject.name, rules.mode, settings.rate, subject.at);
+            let rate = self.describe_rate(subject.name, rules.mode, settings.rate, subject.at);
             gates.push(over_time(own, rate));
         } else if !forecast.opens(own).is_open(subject.at) {
             // A backoff or a hold blocks jobs without a rate too (S64, S66).
@@ -96,65 +98,61 @@ impl Pool {
             let (quota, backoff) = (&level.stored.quota, Gate::Rate(level.pool));
             gates.push(over_time(
                 Gate::ParentSlot(level.pool),
-                self.slot_of(level.pool, quota.max.map_or(0, saturate)),
+                self.describe_slot(level.pool, quota.max.map_or(0, saturate)),
             ));
-            gates.extend(
-                subject
-                    .job
-                    .quota_needs()
-                    .filter(|need| need.pool == level.pool)
-                    .map(of_quota),
-            );
+            gates.extend(needs_in(level.pool).map(of_quota));
             if quota.rates.is_empty() && !forecast.opens(backoff).is_open(subject.at) {
                 gates.push(over_time(
                     backoff,
-                    self.rate_of(&pool_of(&quota.name), None, 0, subject.at),
+                    self.describe_rate(&pool_of(&quota.name), None, 0, subject.at),
                 ));
             }
         }
         for bucket in &rules.buckets {
             // No scope has number 0, so an unused bucket looks open.
-            let number = self.windows.number(&bucket.name);
+            let number = self.gates.windows.number(&bucket.name);
             let number = number.unwrap_or_default();
             gates.push(over_time(
                 Gate::Rate(number),
-                self.bucket_of(bucket, forecast, subject),
+                self.describe_bucket(bucket, forecast, subject),
             ));
         }
         if interned.spec.executor == Executor::Server {
-            gates.push(over_time(Gate::Server, self.servers_of(interned)));
+            gates.push(over_time(Gate::Server, self.describe_servers(interned)));
         }
         gates
     }
 
-    fn slot_of(&self, pool: ScopeNumber, own_amount: u32) -> What<'_> {
-        let scope = self.windows.scope(pool);
+    fn describe_slot(self, pool: ScopeNumber, own_amount: u32) -> What<'a> {
+        let scope = self.gates.windows.scope(pool);
         let own = Some(own_amount).filter(|amount| *amount > 0);
         let slot = Slot { pool, tenant: None };
         let holders = self
+            .gates
             .definitions
             .subtree(pool)
-            .flat_map(|pool| self.jobs.states().running_in(pool))
+            .flat_map(|pool| self.gates.jobs.states().running_in(pool))
             .take(SCANNED_HOLDERS_MAX)
             .filter(|job| {
-                self.jobs
+                self.gates
+                    .jobs
                     .nesting(*job)
                     .is_none_or(|it| it.loan_of(&slot).is_none())
             })
             .take(SHOWN_MAX);
-        let holders = holders.filter_map(|number| self.jobs.get(number));
-        let r#override = self.windows.override_at(pool, OverriddenLimit::Max);
+        let holders = holders.filter_map(|number| self.gates.jobs.get(number));
+        let r#override = self.gates.windows.override_at(pool, OverriddenLimit::Max);
         What::Slot {
-            running: self.gates().running_in(pool),
+            running: self.gates.running_in(pool),
             amount: scope.map_or(own, |scope| scope.amount_in_force(own_amount)),
             holders: holders.map(|job| &*job.id).collect(),
             sizes: r#override.filter(|r#override| r#override.amount.is_some()),
         }
     }
 
-    fn rate_of(&self, name: &str, mode: Option<Mode>, own_rate: u32, at: Instant) -> What<'_> {
-        let window = self.window(name, at);
-        let r#override = self.override_of_rate(name);
+    fn describe_rate(self, name: &str, mode: Option<Mode>, own_rate: u32, at: Instant) -> What<'a> {
+        let window = self.query.window(name, at);
+        let r#override = self.query.override_of_rate(name);
         let max = match &window {
             Some(window) => window.max,
             None => r#override
@@ -171,22 +169,30 @@ impl Pool {
         }
     }
 
-    fn bucket_of(&self, bucket: &Bucket, forecast: &Forecast, subject: &Subject<'_>) -> What<'_> {
-        let mut what = self.rate_of(
+    fn describe_bucket(
+        self,
+        bucket: &Bucket,
+        forecast: &Forecast,
+        subject: &Subject<'_>,
+    ) -> What<'a> {
+        let mut what = self.describe_rate(
             &bucket.name,
             Some(bucket.mode),
             bucket.settings.rate,
             subject.at,
         );
         if let What::Rate { ahead, .. } = &mut what {
-            *ahead = self.ahead_at(subject.contender(), &bucket.name, forecast, subject.at);
+            *ahead =
+                self.contention()
+                    .ahead_at(subject.contender(), &bucket.name, forecast, subject.at);
         }
         what
     }
 
-    fn servers_of(&self, interned: &InternedSpec) -> What<'_> {
+    fn describe_servers(self, interned: &InternedSpec) -> What<'a> {
         let weight = interned.rules.weight;
         let targeted = self
+            .gates
             .fleet
             .capacity()
             .targeted(&interned.spec.targets)
@@ -196,7 +202,7 @@ impl Pool {
         let servers = targeted
             .filter(|number| seen.insert(*number))
             .take(SHOWN_MAX)
-            .filter_map(|number| self.fleet.get(number))
+            .filter_map(|number| self.gates.fleet.get(number))
             .map(|server| {
                 let room = server.room();
                 ServerRoom {

@@ -1,5 +1,26 @@
 //! Read-only predictions: why a job waits, when it will start, and dry runs.
+//!
+//! The public methods of `Pool` are in [`api`], and delegate to the types below. Each type may call those
+//! below it in the table. Only `DryRunner` knows `Pool`.
+//!
+//! | Type | Computes | Files |
+//! |---|---|---|
+//! | `DryRunner` | The result of a launch, batch or reset | [`dry_run`], [`batch_dry_run`], [`partial_copy`] |
+//! | `EditPreview` | The effect of editing or resetting a quota | [`edits`] |
+//! | `Predictor` | Why one job waits, and its earliest start | [`prediction`], [`why`], [`gate_views`] |
+//! | `Estimator` | Drain times and likely starts | [`estimate`], [`outlook`] |
+//! | `Backlog` | The work that precedes a job | [`backlog`], [`workload`], [`supply`] |
+//! | `RetryAdvisor` | Denials, `Retry-After` and `RateLimit` | [`retry_after`], [`scarcest_rate`] |
+//! | `Conditions` | All reasons why work is held up or at risk | [`condition`], [`reason`] |
+//! | `LimitReader` | The limits in effect, and possible refunds | [`limits`], [`settlements`] |
+//! | `Stalls` | What holds up the next job | [`stall`] |
+//! | `Forecaster` | When each gate of a job is open | [`openings`], [`forecast`] |
+//! | `Contention` | Which other jobs compete with a job | [`contention`] |
+//!
+//! The results are data, not text. The server drops the limits and reasons that a key may not see, and then
+//! grades and words the rest (`convert/reasons.rs`). The CLI and the dashboard only print that.
 
+mod api;
 mod backlog;
 pub mod batch_dry_run;
 mod condition;

@@ -6,8 +6,9 @@ use alloc::boxed::Box;
 use alloc::string::String;
 
 use crate::collections::ranked::Ranked;
-use crate::engine::Pool;
+use crate::engine::resolver::Resolver;
 use crate::explain::backlog::SCANNED_MAX;
+use crate::explain::estimate::Estimator;
 use crate::explain::workload::POOLS_MAX;
 use crate::model::id::is_bucket_name;
 use crate::model::job::ScopeNumber;
@@ -95,7 +96,7 @@ pub struct Flow {
     pub drain: Option<Drain>,
 }
 
-/// What [`Pool::why`] does not say about a queued job.
+/// What [`Pool::why`](crate::engine::Pool::why) does not say about a queued job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobOutlook<'a> {
@@ -109,16 +110,16 @@ pub struct JobOutlook<'a> {
     pub lacks_server: Option<&'a str>,
 }
 
-impl Pool {
-    /// The flow of a pool, or of a bucket while jobs wait for it.
-    #[must_use]
-    pub fn flow(&self, name: &str, at: Instant, calendar: Calendar<'_>) -> Option<Flow> {
-        let at = at.max(self.now());
-        let number = self.windows.number(name)?;
+impl<'a> Estimator<'a> {
+    /// See `Pool::flow`.
+    pub(super) fn flow(self, name: &str, at: Instant, calendar: Calendar<'_>) -> Option<Flow> {
+        let at = at.max(self.gates.now());
+        let number = self.gates.windows.number(name)?;
         if is_bucket_name(name) {
             return self.flow_of_bucket(number, name, at, calendar);
         }
         let flows = self
+            .gates
             .definitions
             .subtree(number)
             .filter_map(|pool| self.flow_of_pool(pool, at, calendar));
@@ -136,7 +137,7 @@ impl Pool {
     }
 
     fn flow_of_pool(
-        &self,
+        self,
         number: ScopeNumber,
         at: Instant,
         calendar: Calendar<'_>,
@@ -158,13 +159,15 @@ impl Pool {
     }
 
     fn flow_behind(
-        &self,
+        self,
         head: &Applicant,
         until: u64,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<Flow> {
-        let work = self.workload_of_pool(head, self.scope_name(head.pool)?, until, at);
+        let work =
+            self.backlog()
+                .workload_of_pool(head, self.query.scope_name(head.pool)?, until, at);
         let estimate = self.estimate(head, &work, at, calendar);
         Some(Flow {
             arrivals_per_s: work.inflow_per_s,
@@ -174,20 +177,22 @@ impl Pool {
     }
 
     fn flow_of_bucket(
-        &self,
+        self,
         number: ScopeNumber,
         name: &str,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<Flow> {
-        let head = self.gates().applicant(self.first_waiter_at(number)?)?;
+        let head = self
+            .gates
+            .applicant(self.stalls().first_waiter_at(number)?)?;
         let mut flow = self.flow_behind(&head, u64::MAX, at, calendar)?;
         // A quota's window has no demand, since only its pool uses it.
         if let Some(demand) = self.waiters.demand().buckets.get(name) {
             // Pools without a backlog, and those of single jobs, have used it too.
             let own = head.interned.buckets().find(|(bucket, _)| *bucket == name);
             let window_us = own.map_or(0, |(_, rate)| {
-                self.rate_under_override(name, rate).length_us()
+                self.query.rate_under_override(name, rate).length_us()
             });
             let traffic = self.waiters.traffic_of(number);
             flow.starts_per_s = traffic.map_or(0.0, |it| it.recent_starts_per_s(window_us, at));
@@ -197,15 +202,16 @@ impl Pool {
                 .iter()
                 .filter(|(pool, _)| **pool != head.pool);
             for (pool, _) in others.take(POOLS_MAX) {
-                flow.arrivals_per_s += self.arrivals_per_s(*pool, at);
+                flow.arrivals_per_s += self.backlog().arrivals_per_s(*pool, at);
             }
         }
         Some(flow)
     }
 
     /// The head of the queue that empties last if tenants have limits, or else the first head.
-    fn slowest_head(&self, pool: ScopeNumber) -> Option<Applicant> {
+    fn slowest_head(self, pool: ScopeNumber) -> Option<Applicant> {
         let mut limits = self
+            .gates
             .definitions
             .quota_at(pool)
             .into_iter()
@@ -213,74 +219,88 @@ impl Pool {
         let is_limited = |it: &TenantLimits| it.max.is_some() || !it.rates.is_empty();
         let largest = self.waiters.largest_backlogs(pool, None).next();
         let largest = largest.filter(|_| limits.any(|(_, limits)| is_limited(limits)));
-        let head = largest.and_then(|(it, _)| self.waiters_view().first_head_of(pool, Some(it)));
-        self.gates()
-            .applicant(head.or_else(|| self.waiters_view().first_head(pool))?.0)
+        let head =
+            largest.and_then(|(it, _)| self.query.waiters_view().first_head_of(pool, Some(it)));
+        self.gates.applicant(
+            head.or_else(|| self.query.waiters_view().first_head(pool))?
+                .0,
+        )
     }
 
-    /// Whether a pool's backlog has no estimate because its jobs, or those of other pools at its
-    /// buckets, disagree on their limits.
-    #[must_use]
-    pub fn backlog_has_mixed_limits(&self, pool: &str) -> bool {
-        let number = self.windows.number(pool);
+    /// See `Pool::backlog_has_mixed_limits`.
+    pub(super) fn backlog_has_mixed_limits(self, pool: &str) -> bool {
+        let number = self.gates.windows.number(pool);
         let head = number.and_then(|number| self.slowest_head(number));
         head.is_some_and(|head| {
             // Jobs with different keys are in different lanes, which is no mistake.
             if head.queue.owner.is_lane() {
-                self.sizes_differ(&head)
+                self.backlog().sizes_differ(&head)
             } else {
-                self.others_differ(&head)
+                self.backlog().others_differ(&head)
             }
         })
     }
 
-    /// When time alone lets the first head of a pool start, at the earliest.
-    #[must_use]
-    pub fn next_start(&self, pool: &str, at: Instant, calendar: Calendar<'_>) -> Option<Instant> {
-        let at = at.max(self.now());
-        let (head, _) = self.waiters_view().first_head(self.windows.number(pool)?)?;
-        let forecast = self.forecast(&self.gates().applicant(head)?, 0, at, calendar);
+    /// See `Pool::next_start`.
+    pub(super) fn next_start(
+        self,
+        pool: &str,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Option<Instant> {
+        let at = at.max(self.gates.now());
+        let (head, _) = self
+            .query
+            .waiters_view()
+            .first_head(self.gates.windows.number(pool)?)?;
+        let forecast = self
+            .forecaster()
+            .forecast(&self.gates.applicant(head)?, 0, at, calendar);
         forecast.all_open(at)
     }
 
-    /// The outlook of a queued job.
-    #[must_use]
-    pub fn job_outlook(
-        &self,
+    /// See `Pool::job_outlook`.
+    pub(super) fn job_outlook(
+        self,
         id: &str,
         at: Instant,
         calendar: Calendar<'_>,
-    ) -> Option<JobOutlook<'_>> {
-        let job = self.gates().applicant(self.jobs.number_of_job(id)?)?;
-        let pool = self.scope_name(job.pool)?;
-        Some(self.outlook_of(&job, pool, at.max(self.now()), calendar))
+    ) -> Option<JobOutlook<'a>> {
+        let job = self.gates.applicant(self.gates.jobs.number_of_job(id)?)?;
+        let pool = self.query.scope_name(job.pool)?;
+        Some(self.outlook_of(&job, pool, at.max(self.gates.now()), calendar))
     }
 
-    /// The outlook of the job that a launch would queue.
-    #[must_use]
-    pub fn launch_outlook(
-        &self,
+    /// See `Pool::launch_outlook`.
+    pub(super) fn launch_outlook(
+        self,
+        resolver: Resolver<'_>,
         submission: &Submission<'_>,
         at: Instant,
         calendar: Calendar<'_>,
-    ) -> Option<JobOutlook<'_>> {
-        let resolved = self.resolver().resolve_launch(submission, None).ok()?;
-        let job = self.resolver().applicant_for(submission, &resolved);
-        Some(self.outlook_of(&job, &resolved.pool_name, at.max(self.now()), calendar))
+    ) -> Option<JobOutlook<'a>> {
+        let resolved = resolver.resolve_launch(submission, None).ok()?;
+        let job = resolver.applicant_for(submission, &resolved);
+        Some(self.outlook_of(
+            &job,
+            &resolved.pool_name,
+            at.max(self.gates.now()),
+            calendar,
+        ))
     }
 
     fn outlook_of(
-        &self,
+        self,
         job: &Applicant,
         pool: &str,
         at: Instant,
         calendar: Calendar<'_>,
-    ) -> JobOutlook<'_> {
-        let head = self.waiters_view().first_ahead(job);
-        let head = head.and_then(|order| self.gates().applicant(job_of(order)));
+    ) -> JobOutlook<'a> {
+        let head = self.query.waiters_view().first_ahead(job);
+        let head = head.and_then(|order| self.gates.applicant(job_of(order)));
         let head = head.as_ref().unwrap_or(job);
-        let shortage = self.server_shortage(job);
-        let work = self.workload_before(job, pool, at);
+        let shortage = self.stalls().server_shortage(job);
+        let work = self.backlog().workload_before(job, pool, at);
         let mut drain = self.estimate(head, &work, at, calendar).drain;
         if drain == Drain::Never {
             // Fair queueing still serves this queue, however many jobs arrive in others.
@@ -288,27 +308,33 @@ impl Pool {
                 .estimate(head, &work.without_inflow(), at, calendar)
                 .drain;
         }
-        let (view, rank) = (self.waiters_view(), self.waiters_view().rank_of(head));
+        let (view, rank) = (
+            self.query.waiters_view(),
+            self.query.waiters_view().rank_of(head),
+        );
         let earlier = self.waiters.managed().heads_in(job.pool).take(SCANNED_MAX);
         let mut earlier = earlier.take_while(|other| other.rank < rank);
         let first =
             earlier.find(|other| other.job.queue != job.queue && view.may_compete(&other.job));
         let lacks_server = view
             .first_lacking_server(head)
-            .or_else(|| (self.gate_of_head(head) == Gate::Server).then_some(head.order));
+            .or_else(|| (self.stalls().gate_of_head(head) == Gate::Server).then_some(head.order));
         JobOutlook {
             starts_at: match drain {
-                Drain::At(time) if shortage.is_none() && self.server_shortage(head).is_none() => {
+                Drain::At(time)
+                    if shortage.is_none() && self.stalls().server_shortage(head).is_none() =>
+                {
                     Some(time)
                 }
                 _ => None,
             },
             turn: first.and_then(|first| {
-                let id = &*self.jobs.get(first.rank.job)?.id;
+                let id = &*self.gates.jobs.get(first.rank.job)?.id;
                 Some((id, first.job.queue.tenant.as_deref()))
             }),
             is_too_heavy: matches!(shortage, Some(Stall::TooHeavy { .. })),
-            lacks_server: lacks_server.and_then(|order| Some(&*self.jobs.get(job_of(order))?.id)),
+            lacks_server: lacks_server
+                .and_then(|order| Some(&*self.gates.jobs.get(job_of(order))?.id)),
         }
     }
 }

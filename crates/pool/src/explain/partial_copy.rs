@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::engine::restore::{Restore, RestoreError};
+use crate::explain::dry_run::DryRunner;
 use crate::model::access::JobOrigin;
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, SpecNumber};
 use crate::model::named_quota::QuotaOptions;
@@ -31,13 +32,13 @@ pub(super) struct WorkingSet {
     pub(super) owner: Option<Box<str>>,
 }
 
-impl Pool {
-    pub(super) fn copy_of(&self, touched: &WorkingSet) -> Result<Pool, RestoreError> {
+impl<'a> DryRunner<'a> {
+    pub(super) fn copy_of(self, touched: &WorkingSet) -> Result<Pool, RestoreError> {
         let mut restore = Restore::default();
-        restore.push(Row::Header(Box::new(self.header.clone()), 0))?;
+        restore.push(Row::Header(Box::new(self.pool.header.clone()), 0))?;
         let events = touched.events.iter();
         let events: Vec<_> = events
-            .filter_map(|event| self.definitions.event(event))
+            .filter_map(|event| self.pool.definitions.event(event))
             .collect();
         for event in &events {
             restore.push(Row::Event(Cow::Borrowed(event)))?;
@@ -46,17 +47,17 @@ impl Pool {
             .iter()
             .filter_map(|stored| stored.event.category.as_ref());
         for category in categories.collect::<BTreeSet<_>>() {
-            if let Some(category) = self.definitions.category(category) {
+            if let Some(category) = self.pool.definitions.category(category) {
                 restore.push(Row::Category(Cow::Borrowed(category)))?;
             }
         }
         for number in &touched.servers {
-            if let Some(server) = self.fleet.get(*number) {
+            if let Some(server) = self.pool.fleet.get(*number) {
                 restore.push(Row::Server(*number, Cow::Borrowed(server)))?;
             }
         }
         for number in &touched.specs {
-            if let Some(spec) = self.jobs.spec(*number) {
+            if let Some(spec) = self.pool.jobs.spec(*number) {
                 restore.push(Row::Terms(*number, Cow::Borrowed(spec)))?;
             }
         }
@@ -64,11 +65,11 @@ impl Pool {
         let scopes: BTreeSet<ScopeNumber> = scopes.into_iter().flatten().copied().collect();
         let mut gates = Vec::new();
         for number in &scopes {
-            let Some(scope) = self.windows.scope(*number) else {
+            let Some(scope) = self.pool.windows.scope(*number) else {
                 continue;
             };
             let head = scope.head.filter(|_| touched.pools.contains(number));
-            gates.extend(head.map(|head| (*number, self.waiters_view().gate_of(head))));
+            gates.extend(head.map(|head| (*number, self.pool.waiters_view().gate_of(head))));
             // Waiter classes are not copied. The head rejoins one below.
             let waits = Waits::Alone(Gate::Due);
             let head = head.map(|head| Head { waits, ..head });
@@ -85,14 +86,14 @@ impl Pool {
         for event in &touched.events {
             pool.definitions.store_event_attributes(
                 event,
-                self.definitions.event_attributes(event),
-                self.features(),
+                self.pool.definitions.event_attributes(event),
+                self.pool.features(),
             );
         }
         let inheritable = events
             .iter()
             .filter_map(|stored| stored.event.params.as_deref());
-        pool.jobs.adopt_sizes(&self.jobs, inheritable);
+        pool.jobs.adopt_sizes(&self.pool.jobs, inheritable);
         for (scope, gate) in gates {
             pool.scheduler().set_gate(scope, gate);
         }
@@ -102,28 +103,35 @@ impl Pool {
         Ok(pool)
     }
 
-    /// The copy has no ledger to read them from.
-    fn copy_unloaded_budgets(&self, copy: &mut Pool, quota: &str, tenant: &Arc<str>) {
-        let pool = self.definitions.pool_of_quota(quota).into_iter();
-        for rate in pool.flat_map(|pool| self.definitions.rates_in(pool, Some(tenant))) {
-            if let Some(count) = self.gates().unloaded_count(&rate) {
+    /// Loads a tenant's budgets that only the ledger has into the copy, which has no ledger.
+    fn copy_unloaded_budgets(self, copy: &mut Pool, quota: &str, tenant: &Arc<str>) {
+        let pool = self.pool.definitions.pool_of_quota(quota).into_iter();
+        for rate in pool.flat_map(|pool| self.pool.definitions.rates_in(pool, Some(tenant))) {
+            if let Some(count) = self.pool.gates().unloaded_count(&rate) {
                 copy.scopes().raise_budget(&rate, count);
             }
         }
     }
 
     /// The jobs, and the quotas, backoffs and turns that belong to them and to the copied scopes.
-    fn dependent_rows(&self, touched: &WorkingSet, scopes: &BTreeSet<ScopeNumber>) -> Vec<Row<'_>> {
-        let mut rows = self.waiters.rows_of(&touched.pools, &touched.jobs);
-        rows.extend(self.jobs.lane_migration().cloned().map(Row::LaneMigration));
+    fn dependent_rows(self, touched: &WorkingSet, scopes: &BTreeSet<ScopeNumber>) -> Vec<Row<'a>> {
+        let mut rows = self.pool.waiters.rows_of(&touched.pools, &touched.jobs);
         rows.extend(
-            self.definitions
+            self.pool
+                .jobs
+                .lane_migration()
+                .cloned()
+                .map(Row::LaneMigration),
+        );
+        rows.extend(
+            self.pool
+                .definitions
                 .calendars()
                 .map(Cow::Borrowed)
                 .map(Row::Calendar),
         );
         for &scope in scopes {
-            let quota = self.definitions.quota_at(scope);
+            let quota = self.pool.definitions.quota_at(scope);
             rows.extend(quota.map(|stored| Row::Quota(scope, Cow::Borrowed(&**stored))));
             let options = quota
                 .map(|stored| &stored.quota.options)
@@ -132,28 +140,30 @@ impl Pool {
             let units = quota.map(|it| [it.quota.units.clone(), it.quota.former_units.clone()]);
             let units = units.filter(|lists| lists.iter().any(|units| !units.is_empty()));
             rows.extend(units.map(|units| Row::QuotaUnits(scope, units)));
-            rows.extend(self.windows.dependent_rows(scope));
+            rows.extend(self.pool.windows.dependent_rows(scope));
         }
         for (quota, tenant) in &touched.tenants {
-            rows.extend(self.windows.rows_of_tenant(quota, tenant));
+            rows.extend(self.pool.windows.rows_of_tenant(quota, tenant));
             let day = self
+                .pool
                 .definitions
                 .pool_of_quota(quota)
-                .zip(self.billing_day(quota, tenant));
+                .zip(self.pool.billing_day(quota, tenant));
             rows.extend(day.map(|(pool, day)| Row::BillingDay((pool, Arc::clone(tenant)), day)));
             let assigned = self
+                .pool
                 .definitions
                 .pool_of_quota(quota)
-                .zip(self.tenant_plan(quota, tenant));
+                .zip(self.pool.tenant_plan(quota, tenant));
             rows.extend(
                 assigned
                     .map(|(pool, plan)| Row::Assignment((pool, Arc::clone(tenant)), plan.into())),
             );
         }
         for &job in &touched.jobs {
-            rows.extend(self.jobs.rows_of(job));
+            rows.extend(self.pool.jobs.rows_of(job));
             // The sender has no owner in the copy, and must join no job of another (S101).
-            if self.jobs.job_owner(job) != touched.owner.as_deref() {
+            if self.pool.jobs.job_owner(job) != touched.owner.as_deref() {
                 let owner = Some("".into());
                 rows.push(Row::JobOrigin(job, JobOrigin { owner, trace: None }));
             }

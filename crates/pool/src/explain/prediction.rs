@@ -8,17 +8,19 @@
 //! Predictions assume that only time passes. A launch, completion, requeue, lease expiry, reset or
 //! override can move them in either direction.
 
-use crate::engine::Pool;
-use crate::explain::contention::Contender;
+use crate::explain::backlog::Backlog;
+use crate::explain::contention::{Contender, Contention};
 use crate::explain::forecast::{Forecast, Prediction};
+use crate::explain::openings::Forecaster;
 use crate::explain::report::Why;
 use crate::model::job_spec::next_retry;
 use crate::model::outcome::{JobStatus, Reason};
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant};
-use crate::parts::gates::{Applicant, Blocked};
+use crate::parts::gates::{Applicant, Blocked, Gates};
 use crate::parts::jobs::Timer;
-use crate::parts::waiters::{Decision, Status};
+use crate::parts::waiters::{Decision, Status, Waiters};
+use crate::query::QueryView;
 
 /// The real or hypothetical job to predict for, as of `at`.
 pub(super) struct Subject<'a> {
@@ -54,25 +56,59 @@ impl Subject<'_> {
     }
 }
 
-impl Pool {
+/// Explains why one job waits, and predicts when it starts or is aborted.
+#[derive(Clone, Copy)]
+pub(super) struct Predictor<'a> {
+    pub(super) gates: Gates<'a>,
+    pub(super) waiters: &'a Waiters,
+    pub(super) query: QueryView<'a>,
+}
+
+impl<'a> Predictor<'a> {
+    pub(super) fn new(query: QueryView<'a>) -> Self {
+        Self {
+            gates: query.gates,
+            waiters: query.waiters,
+            query,
+        }
+    }
+
+    fn backlog(self) -> Backlog<'a> {
+        Backlog::new(self.query)
+    }
+
+    pub(super) fn contention(self) -> Contention<'a> {
+        Contention::new(self.query.waiters_view())
+    }
+
+    fn forecaster(self) -> Forecaster<'a> {
+        Forecaster::new(self.query.waiters_view())
+    }
+
     /// The first gate that will block the queue's head at `at`.
     pub(super) fn head_blocker(
-        &self,
+        self,
         subject: &Subject<'_>,
         head: &Applicant,
         at: Instant,
     ) -> Option<Blocked> {
-        let forecast = self.forecast_after(&subject.job, head, 0, subject.at, subject.calendar);
+        let forecast =
+            self.forecaster()
+                .forecast_after(&subject.job, head, 0, subject.at, subject.calendar);
         forecast.first_blocked(at)
     }
 
     /// Fills in the gates and the predicted start or abort.
-    pub(super) fn fill_prediction<'a>(&'a self, why: &mut Why<'a>, subject: &Subject<'_>) {
-        let forecast = self.forecast(&subject.job, 0, subject.at, subject.calendar);
+    pub(super) fn fill_prediction(self, why: &mut Why<'a>, subject: &Subject<'_>) {
+        let forecast = self
+            .forecaster()
+            .forecast(&subject.job, 0, subject.at, subject.calendar);
         why.gates = self.gate_views(subject, &forecast);
         self.fill_times(why, subject, &forecast);
         if why.earliest.is_some() && why.position.is_some_and(|ahead| ahead > 0) {
-            why.earliest = why.earliest.max(self.earliest_after_backlog(subject));
+            why.earliest = why
+                .earliest
+                .max(self.backlog().earliest_after_backlog(subject));
         }
         // Only a queued job times out, so a retry is evaluated even if it is due after the deadline.
         let from = subject.due.map_or(subject.at, |due| due.max(subject.at));
@@ -87,7 +123,7 @@ impl Pool {
         }
     }
 
-    fn fill_times(&self, why: &mut Why<'_>, subject: &Subject<'_>, forecast: &Forecast) {
+    fn fill_times(self, why: &mut Why<'_>, subject: &Subject<'_>, forecast: &Forecast) {
         match why.standing {
             JobStatus::Starting { .. } => {
                 (why.earliest, why.is_exact) = (Some(subject.at), true);
@@ -100,15 +136,16 @@ impl Pool {
         }
         why.event_is_missing = forecast.event_is_missing();
         let is_evaluated_now =
-            subject.due.is_none() && self.jobs.get(subject.job.number()).is_none();
+            subject.due.is_none() && self.gates.jobs.get(subject.job.number()).is_none();
         let loosened = self
+            .forecaster()
             .without_windows_of_takes(forecast, subject.at)
             .filter(|_| !is_evaluated_now);
         if loosened.is_some() || self.takes_turns(subject) {
             // Other heads or takes decide the outcome, so only the job's own gates bound the time.
             let forecast = loosened.as_ref().unwrap_or(forecast);
             let from = subject.due.map_or(subject.at, |due| due.max(subject.at));
-            why.earliest = self.optimistic(forecast).all_open(from);
+            why.earliest = self.forecaster().optimistic(forecast).all_open(from);
             return;
         }
         let predict = |forecast: &Forecast| match subject.due {
@@ -126,14 +163,26 @@ impl Pool {
         let is_settled = subject.due.is_none_or(|due| self.queue_stays(subject, due));
         let is_certain = |at| {
             is_settled
-                && !self.is_contested(subject.contender(), forecast, subject.at, at)
-                && !self.has_delayed_contenders(subject.contender(), forecast, subject.at, at)
+                && !self.contention().buckets_are_contested(
+                    subject.contender(),
+                    forecast,
+                    subject.at,
+                    at,
+                )
+                && !self.contention().has_delayed_contenders(
+                    subject.contender(),
+                    forecast,
+                    subject.at,
+                    at,
+                )
         };
         match predicted {
             Prediction::Starts(at) => {
                 why.is_exact = is_certain(at)
-                    && !self.servers_are_contested(subject.job.pool, &subject.job.interned);
-                let sooner = match predict(&self.optimistic(forecast)) {
+                    && !self
+                        .contention()
+                        .servers_are_contested(subject.job.pool, &subject.job.interned);
+                let sooner = match predict(&self.forecaster().optimistic(forecast)) {
                     Some(Prediction::Starts(sooner)) if !why.is_exact => sooner.min(at),
                     _ => at,
                 };
@@ -147,13 +196,13 @@ impl Pool {
     }
 
     /// Whether managed heads of other queues share the job's pool, queue or gates (S64, S69).
-    fn takes_turns(&self, subject: &Subject<'_>) -> bool {
+    fn takes_turns(self, subject: &Subject<'_>) -> bool {
         let Subject { job, .. } = subject;
         let in_queue = self
             .waiters
             .jobs_in(&job.queue)
             .map_or(0, |jobs| jobs.len());
-        let is_queued = self.jobs.get(job.number()).is_some() && subject.due.is_none();
+        let is_queued = self.gates.jobs.get(job.number()).is_some() && subject.due.is_none();
         let has_neighbours = match job.queue.owner.pool() {
             Some(pool) => self.waiters.waiting_in(pool) > in_queue,
             None => in_queue > usize::from(is_queued),
@@ -164,18 +213,22 @@ impl Pool {
             !self.waiters.queue_deadlines().is_empty() && in_queue > usize::from(is_queued);
         has_neighbours
             || may_move_up
-            || self.relatives_have_waiters(job.pool)
-            || self.is_paced(job, subject.at)
-            || self.may_pass_over(job)
-            || self.waiters_view().blocking_hold(job, subject.at).is_some()
-            || self.may_meet_reservation(job)
+            || self.contention().relatives_have_waiters(job.pool)
+            || self.contention().is_paced(job, subject.at)
+            || self.contention().may_pass_over(job)
+            || self
+                .query
+                .waiters_view()
+                .blocking_hold(job, subject.at)
+                .is_some()
+            || self.contention().may_meet_reservation(job)
             || head.is_some_and(|head| head.status == Status::Due)
     }
 
     /// Predicts admission at `due`, assuming an unchanged queue (S16). Returns `None` if the job
     /// queues behind others.
     fn predict_when_due(
-        &self,
+        self,
         forecast: &Forecast,
         subject: &Subject<'_>,
         due: Instant,
@@ -194,12 +247,16 @@ impl Pool {
                     has_options: job.is_ranked(),
                     ..subject.contender()
                 };
-                self.has_queued_contenders(subject.job.pool, &job.interned)
-                    || self.has_delayed_contenders(wants, forecast, subject.at, due)
+                self.contention()
+                    .has_queued_contenders(subject.job.pool, &job.interned)
+                    || self
+                        .contention()
+                        .has_delayed_contenders(wants, forecast, subject.at, due)
             });
             self.head_blocker(subject, head, due)
         };
         match self
+            .query
             .waiters_view()
             .decide(&subject.job, found, head_blocker)
         {
@@ -225,17 +282,20 @@ impl Pool {
     }
 
     /// Whether no job leaves the pool's queue by `until`.
-    fn queue_stays(&self, subject: &Subject<'_>, until: Instant) -> bool {
+    fn queue_stays(self, subject: &Subject<'_>, until: Instant) -> bool {
         self.head_leaves(subject).is_none_or(|(at, _)| at > until)
     }
 
     /// The earliest time that the head leaves the queue, and the slots that it takes (0 or 1).
     /// Returns `None` if there is no head or it waits indefinitely.
-    fn head_leaves(&self, subject: &Subject<'_>) -> Option<(Instant, u32)> {
-        let (head, gate) = self.waiters_view().head_of(&subject.job.queue)?;
-        let job = self.gates().applicant(head)?;
-        let forecast = self.forecast(&job, 0, subject.at, subject.calendar);
+    fn head_leaves(self, subject: &Subject<'_>) -> Option<(Instant, u32)> {
+        let (head, gate) = self.query.waiters_view().head_of(&subject.job.queue)?;
+        let job = self.gates.applicant(head)?;
+        let forecast = self
+            .forecaster()
+            .forecast(&job, 0, subject.at, subject.calendar);
         if self
+            .forecaster()
             .without_windows_of_takes(&forecast, subject.at)
             .is_some()
         {
@@ -246,7 +306,11 @@ impl Pool {
             // A delayed job may overtake the head or use its rate, and so abort it at any time.
             return Some((subject.at, 0));
         }
-        if !job.is_requeued && self.may_be_skipped(job.pool, &job.interned) {
+        if !job.is_requeued
+            && self
+                .contention()
+                .others_may_cause_skip(job.pool, &job.interned)
+        {
             // Other jobs may exhaust a `skip` bucket before the head's next evaluation.
             return forecast
                 .opens(gate)
@@ -261,17 +325,26 @@ impl Pool {
     }
 
     /// Whether any other job is delayed.
-    fn others_fall_due(&self, subject: &Subject<'_>) -> bool {
+    fn others_fall_due(self, subject: &Subject<'_>) -> bool {
         let own = subject.job.number();
-        let mut first = self.jobs.states().deadlines(Timer::Delay).iter().take(2);
+        let mut first = self
+            .gates
+            .jobs
+            .states()
+            .deadlines(Timer::Delay)
+            .iter()
+            .take(2);
         first.any(|(_, number)| *number != own)
     }
 
     /// A lower bound for a job behind the head, which must leave first and may take a slot.
-    fn earliest_behind_head(&self, subject: &Subject<'_>) -> Option<Instant> {
+    fn earliest_behind_head(self, subject: &Subject<'_>) -> Option<Instant> {
         let (leaves_at, starts) = self.head_leaves(subject)?;
-        let forecast = self.forecast(&subject.job, starts, subject.at, subject.calendar);
-        self.optimistic(&forecast)
+        let forecast =
+            self.forecaster()
+                .forecast(&subject.job, starts, subject.at, subject.calendar);
+        self.forecaster()
+            .optimistic(&forecast)
             .all_open(subject.due.map_or(leaves_at, |due| due.max(leaves_at)))
     }
 }

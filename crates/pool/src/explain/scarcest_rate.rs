@@ -4,9 +4,9 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use super::outlook::Stall;
-use super::reason::{Cause, Reason};
-use crate::engine::Pool;
+use crate::explain::outlook::Stall;
+use crate::explain::reason::{Cause, Reason};
+use crate::explain::retry_after::RetryAdvisor;
 use crate::model::batch::TakeBatch;
 use crate::model::id::QuotaWindow;
 use crate::model::named_quota::{QuotaUse, pool_of};
@@ -48,10 +48,10 @@ fn scarcest_by<T>(
     })
 }
 
-impl Pool {
-    /// The rate that allows the fewest further requests, and among equals the one that recovers last.
-    pub fn scarcest(
-        &self,
+impl RetryAdvisor<'_> {
+    /// See `Pool::scarcest`.
+    pub(super) fn scarcest(
+        self,
         rates: impl IntoIterator<Item = JobRate>,
         at: Instant,
         calendar: Calendar<'_>,
@@ -64,49 +64,47 @@ impl Pool {
         scarcest_by(rates, left, recovery)
     }
 
-    /// The [scarcest](Pool::scarcest) rate of a take. `None` if the take is invalid or has no rate.
-    #[must_use]
-    pub fn scarcest_rate(
-        &self,
+    /// See `Pool::scarcest_rate`.
+    pub(super) fn scarcest_rate(
+        self,
         request: &QuotaUse,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<RateLeft> {
         self.scarcest_rate_of(
-            &self.quota_view().applicant_of_use(request).ok()?,
+            &self.query.quota_view().applicant_of_use(request).ok()?,
             at,
             calendar,
         )
     }
 
-    /// The same for each take of a batch, whether or not its costs are valid. Empty if the quota does not exist.
-    #[must_use]
-    pub fn scarcest_rates(
-        &self,
+    /// See `Pool::scarcest_rates`.
+    pub(super) fn scarcest_rates(
+        self,
         batch: &TakeBatch,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Vec<Option<RateLeft>> {
-        let Ok(mut job) = self.quota_view().describe_use(&batch.shared) else {
+        let Ok(mut job) = self.query.quota_view().describe_use(&batch.shared) else {
             return Vec::new();
         };
         let rates = batch.iter().map(|(tenant, amounts)| {
-            self.gates().reuse_applicant(&mut job, tenant, amounts);
+            self.gates.reuse_applicant(&mut job, tenant, amounts);
             self.scarcest_rate_of(&job, at, calendar)
         });
         rates.collect()
     }
 
     fn scarcest_rate_of(
-        &self,
+        self,
         take: &Applicant,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<RateLeft> {
-        let at = at.max(self.now());
-        let needs = self.gates().needs_of(take);
+        let at = at.max(self.gates.now());
+        let needs = self.gates.needs_of(take);
         let (state, need) = scarcest_by(
-            needs.map(|need| (self.rate_state(&need, at), need)),
+            needs.map(|need| (self.query.rate_state(&need, at), need)),
             |(state, need)| requests_left(state.available(), state.reserve, need.cost),
             |(state, need)| self.recovers_in_s(&state.job_rate(need), at, calendar),
         )?;
@@ -121,10 +119,9 @@ impl Pool {
         })
     }
 
-    /// The seconds until a rate has more units, and at least enough for the request.
-    #[must_use]
-    pub fn recovers_in_s(
-        &self,
+    /// See `Pool::recovers_in_s`.
+    pub(super) fn recovers_in_s(
+        self,
         rate: &JobRate,
         at: Instant,
         calendar: Calendar<'_>,
@@ -144,12 +141,12 @@ impl Pool {
         )
     }
 
-    /// The rate, backoff, reservation or slowdown that holds a tenant's request with these rates in a pool.
-    #[must_use]
-    pub fn denial(
-        &self,
+    /// See `Pool::denial`.
+    pub(super) fn denial(
+        self,
         rates: &[JobRate],
-        (pool, tenant): (&str, Option<&str>),
+        pool: &str,
+        tenant: Option<&str>,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<Reason> {
@@ -160,22 +157,31 @@ impl Pool {
         if let Some(rate) = self.scarcest(closed.cloned(), at, calendar) {
             let id = rate.window.clone();
             return self
+                .stalls()
                 .backoff_reason(&id, at)
                 .or(Some(Cause::Insufficient(rate).of(&id, None)));
         }
         // A pool or tenant can back off, and a quota be slowed, without having a rate.
-        let quota = self.definitions.quota_of_pool(pool).into_iter();
+        let quota = self.gates.definitions.quota_of_pool(pool).into_iter();
         let lineage = Vec::from_iter(
             quota
-                .flat_map(|it| self.quota_lineage(&it.name))
+                .flat_map(|it| self.query.quota_lineage(&it.name))
                 .map(|it| &*it.name),
         );
         let backoff = |quota: &&str| {
-            let of_tenant = || self.backoff_reason(&QuotaWindow::whole_tenant(quota, tenant?), at);
-            self.backoff_reason(&pool_of(quota), at).or_else(of_tenant)
+            let of_tenant = || {
+                self.stalls()
+                    .backoff_reason(&QuotaWindow::whole_tenant(quota, tenant?), at)
+            };
+            self.stalls()
+                .backoff_reason(&pool_of(quota), at)
+                .or_else(of_tenant)
         };
         let slowed = |quota: &&str| {
-            let (until, id) = (self.slowed_until(quota, at)?, pool_of(quota));
+            let (until, id) = (
+                self.query.quota_view().slowed_until(quota, at)?,
+                pool_of(quota),
+            );
             Some(Cause::Stalled(Stall::Slowed { by: id.clone() }).of(&id, Some(until)))
         };
         let first = |cause: &dyn Fn(&JobRate) -> Option<Cause>| {
@@ -183,13 +189,17 @@ impl Pool {
                 .iter()
                 .find_map(|rate| Some(cause(rate)?.of(&rate.window, None)))
         };
-        self.backoff_reason(pool, at)
+        self.stalls()
+            .backoff_reason(pool, at)
             .or_else(|| lineage.iter().find_map(backoff))
             .or_else(|| first(&|rate| rate.reserved_by.clone().map(Cause::Reserved)))
             .or_else(|| {
                 first(&|rate| {
                     Some(Cause::Paced(Some(
-                        self.vendor_limit(&rate.window, at)?.count,
+                        self.query
+                            .quota_view()
+                            .vendor_limit(&rate.window, at)?
+                            .count,
                     )))
                 })
             })

@@ -3,10 +3,9 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::backlog::SCANNED_MAX;
-use super::reason::{Cause, Reason};
-use crate::engine::Pool;
+use crate::explain::backlog::SCANNED_MAX;
 use crate::explain::outlook::Stall;
+use crate::explain::reason::{Cause, Reason};
 use crate::model::command::Executor;
 use crate::model::id::{QuotaWindow, is_bucket_name};
 use crate::model::job::{JobNumber, ScopeNumber};
@@ -15,31 +14,47 @@ use crate::model::resource::Resource;
 use crate::model::scope::Gate;
 use crate::model::slowdown::Slowdown;
 use crate::model::time::Instant;
-use crate::parts::gates::Applicant;
+use crate::parts::gates::{Applicant, Gates};
+use crate::parts::waiters::Waiters;
 use crate::parts::windows::OverriddenLimit;
+use crate::query::QueryView;
 
 /// How many sets of targets without a server the status of one pool names.
 const TARGET_SETS_MAX: usize = 4;
 
-impl Pool {
-    /// What holds up a pool's first head, or the first job that waits for a bucket. A pause or backoff
-    /// counts even while nothing waits.
-    #[must_use]
-    pub fn stall(&self, name: &str, at: Instant) -> Option<Stall> {
-        match self.first_stall(name, at.max(self.now()))?.cause {
+/// Names what holds up the next job of a pool, bucket or tenant.
+#[derive(Clone, Copy)]
+pub(super) struct Stalls<'a> {
+    gates: Gates<'a>,
+    waiters: &'a Waiters,
+    query: QueryView<'a>,
+}
+
+impl<'a> Stalls<'a> {
+    pub(super) fn new(query: QueryView<'a>) -> Self {
+        Self {
+            gates: query.gates,
+            waiters: query.waiters,
+            query,
+        }
+    }
+
+    /// See `Pool::stall`.
+    pub(super) fn stall(self, name: &str, at: Instant) -> Option<Stall> {
+        match self.first_stall(name, at.max(self.gates.now()))?.cause {
             Cause::Stalled(stall) => Some(stall),
             _ => None,
         }
     }
 
-    pub(super) fn first_stall(&self, name: &str, at: Instant) -> Option<Reason> {
-        let number = self.windows.number(name)?;
-        let mut lineage = self.definitions.lineage(number);
+    pub(super) fn first_stall(self, name: &str, at: Instant) -> Option<Reason> {
+        let number = self.gates.windows.number(name)?;
+        let mut lineage = self.gates.definitions.lineage(number);
         if let Some(reason) = lineage.find_map(|scope| self.suspension(scope, at)) {
             return Some(reason);
         }
         if let Some(job) = self.first_oversized(number) {
-            return self.rate_stall(&self.gates().applicant(job)?, number, at);
+            return self.rate_stall(&self.gates.applicant(job)?, number, at);
         }
         let (head, gate) = if is_bucket_name(name) {
             (self.first_waiter_at(number)?, Gate::Rate(number))
@@ -51,34 +66,55 @@ impl Pool {
                     Gate::Slot,
                 ))
             };
-            self.waiters_view()
+            self.query
+                .waiters_view()
                 .first_head(number)
                 .or_else(at_slots)
                 .or_else(|| Some((self.first_waiter_at(number)?, Gate::Rate(number))))
                 .or_else(|| self.descendant_at_ancestor(number))?
         };
-        self.stall_at(name, (head, gate), at)
+        self.stall_at(name, head, gate, at)
     }
 
     /// What holds up a tenant's next job in a quota or its descendants.
-    pub(super) fn tenant_stall(&self, name: &str, tenant: &str, at: Instant) -> Option<Reason> {
+    pub(super) fn tenant_stall(self, name: &str, tenant: &str, at: Instant) -> Option<Reason> {
         let (pools, tenant) = (
-            self.definitions.subtree(self.windows.number(name)?),
+            self.gates
+                .definitions
+                .subtree(self.gates.windows.number(name)?),
             tenant.into(),
         );
         let mut heads =
-            pools.filter_map(|pool| self.waiters_view().first_head_of(pool, Some(&tenant)));
+            pools.filter_map(|pool| self.query.waiters_view().first_head_of(pool, Some(&tenant)));
         let (job, _) = heads.next()?;
-        let head = self.gates().applicant(job)?;
+        let head = self.gates.applicant(job)?;
         self.stall_at(
-            self.scope_name(head.pool)?,
-            (job, self.gate_of_head(&head)),
+            self.query.scope_name(head.pool)?,
+            job,
+            self.gate_of_head(&head),
             at,
         )
     }
 
-    fn stall_at(&self, name: &str, (head, gate): (JobNumber, Gate), at: Instant) -> Option<Reason> {
-        let head = self.gates().applicant(head)?;
+    /// The gate that the first job of a queue waits for.
+    pub(super) fn gate_of_head(self, head: &Applicant) -> Gate {
+        let managed = self.waiters.managed();
+        match managed.get(head.number()) {
+            Some(head) => managed.awaited_gate(head),
+            None => match self.query.waiters_view().head_of(&head.queue) {
+                Some((job, gate)) if job == head.number() => gate,
+                // A dry run's job waits for the first gate that is closed.
+                _ => self
+                    .query
+                    .waiters_view()
+                    .check_gates(head, 0, self.gates.now())
+                    .map_or_else(|blocked| blocked.gate, |_| Gate::Due),
+            },
+        }
+    }
+
+    fn stall_at(self, name: &str, head: JobNumber, gate: Gate, at: Instant) -> Option<Reason> {
+        let head = self.gates.applicant(head)?;
         let stalled = |stall, scope: &str| Some(Cause::Stalled(stall).of(scope, None));
         let tenant_in = |pool| {
             let quota = &head.level(pool)?.stored.quota.name;
@@ -91,7 +127,7 @@ impl Pool {
             Gate::Due => None,
             Gate::Slot => stalled(Stall::Slot, name),
             Gate::ParentSlot(pool) => {
-                let pool = self.scope_name(pool)?;
+                let pool = self.query.scope_name(pool)?;
                 stalled(Stall::ParentSlot { pool: pool.into() }, pool)
             }
             Gate::TenantSlot => stalled(Stall::TenantSlot, &tenant_in(head.pool)?),
@@ -104,33 +140,32 @@ impl Pool {
         }
     }
 
-    fn server_stall(&self, head: &Applicant, scope: &str) -> Option<Reason> {
+    fn server_stall(self, head: &Applicant, scope: &str) -> Option<Reason> {
         let stall = self.server_shortage(head).unwrap_or(Stall::BusyServers);
         Some(Reason {
-            job: Some(Arc::clone(&self.jobs.get(head.number())?.id)),
-            holds_up_others: self.waiters_view().holds_up_other_lanes(head),
+            job: Some(Arc::clone(&self.gates.jobs.get(head.number())?.id)),
+            holds_up_others: self.query.waiters_view().holds_up_other_lanes(head),
             ..Cause::Stalled(stall).of(scope, None)
         })
     }
 
-    /// Why a queued job has no server.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn server_reason(&self, job: &str) -> Option<Reason> {
-        let job = self.gates().applicant(self.jobs.number_of_job(job)?)?;
-        self.server_stall(&job, self.scope_name(job.pool)?)
+    /// See `Pool::server_reason`.
+    pub(super) fn server_reason(self, job: &str) -> Option<Reason> {
+        let job = self.gates.applicant(self.gates.jobs.number_of_job(job)?)?;
+        self.server_stall(&job, self.query.scope_name(job.pool)?)
     }
 
     /// Adds the heads of a pool with several lanes that lack a server, one for each set of targets. The pool's
     /// other work goes on, so nothing else would show them. Full servers count only if nothing is worse.
-    pub(super) fn add_lanes_without_server(&self, name: &str, reasons: &mut Vec<Reason>) {
-        let pool = self.windows.number(name).into_iter();
+    pub(super) fn add_lanes_without_server(self, name: &str, reasons: &mut Vec<Reason>) {
+        let pool = self.gates.windows.number(name).into_iter();
         let heads = pool.flat_map(|pool| self.waiters.managed().heads_in(pool).take(SCANNED_MAX));
         let heads = Vec::from_iter(heads.filter(|head| head.job.queue.owner.is_lane()));
         if heads.len() < 2 {
             return;
         }
-        let targets_of = |reason: &Reason| Some(&self.job(reason.job.as_ref()?)?.terms.targets);
+        let targets_of =
+            |reason: &Reason| Some(&self.query.job(reason.job.as_ref()?)?.terms.targets);
         let mut named = Vec::from_iter(reasons.iter().filter_map(targets_of));
         for head in &heads {
             let targets = &head.job.interned.spec.targets;
@@ -148,39 +183,39 @@ impl Pool {
         }
     }
 
-    /// The id of a job at the front of a queue that exceeds a rate, and which others pass (S138).
-    #[must_use]
-    pub fn oversized_job(&self, pool: &str) -> Option<&str> {
+    /// See `Pool::oversized_job`.
+    pub(super) fn oversized_job(self, pool: &str) -> Option<&'a str> {
         Some(
             &self
+                .gates
                 .jobs
-                .get(self.first_oversized(self.windows.number(pool)?)?)?
+                .get(self.first_oversized(self.gates.windows.number(pool)?)?)?
                 .id,
         )
     }
 
     /// The first head of a descendant that waits for one of this quota's ancestors, and its gate.
-    fn descendant_at_ancestor(&self, pool: ScopeNumber) -> Option<(JobNumber, Gate)> {
+    fn descendant_at_ancestor(self, pool: ScopeNumber) -> Option<(JobNumber, Gate)> {
         let quota_of = |gate| match gate {
             Gate::ParentSlot(pool) => Some(pool),
-            Gate::Rate(scope) => Some(self.gates().quota_of_window(scope)?.0),
+            Gate::Rate(scope) => Some(self.gates.quota_of_window(scope)?.0),
             _ => None,
         };
-        let ancestors = self.definitions.ancestors_of(pool);
-        let descendants = self.definitions.subtree(pool).skip(1);
-        let mut heads = descendants.filter_map(|pool| self.waiters_view().first_head(pool));
+        let ancestors = self.gates.definitions.ancestors_of(pool);
+        let descendants = self.gates.definitions.subtree(pool).skip(1);
+        let mut heads = descendants.filter_map(|pool| self.query.waiters_view().first_head(pool));
         heads.find(|(_, gate)| quota_of(*gate).is_some_and(|pool| ancestors.contains(&pool)))
     }
 
-    fn first_oversized(&self, pool: ScopeNumber) -> Option<JobNumber> {
+    fn first_oversized(self, pool: ScopeNumber) -> Option<JobNumber> {
         let heads = self.waiters.managed().heads_in(pool).take(SCANNED_MAX);
         let mut firsts = heads.filter_map(|head| self.waiters.jobs_in(&head.job.queue)?.first());
         firsts
-            .find(|order| self.waiters_view().is_passed_over(*order))
+            .find(|order| self.query.waiters_view().is_passed_over(*order))
             .map(job_of)
     }
 
-    pub(super) fn first_waiter_at(&self, scope: ScopeNumber) -> Option<JobNumber> {
+    pub(super) fn first_waiter_at(self, scope: ScopeNumber) -> Option<JobNumber> {
         let plain = || Some(job_of(self.waiters.first_rate_waiter(scope)?.0));
         self.waiters
             .managed()
@@ -190,40 +225,40 @@ impl Pool {
     }
 
     /// The pause or backoff of a scope.
-    pub(super) fn suspension(&self, number: ScopeNumber, at: Instant) -> Option<Reason> {
-        let scope = self.windows.scope(number)?;
+    pub(super) fn suspension(self, number: ScopeNumber, at: Instant) -> Option<Reason> {
+        let scope = self.gates.windows.scope(number)?;
         let name = &*scope.name;
-        let has_rate = || is_bucket_name(name) || self.pool_rate(name).is_some();
+        let has_rate = || is_bucket_name(name) || self.query.pool_rate(name).is_some();
         let limit = match &scope.sizes {
             Some(r#override) if r#override.amount == Some(0) => OverriddenLimit::Max,
-            Some(_) if self.windows.override_count(name) == Some(0) && has_rate() => {
+            Some(_) if self.gates.windows.override_count(name) == Some(0) && has_rate() => {
                 OverriddenLimit::Rate
             }
             _ => return self.backoff_reason(name, at),
         };
-        let until = self.windows.override_end(number, limit);
+        let until = self.gates.windows.override_end(number, limit);
         Some(Cause::Stalled(Stall::Paused { by: name.into() }).of(name, until))
     }
 
-    pub(super) fn backoff_reason(&self, id: &str, at: Instant) -> Option<Reason> {
-        let until = self.backoff_until(id, at)?;
+    pub(super) fn backoff_reason(self, id: &str, at: Instant) -> Option<Reason> {
+        let until = self.gates.backoff_until(id, at)?;
         Some(Cause::Stalled(Stall::BackingOff { by: id.into() }).of(id, Some(until)))
     }
 
-    fn slowdown_stall(&self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Reason> {
-        let until = self.gates().slowed_until(scope, head.priority(), at)?;
-        let is_last = self.gates().opening_for(head, scope, at).time(at) == Some(until);
-        let by = self.scope_name(scope).filter(|_| is_last)?;
+    fn slowdown_stall(self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Reason> {
+        let until = self.gates.slowed_until(scope, head.priority(), at)?;
+        let is_last = self.gates.opening_for(head, scope, at).time(at) == Some(until);
+        let by = self.query.scope_name(scope).filter(|_| is_last)?;
         Some(
             Cause::Stalled(Stall::Slowed { by: by.into() })
-                .of(by, self.windows.slowdown(scope).map(Slowdown::until)),
+                .of(by, self.gates.windows.slowdown(scope).map(Slowdown::until)),
         )
     }
 
-    fn rate_stall(&self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Reason> {
-        let name = self.scope_name(scope)?;
-        let pool = self.scope_name(head.pool)?;
-        let rates = self.rates_of(head, pool, at);
+    fn rate_stall(self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Reason> {
+        let name = self.query.scope_name(scope)?;
+        let pool = self.query.scope_name(head.pool)?;
+        let rates = self.query.rates_of_job(head, pool, at);
         // A tenant's rate that is too small may have no gate of its own.
         let oversized = rates.iter().find(|rate| rate.is_oversized());
         let Some(rate) = oversized.or_else(|| rates.iter().find(|rate| rate.window == name)) else {
@@ -240,14 +275,20 @@ impl Pool {
     }
 
     /// Why no server would take a job even if all were idle.
-    pub(super) fn server_shortage(&self, job: &Applicant) -> Option<Stall> {
-        if job.interned.spec.executor != Executor::Server || self.fleet.could_run(&job.interned) {
+    pub(super) fn server_shortage(self, job: &Applicant) -> Option<Stall> {
+        if job.interned.spec.executor != Executor::Server
+            || self.gates.fleet.could_run(&job.interned)
+        {
             return None;
         }
         let weight = job.interned.rules.weight;
-        let targeted = self.fleet.capacity().targeted(&job.interned.spec.targets);
+        let targeted = self
+            .gates
+            .fleet
+            .capacity()
+            .targeted(&job.interned.spec.targets);
         let mut sizes = targeted
-            .filter_map(|number| Some(self.fleet.get(number)?.definition.max_jobs))
+            .filter_map(|number| Some(self.gates.fleet.get(number)?.definition.max_jobs))
             .peekable();
         let is_matched = sizes.peek().is_some();
         let fits = sizes.any(|max_jobs| max_jobs.is_none_or(|max| weight <= max));

@@ -1,21 +1,20 @@
 //! When a rate will have supplied a number of units, however many windows that takes (S105).
 
-use crate::engine::Pool;
+use crate::explain::openings::Forecaster;
 use crate::model::limits::{Align, Style};
 use crate::model::rate::{Rate, RateOverride};
 use crate::model::time::{Calendar, Instant, Stamp};
 use crate::model::window::history::History;
 use crate::model::window::meter::{Charge, Meter};
-use crate::parts::gates::JobWindow;
-use crate::parts::windows::OpenWindow;
-use crate::parts::windows::OverriddenLimit;
+use crate::parts::gates::{Gates, JobWindow};
+use crate::parts::windows::{OpenWindow, OverriddenLimit};
 
 /// The boundaries of a fixed window that are looked up. Later ones are extrapolated.
 const BOUNDARIES_MAX: u64 = 8;
 
 /// One rate of a job, from some time on.
 pub(super) struct Supply<'a> {
-    pool: &'a Pool,
+    gates: Gates<'a>,
     window: &'a JobWindow<'a>,
     calendar: Calendar<'a>,
     from: Instant,
@@ -40,13 +39,14 @@ pub(super) struct Unused {
 
 impl<'a> Supply<'a> {
     pub(super) fn new(
-        pool: &'a Pool,
+        forecaster: Forecaster<'a>,
         window: &'a JobWindow<'a>,
         from: Instant,
         calendar: Calendar<'a>,
     ) -> Supply<'a> {
+        let gates = forecaster.gates;
         let mut supply = Supply {
-            pool,
+            gates,
             window,
             calendar,
             from,
@@ -56,22 +56,22 @@ impl<'a> Supply<'a> {
             rate: window.rate,
             override_ends: None,
         };
-        let number = pool.windows.number(&window.name);
-        let Some((number, scope)) = number.and_then(|it| Some((it, pool.windows.scope(it)?)))
+        let number = gates.windows.number(&window.name);
+        let Some((number, scope)) = number.and_then(|it| Some((it, gates.windows.scope(it)?)))
         else {
-            supply.of_tenant = pool.gates().read_named(&window.name, from);
+            supply.of_tenant = gates.read_named(&window.name, from);
             supply.meter = supply.of_tenant.as_ref().map(|window| window.meter);
             return supply;
         };
-        let r#override = pool.windows.rate_override(number, scope);
-        let ends = pool.windows.override_end(number, OverriddenLimit::Rate);
+        let r#override = gates.windows.rate_override(number, scope);
+        let ends = gates.windows.override_end(number, OverriddenLimit::Rate);
         let ends = ends.filter(|_| r#override.is_set());
         if let Some(ends) = ends.filter(|ends| *ends <= from) {
-            let meter = pool.window_without_override(number, ends.max(pool.now()), calendar);
+            let meter = forecaster.window_without_override(number, ends.max(gates.now()), calendar);
             supply.meter =
-                meter.filter(|it| !it.is_expired(supply.r#override, from, pool.windows.history()));
+                meter.filter(|it| !it.is_expired(supply.r#override, from, gates.windows.history()));
         } else {
-            supply.meter = pool.windows.live_window(number, scope, from);
+            supply.meter = gates.windows.live_window(number, scope, from);
             (supply.r#override, supply.override_ends) = (r#override, ends);
             supply.rate = window.rate.under(r#override);
         }
@@ -95,7 +95,7 @@ impl<'a> Supply<'a> {
     fn history(&self) -> &History {
         self.of_tenant
             .as_ref()
-            .map_or(self.pool.windows.history(), OpenWindow::history)
+            .map_or(self.gates.windows.history(), OpenWindow::history)
     }
 
     fn usable(&self, unused: Unused) -> u64 {
@@ -198,7 +198,7 @@ impl<'a> Supply<'a> {
         let boundaries = (self.calendar)(at);
         let stamp = Stamp { at, boundaries };
         let stamp = self
-            .pool
+            .gates
             .definitions
             .stamp_for(&self.window.name, self.r#override, stamp);
         let first = Charge {

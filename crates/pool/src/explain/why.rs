@@ -3,8 +3,7 @@
 //! The report lists all gates in evaluation order (S12), and the first closed one blocks the job.
 //! The job may be registered at a later gate if an earlier one closed after its last evaluation (S20).
 
-use crate::engine::Pool;
-use crate::explain::prediction::Subject;
+use crate::explain::prediction::{Predictor, Subject};
 use crate::explain::report::Why;
 use crate::model::interned_spec::pool_name_of;
 use crate::model::job::State;
@@ -13,18 +12,17 @@ use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant};
 use crate::parts::gates::Applicant;
 
-impl Pool {
-    /// Explains a job's status as of `at`, or the state's timestamp if that is later.
-    #[must_use]
-    pub fn why(&self, id: &str, at: Instant, calendar: Calendar<'_>) -> Option<Why<'_>> {
-        let at = at.max(self.now());
-        let number = self.jobs.number_of_job(id)?;
-        let job = self.jobs.get(number)?;
-        let interned = self.jobs.interned(job);
+impl<'a> Predictor<'a> {
+    /// See `Pool::why`.
+    pub(super) fn why(self, id: &str, at: Instant, calendar: Calendar<'_>) -> Option<Why<'a>> {
+        let at = at.max(self.gates.now());
+        let number = self.gates.jobs.number_of_job(id)?;
+        let job = self.gates.jobs.get(number)?;
+        let interned = self.gates.jobs.interned(job);
         let name = pool_name_of(job, &interned);
         let is_fixed = job.unresolved.is_none();
         let mut why = Why::new(
-            self.status_of(job),
+            self.gates.status_of(job),
             is_fixed.then(|| name.clone().into_owned()),
         );
         let due = match &job.state {
@@ -36,7 +34,7 @@ impl Pool {
             why.earliest = due;
             return Some(why);
         };
-        let job = self.gates().applicant_in(pool, number, job);
+        let job = self.gates.applicant_in(pool, number, job);
         self.fill_position(&mut why, &job, due.is_none());
         let subject = Subject {
             job,
@@ -45,32 +43,28 @@ impl Pool {
             due,
             at,
             calendar,
-            deadline: self.jobs.queue_deadline(number),
+            deadline: self.gates.jobs.queue_deadline(number),
         };
         self.fill_prediction(&mut why, &subject);
         Some(why)
     }
 
     /// Fills in the queue position and the head.
-    pub(super) fn fill_position<'a>(
-        &'a self,
-        why: &mut Why<'a>,
-        applicant: &Applicant,
-        waits: bool,
-    ) {
+    pub(super) fn fill_position(self, why: &mut Why<'a>, applicant: &Applicant, waits: bool) {
         let queue = self.waiters.jobs_in(&applicant.queue);
         let first = match applicant.quota {
-            Some(_) => self.waiters_view().first_ahead(applicant),
+            Some(_) => self.query.waiters_view().first_ahead(applicant),
             None => queue.and_then(|jobs| jobs.first()),
         };
         let in_own_lane = first.filter(|first| *first < applicant.order);
-        let in_other_lane = self.waiters_view().first_lacking_server(applicant);
+        let in_other_lane = self.query.waiters_view().first_lacking_server(applicant);
         let ahead = queue.map_or(0, |jobs| jobs.rank(applicant.order));
         why.position = waits.then(|| ahead as u64 + u64::from(in_other_lane.is_some()));
         why.behind = (in_other_lane.or(in_own_lane))
-            .and_then(|first| self.jobs.get(job_of(first)))
+            .and_then(|first| self.gates.jobs.get(job_of(first)))
             .map(|job| &*job.id);
         let head = self
+            .query
             .waiters_view()
             .head_of(&applicant.queue)
             .filter(|(job, _)| *job == applicant.number());

@@ -3,16 +3,17 @@
 //! Only the largest tenants and the first pools of a bucket are read. The rest are assumed to be like
 //! them, so the cost does not depend on the backlog.
 
-use crate::engine::Pool;
-use crate::explain::backlog::SCANNED_MAX;
+use alloc::vec::Vec;
+
+use crate::explain::backlog::{Backlog, SCANNED_MAX};
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{QueueKey, QueueOwner};
 use crate::model::queue_order::{job_of, order};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
+use crate::parts::definitions::RateRef;
 use crate::parts::gates::{Applicant, JobWindow};
 use crate::parts::waiters::OVERTAKING_RATIO;
-use alloc::vec::Vec;
 
 /// The pools of a bucket that are read.
 pub(super) const POOLS_MAX: usize = 16;
@@ -37,21 +38,20 @@ pub(super) struct Workload<'j> {
 #[derive(Clone, Debug)]
 pub(super) struct Load<'j> {
     pub(super) window: JobWindow<'j>,
-    /// Whether only the subject's tenant pays it (S84).
-    pub(super) is_tenants: bool,
+
     pub(super) units: f64,
     pub(super) inflow_per_s: f64,
 }
 
-impl Pool {
-    pub(super) fn arrivals_per_s(&self, pool: ScopeNumber, at: Instant) -> f64 {
+impl Backlog<'_> {
+    pub(super) fn arrivals_per_s(self, pool: ScopeNumber, at: Instant) -> f64 {
         let traffic = self.waiters.traffic_of(pool);
         traffic.map_or(0.0, |it| it.arrivals.sustained_per_s(at))
     }
 
     /// The work up to and including a job. Other queues of its pool take turns with its own.
     pub(super) fn workload_before<'j>(
-        &self,
+        self,
         job: &'j Applicant,
         pool: &str,
         at: Instant,
@@ -69,8 +69,8 @@ impl Pool {
             |queue: &QueueKey, order| self.waiters.jobs_in(queue).map_or(0, |it| it.rank(order));
         let higher = |queue: &QueueKey| rank(queue, order(priority, JobNumber(0))) as f64;
         let turns = (work.own_jobs - higher(&job.queue)).max(1.0);
-        let own_share = work.share(|load| load.units / work.own_jobs);
-        self.add_other_queues(job, &mut work, |queue, share| {
+        let own_service_s = work.service_time_s(|load| load.units / work.own_jobs);
+        self.add_other_queues(job, &mut work, |queue, service_s| {
             if queue.owner.is_lane() && self.is_stuck_elsewhere(queue, job) {
                 return 0.0;
             }
@@ -79,9 +79,9 @@ impl Pool {
             }
             let through = rank(queue, order(priority.saturating_sub(1), JobNumber(0))) as f64;
             // In a quota, tenants get equal service time instead of equal numbers of starts (S95).
-            let by_cost = job.quota.is_some() && share > 0.0 && own_share > 0.0;
+            let by_cost = job.quota.is_some() && service_s > 0.0 && own_service_s > 0.0;
             let turns = if by_cost {
-                turns * own_share / share
+                turns * own_service_s / service_s
             } else {
                 turns
             };
@@ -101,19 +101,19 @@ impl Pool {
     }
 
     /// Whether a lane waits for a server or a bucket that the job does not need.
-    fn is_stuck_elsewhere(&self, lane: &QueueKey, job: &Applicant) -> bool {
+    fn is_stuck_elsewhere(self, lane: &QueueKey, job: &Applicant) -> bool {
         self.waiters.managed_head_of(lane).is_some_and(|head| {
-            let is_foreign = |scope| self.gates().shared_rates_of(job).all(|own| own != scope);
-            let has_bucket = |scope| !self.gates().is_quota_window(&head.job, scope);
+            let is_foreign = |scope| self.gates.shared_rates_of(job).all(|own| own != scope);
+            let has_bucket = |scope| !self.gates.is_quota_window(&head.job, scope);
             matches!(head.status.gate(), Gate::Rate(it) if has_bucket(it) && is_foreign(it))
-                || self.server_shortage(&head.job).is_some()
+                || self.stalls().server_shortage(&head.job).is_some()
         })
     }
 
     /// All work of the pool of a queued job. At a bucket, the jobs of other pools count if they
     /// precede `until`.
     pub(super) fn workload_of_pool<'j>(
-        &self,
+        self,
         job: &'j Applicant,
         pool: &str,
         until: u64,
@@ -137,7 +137,7 @@ impl Pool {
 
     /// The jobs before `order` in the job's queue, and perhaps the job itself.
     fn own_workload<'j>(
-        &self,
+        self,
         job: &'j Applicant,
         pool: &str,
         order: u64,
@@ -150,8 +150,8 @@ impl Pool {
         let jobs = (ahead + usize::from(with_job)).max(1) as f64;
         let specs = Vec::from_iter(self.specs_in(job.pool).take(SCANNED_MAX));
         let members: usize = specs.iter().map(|(_, jobs)| jobs).sum();
-        let of_tenant = self.gates().tenant_needs_of(job).count();
-        let load = |(position, window): (usize, JobWindow<'j>)| {
+
+        let load = |window: JobWindow<'j>| {
             let exempt = specs.iter().filter(|(spec, _)| {
                 let is_pools = window.name == pool && spec.pool_rate.is_some();
                 let mut buckets = spec.buckets();
@@ -163,23 +163,22 @@ impl Pool {
             let paying = 1.0 - exempt as f64 / members.max(1) as f64;
             let ahead = self.units_before(&job.queue, &window, order).expected;
             Load {
-                is_tenants: position < of_tenant,
                 units: ahead * paying + if with_job { window.cost as f64 } else { 0.0 },
                 inflow_per_s: 0.0,
                 window,
             }
         };
-        let windows = self.gates().windows_of(job, pool).into_iter();
+        let windows = self.gates.windows_of(job, pool).into_iter();
         Workload {
             jobs,
             own_jobs: jobs,
             inflow_per_s: 0.0,
-            loads: windows.enumerate().map(load).collect(),
+            loads: windows.map(load).collect(),
             limits_differ: self.others_differ(job),
         }
     }
 
-    fn mean_cost(&self, queue: &QueueKey, window: &JobWindow) -> f64 {
+    fn mean_cost(self, queue: &QueueKey, window: &JobWindow) -> f64 {
         let jobs = self.waiters.jobs_in(queue).map_or(0, |jobs| jobs.len());
         self.units_before(queue, window, u64::MAX).expected / jobs.max(1) as f64
     }
@@ -187,7 +186,7 @@ impl Pool {
     /// Adds jobs of the pool's other queues. `count` says how many, given the service time of one
     /// job.
     fn add_other_queues(
-        &self,
+        self,
         job: &Applicant,
         work: &mut Workload,
         count: impl Fn(&QueueKey, f64) -> f64,
@@ -210,11 +209,11 @@ impl Pool {
         let read = len(&job.queue) + queues.iter().map(len).sum::<usize>();
         let unread = self.waiters.waiting_in(job.pool).saturating_sub(read) as f64;
         let tenants = self.waiters.tenants_in(job.pool);
-        let name = self.scope_name(job.pool).unwrap_or_default();
+        let name = self.query.scope_name(job.pool).unwrap_or_default();
         let unread_queues = tenants.saturating_sub(SCANNED_MAX as u64).max(1) as f64;
         for (position, queue) in queues.iter().enumerate() {
-            let share = work.share(|load| self.mean_cost(queue, &load.window));
-            let mut jobs = count(queue, share);
+            let service_s = work.service_time_s(|load| self.mean_cost(queue, &load.window));
+            let mut jobs = count(queue, service_s);
             if position + 1 == queues.len() && jobs > 0.0 {
                 jobs += unread.min(jobs * unread_queues);
             }
@@ -228,7 +227,7 @@ impl Pool {
             for load in work
                 .loads
                 .iter_mut()
-                .filter(|load| !load.is_tenants && pays(load))
+                .filter(|load| !load.is_tenants() && pays(load))
             {
                 load.units += jobs * self.mean_cost(queue, &load.window);
             }
@@ -237,7 +236,7 @@ impl Pool {
 
     /// Adds what other pools take from the job's buckets before `until`, and their inflow at a time.
     fn add_other_pools(
-        &self,
+        self,
         job: &Applicant,
         work: &mut Workload,
         until: u64,
@@ -277,11 +276,12 @@ impl Pool {
 
     /// Adds the backlogs of the other quotas that share a rate with the job's, as if they all went first.
     pub(super) fn with_relatives<'j>(
-        &self,
+        self,
         job: &Applicant,
         mut work: Workload<'j>,
     ) -> Workload<'j> {
         let others = self
+            .gates
             .definitions
             .family(job.pool)
             .into_iter()
@@ -301,19 +301,29 @@ impl Pool {
     }
 
     /// The first head of a pool, unless it waits for a slot or server and so uses little of a rate.
-    fn head_at_rate(&self, pool: ScopeNumber) -> Option<Applicant> {
-        let (head, Gate::Rate(_) | Gate::Due) = self.waiters_view().first_head(pool)? else {
+    fn head_at_rate(self, pool: ScopeNumber) -> Option<Applicant> {
+        let (head, Gate::Rate(_) | Gate::Due) = self.query.waiters_view().first_head(pool)? else {
             return None;
         };
-        self.gates().applicant(head)
+        self.gates.applicant(head)
+    }
+}
+
+impl Load<'_> {
+    /// Whether only the subject's tenant pays it (S84).
+    pub(super) fn is_tenants(&self) -> bool {
+        self.window
+            .of_quota
+            .as_ref()
+            .is_some_and(RateRef::is_tenants)
     }
 }
 
 impl Workload<'_> {
     /// The seconds that the quota needs to supply a job with these costs (S95).
-    fn share(&self, cost: impl Fn(&Load) -> f64) -> f64 {
+    fn service_time_s(&self, cost: impl Fn(&Load) -> f64) -> f64 {
         let loads = self.loads.iter();
-        let shared = loads.filter(|load| !load.window.is_inline() && !load.is_tenants);
+        let shared = loads.filter(|load| !load.window.is_inline() && !load.is_tenants());
         let seconds = shared.map(|load| {
             let rate = load.window.rate;
             cost(load) * f64::from(rate.window_s) / rate.count.max(1) as f64
@@ -324,7 +334,7 @@ impl Workload<'_> {
     /// Adds arrivals that cost as much as the average job so far.
     fn add_inflow(&mut self, jobs_per_s: f64) {
         self.inflow_per_s += jobs_per_s;
-        for load in self.loads.iter_mut().filter(|load| !load.is_tenants) {
+        for load in self.loads.iter_mut().filter(|load| !load.is_tenants()) {
             load.inflow_per_s += jobs_per_s * load.units / self.jobs;
         }
     }

@@ -5,6 +5,7 @@ use crate::model::command::Claim;
 use crate::model::refund::{LeaderChange, RefundCause};
 use crate::model::stats::Stats;
 use crate::model::time::{Instant, Stamp};
+use crate::query::QueryView;
 
 impl Pool {
     /// The current leader term. Entries from other terms are ignored (S39).
@@ -30,20 +31,7 @@ impl Pool {
     /// expiry, awaited rate or time limit. Returns the state's current time if work is left over.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        if self.waiters.has_leftover_heads()
-            || self.jobs.needs_room(&self.header)
-            || self.jobs.lane_migration().is_some()
-        {
-            return Some(self.now());
-        }
-        let deadlines = [
-            self.jobs.states().next_deadline(),
-            self.windows.override_ends().next_deadline(),
-            self.windows.next_credit_end(),
-            self.fleet.next_deadline(),
-            self.waiters.next_deadline(),
-        ];
-        deadlines.into_iter().flatten().min()
+        self.query_view().next_deadline()
     }
 
     /// When an entry could next free a finished job, a receipt or a tenant. No decision waits for it.
@@ -86,5 +74,25 @@ impl Pool {
     /// The recent changes of leader with the new leader's term, oldest first (S179).
     pub fn leader_changes(&self) -> impl Iterator<Item = (u64, LeaderChange)> {
         self.usage.leader_changes()
+    }
+}
+
+impl QueryView<'_> {
+    /// See `Pool::next_deadline`.
+    pub(crate) fn next_deadline(self) -> Option<Instant> {
+        if self.waiters.has_leftover_heads()
+            || self.gates.jobs.needs_room(self.gates.header)
+            || self.gates.jobs.lane_migration().is_some()
+        {
+            return Some(self.gates.now());
+        }
+        let deadlines = [
+            self.gates.jobs.states().next_deadline(),
+            self.gates.windows.override_ends().next_deadline(),
+            self.gates.windows.next_credit_end(),
+            self.gates.fleet.next_deadline(),
+            self.waiters.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 }

@@ -1,5 +1,9 @@
 //! Views of jobs and their leases.
 
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::attribute::Attribute;
 use crate::model::interned_spec::pool_name_of;
@@ -13,9 +17,7 @@ use crate::model::submission::Submission;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
 use crate::parts::jobs::Timer;
-use alloc::boxed::Box;
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::query::QueryView;
 
 /// A job with its related rows.
 #[derive(Clone, Copy, Debug)]
@@ -108,44 +110,23 @@ impl Pool {
         }
     }
 
-    pub(super) fn view_of(&self, number: JobNumber) -> Option<JobView<'_>> {
-        let job = self.jobs.get(number)?;
-        let spec = self.jobs.spec(job.terms)?;
-        let params = self.jobs.params_of(number);
-        let server = job
-            .current()
-            .and_then(|attempt| self.fleet.get(attempt.server?));
-        let server = server.map(|server| &*server.definition.id);
-        Some(JobView {
-            number,
-            job,
-            terms: spec,
-            params,
-            server,
-        })
-    }
-
     /// A job by its id.
     #[must_use]
     pub fn job(&self, id: &str) -> Option<JobView<'_>> {
-        self.view_of(self.jobs.number_of_job(id)?)
+        self.query_view().job(id)
     }
 
     /// The status of a job.
     #[must_use]
     pub fn standing(&self, id: &str) -> Option<JobStatus> {
         let job = self.jobs.get(self.jobs.number_of_job(id)?)?;
-        Some(self.status_of(job))
+        Some(self.gates().status_of(job))
     }
 
     /// The name of a job's pool, or `None` until its limits are resolved (S8).
     #[must_use]
     pub fn pool_name(&self, view: &JobView<'_>) -> Option<String> {
-        if view.job.unresolved.is_some() {
-            return None;
-        }
-        let interned = self.jobs.interned(view.job);
-        Some(pool_name_of(view.job, &interned).into_owned())
+        self.query_view().pool_name(view)
     }
 
     /// The number of jobs ahead of a queued job in its own queue (S69).
@@ -172,13 +153,13 @@ impl Pool {
         let held = number
             .into_iter()
             .flat_map(|server| self.jobs.states().on_server(server));
-        held.filter_map(|job| self.view_of(job))
+        held.filter_map(|job| self.query_view().job_view(job))
     }
 
     /// All starting jobs, ordered by confirmation deadline.
     pub fn starting(&self) -> impl Iterator<Item = JobView<'_>> {
         let starting = self.jobs.states().deadlines(Timer::Confirmation).iter();
-        starting.filter_map(|(_, number)| self.view_of(*number))
+        starting.filter_map(|(_, number)| self.query_view().job_view(*number))
     }
 
     /// All caller leases, in launch order.
@@ -259,6 +240,39 @@ impl Pool {
     #[must_use]
     pub fn next_expiry(&self) -> Option<Instant> {
         self.jobs.next_expiry(&self.header)
+    }
+}
+
+impl<'a> QueryView<'a> {
+    pub(super) fn job_view(self, number: JobNumber) -> Option<JobView<'a>> {
+        let job = self.gates.jobs.get(number)?;
+        let spec = self.gates.jobs.spec(job.terms)?;
+        let params = self.gates.jobs.params_of(number);
+        let server = job
+            .current()
+            .and_then(|attempt| self.gates.fleet.get(attempt.server?));
+        let server = server.map(|server| &*server.definition.id);
+        Some(JobView {
+            number,
+            job,
+            terms: spec,
+            params,
+            server,
+        })
+    }
+
+    /// See `Pool::job`.
+    pub(crate) fn job(self, id: &str) -> Option<JobView<'a>> {
+        self.job_view(self.gates.jobs.number_of_job(id)?)
+    }
+
+    /// See `Pool::pool_name`.
+    pub(super) fn pool_name(self, view: &JobView<'_>) -> Option<String> {
+        if view.job.unresolved.is_some() {
+            return None;
+        }
+        let interned = self.gates.jobs.interned(view.job);
+        Some(pool_name_of(view.job, &interned).into_owned())
     }
 }
 

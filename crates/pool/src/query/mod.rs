@@ -22,6 +22,7 @@ mod spending;
 mod tenants;
 mod usage;
 mod usage_scan;
+mod view;
 mod windows;
 
 pub use crate::model::failure::JobError;
@@ -39,3 +40,4 @@ pub use spending::Spending;
 pub use tenants::TenantView;
 pub use usage::UsageCursor;
 pub use usage_scan::{TenantMonth, UsageScan};
+pub(crate) use view::QueryView;

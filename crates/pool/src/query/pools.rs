@@ -1,5 +1,7 @@
 //! Views of pools and overrides.
 
+use alloc::sync::Arc;
+
 use crate::engine::Pool;
 use crate::model::definitions::Override;
 use crate::model::id::is_bucket_name;
@@ -9,7 +11,7 @@ use crate::model::job_spec::RateSettings;
 use crate::model::rate::saturate;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
-use alloc::sync::Arc;
+use crate::query::QueryView;
 
 /// The current state of a pool.
 #[derive(Clone, Debug)]
@@ -62,68 +64,19 @@ impl Pool {
     /// The name of a pool or bucket.
     #[must_use]
     pub fn scope_name(&self, number: ScopeNumber) -> Option<&str> {
-        self.windows.scope(number).map(|scope| &*scope.name)
-    }
-
-    /// The spec of the pool's first head, or else of its newest job.
-    pub(super) fn shown_spec(&self, pool: ScopeNumber) -> Option<Arc<InternedSpec>> {
-        let newest = || self.jobs.states().newest_running(pool);
-        match self
-            .waiters_view()
-            .first_head(pool)
-            .map(|(job, _)| job)
-            .or_else(newest)
-        {
-            Some(job) => Some(self.jobs.interned(self.jobs.get(job)?)),
-            None => {
-                let spec = self.jobs.members().newest_spec(pool)?;
-                self.jobs.interner().get(spec).cloned()
-            }
-        }
-    }
-
-    pub(super) fn pool_view(&self, number: ScopeNumber, at: Instant) -> Option<PoolView<'_>> {
-        let scope = self.windows.scope(number)?;
-
-        if is_bucket_name(&scope.name) {
-            return None;
-        }
-        let head = self.waiters_view().first_head(number);
-        let head = head.and_then(|(job, gate)| Some((self.jobs.get(job)?, gate)));
-        let rules = self.shown_spec(number);
-        let rules = rules.as_ref().map(|interned| &interned.rules);
-        let (own, queue, rate) = match self.definitions.quota_at(number).map(|it| &it.quota) {
-            Some(quota) => (
-                quota.max.map_or(0, saturate),
-                Some(saturate(quota.queue)),
-                quota.rates.first().map(|rate| rate.settings().narrow()),
-            ),
-            None => rules.map_or((0, None, None), |it| (it.amount, it.queue, it.rate)),
-        };
-        Some(PoolView {
-            name: &scope.name,
-            running: self.gates().running_in_only(number),
-            waiting: self.waiters.waiting_in(number) as u64,
-            delayed: self.jobs.states().delayed_in(number),
-            head: head.map(|(job, gate)| (&*job.id, gate)),
-            amount: scope.amount_in_force(own),
-            queue,
-            rate,
-            sizes: scope.sizes.as_ref(),
-            window: self.window_view(number, at),
-        })
+        self.query_view().scope_name(number)
     }
 
     /// Looks up a pool. Returns `None` for a bucket, or a pool with no jobs, window or override.
     #[must_use]
     pub fn pool(&self, name: &str, at: Instant) -> Option<PoolView<'_>> {
-        self.pool_view(self.windows.number(name)?, at)
+        self.query_view().pool_view(self.windows.number(name)?, at)
     }
 
     /// Lists pools after the cursor, in name order.
     pub fn pools(&self, after: &str, at: Instant) -> impl Iterator<Item = PoolView<'_>> {
         let names = self.windows.names_after(after);
-        names.filter_map(move |(_, number)| self.pool_view(number, at))
+        names.filter_map(move |(_, number)| self.query_view().pool_view(number, at))
     }
 
     /// Lists overrides after the cursor, in name order.
@@ -144,5 +97,61 @@ impl Pool {
         queued
             .filter_map(|job| self.jobs.get(job))
             .map(|job| &*job.id)
+    }
+}
+
+impl<'a> QueryView<'a> {
+    /// See `Pool::scope_name`.
+    pub(crate) fn scope_name(self, number: ScopeNumber) -> Option<&'a str> {
+        self.gates.windows.scope(number).map(|scope| &*scope.name)
+    }
+
+    /// The spec of the pool's first head, or else of its newest job.
+    pub(super) fn shown_spec(self, pool: ScopeNumber) -> Option<Arc<InternedSpec>> {
+        let newest = || self.gates.jobs.states().newest_running(pool);
+        match self
+            .waiters_view()
+            .first_head(pool)
+            .map(|(job, _)| job)
+            .or_else(newest)
+        {
+            Some(job) => Some(self.gates.jobs.interned(self.gates.jobs.get(job)?)),
+            None => {
+                let spec = self.gates.jobs.members().newest_spec(pool)?;
+                self.gates.jobs.interner().get(spec).cloned()
+            }
+        }
+    }
+
+    pub(super) fn pool_view(self, number: ScopeNumber, at: Instant) -> Option<PoolView<'a>> {
+        let scope = self.gates.windows.scope(number)?;
+
+        if is_bucket_name(&scope.name) {
+            return None;
+        }
+        let head = self.waiters_view().first_head(number);
+        let head = head.and_then(|(job, gate)| Some((self.gates.jobs.get(job)?, gate)));
+        let rules = self.shown_spec(number);
+        let rules = rules.as_ref().map(|interned| &interned.rules);
+        let (own, queue, rate) = match self.gates.definitions.quota_at(number).map(|it| &it.quota) {
+            Some(quota) => (
+                quota.max.map_or(0, saturate),
+                Some(saturate(quota.queue)),
+                quota.rates.first().map(|rate| rate.settings().narrow()),
+            ),
+            None => rules.map_or((0, None, None), |it| (it.amount, it.queue, it.rate)),
+        };
+        Some(PoolView {
+            name: &scope.name,
+            running: self.gates.running_in_only(number),
+            waiting: self.waiters.waiting_in(number) as u64,
+            delayed: self.gates.jobs.states().delayed_in(number),
+            head: head.map(|(job, gate)| (&*job.id, gate)),
+            amount: scope.amount_in_force(own),
+            queue,
+            rate,
+            sizes: scope.sizes.as_ref(),
+            window: self.window_view(number, at),
+        })
     }
 }

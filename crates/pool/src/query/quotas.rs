@@ -11,6 +11,7 @@ use crate::model::job::ScopeNumber;
 use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
 use crate::model::time::Instant;
 use crate::parts::windows::OverriddenLimit;
+use crate::query::QueryView;
 use crate::query::definitions::Stored;
 use crate::query::jobs::JobView;
 use crate::schema::header::StoredQuota;
@@ -68,10 +69,7 @@ impl Pool {
     /// A quota by its name.
     #[must_use]
     pub fn quota(&self, name: &str) -> Option<Stored<'_, Quota>> {
-        self.definitions
-            .quota_named(name)
-            .ok()
-            .map(|(_, it)| stored(it))
+        self.query_view().quota(name)
     }
 
     /// Lists quotas after the cursor, in name order.
@@ -82,55 +80,7 @@ impl Pool {
     /// The usage of a quota, or that of a tenant's limits in it.
     #[must_use]
     pub fn quota_usage(&self, name: &str, tenant: Option<&str>, at: Instant) -> Option<QuotaUsage> {
-        let (pool, stored) = self.definitions.quota_named(name).ok()?;
-        let (quota, at) = (&stored.quota, at.max(self.now()));
-        let name = tenant.map(Arc::from);
-        let running = match name {
-            Some(_) => self.gates().slots_of(pool, name.as_ref()),
-            None => self.gates().running_in(pool).into(),
-        };
-        let queued = self.waiters_view().waiting_under(pool, name.as_ref());
-        let usage = |rate| self.rate_usage(pool, rate, quota.window_id(rate, tenant), at);
-        Some(QuotaUsage {
-            running,
-            queued,
-            rates: self
-                .definitions
-                .rates_of(quota, tenant)
-                .iter()
-                .map(usage)
-                .collect(),
-        })
-    }
-
-    pub(crate) fn rate_usage(
-        &self,
-        pool: ScopeNumber,
-        rate: &QuotaRate,
-        window: String,
-        at: Instant,
-    ) -> RateUsage {
-        let r#override = self.windows.named_rate_override(&window);
-        let number = self.windows.number(&window).unwrap_or_default();
-        let credit = self.windows.credit_at(number);
-        let open = self.gates().read_named(&window, at);
-        let used = open.as_ref().map_or(0, |open| open.used(at));
-        let limit = rate.settings().under(r#override).capacity();
-        let replenished = open.and_then(|open| open.replenished_at());
-        let period_end = || Some(self.definitions.end_of_window(&window, rate.period()?, at));
-        let resets_at = replenished.filter(|it| *it > at).or_else(period_end);
-        RateUsage {
-            window,
-            used,
-            limit,
-            remaining: limit.saturating_sub(used),
-            resets_at,
-            credit: credit.map_or(0, |(amount, _)| amount),
-            backoff_until: self
-                .windows
-                .backoff_of(number, at)
-                .max(self.windows.backoff_of(pool, at)),
-        }
+        self.query_view().quota_usage(name, tenant, at)
     }
 
     /// Lists the tenants of a quota that have work, a window, a backoff or a plan after the cursor, in name order.
@@ -142,40 +92,9 @@ impl Pool {
         let quota = self.definitions.quota_named(name).ok();
         let next = move |after: &Arc<str>| {
             let (pool, stored) = quota?;
-            self.next_tenant(pool, &stored.quota, after)
+            self.query_view().next_tenant(pool, &stored.quota, after)
         };
         core::iter::successors(next(&after.into()), next)
-    }
-
-    fn next_tenant(&self, pool: ScopeNumber, quota: &Quota, after: &Arc<str>) -> Option<Arc<str>> {
-        let pools = || self.definitions.subtree(pool);
-        let running = pools().filter_map(|pool| self.jobs.states().tenant_after(pool, after));
-        let waiting = pools().filter_map(|pool| self.waiters.tenant_after(pool, after).cloned());
-        let rates = quota.tenant_rates();
-        let charged = rates.filter_map(|rate| {
-            self.windows
-                .tenants_with_window(&quota.name, rate, after)
-                .next()
-        });
-        let prefix = QuotaWindow::whole_tenant(&quota.name, "");
-        let next_scope = self
-            .windows
-            .names_after(&QuotaWindow::whole_tenant(&quota.name, after))
-            .next();
-        let backing_off = next_scope.and_then(|(id, _)| id.strip_prefix(&prefix));
-        waiting
-            .chain(running)
-            .chain(self.definitions.assigned_after(pool, after).next().cloned())
-            .chain(backing_off.map(Arc::from))
-            .chain(self.next_ledger_tenant((pool, quota), after))
-            .chain(
-                self.windows
-                    .tenant_after(&quota.name, after)
-                    .filter(|_| quota.has_tenant_rates())
-                    .cloned(),
-            )
-            .chain(charged.map(|(it, _)| it.into()))
-            .min()
     }
 
     /// The overrides of a quota and of its tenants, by window ID.
@@ -197,17 +116,13 @@ impl Pool {
     /// The override that replaces a pool's concurrency limit, with its own expiry and note (S141).
     #[must_use]
     pub fn override_of_max(&self, id: &str) -> Option<&Override> {
-        let scope = self.windows.number(id)?;
-        let r#override = self.windows.override_at(scope, OverriddenLimit::Max);
-        r#override.filter(|it| it.amount.is_some())
+        self.query_view().override_of_max(id)
     }
 
     /// The override that replaces the rate of a pool or bucket, with its own expiry and note (S141).
     #[must_use]
     pub fn override_of_rate(&self, id: &str) -> Option<&Override> {
-        let scope = self.windows.number(id)?;
-        let r#override = self.windows.override_at(scope, OverriddenLimit::Rate);
-        r#override.filter(|it| it.count.is_some() || it.window_s.is_some())
+        self.query_view().override_of_rate(id)
     }
 
     /// Who set [`Pool::override_of_max`] on a quota's pool, if that is known.
@@ -265,14 +180,7 @@ impl Pool {
 
     /// A quota and then its ancestors, nearest first (S131).
     pub fn quota_lineage(&self, name: &str) -> impl Iterator<Item = &Quota> + use<'_> {
-        let pool = self.definitions.pool_of_quota(name).into_iter();
-        pool.flat_map(|pool| self.definitions.quotas_above(pool))
-    }
-
-    pub(crate) fn quota_names_under(&self, pool: ScopeNumber) -> impl Iterator<Item = &str> {
-        self.definitions
-            .subtree(pool)
-            .filter_map(|pool| Some(&*self.definitions.quota_at(pool)?.quota.name))
+        self.query_view().quota_lineage(name)
     }
 
     /// The quotas that name this one as a parent.
@@ -292,5 +200,144 @@ impl Pool {
     #[must_use]
     pub fn is_take(&self, view: &JobView<'_>) -> bool {
         self.jobs.interned(view.job).is_take
+    }
+}
+
+impl<'a> QueryView<'a> {
+    /// See `Pool::quota`.
+    pub(crate) fn quota(self, name: &str) -> Option<Stored<'a, Quota>> {
+        self.gates
+            .definitions
+            .quota_named(name)
+            .ok()
+            .map(|(_, it)| stored(it))
+    }
+
+    /// See `Pool::quota_usage`.
+    pub(crate) fn quota_usage(
+        self,
+        name: &str,
+        tenant: Option<&str>,
+        at: Instant,
+    ) -> Option<QuotaUsage> {
+        let (pool, _) = self.gates.definitions.quota_named(name).ok()?;
+        let at = at.max(self.gates.now());
+        let name = tenant.map(Arc::from);
+        let running = match name {
+            Some(_) => self.gates.slots_of(pool, name.as_ref()),
+            None => self.gates.running_in(pool).into(),
+        };
+        let queued = self.waiters_view().waiting_under(pool, name.as_ref());
+        let rates = self.gates.definitions.rates_in(pool, name.as_ref());
+        let rates = rates.map(|of| self.rate_usage(pool, of.rate, of.id().into_owned(), at));
+        Some(QuotaUsage {
+            running,
+            queued,
+            rates: rates.collect(),
+        })
+    }
+
+    pub(crate) fn rate_usage(
+        self,
+        pool: ScopeNumber,
+        rate: &QuotaRate,
+        window: String,
+        at: Instant,
+    ) -> RateUsage {
+        let r#override = self.gates.windows.named_rate_override(&window);
+        let number = self.gates.windows.number(&window).unwrap_or_default();
+        let credit = self.gates.windows.credit_at(number);
+        let open = self.gates.read_named(&window, at);
+        let used = open.as_ref().map_or(0, |open| open.used(at));
+        let limit = rate.settings().under(r#override).capacity();
+        let replenished = open.and_then(|open| open.replenished_at());
+        let period_end = || {
+            Some(
+                self.gates
+                    .definitions
+                    .end_of_window(&window, rate.period()?, at),
+            )
+        };
+        let resets_at = replenished.filter(|it| *it > at).or_else(period_end);
+        RateUsage {
+            window,
+            used,
+            limit,
+            remaining: limit.saturating_sub(used),
+            resets_at,
+            credit: credit.map_or(0, |(amount, _)| amount),
+            backoff_until: self
+                .gates
+                .windows
+                .backoff_of(number, at)
+                .max(self.gates.windows.backoff_of(pool, at)),
+        }
+    }
+
+    fn next_tenant(self, pool: ScopeNumber, quota: &Quota, after: &Arc<str>) -> Option<Arc<str>> {
+        let pools = || self.gates.definitions.subtree(pool);
+        let running = pools().filter_map(|pool| self.gates.jobs.states().tenant_after(pool, after));
+        let waiting = pools().filter_map(|pool| self.waiters.tenant_after(pool, after).cloned());
+        let rates = quota.tenant_rates();
+        let charged = rates.filter_map(|rate| {
+            self.gates
+                .windows
+                .tenants_with_window(&quota.name, rate, after)
+                .next()
+        });
+        let prefix = QuotaWindow::whole_tenant(&quota.name, "");
+        let next_scope = self
+            .gates
+            .windows
+            .names_after(&QuotaWindow::whole_tenant(&quota.name, after))
+            .next();
+        let backing_off = next_scope.and_then(|(id, _)| id.strip_prefix(&prefix));
+        waiting
+            .chain(running)
+            .chain(
+                self.gates
+                    .definitions
+                    .assigned_after(pool, after)
+                    .next()
+                    .cloned(),
+            )
+            .chain(backing_off.map(Arc::from))
+            .chain(self.next_ledger_tenant(pool, quota, after))
+            .chain(
+                self.gates
+                    .windows
+                    .tenant_after(&quota.name, after)
+                    .filter(|_| quota.has_tenant_rates())
+                    .cloned(),
+            )
+            .chain(charged.map(|(it, _)| it.into()))
+            .min()
+    }
+
+    /// See `Pool::override_of_max`.
+    pub(crate) fn override_of_max(self, id: &str) -> Option<&'a Override> {
+        let scope = self.gates.windows.number(id)?;
+        let r#override = self.gates.windows.override_at(scope, OverriddenLimit::Max);
+        r#override.filter(|it| it.amount.is_some())
+    }
+
+    /// See `Pool::override_of_rate`.
+    pub(crate) fn override_of_rate(self, id: &str) -> Option<&'a Override> {
+        let scope = self.gates.windows.number(id)?;
+        let r#override = self.gates.windows.override_at(scope, OverriddenLimit::Rate);
+        r#override.filter(|it| it.count.is_some() || it.window_s.is_some())
+    }
+
+    /// See `Pool::quota_lineage`.
+    pub(crate) fn quota_lineage(self, name: &str) -> impl Iterator<Item = &'a Quota> + use<'a> {
+        let pool = self.gates.definitions.pool_of_quota(name).into_iter();
+        pool.flat_map(|pool| self.gates.definitions.quotas_above(pool))
+    }
+
+    pub(crate) fn quota_names_under(self, pool: ScopeNumber) -> impl Iterator<Item = &'a str> {
+        self.gates
+            .definitions
+            .subtree(pool)
+            .filter_map(|pool| Some(&*self.gates.definitions.quota_at(pool)?.quota.name))
     }
 }

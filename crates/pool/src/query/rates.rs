@@ -1,5 +1,10 @@
 //! Views of rates in 64 bits, with costs, holds and backoffs.
 
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::engine::Pool;
 use crate::model::definitions::Override;
 use crate::model::interned_spec::pool_name_of;
@@ -9,11 +14,8 @@ use crate::model::rate::Rate;
 use crate::model::submission::Submission;
 use crate::model::time::Instant;
 use crate::parts::gates::{Applicant, Need};
+use crate::query::QueryView;
 use crate::query::jobs::JobView;
-use alloc::boxed::Box;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// The counts of an open window (S30).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,34 +108,19 @@ impl Pool {
     /// The counts of the window that [`Pool::window`] returns.
     #[must_use]
     pub fn window_usage(&self, name: &str, at: Instant) -> Option<WindowUsage> {
-        let at = at.max(self.now());
-        let reading = self.gates().read_named(name, at)?;
-        let (window, r#override) = (reading.meter, reading.r#override);
-        let shown = window.summary(r#override, at, reading.history())?;
-        Some(WindowUsage {
-            count: shown.count,
-            max: shown.max,
-            rate: window.settings.under(r#override),
-            remaining: match window.settings.style {
-                Style::Fixed | Style::Sliding => shown.max.saturating_sub(shown.count),
-                Style::TokenBucket => shown.count,
-            },
-        })
+        self.query_view().window_usage(name, at)
     }
 
     /// [`PoolView::rate`](super::PoolView::rate) in 64 bits.
     #[must_use]
     pub fn pool_rate(&self, name: &str) -> Option<Rate> {
-        match self.definitions.quota_of_pool(name) {
-            Some(quota) => quota.rates.first().map(QuotaRate::settings),
-            None => self.shown_spec(self.windows.number(name)?)?.pool_rate,
-        }
+        self.query_view().pool_rate(name)
     }
 
     /// Applies the override of a pool or bucket, if it has one (S33).
     #[must_use]
     pub fn rate_under_override(&self, name: &str, declared: Rate) -> Rate {
-        declared.under(self.windows.named_rate_override(name))
+        self.query_view().rate_under_override(name, declared)
     }
 
     /// Lists the backoffs that last beyond `at` after the cursor, in name order.
@@ -156,7 +143,7 @@ impl Pool {
         // A finished job has left its pool.
         let governed = quota.and_then(|_| self.windows.number(&name));
         let pool = view.job.pool.or(governed).unwrap_or_default();
-        self.rates_of(
+        self.query_view().rates_of_job(
             &self.gates().applicant_in(pool, view.number, view.job),
             &name,
             at,
@@ -173,7 +160,8 @@ impl Pool {
             return Vec::new();
         };
         let job = self.resolver().applicant_for(submission, &resolved);
-        self.rates_of(&job, &resolved.pool_name, at)
+        self.query_view()
+            .rates_of_job(&job, &resolved.pool_name, at)
     }
 
     /// The windows of a take or charge. Empty if it would be rejected.
@@ -182,69 +170,17 @@ impl Pool {
         let job = self.quota_view().applicant_of_use(request);
         job.map_or_else(
             |_| Vec::new(),
-            |it| self.rates_of(&it, &pool_of(&request.quota), at),
+            |it| {
+                self.query_view()
+                    .rates_of_job(&it, &pool_of(&request.quota), at)
+            },
         )
     }
 
     /// An inline rate, which has the `declared` settings unless a window is open.
     #[must_use]
     pub fn inline_rate(&self, id: &str, declared: Rate, cost: u64, at: Instant) -> JobRate {
-        let (usage, unused) = (
-            self.window_usage(id, at),
-            self.rate_under_override(id, declared),
-        );
-        JobRate {
-            window: id.into(),
-            cost,
-            rate: usage.map_or(unused, |usage| usage.rate),
-            remaining: usage.map_or(unused.capacity(), |usage| usage.remaining),
-            backoff_until: self.backoff_until(id, at),
-            reserved_by: None,
-            unit: None,
-            reserve: 0,
-            paced_until: None,
-            capacity: unused.capacity(),
-            replenished_at: None,
-        }
-    }
-
-    pub(crate) fn rate_state(&self, need: &Need<'_>, at: Instant) -> RateState {
-        let (r#override, window) = (self.gates().override_of(need), self.gates().read(need, at));
-        let rate = need.rate.settings().under(r#override);
-        let used = window.as_ref().map_or(0, |window| window.used(at));
-        RateState {
-            rate,
-            remaining: rate.capacity().saturating_sub(used),
-            backoff_until: self.windows.backoff_of(need.scope.unwrap_or_default(), at),
-            reserve: need.reserve(r#override),
-            replenished_at: window
-                .filter(|_| !r#override.is_set())
-                .and_then(|window| window.replenished_at()),
-        }
-    }
-
-    pub(crate) fn rates_of(&self, job: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
-        let (at, gates, waiters) = (at.max(self.now()), self.gates(), self.waiters_view());
-        let reserved_by = |scope: Option<_>, cost| {
-            let holder = waiters.blocking_holder(scope?, cost, at);
-            let holder = holder.filter(|holder| holder.rank < waiters.rank_of(job))?;
-            Some(Arc::clone(&self.jobs.get(holder.rank.job)?.id))
-        };
-
-        let of_quota = |need: Need<'_>| {
-            let slowed_until =
-                gates.slowed_until(need.scope.unwrap_or_default(), job.priority(), at);
-            JobRate {
-                reserved_by: reserved_by(need.scope, need.cost),
-                paced_until: gates.paced_until(&need, at).max(slowed_until),
-                ..self.rate_state(&need, at).job_rate(&need)
-            }
-        };
-        let inline = job.inline_rates(pool).map(|(id, rate)| JobRate {
-            reserved_by: reserved_by(self.windows.number(id), job.cost_of(id)),
-            ..self.inline_rate(id, rate, job.cost_of(id), at)
-        });
-        gates.needs_of(job).map(of_quota).chain(inline).collect()
+        self.query_view().inline_rate(id, declared, cost, at)
     }
 
     /// The override of a pool or bucket.
@@ -257,5 +193,100 @@ impl Pool {
     #[must_use]
     pub fn override_count(&self, name: &str) -> Option<u64> {
         self.windows.override_count(name)
+    }
+}
+
+impl QueryView<'_> {
+    /// See `Pool::window_usage`.
+    pub(crate) fn window_usage(self, name: &str, at: Instant) -> Option<WindowUsage> {
+        let at = at.max(self.gates.now());
+        let reading = self.gates.read_named(name, at)?;
+        let (window, r#override) = (reading.meter, reading.r#override);
+        let shown = window.summary(r#override, at, reading.history())?;
+        Some(WindowUsage {
+            count: shown.count,
+            max: shown.max,
+            rate: window.settings.under(r#override),
+            remaining: match window.settings.style {
+                Style::Fixed | Style::Sliding => shown.max.saturating_sub(shown.count),
+                Style::TokenBucket => shown.count,
+            },
+        })
+    }
+
+    /// See `Pool::pool_rate`.
+    pub(crate) fn pool_rate(self, name: &str) -> Option<Rate> {
+        match self.gates.definitions.quota_of_pool(name) {
+            Some(quota) => quota.rates.first().map(QuotaRate::settings),
+            None => self.shown_spec(self.gates.windows.number(name)?)?.pool_rate,
+        }
+    }
+
+    /// See `Pool::rate_under_override`.
+    pub(crate) fn rate_under_override(self, name: &str, declared: Rate) -> Rate {
+        declared.under(self.gates.windows.named_rate_override(name))
+    }
+
+    /// See `Pool::inline_rate`.
+    fn inline_rate(self, id: &str, declared: Rate, cost: u64, at: Instant) -> JobRate {
+        let (usage, unused) = (
+            self.window_usage(id, at),
+            self.rate_under_override(id, declared),
+        );
+        JobRate {
+            window: id.into(),
+            cost,
+            rate: usage.map_or(unused, |usage| usage.rate),
+            remaining: usage.map_or(unused.capacity(), |usage| usage.remaining),
+            backoff_until: self.gates.backoff_until(id, at),
+            reserved_by: None,
+            unit: None,
+            reserve: 0,
+            paced_until: None,
+            capacity: unused.capacity(),
+            replenished_at: None,
+        }
+    }
+
+    pub(crate) fn rate_state(self, need: &Need<'_>, at: Instant) -> RateState {
+        let (r#override, window) = (self.gates.override_of(need), self.gates.read(need, at));
+        let rate = need.rate.settings().under(r#override);
+        let used = window.as_ref().map_or(0, |window| window.used(at));
+        RateState {
+            rate,
+            remaining: rate.capacity().saturating_sub(used),
+            backoff_until: self
+                .gates
+                .windows
+                .backoff_of(need.scope.unwrap_or_default(), at),
+            reserve: need.reserve(r#override),
+            replenished_at: window
+                .filter(|_| !r#override.is_set())
+                .and_then(|window| window.replenished_at()),
+        }
+    }
+
+    pub(crate) fn rates_of_job(self, job: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
+        let (at, gates, waiters) = (at.max(self.gates.now()), self.gates, self.waiters_view());
+        let reserved_by = |scope: Option<_>, cost| {
+            let holder = waiters.blocking_holder(scope?, cost, at);
+            let holder = holder.filter(|holder| holder.rank < waiters.rank_of(job))?;
+            Some(Arc::clone(&self.gates.jobs.get(holder.rank.job)?.id))
+        };
+
+        let of_quota = |need: Need<'_>| {
+            let slowed_until =
+                gates.slowed_until(need.scope.unwrap_or_default(), job.priority(), at);
+            JobRate {
+                reserved_by: reserved_by(need.scope, need.cost),
+                paced_until: gates.paced_until(&need, at).max(slowed_until),
+                ..self.rate_state(&need, at).job_rate(&need)
+            }
+        };
+        let inline = job.inline_rates(pool).map(|(id, rate)| JobRate {
+            reserved_by: reserved_by(self.gates.windows.number(id), job.cost_of(id)),
+            ..self.inline_rate(id, rate, job.cost_of(id), at)
+        });
+        gates.needs_of(job).map(of_quota).chain(inline).collect()
     }
 }

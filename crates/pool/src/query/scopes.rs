@@ -11,6 +11,7 @@ use crate::model::limits::Style;
 use crate::model::rate::saturate;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
+use crate::query::QueryView;
 use crate::query::jobs::JobView;
 use crate::query::pools::{PoolView, WindowView};
 
@@ -69,7 +70,7 @@ impl Pool {
     #[must_use]
     pub fn scope_view(&self, name: &str, at: Instant) -> Option<ScopeView<'_>> {
         if let Some(number) = self.windows.number(name) {
-            return self.view_of_scope(number, at);
+            return self.query_view().view_of_scope(number, at);
         }
         let window = self.window(name, at)?;
         Some(ScopeView::of_bucket(window.name, Some(window)))
@@ -103,7 +104,7 @@ impl Pool {
         let running = number
             .into_iter()
             .flat_map(|pool| self.jobs.states().running_in(pool));
-        running.filter_map(|job| self.view_of(job))
+        running.filter_map(|job| self.query_view().job_view(job))
     }
 
     /// Visits the names of the pool and the buckets that a job's starts count against.
@@ -126,8 +127,17 @@ impl Pool {
         }
     }
 
-    fn view_of_scope(&self, number: ScopeNumber, at: Instant) -> Option<ScopeView<'_>> {
-        let scope = self.windows.scope(number)?;
+    /// [`ScopeView::allowance_after_reset`] in 64 bits.
+    #[must_use]
+    pub fn allowance_after_reset(&self, pool: &str) -> Option<u64> {
+        self.query_view()
+            .new_window_allowance(self.windows.number(pool)?)
+    }
+}
+
+impl<'a> QueryView<'a> {
+    fn view_of_scope(self, number: ScopeNumber, at: Instant) -> Option<ScopeView<'a>> {
+        let scope = self.gates.windows.scope(number)?;
         let pool = self.pool_view(number, at).unwrap_or_else(|| PoolView {
             sizes: scope.sizes.as_ref(),
             ..ScopeView::of_bucket(&scope.name, self.window_view(number, at)).pool
@@ -138,15 +148,15 @@ impl Pool {
             differences: Vec::new(),
             allowance_after_reset: None,
         };
-        let members = self.jobs.members();
+        let members = self.gates.jobs.members();
         let head = self.waiters_view().first_head(number);
-        let head = head.and_then(|(job, _)| self.jobs.get(job));
+        let head = head.and_then(|(job, _)| self.gates.jobs.get(job));
         let spec = head.map(|job| job.terms);
         if let Some(spec) = spec.or_else(|| members.newest_spec(number))
-            && let Some(interned) = self.jobs.interner().get(spec)
+            && let Some(interned) = self.gates.jobs.interner().get(spec)
         {
             view.event = view.event.or(interned.spec.event.as_deref());
-            if self.definitions.quota_at(number).is_none() {
+            if self.gates.definitions.quota_at(number).is_none() {
                 let differences = members.differences(number, spec, interned);
                 view.differences = differences.into_iter().map(|(_, it)| it).collect();
             }
@@ -155,27 +165,21 @@ impl Pool {
         Some(view)
     }
 
-    /// [`ScopeView::allowance_after_reset`] in 64 bits.
-    #[must_use]
-    pub fn allowance_after_reset(&self, pool: &str) -> Option<u64> {
-        self.new_window_allowance(self.windows.number(pool)?)
-    }
-
     /// The capacity of the window that the pool's head would open at the rate it waits for (S26).
-    fn new_window_allowance(&self, pool: ScopeNumber) -> Option<u64> {
+    fn new_window_allowance(self, pool: ScopeNumber) -> Option<u64> {
         let (head, Gate::Rate(number)) = self.waiters_view().first_head(pool)? else {
             return None;
         };
-        let scope = self.windows.scope(number)?;
-        let head = self.gates().applicant(head)?;
+        let scope = self.gates.windows.scope(number)?;
+        let head = self.gates.applicant(head)?;
         let window = self
-            .gates()
+            .gates
             .windows_of_job(&head)
             .into_iter()
             .find(|it| *it.name == *scope.name);
         let rate = window?.rate;
         Some(
-            rate.under(self.windows.rate_override(number, scope))
+            rate.under(self.gates.windows.rate_override(number, scope))
                 .capacity(),
         )
     }

@@ -16,6 +16,7 @@ use crate::parts::jobs::{
     ABORTED, COMPLETE, Class, Direction, Labels, Postings, Summary, failures_since, listed_time,
     reason_bit,
 };
+use crate::query::QueryView;
 use crate::query::jobs::{JobView, JobsPage, StateKind};
 
 /// Selects the jobs that match all given fields. All are indexed, except the server, error, dismissal and which
@@ -131,7 +132,8 @@ impl Pool {
         rows_max: usize,
     ) -> JobsPage<'_> {
         let cursor = after.map_or(0, |it| it.0);
-        self.select(selector, cursor, Direction::Ascending, (jobs_max, rows_max))
+        self.query_view()
+            .select(selector, cursor, Direction::Ascending, jobs_max, rows_max)
     }
 
     /// Like [`Pool::select_jobs`], newest first.
@@ -144,12 +146,8 @@ impl Pool {
         rows_max: usize,
     ) -> JobsPage<'_> {
         let cursor = before.map_or(u64::MAX, |it| it.0);
-        self.select(
-            selector,
-            cursor,
-            Direction::Descending,
-            (jobs_max, rows_max),
-        )
+        self.query_view()
+            .select(selector, cursor, Direction::Descending, jobs_max, rows_max)
     }
 
     /// The number of the latest launch.
@@ -158,13 +156,45 @@ impl Pool {
         JobNumber(self.header.last.job)
     }
 
-    fn select(
+    /// How many of a shared pool's jobs failed in the day before `at`, and were neither rerun nor dismissed.
+    #[must_use]
+    pub fn recent_failures(&self, pool: &str, at: Instant) -> u64 {
+        self.query_view().recent_failures(pool, at)
+    }
+
+    /// The [recent failures](Pool::recent_failures) of a pool and of its quota's descendants.
+    #[must_use]
+    pub fn recent_failures_under(&self, pool: &str, at: Instant) -> u64 {
+        self.query_view().recent_failures_under(pool, at)
+    }
+
+    /// The shared pools after the cursor that have [recent failures](Pool::recent_failures), by name.
+    pub fn pools_with_recent_failures(
         &self,
+        after: &str,
+        at: Instant,
+    ) -> impl Iterator<Item = (&str, u64)> + use<'_> {
+        let pools = self.jobs.open_failures().pools_after(after);
+        let counts = pools.map(move |(pool, it)| (pool, failures_since(it, recent_since(at))));
+        counts.filter(|(_, count)| *count > 0)
+    }
+
+    /// The recent failures of all pools, including those of a single job.
+    #[must_use]
+    pub fn recent_failures_total(&self, at: Instant) -> u64 {
+        failures_since(&self.jobs.open_failures().all, recent_since(at))
+    }
+}
+
+impl<'a> QueryView<'a> {
+    fn select(
+        self,
         selector: &JobSelector,
         cursor: u64,
         direction: Direction,
-        (jobs_max, rows_max): (usize, usize),
-    ) -> JobsPage<'_> {
+        jobs_max: usize,
+        rows_max: usize,
+    ) -> JobsPage<'a> {
         let mut page = JobsPage {
             jobs: Vec::new(),
             next: None,
@@ -177,7 +207,7 @@ impl Pool {
             selector.pool.is_none() || pools.contains(&self.pool_name(view).as_deref())
         };
         let view = |number| {
-            self.view_of(number)
+            self.job_view(number)
                 .filter(|it| is_in_pools(it) && self.matches(it, selector))
         };
         let Some(from) = beyond(cursor, direction) else {
@@ -189,8 +219,13 @@ impl Pool {
                 Direction::Ascending => number.0 >= from,
                 Direction::Descending => number.0 <= from,
             };
-            page.jobs
-                .extend(self.jobs.number_of_job(id).filter(is_ahead).and_then(view));
+            page.jobs.extend(
+                self.gates
+                    .jobs
+                    .number_of_job(id)
+                    .filter(is_ahead)
+                    .and_then(view),
+            );
             return page;
         }
         let [event, tenant, owner] =
@@ -199,6 +234,7 @@ impl Pool {
             let labels = Labels::new([event, *pool, tenant, owner]);
             let wanted = selector.summary(&labels);
             let lists = self
+                .gates
                 .jobs
                 .listing()
                 .narrowest(&labels, |class| selector.wants(class));
@@ -222,14 +258,14 @@ impl Pool {
     }
 
     /// A pool, and those of its quota's descendants.
-    fn pools_under<'a>(&'a self, pool: &'a str) -> impl Iterator<Item = &'a str> {
-        let number = self.windows.number(pool).into_iter();
-        let descendants = number.flat_map(|pool| self.definitions.subtree(pool).skip(1));
-        core::iter::once(pool).chain(descendants.filter_map(|pool| self.scope_name(pool)))
+    fn pools_under(self, pool: &'a str) -> impl Iterator<Item = &'a str> {
+        let number = self.gates.windows.number(pool).into_iter();
+        let descendants = number.flat_map(|pool| self.gates.definitions.subtree(pool).skip(1));
+        core::iter::once(pool).chain(descendants.filter_map(move |pool| self.scope_name(pool)))
     }
 
-    /// Checks every field but the pool.
-    fn matches(&self, view: &JobView<'_>, selector: &JobSelector) -> bool {
+    /// Whether a job matches every field of the selector except the pool.
+    fn matches(self, view: &JobView<'_>, selector: &JobSelector) -> bool {
         let (server, reason) = match &view.job.state {
             State::Ended(end) => {
                 let server = end.last.as_ref().and_then(|last| last.server.as_deref());
@@ -242,7 +278,8 @@ impl Pool {
         };
         let class = Class {
             result: JobResult::of(view.job),
-            is_retried: find_attribute!(self.jobs.attributes(view.number), RetriedAs).is_some(),
+            is_retried: find_attribute!(self.gates.jobs.attributes(view.number), RetriedAs)
+                .is_some(),
         };
         let at = listed_time(view.job);
         selector.wants(class)
@@ -256,14 +293,19 @@ impl Pool {
             && asked(&selector.server, server)
             && asked(
                 &selector.tenant,
-                self.jobs.launch_options(view.number).tenant.as_deref(),
+                self.gates
+                    .jobs
+                    .launch_options(view.number)
+                    .tenant
+                    .as_deref(),
             )
             && (selector.owner.is_none()
-                || asked(&selector.owner, self.jobs.job_owner(view.number)))
-            && (!selector.is_open_failure || self.jobs.is_open_failure(view.number, view.job))
+                || asked(&selector.owner, self.gates.jobs.job_owner(view.number)))
+            && (!selector.is_open_failure || self.gates.jobs.is_open_failure(view.number, view.job))
             && selector.dismissed.is_none_or(|wanted| {
                 wanted
                     == self
+                        .gates
                         .jobs
                         .attributes(view.number)
                         .contains(&Attribute::Dismissed)
@@ -273,41 +315,22 @@ impl Pool {
             })
     }
 
-    /// How many of a shared pool's jobs failed in the day before `at`, and were neither rerun nor dismissed.
-    #[must_use]
-    pub fn recent_failures(&self, pool: &str, at: Instant) -> u64 {
-        let failures = self.jobs.open_failures().pools.get(pool);
+    /// See `Pool::recent_failures`.
+    fn recent_failures(self, pool: &str, at: Instant) -> u64 {
+        let failures = self.gates.jobs.open_failures().pools.get(pool);
         failures.map_or(0, |it| failures_since(it, recent_since(at)))
     }
 
-    /// The [recent failures](Pool::recent_failures) of a pool and of its quota's descendants.
-    #[must_use]
-    pub fn recent_failures_under(&self, pool: &str, at: Instant) -> u64 {
+    /// See `Pool::recent_failures_under`.
+    pub(crate) fn recent_failures_under(self, pool: &str, at: Instant) -> u64 {
         self.pools_under(pool)
             .map(|pool| self.recent_failures(pool, at))
             .sum()
     }
 
-    pub(crate) fn has_failed_worker_jobs(&self, pool: &str, at: Instant) -> bool {
-        let by_pool = &self.jobs.worker_failures().pools;
+    pub(crate) fn has_failed_worker_jobs(self, pool: &str, at: Instant) -> bool {
+        let by_pool = &self.gates.jobs.worker_failures().pools;
         let mut failures = self.pools_under(pool).filter_map(|pool| by_pool.get(pool));
         failures.any(|it| failures_since(it, recent_since(at)) > 0)
-    }
-
-    /// The shared pools after the cursor that have [recent failures](Pool::recent_failures), by name.
-    pub fn pools_with_recent_failures(
-        &self,
-        after: &str,
-        at: Instant,
-    ) -> impl Iterator<Item = (&str, u64)> + use<'_> {
-        let pools = self.jobs.open_failures().pools_after(after);
-        let counts = pools.map(move |(pool, it)| (pool, failures_since(it, recent_since(at))));
-        counts.filter(|(_, count)| *count > 0)
-    }
-
-    /// The recent failures of all pools, including those of a single job.
-    #[must_use]
-    pub fn recent_failures_total(&self, at: Instant) -> u64 {
-        failures_since(&self.jobs.open_failures().all, recent_since(at))
     }
 }

@@ -14,6 +14,7 @@ use crate::model::named_quota::{UNIT_DEFAULT, pool_of};
 use crate::model::series::{Counts, Peaks, Step, Totals, UNIT_UNNAMED, round_down};
 use crate::model::time::{Instant, SECOND_US};
 use crate::parts::usage::Reader;
+use crate::query::QueryView;
 use crate::query::quotas::RateUsage;
 
 /// The shortest time over which the spending rate is measured, so that one early start is not a
@@ -181,11 +182,32 @@ impl Pool {
         Some(self.finish_usage(scan, now.max(self.now())))
     }
 
+    /// The pools and buckets that have a history, in name order.
+    pub fn recorded_scopes(&self) -> impl Iterator<Item = &str> {
+        self.usage.recorded_names()
+    }
+
+    /// The counters of a pool or bucket, if it has a history.
+    #[must_use]
+    pub fn usage_totals(&self, scope: &str) -> Option<&Totals> {
+        Some(&self.usage.reader(scope, Step::Hour)?.series.totals)
+    }
+
+    /// When a calendar rate of a quota is used up at its current pace, if that is before it resets
+    /// (S103). `usage` is one of the quota's or a tenant's rates, as of `now`.
+    #[must_use]
+    pub fn runs_out_at(&self, quota: &str, usage: &RateUsage, now: Instant) -> Option<Instant> {
+        self.query_view().runs_out_at(quota, usage, now)
+    }
+}
+
+impl QueryView<'_> {
     /// The periods of a range and their total, from the history alone.
     pub(super) fn read_periods(
-        &self,
+        self,
         scope: &str,
-        (range, resolution): (Range<Instant>, Resolution),
+        range: Range<Instant>,
+        resolution: Resolution,
         options: &HistoryOptions,
         now: Instant,
     ) -> Option<UsageHistory> {
@@ -245,8 +267,8 @@ impl Pool {
     }
 
     /// The unit of the rate that came closest to its limit, or else the first unit of the nearest quota.
-    pub(super) fn scarcest_unit(&self, scope: &str, peaks: &Peaks) -> Box<str> {
-        let Some(quota) = self.definitions.quota_of_pool(scope) else {
+    pub(super) fn scarcest_unit(self, scope: &str, peaks: &Peaks) -> Box<str> {
+        let Some(quota) = self.gates.definitions.quota_of_pool(scope) else {
             return UNIT_UNNAMED.into();
         };
         let scarcest = peaks
@@ -254,31 +276,23 @@ impl Pool {
             .iter()
             .max_by_key(|peak| (u128::from(peak.used) << 32).checked_div(peak.limit.into()));
         let unit = scarcest.map(|peak| &*peak.unit).or_else(|| {
-            let pool = self.definitions.pool_of_quota(&quota.name)?;
-            let mut quotas = self.definitions.quotas_above(pool);
+            let pool = self.gates.definitions.pool_of_quota(&quota.name)?;
+            let mut quotas = self.gates.definitions.quotas_above(pool);
             quotas.find_map(|it| it.defined_units().next())
         });
         unit.unwrap_or(UNIT_DEFAULT).into()
     }
 
-    /// The pools and buckets that have a history, in name order.
-    pub fn recorded_scopes(&self) -> impl Iterator<Item = &str> {
-        self.usage.recorded_names()
-    }
-
-    /// The counters of a pool or bucket, if it has a history.
-    #[must_use]
-    pub fn usage_totals(&self, scope: &str) -> Option<&Totals> {
-        Some(&self.usage.reader(scope, Step::Hour)?.series.totals)
-    }
-
-    /// When a calendar rate of a quota is used up at its current pace, if that is before it resets
-    /// (S103). `usage` is one of the quota's or a tenant's rates, as of `now`.
-    #[must_use]
-    pub fn runs_out_at(&self, quota: &str, usage: &RateUsage, now: Instant) -> Option<Instant> {
+    /// See `Pool::runs_out_at`.
+    pub(crate) fn runs_out_at(
+        self,
+        quota: &str,
+        usage: &RateUsage,
+        now: Instant,
+    ) -> Option<Instant> {
         let (rate, now) = (
-            self.definitions.quota_rate_of(&usage.window)?,
-            now.max(self.now()),
+            self.gates.definitions.quota_rate_of(&usage.window)?,
+            now.max(self.gates.now()),
         );
         let hours = match rate.period()? {
             (_, Period::Day) => 1,
@@ -292,7 +306,10 @@ impl Pool {
                 // The history has only the largest tenants, so this is the mean pace of the period.
                 let day = self.billing_day(quota, &tenant.into());
                 (
-                    self.definitions.period_at(rate.period()?, day, now).start,
+                    self.gates
+                        .definitions
+                        .period_at(rate.period()?, day, now)
+                        .start,
                     u128::from(usage.used),
                 )
             } else {

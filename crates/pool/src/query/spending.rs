@@ -11,6 +11,7 @@ use crate::model::ledger::{DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
 use crate::model::named_quota::{UNIT_DEFAULT, pool_of};
 use crate::model::series::Counts;
 use crate::model::time::Instant;
+use crate::query::QueryView;
 
 /// The spending of a quota or of one of its tenants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,11 +57,11 @@ impl Pool {
             ..widen(range.end, period_at(range.end.plus_us(-1)).end);
         let mut spending = Spending::default();
         let pools = self.definitions.pool_of_quota(quota).into_iter();
-        let names = pools.flat_map(|pool| self.quota_names_under(pool));
+        let names = pools.flat_map(|pool| self.query_view().quota_names_under(pool));
         spending
             .quotas
             .extend(names.map(|name| (name.into(), Counts::default())));
-        for reader in self.readers(quota) {
+        for reader in self.query_view().book_readers(quota) {
             if let Some(counts) = &reader.spent(tenant, &range) {
                 spending.total.merge(counts);
                 spending
@@ -70,55 +71,20 @@ impl Pool {
                     .merge(counts);
             }
         }
-        self.attribute_migrated((quota, tenant), &range, &mut spending.quotas);
+        self.query_view()
+            .attribute_migrated(quota, tenant, &range, &mut spending.quotas);
         // A full ledger loses only the names of tenants.
         let gaps = self.ledger.gaps(quota, &range).map(|(gap, _)| *gap);
         spending
             .incomplete
             .extend(gaps.filter(|gap| tenant.is_some() || *gap == Gap::Expired));
         let oldest = now.plus_us(-MONTHS_KEPT_US);
-        let is_too_old = range.start < oldest && !self.began_after(&pool_of(quota), oldest);
+        let is_too_old =
+            range.start < oldest && !self.query_view().began_after(&pool_of(quota), oldest);
         if is_too_old || self.ledger.migration().is_some() {
             spending.incomplete.insert(Gap::Expired);
         }
         Spending { range, ..spending }
-    }
-
-    /// Format 4 recorded a charge again in each ancestor. This moves those copies from the quota's own row to
-    /// the descendants that were charged.
-    fn attribute_migrated(
-        &self,
-        (quota, tenant): (&str, Option<&Arc<str>>),
-        range: &Range<Instant>,
-        rows: &mut BTreeMap<Arc<str>, Counts>,
-    ) {
-        let mut copies = BTreeMap::from_iter(rows.keys().filter_map(|name| {
-            Some((
-                Arc::clone(name),
-                self.ledger.copied_to(quota, name)?.spent(tenant, range)?,
-            ))
-        }));
-        let mut names = Vec::from_iter(copies.keys().cloned());
-        // Children come first, because their parents' history includes theirs.
-        names.sort_by_cached_key(|name| Reverse(self.quota_lineage(name).count()));
-        for name in names {
-            let own = copies.remove(&name).unwrap_or_default();
-            for ancestor in self.quota_lineage(&name) {
-                // An ancestor recorded only the units that it limited.
-                let mut copy = own.clone();
-                copy.units.retain(|(unit, _)| {
-                    **unit == *UNIT_DEFAULT
-                        || ancestor.all_rates().any(|rate| rate.unit == *unit)
-                        || ancestor.former_units.contains(unit)
-                });
-                if *ancestor.name == *quota {
-                    let moved = rows.entry(quota.into()).or_default().split_off(&copy);
-                    rows.entry(Arc::clone(&name)).or_default().merge(&moved);
-                } else if let Some(counts) = copies.get_mut(&*ancestor.name) {
-                    counts.split_off(&copy);
-                }
-            }
-        }
     }
 
     /// Whether a tenant has spending, queued work or a plan in a quota or its descendants.
@@ -154,5 +120,48 @@ impl Pool {
             }
         }
         Vec::from_iter(names)
+    }
+}
+
+impl QueryView<'_> {
+    /// Format 4 recorded a charge again in each ancestor. This moves those copies from the quota's own row to
+    /// the descendants that were charged.
+    fn attribute_migrated(
+        self,
+        quota: &str,
+        tenant: Option<&Arc<str>>,
+        range: &Range<Instant>,
+        rows: &mut BTreeMap<Arc<str>, Counts>,
+    ) {
+        let mut copies = BTreeMap::from_iter(rows.keys().filter_map(|name| {
+            Some((
+                Arc::clone(name),
+                self.gates
+                    .ledger
+                    .copied_to(quota, name)?
+                    .spent(tenant, range)?,
+            ))
+        }));
+        let mut names = Vec::from_iter(copies.keys().cloned());
+        // Children come first, because their parents' history includes theirs.
+        names.sort_by_cached_key(|name| Reverse(self.quota_lineage(name).count()));
+        for name in names {
+            let own = copies.remove(&name).unwrap_or_default();
+            for ancestor in self.quota_lineage(&name) {
+                // An ancestor recorded only the units that it limited.
+                let mut copy = own.clone();
+                copy.units.retain(|(unit, _)| {
+                    **unit == *UNIT_DEFAULT
+                        || ancestor.all_rates().any(|rate| rate.unit == *unit)
+                        || ancestor.former_units.contains(unit)
+                });
+                if *ancestor.name == *quota {
+                    let moved = rows.entry(quota.into()).or_default().split_off(&copy);
+                    rows.entry(Arc::clone(&name)).or_default().merge(&moved);
+                } else if let Some(counts) = copies.get_mut(&*ancestor.name) {
+                    counts.split_off(&copy);
+                }
+            }
+        }
     }
 }

@@ -1,9 +1,11 @@
 //! Views of the tenants that wait in a pool (S69).
 
+use alloc::sync::Arc;
+
 use crate::engine::Pool;
 use crate::model::job::ScopeNumber;
 use crate::model::scope::Gate;
-use alloc::sync::Arc;
+use crate::query::QueryView;
 
 /// A tenant's queued work in a pool.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +46,7 @@ impl Pool {
         let after = after.map(|(waiting, tenant)| (waiting, Arc::from(tenant)));
         self.waiters
             .largest_backlogs(pool, after)
-            .filter_map(move |(tenant, _)| self.tenant_view(pool, tenant))
+            .filter_map(move |(tenant, _)| self.query_view().tenant_view(pool, tenant))
     }
 
     /// The ID of the first queued job of a pool that has no tenant.
@@ -61,19 +63,17 @@ impl Pool {
         let pool = self.windows.number(pool).unwrap_or_default();
         let first = self.waiters.tenant_after(pool, &after.into());
         core::iter::successors(first, move |last| self.waiters.tenant_after(pool, last))
-            .filter_map(move |tenant| self.tenant_view(pool, tenant))
+            .filter_map(move |tenant| self.query_view().tenant_view(pool, tenant))
     }
+}
 
-    fn tenant_view<'a>(
-        &'a self,
-        pool: ScopeNumber,
-        tenant: &'a Arc<str>,
-    ) -> Option<TenantView<'a>> {
+impl<'a> QueryView<'a> {
+    fn tenant_view(self, pool: ScopeNumber, tenant: &'a Arc<str>) -> Option<TenantView<'a>> {
         let (head, gate) = self.waiters_view().first_head_of(pool, Some(tenant))?;
         Some(TenantView {
             tenant,
             waiting: self.waiters.waiting_of(pool, tenant),
-            head: &self.jobs.get(head)?.id,
+            head: &self.gates.jobs.get(head)?.id,
             gate,
         })
     }

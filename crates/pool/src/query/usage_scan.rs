@@ -14,6 +14,7 @@ use crate::model::ledger::{AccountKind, DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
 use crate::model::series::{Counts, Step, UNIT_UNNAMED};
 use crate::model::time::Instant;
 use crate::parts::ledger::BookReader;
+use crate::query::QueryView;
 
 /// The default number of tenants in a [`UsageHistory`].
 const TENANTS_LISTED_MAX: usize = 100;
@@ -119,20 +120,26 @@ impl Pool {
             tenants_max: options.tenants_max.unwrap_or(TENANTS_LISTED_MAX),
         };
         scan.books = self.ledger.members(scan.quota()).collect();
-        let recorded = self.read_periods(scope, (range.clone(), resolution), options, now);
+        let recorded =
+            self.query_view()
+                .read_periods(scope, range.clone(), resolution, options, now);
         // The ledger outlives the history of a deleted quota.
         let only_ledger = || (!scan.books.is_empty()).then(|| UsageHistory::empty(&range, now));
         scan.history = recorded.or_else(only_ledger)?;
         let edges = if scan.books.is_empty() {
             Vec::from([scan.history.since..scan.history.until])
         } else {
-            self.read_ledger(&mut scan, &range, &options.month_starts, now)
+            self.query_view()
+                .read_ledger(&mut scan, &range, &options.month_starts, now)
         };
         let Some(is_listed) = tenants else {
             scan.books.clear();
             return Some(scan);
         };
-        scan.history.ranked_by = Some(self.scarcest_unit(scope, &scan.history.total.peaks));
+        scan.history.ranked_by = Some(
+            self.query_view()
+                .scarcest_unit(scope, &scan.history.total.peaks),
+        );
         let mut sums = BTreeMap::<_, (Counts, Counts)>::new();
         let reader = self.usage.reader(scope, resolution.step());
         for (reader, edge) in reader
@@ -161,7 +168,7 @@ impl Pool {
         scan.history.incomplete.extend(gaps.map(|(gap, _)| *gap));
         if scan.sums_total {
             let others = total_of(
-                &self.readers(scan.quota()),
+                &self.query_view().book_readers(scan.quota()),
                 &[AccountKind::Other],
                 &scan.whole_days,
             );
@@ -169,151 +176,6 @@ impl Pool {
         }
         scan.tenants = Some(sums);
         Some(scan)
-    }
-
-    pub(super) fn readers(&self, quota: &str) -> Vec<BookReader<'_>> {
-        let books = self.ledger.members(quota);
-        books
-            .filter_map(|book| self.ledger.reader(quota, book))
-            .collect()
-    }
-
-    /// Takes the total and the days from the ledger, and returns the parts of the range that it cannot cover.
-    fn read_ledger(
-        &self,
-        scan: &mut UsageScan,
-        asked: &Range<Instant>,
-        month_starts: &[Instant],
-        now: Instant,
-    ) -> Vec<Range<Instant>> {
-        let quota = Box::<str>::from(scan.quota());
-        let (range, inner) = self.whole_days(&quota, asked, (&scan.history, month_starts), now);
-        let (readers, history) = (self.readers(&quota), &mut scan.history);
-        let total = total_of(&readers, &TOTAL, &inner);
-        // Only the history has the time in which the pool had no quota.
-        let has_unit = |counts: &Counts| counts.units.iter().any(|it| *it.0 == *UNIT_UNNAMED);
-        let was_inline = has_unit(&history.total.counts) && !has_unit(&total);
-        if was_inline || (inner.is_empty() && inner != range) {
-            scan.books.clear();
-            return Vec::from([history.since..history.until]);
-        }
-        let step = scan.resolution.step();
-        let after_inner = step.start_of(inner.end.plus_us(-1)).plus_s(step.seconds());
-        let edges = [
-            range.start..step.start_of(inner.start),
-            after_inner..range.end,
-        ];
-        let is_kept = |edge: &Range<Instant>| {
-            edge.is_empty() || edge.start >= step.start_of(history.recorded_since)
-        };
-        let mut gaps = self.ledger.gaps(&quota, &inner);
-        let has_expired = gaps.any(|it| it.0 == Gap::Expired)
-            || !edges.iter().all(is_kept)
-            || self.ledger.migration().is_some()
-            || range.start < now.plus_us(-MONTHS_KEPT_US)
-                && !self.began_after(&scan.scope, now.plus_us(-MONTHS_KEPT_US));
-        history
-            .incomplete
-            .extend(has_expired.then_some(Gap::Expired));
-        if !has_expired {
-            history.incomplete.remove(&Gap::Expired);
-        }
-        if inner == range {
-            history.total.counts.replace(&total);
-            history.clip_to(&range);
-            scan.sums_total = true;
-        } else if range.start < history.since {
-            history.total.counts.replace(&total);
-            let outside = history
-                .points
-                .iter()
-                .filter(|(at, _)| edges.iter().any(|it| it.contains(at)));
-            outside.for_each(|(_, it)| history.total.counts.merge(&it.counts));
-            history.since = history.since.min(inner.start);
-        }
-        if scan.resolution == Resolution::Day {
-            for (at, figures) in &mut history.points {
-                if let Some(day) = self.day_within(&quota, *at, &inner, now) {
-                    figures.counts.replace(&total_of(&readers, &TOTAL, &day));
-                    *at = day.start;
-                }
-            }
-        }
-        scan.whole_days = inner;
-        edges.into()
-    }
-
-    pub(super) fn began_after(&self, scope: &str, at: Instant) -> bool {
-        let series = self.usage.series_named(scope);
-        series.is_some_and(|(_, series)| series.created_at > at)
-    }
-
-    /// The range of a report, widened to whole periods except at a midnight, and the part of it for
-    /// which the ledger has exact sums.
-    fn whole_days(
-        &self,
-        quota: &str,
-        asked: &Range<Instant>,
-        (history, month_starts): (&UsageHistory, &[Instant]),
-        now: Instant,
-    ) -> (Range<Instant>, Range<Instant>) {
-        let (zone, _) = self.definitions.report_calendar(quota);
-        let (day_at, days_from) = (
-            |at| self.definitions.day_at(zone, at),
-            now.plus_us(-DAYS_KEPT_US),
-        );
-        let is_midnight =
-            |at| month_starts.contains(&at) || (at >= days_from && day_at(at).start == at);
-        let spans = Vec::from_iter(
-            self.ledger
-                .segments_for(quota)
-                .map(|it| (it.first, it.last)),
-        );
-        // Older cells may have merged across any time but the start of a month.
-        let cuts = |at: Instant| {
-            let is_inside =
-                |(first, last): &(Instant, Instant)| *first < at && (at <= *last || at < days_from);
-            !is_midnight(at) && spans.iter().any(is_inside)
-        };
-        let start = if is_midnight(asked.start) {
-            asked.start
-        } else {
-            history.requested_since
-        };
-        let end = if is_midnight(asked.end) {
-            asked.end
-        } else {
-            history.until
-        };
-        let mut inner = start..end;
-        if cuts(start) {
-            let months = month_starts.iter().copied().filter(|at| *at > start);
-            inner.start = months.fold(day_at(start.max(days_from)).end, Instant::min);
-        }
-        if cuts(end) {
-            let months = month_starts.iter().copied().filter(|at| *at < end);
-            let day = Some(day_at(end).start).filter(|at| *at >= days_from);
-            inner.end = months.chain(day).max().unwrap_or(start);
-        }
-        (start..end, inner)
-    }
-
-    /// The quota's day that a daily point stands for, if the range has all that was spent in it.
-    fn day_within(
-        &self,
-        quota: &str,
-        point: Instant,
-        range: &Range<Instant>,
-        now: Instant,
-    ) -> Option<Range<Instant>> {
-        let (zone, _) = self.definitions.report_calendar(quota);
-        let day = self
-            .definitions
-            .day_at(zone, Step::Hour.start_of(point).plus_s(3_600).plus_us(-1));
-        let is_whole = Step::Hour.start_of(day.start) == Step::Hour.start_of(point)
-            && range.start <= day.start
-            && day.end.min(now) <= range.end;
-        is_whole.then_some(day)
     }
 
     /// Reads a bounded number of tenants, and returns whether more are left.
@@ -361,7 +223,7 @@ impl Pool {
     /// Adds what the largest tenants used in each period.
     #[must_use]
     pub fn finish_usage(&self, scan: UsageScan, now: Instant) -> UsageHistory {
-        let (history, readers) = (&scan.history, self.readers(scan.quota()));
+        let (history, readers) = (&scan.history, self.query_view().book_readers(scan.quota()));
         let periods = self.usage.reader(&scan.scope, scan.resolution.step());
         let unit = history.ranked_by.as_deref().unwrap_or_default();
         let starts = history.points.iter().map(|(at, _)| *at);
@@ -370,8 +232,10 @@ impl Pool {
             .skip(1)
             .chain([history.until.min(now.plus_s(86_400))]);
         let ranges = Vec::from_iter(starts.zip(ends).map(|(start, end)| {
-            let day = (scan.resolution == Resolution::Day)
-                .then(|| self.day_within(scan.quota(), start, &scan.whole_days, now));
+            let day = (scan.resolution == Resolution::Day).then(|| {
+                self.query_view()
+                    .day_within(scan.quota(), start, &scan.whole_days, now)
+            });
             (start..end, day.flatten())
         }));
         let amount = |name, (range, day): &(Range<Instant>, Option<Range<Instant>>)| -> u64 {
@@ -388,5 +252,155 @@ impl Pool {
             amounts: amounts.collect(),
             ..scan.history
         }
+    }
+}
+
+impl<'a> QueryView<'a> {
+    pub(super) fn book_readers(self, quota: &str) -> Vec<BookReader<'a>> {
+        let books = self.gates.ledger.members(quota);
+        books
+            .filter_map(|book| self.gates.ledger.reader(quota, book))
+            .collect()
+    }
+
+    /// Takes the total and the days from the ledger, and returns the parts of the range that it cannot cover.
+    fn read_ledger(
+        self,
+        scan: &mut UsageScan,
+        asked: &Range<Instant>,
+        month_starts: &[Instant],
+        now: Instant,
+    ) -> Vec<Range<Instant>> {
+        let quota = Box::<str>::from(scan.quota());
+        let (range, inner) = self.whole_days(&quota, asked, &scan.history, month_starts, now);
+        let (readers, history) = (self.book_readers(&quota), &mut scan.history);
+        let total = total_of(&readers, &TOTAL, &inner);
+        // Only the history has the time in which the pool had no quota.
+        let has_unit = |counts: &Counts| counts.units.iter().any(|it| *it.0 == *UNIT_UNNAMED);
+        let was_inline = has_unit(&history.total.counts) && !has_unit(&total);
+        if was_inline || (inner.is_empty() && inner != range) {
+            scan.books.clear();
+            return Vec::from([history.since..history.until]);
+        }
+        let step = scan.resolution.step();
+        let after_inner = step.start_of(inner.end.plus_us(-1)).plus_s(step.seconds());
+        let edges = [
+            range.start..step.start_of(inner.start),
+            after_inner..range.end,
+        ];
+        let is_kept = |edge: &Range<Instant>| {
+            edge.is_empty() || edge.start >= step.start_of(history.recorded_since)
+        };
+        let mut gaps = self.gates.ledger.gaps(&quota, &inner);
+        let has_expired = gaps.any(|it| it.0 == Gap::Expired)
+            || !edges.iter().all(is_kept)
+            || self.gates.ledger.migration().is_some()
+            || range.start < now.plus_us(-MONTHS_KEPT_US)
+                && !self.began_after(&scan.scope, now.plus_us(-MONTHS_KEPT_US));
+        history
+            .incomplete
+            .extend(has_expired.then_some(Gap::Expired));
+        if !has_expired {
+            history.incomplete.remove(&Gap::Expired);
+        }
+        if inner == range {
+            history.total.counts.replace(&total);
+            history.clip_to(&range);
+            scan.sums_total = true;
+        } else if range.start < history.since {
+            history.total.counts.replace(&total);
+            let outside = history
+                .points
+                .iter()
+                .filter(|(at, _)| edges.iter().any(|it| it.contains(at)));
+            outside.for_each(|(_, it)| history.total.counts.merge(&it.counts));
+            history.since = history.since.min(inner.start);
+        }
+        if scan.resolution == Resolution::Day {
+            for (at, figures) in &mut history.points {
+                if let Some(day) = self.day_within(&quota, *at, &inner, now) {
+                    figures.counts.replace(&total_of(&readers, &TOTAL, &day));
+                    *at = day.start;
+                }
+            }
+        }
+        scan.whole_days = inner;
+        edges.into()
+    }
+
+    pub(super) fn began_after(self, scope: &str, at: Instant) -> bool {
+        let series = self.usage.series_named(scope);
+        series.is_some_and(|(_, series)| series.created_at > at)
+    }
+
+    /// The range of a report, widened to whole periods except at a midnight, and the part of it for
+    /// which the ledger has exact sums.
+    fn whole_days(
+        self,
+        quota: &str,
+        asked: &Range<Instant>,
+        history: &UsageHistory,
+        month_starts: &[Instant],
+        now: Instant,
+    ) -> (Range<Instant>, Range<Instant>) {
+        let (zone, _) = self.gates.definitions.report_calendar(quota);
+        let (day_at, days_from) = (
+            |at| self.gates.definitions.day_at(zone, at),
+            now.plus_us(-DAYS_KEPT_US),
+        );
+        let is_midnight =
+            |at| month_starts.contains(&at) || (at >= days_from && day_at(at).start == at);
+        let spans = Vec::from_iter(
+            self.gates
+                .ledger
+                .segments_for(quota)
+                .map(|it| (it.first, it.last)),
+        );
+        // Older cells may have merged across any time but the start of a month.
+        let cuts = |at: Instant| {
+            let is_inside =
+                |(first, last): &(Instant, Instant)| *first < at && (at <= *last || at < days_from);
+            !is_midnight(at) && spans.iter().any(is_inside)
+        };
+        let start = if is_midnight(asked.start) {
+            asked.start
+        } else {
+            history.requested_since
+        };
+        let end = if is_midnight(asked.end) {
+            asked.end
+        } else {
+            history.until
+        };
+        let mut inner = start..end;
+        if cuts(start) {
+            let months = month_starts.iter().copied().filter(|at| *at > start);
+            inner.start = months.fold(day_at(start.max(days_from)).end, Instant::min);
+        }
+        if cuts(end) {
+            let months = month_starts.iter().copied().filter(|at| *at < end);
+            let day = Some(day_at(end).start).filter(|at| *at >= days_from);
+            inner.end = months.chain(day).max().unwrap_or(start);
+        }
+        (start..end, inner)
+    }
+
+    /// The quota's day that a daily point stands for, if the range has all that was spent in it.
+    fn day_within(
+        self,
+        quota: &str,
+        point: Instant,
+        range: &Range<Instant>,
+        now: Instant,
+    ) -> Option<Range<Instant>> {
+        let (zone, _) = self.gates.definitions.report_calendar(quota);
+        let day = self
+            .gates
+            .definitions
+            .day_at(zone, Step::Hour.start_of(point).plus_s(3_600).plus_us(-1));
+        let is_whole = Step::Hour.start_of(day.start) == Step::Hour.start_of(point)
+            && range.start <= day.start
+            && day.end.min(now) <= range.end;
+        is_whole.then_some(day)
     }
 }

@@ -7,6 +7,7 @@ use crate::model::job::ScopeNumber;
 use crate::model::rate::saturate;
 use crate::model::time::Instant;
 use crate::parts::windows::{OpenWindow, OverriddenLimit};
+use crate::query::QueryView;
 use crate::query::pools::WindowView;
 
 fn view_of<'a>(name: &'a str, window: &OpenWindow<'_>, at: Instant) -> Option<WindowView<'a>> {
@@ -26,29 +27,10 @@ fn view_of<'a>(name: &'a str, window: &OpenWindow<'_>, at: Instant) -> Option<Wi
 }
 
 impl Pool {
-    pub(super) fn window_view(&self, number: ScopeNumber, at: Instant) -> Option<WindowView<'_>> {
-        let at = at.max(self.now());
-        let (scope, window) = (self.windows.scope(number)?, self.windows.read(number, at)?);
-        Some(WindowView {
-            sizes: self.windows.override_at(number, OverriddenLimit::Rate),
-            settings_differ: self.definitions.quota_at(number).is_none()
-                && self
-                    .jobs
-                    .members()
-                    .rates_differ(number, window.meter.settings),
-            ..view_of(&scope.name, &window, at)?
-        })
-    }
-
     /// A scope's open window as of `at`, or the state's timestamp if that is later.
     #[must_use]
     pub fn window(&self, name: &str, at: Instant) -> Option<WindowView<'_>> {
-        if let Some(number) = self.windows.number(name) {
-            return self.window_view(number, at);
-        }
-        let at = at.max(self.now());
-        let window = self.gates().read_named(name, at)?;
-        view_of(self.windows.intern_window_id(name), &window, at)
+        self.query_view().window(name, at)
     }
 
     /// [`Pool::window`] for long listings: the state need not keep a copy of a tenant's window ID.
@@ -56,7 +38,7 @@ impl Pool {
     pub fn window_with_id<'a>(&'a self, id: &'a str, at: Instant) -> Option<WindowView<'a>> {
         let at = at.max(self.now());
         match self.windows.number(id) {
-            Some(number) => self.window_view(number, at),
+            Some(number) => self.query_view().window_view(number, at),
             None => view_of(id, &self.gates().read_named(id, at)?, at),
         }
     }
@@ -90,5 +72,38 @@ impl Pool {
             Some(rate) if rate.is_tenants() && number == rate.rate.tenant_gate() => true,
             _ => self.scope_name(number) == Some(id),
         }
+    }
+}
+
+impl<'a> QueryView<'a> {
+    pub(super) fn window_view(self, number: ScopeNumber, at: Instant) -> Option<WindowView<'a>> {
+        let at = at.max(self.gates.now());
+        let (scope, window) = (
+            self.gates.windows.scope(number)?,
+            self.gates.windows.read(number, at)?,
+        );
+        Some(WindowView {
+            sizes: self
+                .gates
+                .windows
+                .override_at(number, OverriddenLimit::Rate),
+            settings_differ: self.gates.definitions.quota_at(number).is_none()
+                && self
+                    .gates
+                    .jobs
+                    .members()
+                    .rates_differ(number, window.meter.settings),
+            ..view_of(&scope.name, &window, at)?
+        })
+    }
+
+    /// See `Pool::window`.
+    pub(crate) fn window(self, name: &str, at: Instant) -> Option<WindowView<'a>> {
+        if let Some(number) = self.gates.windows.number(name) {
+            return self.window_view(number, at);
+        }
+        let at = at.max(self.gates.now());
+        let window = self.gates.read_named(name, at)?;
+        view_of(self.gates.windows.intern_window_id(name), &window, at)
     }
 }

@@ -18,7 +18,11 @@ mod room;
 mod servers;
 mod slots;
 
+use alloc::sync::Arc;
+
 use crate::model::format::Features;
+use crate::model::job::{Job, ServerNumber, State};
+use crate::model::outcome::JobStatus;
 use crate::model::time::Instant;
 use crate::parts::definitions::Definitions;
 use crate::parts::fleet::Fleet;
@@ -51,5 +55,29 @@ impl Gates<'_> {
 
     pub(crate) fn features(self) -> Features {
         self.header.features()
+    }
+
+    pub(crate) fn status_of(self, job: &Job) -> JobStatus {
+        let server_id = |number: Option<ServerNumber>| {
+            number
+                .and_then(|it| self.fleet.get(it))
+                .map(|server| Arc::clone(&server.definition.id))
+        };
+        match &job.state {
+            State::Delayed { .. } => JobStatus::Delayed,
+            State::Queued => JobStatus::Queued,
+            State::Starting(attempt) => JobStatus::Starting {
+                attempt: job.attempt,
+                server: server_id(attempt.server),
+            },
+            State::Active(attempt) => JobStatus::Active {
+                attempt: job.attempt,
+                server: server_id(attempt.server),
+            },
+            State::Ended(end) => match end.result {
+                Ok(code) => JobStatus::Complete { code },
+                Err(reason) => JobStatus::Aborted { reason },
+            },
+        }
     }
 }
