@@ -1,7 +1,8 @@
 //! Applies a log entry: advances time, then executes the commands in order (S36).
 //!
-//! Every command has an outcome. Rejected commands and entries from another leader term change
-//! nothing (S39). Time and time zone data come from the entry.
+//! Every command has an outcome. An entry from another leader term changes nothing (S39). Nor does a
+//! rejected command, except that it wakes the heads that were put to sleep for it. Time and time zone
+//! data come from the entry.
 //!
 //! One entry evaluates at most [`MOVES_PER_ENTRY_MAX`](crate::MOVES_PER_ENTRY_MAX) heads and due
 //! jobs. If work remains, [`Pool::next_deadline`] asks for another entry immediately.

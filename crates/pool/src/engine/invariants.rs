@@ -47,7 +47,8 @@ impl Pool {
         for (number, job) in self.jobs.iter() {
             if let Some(pool) = job.pool {
                 let (running, members) = counts.entry(pool).or_default();
-                *running += u32::from(job.current().is_some() && !self.jobs.is_uncounted(number));
+                *running +=
+                    u32::from(job.current().is_some() && !self.jobs.is_format_4_borrower(number));
                 *members += 1;
             }
         }

@@ -4,6 +4,10 @@
 //! had offered to their executors, because offers are not logged. It therefore requeues every job that is
 //! not confirmed: `requeue` calls `release`, which calls `refund`. A confirmed job keeps running.
 //!
+//! A requeued job is first in its queue, so it usually starts again in this same entry, as a new attempt.
+//! Time advances before the takeover: a start whose deadline passed during the outage has been refunded by
+//! `timers.rs` already, and one that the advance itself made is refunded here like any other.
+//!
 //! The takeover also records the leader's term. `apply` rejects the entries of any other term, so a
 //! deposed leader can start nothing.
 
@@ -20,7 +24,8 @@ impl Pool {
     /// The attributes of the entry's takeover, if it begins with one for a newer term.
     pub(super) fn takeover_in<'a>(&self, entry: &'a Entry) -> Option<&'a [Attribute]> {
         let first = entry.commands.first()?;
-        let (command, attributes) = if self.features().records_refunds() {
+        let (command, attributes) = if self.features().records_leader_changes() {
+            // The attributes name the leader.
             first.split_attributes()
         } else {
             (first, &[][..])
@@ -53,7 +58,7 @@ impl Pool {
             // The start is unconfirmed, so this refunds it.
             self.requeue(*number, RequeueCause::Takeover, context);
         }
-        if self.features().records_refunds() {
+        if self.features().records_leader_changes() {
             let change = LeaderChange {
                 at: now,
                 leader: find_attribute!(attributes, Leader).copied(),

@@ -10,7 +10,8 @@ use crate::parts::jobs::Timer;
 use alloc::vec::Vec;
 
 impl Pool {
-    /// Jumps to the timestamp. Deadlines that passed in between take effect now, not earlier (S36).
+    /// Jumps to the timestamp, and starts the jobs that were waiting for it. Deadlines that passed in between
+    /// take effect now, not earlier (S36).
     pub(super) fn advance_time(&mut self, stamp: Stamp, context: &mut ApplyContext) {
         if stamp.at >= self.now() {
             self.header.stamp = stamp;

@@ -360,7 +360,7 @@ impl Report {
 
 impl Quota {
     /// The whole definition that a command with these attributes stores.
-    pub(crate) fn with_options_of(&self, attributes: &[Attribute]) -> Quota {
+    pub(crate) fn with_fields_from(&self, attributes: &[Attribute]) -> Quota {
         let options = find_attribute!(attributes, QuotaOptions).map(|options| (**options).clone());
         Quota {
             options: options.unwrap_or_default(),

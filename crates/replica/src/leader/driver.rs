@@ -5,7 +5,7 @@
 //! timestamped (S36) and proposed for this term only. A pool deadline or a [`sweep`] also triggers
 //! an entry, empty if necessary. Otherwise an idle cluster writes nothing.
 //!
-//! When leadership ends, all waiters fail at once: queued commands were not applied, and in-flight
+//! When leadership ends, all proposals fail at once: queued commands were not applied, and in-flight
 //! commands have an unknown outcome. Losing the quorum does the same, but the leader resumes if the
 //! quorum returns.
 //!
@@ -201,7 +201,7 @@ impl Driver {
                 let records_leader = self
                     .core
                     .state
-                    .read(|pool| pool.features().records_refunds());
+                    .read(|pool| pool.features().records_leader_changes());
                 let leader = records_leader.then_some(Attribute::Leader(self.core.node));
                 let mut takeover = vec![Command::Takeover.with(Vec::from_iter(leader))];
                 takeover.extend(upgrade::raise_at_takeover(&self.core));

@@ -139,6 +139,17 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
 }
 
 fn quota(quota: &Quota) -> Fields {
+    let Quota {
+        name: _,
+        max,
+        queue,
+        rates: shared,
+        per_tenant,
+        reserve_percent,
+        options,
+        units,
+        former_units: _,
+    } = quota;
     let rates = |rates: &[QuotaRate]| match rates {
         [] => Value::Unset,
         rates => Value::Rates(rates.into()),
@@ -147,16 +158,16 @@ fn quota(quota: &Quota) -> Fields {
         parents,
         plans,
         follow_vendor,
-    } = quota.options.clone();
-    let units = Some(quota.units.clone()).filter(|units| !units.is_empty());
-    let reserve_percent = Some(quota.reserve_percent).filter(|it| *it > 0);
+    } = options.clone();
+    let units = Some(units.clone()).filter(|units| !units.is_empty());
+    let reserve_percent = Some(*reserve_percent).filter(|it| *it > 0);
     vec![
-        (Field::Max, optional(quota.max, number)),
-        (Field::Queue, number(quota.queue)),
-        (Field::Rates, rates(&quota.rates)),
-        (Field::TenantMax, optional(quota.per_tenant.max, number)),
-        (Field::TenantQueue, optional(quota.per_tenant.queue, number)),
-        (Field::TenantRates, rates(&quota.per_tenant.rates)),
+        (Field::Max, optional(*max, number)),
+        (Field::Queue, number(*queue)),
+        (Field::Rates, rates(shared)),
+        (Field::TenantMax, optional(per_tenant.max, number)),
+        (Field::TenantQueue, optional(per_tenant.queue, number)),
+        (Field::TenantRates, rates(&per_tenant.rates)),
         (Field::ReservePercent, optional(reserve_percent, number)),
         (
             Field::Parents,

@@ -241,7 +241,7 @@ impl<'a> Auditor<'a> {
                 (Action::DeleteCategory, category.clone(), change)
             }
             Command::PutQuota { quota, .. } => {
-                self.audit_quota(&quota.name, Some(quota.with_options_of(attributes)))
+                self.audit_quota(&quota.name, Some(quota.with_fields_from(attributes)))
             }
             Command::AssignPlan(assignment) => self.audit_plan(assignment, attributes),
             Command::CreditQuota(request) => self.audit_credit(request)?,

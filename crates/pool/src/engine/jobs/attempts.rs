@@ -1,4 +1,7 @@
 //! Commands that confirm, complete or cancel an attempt, or renew or end a lease (S14, S48).
+//!
+//! A confirmation names its attempt. If a takeover has requeued the job first, it gets `StaleAttempt`, and the
+//! executor must not run the job. A refunded start therefore never runs.
 
 use crate::engine::Pool;
 use crate::engine::context::{ApplyContext, PendingOutcome};

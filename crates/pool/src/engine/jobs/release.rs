@@ -17,7 +17,7 @@ impl Pool {
     pub(super) fn release(&mut self, number: JobNumber, cause: RefundCause) -> Option<Released> {
         let Released { attempt, pool } = self.jobs.release(number)?;
         self.gauges().touch(pool);
-        if !self.jobs.is_uncounted(number) {
+        if !self.jobs.is_format_4_borrower(number) {
             self.windows.count_running(pool, -1);
         }
         if let Some(server) = attempt.server {

@@ -26,7 +26,7 @@ impl JobQuotas<'_> {
     /// The last unchecked permit that is deadlocked, which the caller must abort. `budget` is how many
     /// more jobs the search may visit in this entry.
     pub(crate) fn next_deadlocked(&mut self, budget: &mut usize) -> Option<JobNumber> {
-        while let Some(number) = self.waiters.unchecked_waits.pop() {
+        while let Some(number) = self.waiters.deadlock_candidates.pop() {
             let job = (self.jobs.is_queued(number)).then(|| self.gates().applicant(number));
             let Some(job) = job.flatten() else { continue };
             let mut search = Search {
@@ -128,7 +128,7 @@ impl Search<'_> {
             }
             let is_holder = gates.uses_slot(other, slot)
                 && loan_of(other).is_none()
-                && !gates.jobs.is_uncounted(other);
+                && !gates.jobs.is_format_4_borrower(other);
             if is_holder && self.can_finish(other, depth) {
                 match excess.checked_sub(1) {
                     Some(less) => excess = less,

@@ -7,6 +7,7 @@ use crate::model::time::Instant;
 use crate::model::window::carry_over::Detached;
 use crate::model::window::meter::Charge;
 use crate::parts::gates::{Applicant, JobWindow};
+use crate::parts::windows::TicketMatch;
 
 impl Scopes<'_> {
     /// Returns the ticket that a refund must present.
@@ -27,10 +28,9 @@ impl Scopes<'_> {
 
     /// Returns units to the window with this ID, if it is still the one that the attempt was charged to.
     pub(crate) fn refund(&mut self, id: &str, attempt: &Attempt, units: u64) {
-        let (header, definitions) = (&*self.header, self.definitions);
         let refunded = self
             .windows
-            .refund(id, attempt, units, false, header, definitions);
+            .refund(id, attempt, units, TicketMatch::SameScope, self.now());
         if let Some(scope) = refunded {
             self.gauges().touch_rates(scope);
         }

@@ -53,7 +53,7 @@ impl Scopes<'_> {
         self.load_tenant_at(scope);
         self.gauges().touch_window(scope);
         self.scheduler().override_changed(scope, before);
-        self.waiters.unchecked_waits.add_newest(self.jobs);
+        self.waiters.deadlock_candidates.add_newest(self.jobs);
     }
 }
 

@@ -8,7 +8,7 @@ impl Scopes<'_> {
     pub(crate) fn enqueue(&mut self, number: JobNumber, pool: ScopeNumber) -> bool {
         self.gauges().touch(pool);
         self.expand_tenant_of(number, pool);
-        self.waiters.unchecked_waits.add(number, self.jobs);
+        self.waiters.deadlock_candidates.add(number, self.jobs);
         self.scheduler().enqueue(number, pool)
     }
 

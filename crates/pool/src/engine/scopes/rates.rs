@@ -9,6 +9,7 @@ use crate::model::job::{Attempt, JobNumber, ScopeNumber, Ticket, Tickets};
 use crate::model::time::Instant;
 use crate::model::window::meter::Charge;
 use crate::parts::definitions::RateRef;
+use crate::parts::windows::TicketMatch;
 
 impl Scopes<'_> {
     /// `job` is the job that starts, if any. A cost of 0 gets no ticket.
@@ -78,14 +79,20 @@ impl Scopes<'_> {
         units: u64,
         follows_edits: bool,
     ) {
-        let (id, header, definitions) = (rate.id(), &*self.header, self.definitions);
-        let refunded = self
-            .windows
-            .refund(&id, attempt, units, follows_edits, header, definitions);
-        let Some(scope) = refunded else {
-            return;
+        let matching = if follows_edits {
+            TicketMatch::AnyScope
+        } else if rate.is_tenants() && self.header.features().compacts_tenants() {
+            TicketMatch::SameTenantRate(rate.rate.tenant_gate())
+        } else {
+            TicketMatch::SameScope
         };
         let now = self.now();
+        let Some(scope) = self
+            .windows
+            .refund(&rate.id(), attempt, units, matching, now)
+        else {
+            return;
+        };
         if self.windows.pace(scope, now).is_some() {
             self.windows
                 .change_pace(scope, rate.rate.settings(), now, |pace, rate| {

@@ -348,10 +348,17 @@ impl Features {
         self.format >= LANES
     }
 
-    /// Refunds are logged and counted, and changes of leader are listed (S178, S179).
+    /// Refunds, which every format makes, are logged and counted (S178).
     #[doc(hidden)]
     #[must_use]
     pub fn records_refunds(self) -> bool {
+        self.format >= REFUND_RECORDS
+    }
+
+    /// A takeover names its leader, and recent ones are listed (S179).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn records_leader_changes(self) -> bool {
         self.format >= REFUND_RECORDS
     }
 

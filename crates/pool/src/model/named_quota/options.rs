@@ -132,16 +132,29 @@ impl Quota {
         rates
     }
 
-    /// Whether both definitions give jobs the same gates, and tenants the same `max` and rates.
+    /// Whether both definitions give jobs the same gates, and tenants the same `max` and rates. An edit
+    /// that does not makes the scheduler look at every waiting head again.
     pub(crate) fn has_shape_of(&self, other: &Quota) -> bool {
+        // Every field is listed, so that a new one cannot be forgotten. `per_tenant` and
+        // `options` are compared below, and the others change at most how much a gate allows.
+        let Quota {
+            rates,
+            per_tenant: _,
+            options: _,
+            name: _,
+            max: _,
+            queue: _,
+            reserve_percent: _,
+            units: _,
+            former_units: _,
+        } = self;
         let tenant_gates =
             |quota| Quota::tenant_limits(quota).map(|(plan, it)| (plan, it.max, &it.rates));
         let parents = |quota: &Quota| BTreeSet::from_iter(quota.options.parents.clone());
         parents(self) == parents(other)
             && tenant_gates(self).eq(tenant_gates(other))
-            && self.rates.len() == other.rates.len()
-            && self
-                .rates
+            && rates.len() == other.rates.len()
+            && rates
                 .iter()
                 .zip(&other.rates)
                 .all(|(one, other)| one.has_window_of(other))

@@ -1,4 +1,7 @@
 //! Checks a job's gates in their fixed order (S12).
+//!
+//! Admission calls `check_own_gates`, for the pool's slot and window, and then `check_shared_gates`, for the
+//! buckets and a server. `is_open_for` tests one rate. Most of the rest concerns quotas.
 
 use crate::model::command::Executor;
 use crate::model::interned_spec::InternedSpec;

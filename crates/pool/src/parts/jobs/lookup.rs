@@ -133,7 +133,7 @@ impl Jobs {
     }
 
     /// Whether a job is a borrower of format 4, which does not count as running (S115).
-    pub(crate) fn is_uncounted(&self, number: JobNumber) -> bool {
+    pub(crate) fn is_format_4_borrower(&self, number: JobNumber) -> bool {
         find_attribute!(self.attributes(number), Borrows).is_some()
             && self.nesting(number).is_none()
     }
@@ -143,6 +143,6 @@ impl Jobs {
         self.options(number)?
             .tenant
             .clone()
-            .filter(|_| !self.is_uncounted(number))
+            .filter(|_| !self.is_format_4_borrower(number))
     }
 }

@@ -40,6 +40,7 @@
 
 mod admission;
 mod changes;
+mod deadlock_candidates;
 mod invariants;
 mod lanes;
 mod lookup;
@@ -52,7 +53,6 @@ mod statistics;
 mod tables;
 #[cfg(test)]
 mod tests;
-mod unchecked_waits;
 mod wakeups;
 
 use alloc::boxed::Box;
@@ -133,7 +133,7 @@ pub(crate) struct Waiters {
     /// The number of heads evaluated and segments moved.
     visited: u64,
     passed: SortedMap<QueueKey, managed::oversized::Passed>,
-    pub(crate) unchecked_waits: unchecked_waits::UncheckedWaits,
+    pub(crate) deadlock_candidates: deadlock_candidates::DeadlockCandidates,
 }
 
 /// What is known of one pool or bucket. It is created on first use and removed with the scope.

@@ -13,6 +13,28 @@ use crate::parts::definitions::Definitions;
 use crate::parts::windows::Windows;
 use crate::schema::header::Header;
 
+/// Where else than in its ticket's scope a refund finds the window that an attempt paid into. Only the
+/// windows of quotas move.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TicketMatch {
+    SameScope,
+    /// Also between a tenant's row and its scopes, for the rate with this synthetic number.
+    SameTenantRate(ScopeNumber),
+    /// Also under another ID, after an edit.
+    AnyScope,
+}
+
+impl TicketMatch {
+    fn finds_moved(self, attempt: &Attempt, window: &Meter) -> bool {
+        let mut tickets = attempt.taken.as_slice().iter();
+        match self {
+            Self::SameScope => false,
+            Self::SameTenantRate(gate) => attempt.paid_tenant_window(gate, window.number),
+            Self::AnyScope => tickets.any(|ticket| ticket.window == window.number),
+        }
+    }
+}
+
 impl Windows {
     /// Charges the scope's window, opening one if needed.
     pub(crate) fn charge(
@@ -57,17 +79,15 @@ impl Windows {
     }
 
     /// Returns units to a window, unless the one that the attempt paid into has ended (S31, S65). Returns
-    /// the scope of the refunded window, if it has one. With `follows_edits`, that may have had another ID.
+    /// the scope of the refunded window, if it has one.
     pub(crate) fn refund(
         &mut self,
         name: &str,
         attempt: &Attempt,
         units: u64,
-        follows_edits: bool,
-        header: &Header,
-        definitions: &Definitions,
+        matching: TicketMatch,
+        now: Instant,
     ) -> Option<ScopeNumber> {
-        let now = header.now();
         let Some((scope, mut window)) = self.named_window(name, now) else {
             let has_paid = |gate, window| attempt.paid_tenant_window(gate, window);
             self.refund_tenant(name, (attempt.at, units), now, has_paid);
@@ -77,17 +97,8 @@ impl Windows {
             scope,
             window: window.number,
         };
-        let paid_as_tenant = || match definitions.rate_named(name) {
-            Some(rate) if rate.is_tenants() && header.features().compacts_tenants() => {
-                attempt.paid_tenant_window(rate.rate.tenant_gate(), window.number)
-            }
-            _ => false,
-        };
-        let has_moved = || {
-            let mut tickets = attempt.taken.as_slice().iter();
-            follows_edits && tickets.any(|it| it.window == window.number)
-        };
-        if !attempt.taken.as_slice().contains(&ticket) && !paid_as_tenant() && !has_moved() {
+        // A window that has replaced the attempt's has another number.
+        if !attempt.taken.as_slice().contains(&ticket) && !matching.finds_moved(attempt, &window) {
             return None;
         }
         let r#override = self.named_rate_override(name);

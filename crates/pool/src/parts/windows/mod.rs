@@ -46,6 +46,7 @@ mod tenants;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use charges::TicketMatch;
 pub(crate) use openings::OpenWindow;
 pub(crate) use overrides::{FullOverride, OverriddenLimit};
 pub(crate) use tenants::Tenant;

@@ -1,6 +1,7 @@
 //! An edit of a quota as a value: the two definitions, and what differs between them (S78, S82).
 //!
-//! If a new field of a quota needs more than being stored, add it to [`Changes`] and act on it in `steps`.
+//! A new field that decides which jobs can start belongs in `Quota::has_shape_of`, and so in `Changes::gates`.
+//! If it needs other work than that, give it a flag in [`Changes`] and act on it in `steps`.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -40,7 +41,7 @@ pub(super) struct Changes {
 impl QuotaEdit {
     /// The edit of a command, whose attributes carry the fields that came after format 3.
     pub(crate) fn of_command(gates: Gates<'_>, quota: &Quota, attributes: &[Attribute]) -> Self {
-        Self::new(gates, quota.with_options_of(attributes))
+        Self::new(gates, quota.with_fields_from(attributes))
     }
 
     pub(crate) fn new(gates: Gates<'_>, mut new: Quota) -> Self {

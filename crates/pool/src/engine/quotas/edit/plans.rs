@@ -52,7 +52,7 @@ impl QuotaEditor<'_> {
         if self.keeps_ledger() {
             self.bookkeeper().reload_tenant(pool, tenant);
         }
-        self.waiters.unchecked_waits.add_newest(self.jobs);
+        self.waiters.deadlock_candidates.add_newest(self.jobs);
         Ok(Outcome::Done)
     }
 }

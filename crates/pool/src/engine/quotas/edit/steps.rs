@@ -1,9 +1,17 @@
 //! Carries out a [`QuotaEdit`]: validate, detach, store, reattach (S78, S82, S150).
 //!
-//! Each step consumes the result of the one before, and holds the only borrow of the state. No step can
-//! thus be skipped or reordered, and nothing can read a quota that is half edited. Only validation can
-//! fail, and it changes nothing. Only the last step yields an outcome, so no edit can succeed without
-//! reloading its budgets from the ledger.
+//! Each step consumes the result of the one before, and holds the only borrow of the state. The four can
+//! thus be neither skipped nor reordered, and nothing can read a quota that is half edited. Only validation
+//! can fail. Only the last step yields an outcome, so no edit succeeds without reloading its budgets.
+//!
+//! The compiler does not know which step new work belongs to:
+//!
+//! | Work that | Goes in |
+//! |---|---|
+//! | Can refuse the edit | [`QuotaEdit::check_state`], which cannot change anything |
+//! | Reads or ends what the old definition had | `detach` |
+//! | Moves counts or slots to the new definition | `store` |
+//! | Looks at waiting jobs again | `reattach`, after `resume_heads` |
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -178,7 +186,7 @@ impl Stored<'_> {
             // These heads were never detached, so only those at a changed limit are woken.
             editor.scheduler().quota_resized(pool, old);
         }
-        editor.waiters.unchecked_waits.add_newest(editor.jobs);
+        editor.waiters.deadlock_candidates.add_newest(editor.jobs);
         editor.move_backoffs_to_pool(edit.old_quota(), &edit.new);
         if let Some(old) = &edit.old {
             editor.drop_old_row(pool, old);

@@ -9,9 +9,9 @@ use crate::parts::jobs::Jobs;
 const RECHECKED_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct UncheckedWaits(Vec<JobNumber>);
+pub(crate) struct DeadlockCandidates(Vec<JobNumber>);
 
-impl UncheckedWaits {
+impl DeadlockCandidates {
     /// Adds a job that begins to wait, if it is a nested permit.
     pub(crate) fn add(&mut self, job: JobNumber, jobs: &Jobs) {
         if jobs.nesting(job).is_some() {
