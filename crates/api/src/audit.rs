@@ -61,7 +61,8 @@ pub struct AuditEntry {
     pub omitted: Vec<String>,
     /// The precise action if [`AuditAction`] has no value for it: `create_key`, `revoke_key`,
     /// `back_off`, `clear_backoff`, `put_quota`, `delete_quota`, `assign_plan`, `credit_quota`,
-    /// `clear_credits`, `set_time`, `retry_jobs`, `dismiss_jobs` or `cancel_jobs`.
+    /// `clear_credits`, `set_time`, `retry_jobs`, `dismiss_jobs`, `cancel_jobs`, `pause`, `resume`,
+    /// `promote_job` or `replace_job`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
     /// The quota that it concerns.

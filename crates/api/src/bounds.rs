@@ -31,6 +31,10 @@ pub const LIMITS_MAX: usize = 16;
 pub const TARGETS_MAX: usize = 32;
 /// Maximum groups of a server (S3).
 pub const GROUPS_MAX: usize = 16;
+/// Maximum events in the filter of a server (S184).
+pub const SERVER_EVENTS_MAX: usize = 32;
+/// Upper bound of an event's `max` (S182).
+pub const EVENT_JOBS_MAX: u64 = 100_000;
 /// Maximum nodes of a workflow.
 pub const NODES_MAX: usize = 256;
 /// Maximum entries in each list of a poll; also the upper bound of `max_jobs` (S3).

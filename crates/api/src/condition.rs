@@ -33,7 +33,7 @@ pub enum ConditionState {
     Spent,
     /// Workers' jobs have failed, or many permits are failing.
     Failing,
-    /// A backoff or an override allows no starts.
+    /// A pause, a backoff or an override allows no starts.
     Paused,
     /// A budget, or the memory for tenants, will not last.
     RunningOut,
@@ -74,7 +74,7 @@ pub enum Severity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Reason {
-    /// `override`, `backoff`, `oversized`, `no_server`, `spent`, `running_out`, `used_up`, `rate`, `slots`,
+    /// `pause`, `event_max`, `override`, `backoff`, `oversized`, `no_server`, `spent`, `running_out`, `used_up`, `rate`, `slots`,
     /// `too_costly`, `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory` or `mixed_limits`. More may follow.
     pub code: String,
     /// The state that it alone would give.

@@ -11,9 +11,12 @@ use utoipa::ToSchema;
 
 use crate::bounds::{self, LIMITS_MAX, NODES_MAX, TARGETS_MAX};
 use crate::integer;
-use crate::jobs::Priority;
+use crate::jobs::{AbortReason, JobState, Priority};
 use crate::limits::Limit;
 use crate::params::Params;
+use crate::pauses::PauseView;
+use crate::query::{Consistency, PageQuery};
+use crate::time::Timestamp;
 
 pub use crate::compat::events::*;
 
@@ -84,6 +87,29 @@ pub struct EventDefinition {
         deserialize_with = "integer::optional::<_, _, 0, { bounds::DURATION_S_MAX }>"
     )]
     pub queue_timeout_s: Option<u64>,
+    /// Maximum starting and active jobs in all pools, on top of every other limit (S182).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 1, { bounds::EVENT_JOBS_MAX }>"
+    )]
+    pub max: Option<u64>,
+    /// Its jobs in `starting` and `active`. This and the next three fields are returned only with
+    /// `status=true`, and are ignored in a `PUT`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running: Option<u64>,
+    /// Its pause (S183).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause: Option<PauseView>,
+    /// The job that ended last (S185).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_result: Option<EventResult>,
+    /// The last job that succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_success: Option<EventResult>,
+    /// In the response to a `PUT`: its likely mistakes. Ignored in a request.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl EventDefinition {
@@ -96,6 +122,108 @@ impl EventDefinition {
             ..Self::default()
         }
     }
+
+    /// Removes the fields that describe its state, so that definitions can be compared.
+    #[must_use]
+    pub fn without_status(self) -> Self {
+        Self {
+            running: None,
+            pause: None,
+            last_result: None,
+            last_success: None,
+            warnings: Vec::new(),
+            ..self
+        }
+    }
+}
+
+/// The query of `GET` and `PUT /v1/events/{id}`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct EventQuery {
+    /// Adds `running`, `pause`, `last_result` and `last_success`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<bool>,
+    /// The read consistency. Applies to reads only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    /// Makes a follower redirect to the leader with 307 instead of forwarding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
+}
+
+/// The query of `GET /v1/events`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct EventsQuery {
+    /// The page size, 1 to [`crate::bounds::PAGE_ITEMS_MAX`].
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional_text::<_, _, 1, { bounds::PAGE_ITEMS_MAX as u64 }>"
+    )]
+    pub limit: Option<u32>,
+    /// Pagination cursor from the previous page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// The read consistency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<Consistency>,
+    /// Makes a follower redirect to the leader with 307 instead of forwarding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
+    /// Adds `running`, `pause`, `last_result` and `last_success`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<bool>,
+}
+
+impl From<PageQuery> for EventsQuery {
+    fn from(page: PageQuery) -> Self {
+        Self {
+            limit: page.limit,
+            after: page.after,
+            consistency: page.consistency,
+            redirect: page.redirect,
+            status: None,
+        }
+    }
+}
+
+/// How a job of an event ended. It is kept after the job itself has expired (S185).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct EventResult {
+    /// The job's id.
+    pub job: String,
+    /// `complete` or `aborted`.
+    pub state: JobState,
+    /// The exit code of a `complete` job; 0 is success.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<i32>,
+    /// Why an `aborted` job ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<AbortReason>,
+    /// When its last attempt started. Absent if it never started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<Timestamp>,
+    /// When it ended.
+    pub ended_at: Timestamp,
+    /// The retries that it used.
+    #[serde(default)]
+    pub retries: u32,
+}
+
+/// The response to `GET /v1/events/{id}/results`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct EventResults {
+    /// The last 20 results, newest first.
+    pub items: Vec<EventResult>,
+    /// The last success, which may be older than all of `items`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_success: Option<EventResult>,
 }
 
 /// A node of a workflow: jobs launched from it share a pool within one execution (S9).

@@ -296,6 +296,12 @@ pub struct Job {
     /// Whether its failure was dismissed; absent if not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dismissed: bool,
+    /// The job whose launch replaced it (S186).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_by: Option<String>,
+    /// In the response to a launch that joined this job: how the job differs from the launch.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl Job {

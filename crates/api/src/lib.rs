@@ -56,6 +56,7 @@ pub mod limits;
 pub mod named_quotas;
 mod object;
 pub mod params;
+pub mod pauses;
 pub mod pools;
 mod priority;
 pub mod problem;

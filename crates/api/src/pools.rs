@@ -9,7 +9,9 @@ use crate::condition::Condition;
 use crate::flow::{Flow, PoolStatus};
 use crate::limits::{Align, Style};
 use crate::named_quotas::Period;
+use crate::pauses::PauseView;
 use crate::time::Timestamp;
+use crate::warnings::EditWarning;
 use crate::{bounds, integer};
 
 pub use crate::compat::pools::*;
@@ -87,6 +89,9 @@ pub struct Pool {
     /// Its status with typed reasons, which supersedes `status`. Absent before 0.5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
+    /// Its own pause (S183).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause: Option<PauseView>,
 }
 
 /// A pool's effective limits, including overrides.
@@ -261,4 +266,17 @@ pub struct OverrideView {
     pub id: String,
     /// The override.
     pub r#override: Override,
+}
+
+/// The response to `PUT /v1/overrides/{id}`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct OverrideChange {
+    /// The pool's id, or `rate:KEY`.
+    pub id: String,
+    /// The override.
+    pub r#override: Override,
+    /// Its likely mistakes, such as replacing another override.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<EditWarning>,
 }

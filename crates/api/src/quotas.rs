@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use crate::bounds::{COUNT_MAX, LONG_BACKOFF_S_MAX, WINDOW_S_MAX};
 use crate::integer;
 use crate::limits::Style;
+use crate::pauses::PauseView;
 use crate::pools::Gate;
 use crate::time::Timestamp;
 
@@ -211,6 +212,9 @@ pub struct TenantView {
     /// Whether that gate is the tenant's own `max`, which `waits_for` shows as `slot` (S84).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub waits_for_tenant_slot: bool,
+    /// Its own pause in the pool's quota (S183).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause: Option<PauseView>,
 }
 
 impl TenantView {
@@ -223,6 +227,7 @@ impl TenantView {
             head,
             waits_for,
             waits_for_tenant_slot: false,
+            pause: None,
         }
     }
 }

@@ -6,6 +6,8 @@
 
 /// One event: `PUT`, `GET`, `DELETE`.
 pub const EVENT: &str = "/v1/events/{id}";
+/// `GET`: the last results of an event.
+pub const EVENT_RESULTS: &str = "/v1/events/{id}/results";
 /// All events: `GET`.
 pub const EVENTS: &str = "/v1/events";
 /// One category: `PUT`, `GET`, `DELETE`.
@@ -28,6 +30,8 @@ pub const JOB: &str = "/v1/jobs/{id}";
 pub const JOB_WHY: &str = "/v1/jobs/{id}/why";
 /// `POST`: cancels an unfinished job.
 pub const JOB_CANCEL: &str = "/v1/jobs/{id}/cancel";
+/// `POST`: moves a waiting job to the front of its queue.
+pub const JOB_PROMOTE: &str = "/v1/jobs/{id}/promote";
 /// `POST`: reruns a job that failed or was aborted.
 pub const JOB_RETRY: &str = "/v1/jobs/{id}/retry";
 /// `POST`: reruns the jobs that match a filter.
@@ -108,6 +112,10 @@ pub const USAGE: &str = "/v1/usage/{id}";
 pub const OVERRIDE: &str = "/v1/overrides/{id}";
 /// All overrides: `GET`.
 pub const OVERRIDES: &str = "/v1/overrides";
+/// The pause of a quota, tenant, event, pool or bucket: `PUT` pauses, `DELETE` resumes.
+pub const PAUSE: &str = "/v1/pauses/{id}";
+/// All pauses: `GET`.
+pub const PAUSES: &str = "/v1/pauses";
 /// Counters: `GET`, `DELETE` sets them to zero.
 pub const STATS: &str = "/v1/stats";
 /// `GET`: live updates as server-sent events.

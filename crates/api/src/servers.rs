@@ -21,10 +21,10 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
-use crate::bounds::{self, GROUPS_MAX, POLL_ENTRIES_MAX};
+use crate::bounds::{self, GROUPS_MAX, POLL_ENTRIES_MAX, SERVER_EVENTS_MAX};
 use crate::costs::costs;
 use crate::jobs::{JobState, LogPlace, Priority};
 use crate::params::Params;
@@ -39,12 +39,15 @@ pub use crate::compat::servers::*;
 pub const CODE_INTERRUPTED: u8 = 75;
 
 /// The body of `PUT /v1/servers/{id}`. It replaces the whole definition; absent fields take their
-/// defaults.
+/// defaults, except for `events`.
 ///
 /// `revision` makes the write conditional, like `If-Match`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a server: an object")]
-pub struct ServerBody {
+#[serde(rename = "ServerBody")]
+#[schema(as = ServerBody)]
+#[non_exhaustive]
+pub struct ServerDefinition {
     /// The groups that targets can refer to, at most [`GROUPS_MAX`].
     #[serde(default, deserialize_with = "bounds::list::<_, _, GROUPS_MAX>")]
     pub groups: Vec<String>,
@@ -61,9 +64,17 @@ pub struct ServerBody {
     /// The expected revision; 0 requires that the server does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
+    /// It gets only the jobs of these events, at most 32 (S184). An empty list removes the filter. Without
+    /// this field the stored filter stays, unless a worker registers a server that no operator has edited.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "event_filter"
+    )]
+    pub events: Option<Vec<String>>,
 }
 
-impl Default for ServerBody {
+impl Default for ServerDefinition {
     /// Enabled, with no groups and unlimited capacity.
     fn default() -> Self {
         Self {
@@ -71,13 +82,17 @@ impl Default for ServerBody {
             max_jobs: None,
             enabled: enabled(),
             revision: None,
+            events: None,
         }
     }
 }
 
 /// A server in a response.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ServerView {
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename = "ServerView")]
+#[schema(as = ServerView)]
+#[non_exhaustive]
+pub struct Server {
     /// The id.
     pub id: String,
     /// The groups.
@@ -107,6 +122,9 @@ pub struct ServerView {
     /// server's jobs count as lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen_at: Option<Timestamp>,
+    /// It gets only the jobs of these events; absent if it has no filter (S184).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<String>,
 }
 
 /// A worker's heartbeat and long poll: the body of `POST /v1/servers/{id}/poll`.
@@ -217,6 +235,9 @@ pub struct CompletedAttempt {
     /// 0 (S75).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requeue: bool,
+    /// False ends the job with this attempt: it is neither retried nor requeued (S188).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<bool>,
 }
 
 impl CompletedAttempt {
@@ -355,4 +376,14 @@ pub struct AttemptResult {
 
 fn enabled() -> bool {
     true
+}
+
+fn event_filter<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(transparent)]
+    struct Filter(
+        #[serde(deserialize_with = "bounds::list::<_, _, SERVER_EVENTS_MAX>")] Vec<String>,
+    );
+
+    Ok(Option::<Filter>::deserialize(from)?.map(|Filter(events)| events))
 }

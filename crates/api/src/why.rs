@@ -18,6 +18,7 @@ use crate::condition::Reason;
 use crate::jobs::{AbortReason, JobState};
 use crate::limits::Mode;
 use crate::named_quotas::Period;
+use crate::pauses::PauseView;
 use crate::pools::{Override, Window};
 use crate::problem::{ProblemDetails, split_result};
 use crate::time::Timestamp;
@@ -100,7 +101,7 @@ pub struct Explanation {
     /// Whether the launch of a dry run would join a waiting job, which this then explains (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
-    /// The rate, backoff, slowdown or lack of a worker that holds a queued job.
+    /// The pause, event's `max`, rate, backoff, slowdown or lack of a worker that holds a queued job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Reason>,
 }
@@ -170,6 +171,12 @@ pub struct GateStatus {
     /// Whether the rate may open before `opens_at`, if running jobs cost less than they were charged (S65).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_settlement: bool,
+    /// The event, if this slot gate is the event's own: its `max` and its pause (S182). That gate comes first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub event: Option<String>,
+    /// The pause that closes the gate (S183).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause: Option<PauseView>,
 }
 
 impl GateStatus {
@@ -192,6 +199,8 @@ impl GateStatus {
             paced_until: None,
             name: None,
             awaits_settlement: false,
+            event: None,
+            pause: None,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The types of releases 0.1 and 0.2 that current types have replaced.
+//! The released types that current types have replaced.
 //!
 //! They are frozen, and re-exported at their released paths. Each converts to and from its current
 //! type with `From`. A field that a released type lacks is dropped in one direction and takes its

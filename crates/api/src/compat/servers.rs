@@ -1,17 +1,93 @@
-//! The released forms of polls and offers.
+//! The released forms of servers, polls and offers.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::list;
-use crate::bounds::{self, POLL_ENTRIES_MAX};
+use crate::bounds::{self, GROUPS_MAX, POLL_ENTRIES_MAX};
+use crate::integer;
 use crate::jobs::{LogPlace, Priority};
 use crate::params::Params;
 use crate::servers::{
-    AttemptRef, AttemptResult, CompletedAttempt, JobOffer, PollResponse, StartNotification,
-    StopOrder, WorkerPoll,
+    AttemptRef, AttemptResult, CompletedAttempt, JobOffer, PollResponse, Server, ServerDefinition,
+    StartNotification, StopOrder, WorkerPoll,
 };
 use crate::time::Timestamp;
+
+/// The body of `PUT /v1/servers/{id}`. It replaces the whole definition; absent fields take their
+/// defaults.
+///
+/// `revision` makes the write conditional, like `If-Match`.
+///
+/// Superseded by [`ServerDefinition`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, expecting = "a server: an object")]
+pub struct ServerBody {
+    /// The groups that targets can refer to, at most [`GROUPS_MAX`].
+    #[serde(default, deserialize_with = "bounds::list::<_, _, GROUPS_MAX>")]
+    pub groups: Vec<String>,
+    /// The capacity in weight units, 1 to 100,000; absent if unlimited.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 1, { bounds::WEIGHT_MAX }>"
+    )]
+    pub max_jobs: Option<u64>,
+    /// Whether it takes new jobs.
+    #[serde(default = "enabled")]
+    pub enabled: bool,
+    /// The expected revision; 0 requires that the server does not exist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
+}
+
+impl Default for ServerBody {
+    /// Enabled, with no groups and unlimited capacity.
+    fn default() -> Self {
+        Self {
+            groups: Vec::new(),
+            max_jobs: None,
+            enabled: enabled(),
+            revision: None,
+        }
+    }
+}
+
+/// A server in a response.
+///
+/// Superseded by [`Server`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ServerView {
+    /// The id.
+    pub id: String,
+    /// The groups.
+    pub groups: Vec<String>,
+    /// The capacity in weight units; absent if unlimited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_jobs: Option<u64>,
+    /// Whether it takes new jobs.
+    pub enabled: bool,
+    /// Increases with each edit of the definition.
+    pub revision: u64,
+    /// Whether its worker polls.
+    pub online: bool,
+    /// Whether its worker is finishing its jobs before leaving.
+    #[serde(default)]
+    pub draining: bool,
+    /// The incarnation of its worker; absent before the first poll.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incarnation: Option<u64>,
+    /// Its jobs in `starting`.
+    pub starting: u64,
+    /// Its jobs in `active`.
+    pub active: u64,
+    /// The total weight of these jobs.
+    pub weight: u64,
+    /// When the current leader last received a poll. Absent if it has received none, or once the
+    /// server's jobs count as lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen_at: Option<Timestamp>,
+}
 
 /// A worker's heartbeat and long poll: the body of `POST /v1/servers/{id}/poll`.
 ///
@@ -139,6 +215,15 @@ pub struct StartNotice {
     pub server: Option<String>,
 }
 
+fn enabled() -> bool {
+    true
+}
+
+convert!(ServerBody <=> ServerDefinition { groups, max_jobs, enabled, revision });
+convert!(ServerView <=> Server {
+    id, groups, max_jobs, enabled, revision, online, draining, incarnation, starting, active,
+    weight, seen_at,
+});
 convert!(PollRequest <=> WorkerPoll {
     incarnation, number, holds, started, completed: list, wait_ms, lease_ms, draining,
 });

@@ -123,6 +123,10 @@ pub struct Launch {
         deserialize_with = "costs::<_, 0>"
     )]
     pub cost_max: BTreeMap<String, u64>,
+    /// Cancels the waiting jobs with the same `dedup_key`, event, owner and tenant instead of joining one.
+    /// Running ones continue, but are not retried. If the launch is refused, they all stay (S186).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
 }
 
 /// The body of `POST /v1/jobs`: one job, or a batch.
@@ -314,6 +318,9 @@ pub struct MinimalJob {
     /// Whether the request's launch joined this job instead of creating one; absent if not (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
+    /// In the response to a launch that joined this job: how the job differs from the launch.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl MinimalJob {
@@ -324,6 +331,7 @@ impl MinimalJob {
             id,
             state,
             deduplicated: false,
+            warnings: Vec::new(),
         }
     }
 }

@@ -165,6 +165,17 @@ pub struct CancelOptions {
     pub force: bool,
 }
 
+/// The optional body of `POST /v1/jobs/{id}/promote` (S187).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields, expecting = "an object")]
+#[non_exhaustive]
+pub struct PromoteOptions {
+    /// The job's new priority, not below its current one. Defaults to that of the first job of its
+    /// queue if that is higher, up to the key's `priority_max`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priority: Option<Priority>,
+}
+
 /// Reports an attempt's result: `POST /v1/jobs/{id}/completed`. Returns the job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `attempt` and `code`")]
@@ -207,6 +218,9 @@ pub struct CompletionReport {
     /// with this ID gives its usage (S162).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage_id: Option<String>,
+    /// False ends the job with this attempt: it is neither retried nor requeued (S188).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<bool>,
 }
 
 impl CompletionReport {

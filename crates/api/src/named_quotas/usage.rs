@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use crate::condition::{Condition, LimitUsage};
 use crate::flow::{Flow, PoolStatus};
 use crate::integer;
+use crate::pauses::PauseView;
 use crate::quota_controls::LimitOverride;
 use crate::time::Timestamp;
 use crate::usage::Spending;
@@ -73,6 +74,9 @@ pub struct QuotaUsage {
     /// In the response to a `PUT`: its likely mistakes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<EditWarning>,
+    /// Its own pause (S183).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause: Option<PauseView>,
 }
 
 /// The days and months of the budget that governs a quota, which may be an ancestor's (S153).
@@ -171,4 +175,7 @@ pub struct TenantUsage {
     /// Its current billing month, with its denials. Absent before format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spending: Option<Spending>,
+    /// Its own pause (S183).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause: Option<PauseView>,
 }
