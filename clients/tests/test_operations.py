@@ -142,7 +142,7 @@ def test_deduplicate_and_retry_jobs(each: Each, cluster):
         relay.lose_first_responses()
         first = driver.call("submit", event=event, dedup_key="a", params={"n": 1})
         assert first == {"id": first["id"], "state": "queued"}
-        duplicate = {"event": event, "dedup_key": "a", "id": case.name()}
+        duplicate = {"event": event, "dedup_key": "a", "id": case.name(), "params": {"n": 1}}
         assert driver.call("submit", **duplicate) == {**first, "deduplicated": True}
 
         cluster.api("DELETE", f"/v1/windows/cap:{quota}")

@@ -37,13 +37,15 @@ const permitOptions = (command) => ({
   ...("borrow" in command && { borrow: command.borrow }),
 });
 const permitReply = ({ id, fencingToken = null }) => ({ id, fencing_token: fencingToken });
-const jobReply = ({ id, state, result, deduplicated, retryOf, retriedAs }) => ({
+const jobReply = ({ id, state, result, deduplicated, retryOf, retriedAs, ...job }) => ({
   id,
   state,
   result,
   deduplicated: deduplicated || undefined,
   retry_of: retryOf,
   retried_as: retriedAs,
+  replaced_by: job.replacedBy,
+  warnings: job.warnings?.length ? job.warnings : undefined,
 });
 
 const operations = {
@@ -133,10 +135,14 @@ const operations = {
     return { rate: [take.ok, take.unit, take.limit, take.remaining], s: seconds(take.resetAfterMs) };
   },
   charge: (command) => fermata.quota(command.quota).charge(chargeOptions(command)),
-  submit: async ({ event, id, params, dedup_key, limits, workflow }) =>
-    jobReply(await fermata.submit(event, { id, params, dedupKey: dedup_key, limits, workflow })),
+  submit: async ({ event, id, params, dedup_key, replace, tenant, limits, workflow }) => {
+    const options = { id, params, dedupKey: dedup_key, replace, tenant, limits, workflow };
+    return jobReply(await fermata.submit(event, options));
+  },
   wait_job: async ({ id }) => jobReply(await (await fermata.job(id)).wait(current)),
   cancel_job: async ({ id }) => jobReply(await (await fermata.job(id)).cancel()),
+  promote_job: async ({ id, priority }) =>
+    jobReply(await (await fermata.job(id)).promote({ priority })),
   retry_job: async ({ id }) => jobReply(await (await fermata.job(id)).retry()),
   chat: async (command) => ({ text: await chat(command) }),
   async http({ preset, url, api_key, body, quota, tenant, timeout_s, reserve_max, ...rest }) {

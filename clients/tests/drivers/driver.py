@@ -83,8 +83,18 @@ def describe_permit(permit):
 
 
 def describe_job(job):
-    names = ("id", "state", "result", "deduplicated", "retry_of", "retried_as")
-    return {name: value for name in names if (value := getattr(job, name))}
+    names = (
+        "id",
+        "state",
+        "result",
+        "deduplicated",
+        "retry_of",
+        "retried_as",
+        "replaced_by",
+        "warnings",
+    )
+    # Released packages lack some of them.
+    return {name: value for name in names if (value := getattr(job, name, None))}
 
 
 class Driver:
@@ -311,6 +321,9 @@ class Driver:
 
     async def cancel_job(self, id):
         return describe_job(await result((await result(self.fermata.job(id))).cancel()))
+
+    async def promote_job(self, id, **arguments):
+        return describe_job(await result((await result(self.fermata.job(id))).promote(**arguments)))
 
     async def retry_job(self, id):
         return describe_job(await result((await result(self.fermata.job(id))).retry()))

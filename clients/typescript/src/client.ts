@@ -70,6 +70,7 @@ export class Fermata {
       const outcome = await this.#session.launch(body);
       if (typeof outcome === "string") return new Job(this.#session, { id, state: outcome });
       if ("error" in outcome) throw decodeError(outcome.error);
+      for (const text of outcome.warnings ?? []) this.#session.warn(`event "${event}": ${text}`);
       return new Job(this.#session, outcome);
     });
   }

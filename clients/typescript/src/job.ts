@@ -1,7 +1,7 @@
 import { checkCost } from "./cost";
 import { ApiError } from "./errors";
 import { encodeLimits, type InlineLimit } from "./inline-limits";
-import { checkNames, checkNoOptions } from "./options";
+import { checkBoolean, checkNames, checkNoOptions, checkOptions } from "./options";
 import { type Cost, jobPath, type JobResult, type JobState, type JobView } from "./protocol";
 import type { Session } from "./session";
 import { checkMs } from "./time";
@@ -17,6 +17,8 @@ export interface SubmitOptions {
   id?: string;
   /** Returns the event's waiting job with this key, if there is one. Its ID differs from `id`. */
   dedupKey?: string;
+  /** Cancels the tenant's waiting job with this `dedupKey` instead. A running one is not retried. */
+  replace?: boolean;
   params?: object;
   /** Each replaces the event's limit of the same type, and for `rate` of the same key. */
   limits?: readonly InlineLimit[];
@@ -33,7 +35,9 @@ export interface SubmitOptions {
 }
 
 const SUBMIT_OPTIONS =
-  "id dedupKey params limits workflow quota cost tenant priority delayMs queueTimeoutMs".split(" ");
+  "id dedupKey replace params limits workflow quota cost tenant priority delayMs queueTimeoutMs".split(
+    " ",
+  );
 /** The other fields of the HTTP API's launch, which are passed on. */
 const API_FIELDS =
   "event targets executor confirm inherit_rates lease_s delay_s queue_timeout_s dedup_key".split(
@@ -61,6 +65,10 @@ export class Job {
   readonly description: string | undefined;
   /** Whether `submit` returned a waiting job with the same `dedupKey`. */
   readonly deduplicated: boolean;
+  /** What `submit` logged, such as that it joined a job with other params or of another tenant. */
+  readonly warnings: readonly string[];
+  /** The ID of the job that was submitted with `replace` in place of this one. */
+  readonly replacedBy: string | undefined;
   /** The ID of the job that this one reruns. */
   readonly retryOf: string | undefined;
   /** The ID of this job's rerun. */
@@ -79,6 +87,8 @@ export class Job {
     this.reason = view.reason;
     this.description = view.description;
     this.deduplicated = Boolean(view.deduplicated);
+    this.warnings = view.warnings ?? [];
+    this.replacedBy = view.replaced_by;
     this.retryOf = view.retry_of;
     this.retriedAs = view.retried_as;
   }
@@ -95,7 +105,27 @@ export class Job {
   cancel(): Promise<Job>;
   async cancel(options?: unknown): Promise<Job> {
     checkNoOptions(options);
-    const view = await this.#session.call("cancel", [this.id]).catch((error) => {
+    return this.#afterChange(this.#session.call("cancel", [this.id]));
+  }
+
+  /**
+   * Moves a waiting job to the front of its queue and ends its delay. All limits still apply.
+   * With `priority`, it goes to the front of that priority. A job that has started stays as it is.
+   */
+  async promote(options: { priority?: number } = {}): Promise<Job> {
+    checkOptions(options, ["priority"]);
+    const priority = options.priority ?? undefined;
+    // JSON would turn NaN and Infinity into null, which means no priority.
+    if (!Number.isInteger(priority ?? 0)) {
+      throw new TypeError(`invalid priority: got ${priority}, expected an integer`);
+    }
+    const [path, body] = [`${jobPath(this.id)}/promote`, JSON.stringify({ priority })];
+    return this.#afterChange(this.#session.request({ method: "POST", path, body }));
+  }
+
+  async #afterChange(change: Promise<JobView>): Promise<Job> {
+    const view = await change.catch((error) => {
+      // The job has ended, perhaps after an attempt whose response was lost.
       if (!(error instanceof ApiError && error.code === "final")) throw error;
       return this.#session.request<JobView>({ method: "GET", path: jobPath(this.id) });
     });
@@ -124,5 +154,7 @@ export function encodeLaunch(id: string, event: string, options: SubmitOptions) 
     event,
     cost: cost && checkCost(cost),
     limits: encodeLimits(options.limits),
+    // Older nodes reject the field, so it is sent only when used.
+    replace: checkBoolean("replace", options.replace) || undefined,
   };
 }

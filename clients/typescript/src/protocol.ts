@@ -68,10 +68,12 @@ export interface JobView {
   description?: string;
   ended_at?: string;
   reason?: string;
+  replaced_by?: string;
   result?: JobResult;
   retried_as?: string;
   retry_of?: string;
   start_index?: FencingToken;
+  warnings?: string[];
 }
 
 export interface Connection {

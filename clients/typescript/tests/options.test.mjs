@@ -65,6 +65,7 @@ test("every constructor and method rejects an unknown option, unless it is undef
     price: [(it) => quota.fetch("openai", { prices: { m: { input: 1, ...it } } }), "cachedInput"],
     "Job.wait": [(it) => job.wait(it), "signal"],
     "Job.cancel": [(it) => job.cancel(it), "none"],
+    "Job.promote": [(it) => job.promote(it), "priority"],
     "Job.retry": [(it) => job.retry(it), "none"],
   };
   const methods = [fermata, quota, job, await quota.run((permit) => permit)].flatMap(methodsOf);

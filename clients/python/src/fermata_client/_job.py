@@ -10,8 +10,8 @@ from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._errors import ApiError, Unavailable
 from ._inline_limits import InlineLimit, encode_limits
-from ._options import Options
-from ._runtime import loop, now, wait_until
+from ._options import Options, boolean, integer
+from ._runtime import log, loop, now, wait_until
 from ._strict import strict
 
 # A shorter wait may end before the watch can report a job that has ended already.
@@ -29,6 +29,8 @@ class SubmitOptions(TypedDict, total=False):
     """Makes it safe to repeat the submission. The default is a random one."""
     dedup_key: str | None
     """Returns the event's waiting job with this key, if there is one. Its ID then differs from `id`."""
+    replace: bool
+    """Cancels the tenant's waiting job with this `dedup_key` instead. A running one is not retried."""
     params: Mapping[str, Any]
     limits: Sequence[InlineLimit] | None
     """Each replaces the event's limit of the same type, and for `rate` of the same key."""
@@ -57,6 +59,9 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
     body |= present(
         cost=checked.cost if "cost" in body else None, tenant=checked.tenant, priority=checked.priority
     )
+    # Older nodes reject the field, so it is sent only when used.
+    if boolean("replace", body.pop("replace", False)):
+        body["replace"] = True
     if "limits" in body:
         body["limits"] = encode_limits(body["limits"])
     if "workflow" in body:
@@ -66,10 +71,14 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
             body[f"{name}_s"] = math.ceil(body.pop(name))
     try:
         launch = Call("POST", "/v1/jobs", body, is_batched=True)
-        return await _declared.with_quota(cluster, body.get("quota", ""), lambda: cluster.send(launch))
+        job = await _declared.with_quota(cluster, body.get("quota", ""), lambda: cluster.send(launch))
     except Unavailable as error:
         error.job_id = body["id"]
         raise
+    for warning in job.get("warnings", ()):
+        # Not `warn_once`, whose memory the warnings of many jobs could fill.
+        log.warning("event %r: %s", event, warning)
+    return job
 
 
 @strict
@@ -78,8 +87,9 @@ class _Job:
         self._cluster = cluster
         self.data = data
         """The job as last read: all fields after `job(id)` and `retry()`, and otherwise a summary."""
-        # Later reads do not report it.
+        # Later reads do not report these.
         self._deduplicated = bool(data.get("deduplicated"))
+        self._warnings: tuple[str, ...] = tuple(data.get("warnings", ()))
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.id!r}, state={self.state!r})"
@@ -107,6 +117,16 @@ class _Job:
     def deduplicated(self) -> bool:
         """Whether `submit` returned a waiting job with the same `dedup_key`."""
         return self._deduplicated
+
+    @property
+    def warnings(self) -> list[str]:
+        """What `submit` logged, such as that it joined a job with other params or of another tenant."""
+        return list(self._warnings)
+
+    @property
+    def replaced_by(self) -> str | None:
+        """The ID of the job that was submitted with `replace` in place of this one."""
+        return self.data.get("replaced_by")
 
     @property
     def retry_of(self) -> str | None:
@@ -138,7 +158,13 @@ class _Job:
                 await asyncio.sleep(0 if self.done else min(1, deadline - now()))
 
     async def _cancel(self) -> None:
-        call = Call("POST", path("jobs", self.id, "cancel"), is_batched=True)
+        await self._change(Call("POST", path("jobs", self.id, "cancel"), is_batched=True))
+
+    async def _promote(self, priority: int | None) -> None:
+        body = {} if priority is None else {"priority": integer("priority", priority)}
+        await self._change(Call("POST", path("jobs", self.id, "promote"), body))
+
+    async def _change(self, call: Call) -> None:
         try:
             self.data = await self._cluster.sender.send(call)
         except ApiError as error:
@@ -165,6 +191,14 @@ class Job(_Job):
         self._cluster.run(self._cancel())
         return self
 
+    def promote(self, *, priority: int | None = None) -> "Job":
+        """Moves a waiting job to the front of its queue and ends its delay. All limits still apply.
+
+        With `priority`, it goes to the front of that priority. A job that has started stays as it is.
+        """
+        self._cluster.run(self._promote(priority))
+        return self
+
     def retry(self) -> "Job":
         """Reruns a job that did not succeed, and returns the new job. A repeat returns the same one."""
         return Job(self._cluster, self._cluster.run(self._retry()))
@@ -182,6 +216,14 @@ class AsyncJob(_Job):
     async def cancel(self) -> "AsyncJob":
         """Aborts a waiting job, or tells a running one to stop. A job that has ended stays as it is."""
         await self._cluster.arun(self._cancel())
+        return self
+
+    async def promote(self, *, priority: int | None = None) -> "AsyncJob":
+        """Moves a waiting job to the front of its queue and ends its delay. All limits still apply.
+
+        With `priority`, it goes to the front of that priority. A job that has started stays as it is.
+        """
+        await self._cluster.arun(self._promote(priority))
         return self
 
     async def retry(self) -> "AsyncJob":

@@ -31,6 +31,6 @@ export function submit(
 function launched(answer: Answer): Outcomes["submit"] {
   if (!isSuccess(answer)) return { error: rejection(answer.status, answer.body) };
   const job = answer.body as JobView;
-  const hasHistory = job.ended_at ?? job.retry_of ?? job.description ?? job.code;
-  return job.deduplicated || hasHistory !== undefined ? job : (job.state ?? job);
+  const hasHistory = job.ended_at ?? job.retry_of ?? job.replaced_by ?? job.description ?? job.code;
+  return job.deduplicated || job.warnings || hasHistory !== undefined ? job : (job.state ?? job);
 }

@@ -1,0 +1,100 @@
+"""Replacing, joining and promoting jobs that wait."""
+
+import pytest
+
+from harness.scenario import Case, Each
+from harness.wait import wait_for
+
+
+@pytest.fixture(autouse=True)
+def skip_released(request):
+    if request.config.getoption("--released"):
+        pytest.skip("0.5.0 cannot replace or promote a job")
+
+
+def blocked_event(case: Case) -> str:
+    event = case.name()
+    case.cluster.api("PUT", f"/v1/events/{event}", {"quota": case.full_quota()})
+    return event
+
+
+def test_replace_cancels_only_the_tenants_waiting_job(each: Each, cluster):
+    @each
+    def _(case: Case):
+        driver, relay = case.relayed_driver()
+        deploy = {"event": blocked_event(case), "dedup_key": "prod", "replace": True}
+        relay.lose_first_responses()
+        old = driver.call("submit", **deploy, tenant="acme", params={"commit": 1})
+        other = driver.call("submit", **deploy, tenant="globex")
+        new = driver.call("submit", **deploy, tenant="acme", params={"commit": 2})
+        assert new == {"id": new["id"], "state": "queued"}
+        replaced = {
+            "id": old["id"],
+            "state": "aborted",
+            "result": "cancelled",
+            "replaced_by": new["id"],
+        }
+        assert driver.call("wait_job", id=old["id"]) == replaced
+
+        repeat = driver.call("submit", **deploy, id=old["id"], tenant="acme", params={"commit": 1})
+        assert repeat == replaced
+        assert [cluster.job(job["id"])["state"] for job in (other, new)] == ["queued", "queued"]
+        assert cluster.job(new["id"])["params"] == {"commit": 2}
+
+        error = driver.fails("ApiError", "submit", event=deploy["event"], replace=True)
+        assert error["status"] == 400 and "dedup_key" in error["message"]
+
+
+def test_waiter_learns_of_the_replacement(each: Each, cluster):
+    @each
+    def _(case: Case):
+        (waiter, relay), driver = case.relayed_driver(), case.driver()
+        deploy = {"event": blocked_event(case), "dedup_key": "prod", "replace": True}
+        old = driver.call("submit", **deploy)
+        waiter.send("wait_job", id=old["id"])
+        wait_for(lambda: any("/v1/watches/" in line for line in relay.take_requests()), "the watch")
+        new = driver.call("submit", **deploy)
+        assert waiter.result()["replaced_by"] == new["id"]
+
+
+def test_joining_different_work_warns(each: Each):
+    @each
+    def _(case: Case):
+        driver = case.driver()
+        deploy = {
+            "event": blocked_event(case),
+            "dedup_key": "prod",
+            "tenant": "acme",
+            "params": {"n": 1},
+        }
+        first = driver.call("submit", **deploy)
+        assert driver.call("submit", **deploy) == {**first, "deduplicated": True}
+        for name, value in [("params", {"n": 2}), ("tenant", "globex")]:
+            joined = driver.call("submit", **{**deploy, name: value})
+            assert joined["id"] == first["id"]
+            [warning] = joined["warnings"]
+            assert name in warning
+            assert warning in driver.log()
+
+
+def test_promote_moves_a_job_to_the_front(each: Each, cluster):
+    @each
+    def _(case: Case):
+        (driver, relay), event = case.relayed_driver(), blocked_event(case)
+        first, second, third = (driver.call("submit", event=event)["id"] for _ in range(3))
+
+        def positions():
+            whys = (cluster.api("GET", f"/v1/jobs/{id}/why") for id in (first, second, third))
+            return [why.get("position", 0) for why in whys]
+
+        relay.lose_first_responses()
+        assert driver.call("promote_job", id=third) == {"id": third, "state": "queued"}
+        assert positions() == [1, 2, 0]
+        driver.call("promote_job", id=second, priority=10)
+        assert positions() == [2, 0, 1]
+        assert cluster.job(second)["priority"] == 10
+
+        error = driver.fails("ApiError", "promote_job", id=second, priority=5)
+        assert (error["status"], error["field"]) == (400, "priority")
+        cancelled = driver.call("cancel_job", id=first)
+        assert driver.call("promote_job", id=first) == cancelled
