@@ -88,7 +88,7 @@ export async function seedIncident(cluster) {
     note: "Vendor incident",
     expires_at: new Date(Date.now() + 7_200_000),
   });
-  await cluster.api("POST", "quotas/twilio/backoff", { for_s: 900 });
+  await cluster.api("PUT", "pauses/cap:twilio", { note: "Duplicate messages" });
   await cluster.api("POST", "quotas/openai/backoff", { tenant: "initech", for_s: 900 });
   for (const [id, quota] of [
     ["chat", "openai"],

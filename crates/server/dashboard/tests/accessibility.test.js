@@ -25,12 +25,12 @@ const PAGES = {
     ["overrides", "instead of", "Clear override", "New override"],
     ["jobs?state=queued&quota=gpt", /^held$/, "Cancel all"],
     ["jobs?result=failed", "Failures by error", "Retry all", "Rerun"],
-    ["jobs/held", "Why it waits", "Cancel job"],
+    ["jobs/held", "Why it waits", "Promote", "Cancel job"],
     ["jobs/broken", "Meta log", "Retry"],
   ],
   administration: [
     ["events", /^sync$/, "New event"],
-    ["events/sync", "Job limit", "Launch"],
+    ["events/sync", "Job limit", "Pause", "Resume", "Launch"],
     ["cluster", /^echo$/, "Make leader", "Drain"],
     ["system", "Launched", "Reset statistics", "Reset all windows"],
     ["system/settings", /^Save$/, "Change budget", "Change retention"],
@@ -76,6 +76,7 @@ test("the cluster has work in every severity", async () => {
   await cluster.event("sync", hourly(1), { targets: ["echo"] });
   await cluster.launch("sync", 3, { tenant: "acme" });
   await cluster.api("POST", "windows/event:sync/backoff", { for_s: 3600 });
+  await cluster.api("PUT", "pauses/event:sync", { note: "incident 7" });
   await cluster.key("wall", "viewer");
 });
 

@@ -110,7 +110,7 @@ pageTest("credits and billing days are shown and audited", {}, async (page, open
   await post("credits/clear", { tenant: "acme", rates: [BUDGET] });
   await post("backoff", { tenant: "acme", for_s: 60 });
   await visit(page, "system/audit");
-  const actions = ["Pause", "Clear credits", "Assign plan", "Credit quota", "Credit quota"];
+  const actions = ["Back off", "Clear credits", "Assign plan", "Credit quota", "Credit quota"];
   await eventually(async () =>
     assert.deepEqual((await cells(page, "Action").allTextContents()).slice(0, 5), actions),
   );

@@ -54,7 +54,9 @@ pageTest(
     await newOverride(page, "cap:salesforce");
     assert.equal(await field(page, "Length").inputValue(), "10 s");
     await field(page, "Window").selectOption("Per Minute");
-    await confirm(page, "Set override");
+    await button(page, "Set override").click();
+    await see(page.getByRole("dialog"), /Warning:.*replace/);
+    await confirm(page, "Done");
     assert.deepEqual(await overrideOf("cap:salesforce"), { count: 3, window_s: 60 });
   },
 );

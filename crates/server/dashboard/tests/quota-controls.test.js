@@ -87,8 +87,9 @@ pageTest("pausing one tenant lets the others run", {}, async (page, open) => {
   await open("");
   await link(page, name).click();
   await button(row(page, tenant), "Pause").click();
+  await field(page, "Note").fill("<u>unpaid</u>");
   await confirm(page, "Pause");
-  await see(row(page, tenant), /backoff · ends in 1\dm/);
+  await see(row(page, tenant), "<u>unpaid</u>");
   await permit(name, { id: "held", tenant });
   await permit(name, { id: "free", tenant: "globex" });
   await hasState("free", "active");
@@ -106,7 +107,7 @@ pageTest("pausing one tenant lets the others run", {}, async (page, open) => {
 });
 
 pageTest(
-  "an idle tenant is paused by name, and resumed from the backoffs",
+  "an idle tenant is paused by name, and resumed from the list of pauses",
   {},
   async (page, open) => {
     await define("quiet", { per_tenant: { rates: [tokens(1000)] } });
@@ -128,9 +129,10 @@ pageTest("resuming a quota ends the backoffs of all its rates", {}, async (page,
   await open("quotas/mail");
   await button(page, "Pause").click();
   await confirm(page, "Pause");
-  await see(page, /backoff · ends in 1\dm/);
-  await see(page, "Paused by key bootstrap");
+  await see(page.locator(".quota-status"), "bootstrap");
+  assert.equal((await cluster.api("GET", "quotas/mail")).usage.pause.until, undefined);
   await cluster.api("POST", "windows/quota:mail%2Ftokens%2F60s/backoff", { for_s: 600 });
+  await see(page.locator(".quota-status"), "backoff");
   await permit("mail", { tenant: "acme" });
   await hasTexts(row(page, "acme").getByRole("button"), ["Cancel jobs", "Pause"]);
   await showsNoIds(page);

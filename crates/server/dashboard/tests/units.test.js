@@ -15,6 +15,12 @@ const { isDollars, parseCount, parseDollars } = await load("count");
 const { dollars, dollarsInput } = await load("money");
 const { periodStart } = await load("calendar");
 const { lengthInput, parseLength } = await load("length");
+const { parseList } = await load("list");
+
+test("lists are split at commas, without empty names", () => {
+  assert.deepEqual(parseList(" eu,worker 1 ,, "), ["eu", "worker 1"]);
+  assert.deepEqual(parseList(""), []);
+});
 
 test("window lengths take units, and are shown exactly", () => {
   for (const [count, shown, ...texts] of [

@@ -2158,6 +2158,12 @@ export interface components {
             title?: string | null;
             /** @description An event or a workflow. */
             type?: components["schemas"]["EventType"];
+            max?: number | null;
+            running?: number | null;
+            pause?: components["schemas"]["PauseView"] | null;
+            last_result?: components["schemas"]["EventResult"] | null;
+            last_success?: components["schemas"]["EventResult"] | null;
+            warnings?: string[];
         };
         EventPage: {
             /** @description The next page's cursor, if there is one. */
@@ -2333,6 +2339,8 @@ export interface components {
              *     is blocked by its first closed gate, which may be another one that has closed since.
              */
             waited_for: boolean;
+            event?: string | null;
+            pause?: components["schemas"]["PauseView"] | null;
         }) | ({
             /**
              * @description For a bucket: the heads of other pools with a queued job that precedes this one or may
@@ -2389,6 +2397,8 @@ export interface components {
              *     is blocked by its first closed gate, which may be another one that has closed since.
              */
             waited_for: boolean;
+            event?: string | null;
+            pause?: components["schemas"]["PauseView"] | null;
         }) | ({
             /** @enum {string} */
             gate: "server";
@@ -2437,6 +2447,8 @@ export interface components {
              *     is blocked by its first closed gate, which may be another one that has closed since.
              */
             waited_for: boolean;
+            event?: string | null;
+            pause?: components["schemas"]["PauseView"] | null;
         });
         /**
          * @description Renews the caller's lease: `POST /v1/jobs/{id}/heartbeat` (S46).
@@ -2757,6 +2769,8 @@ export interface components {
              */
             throttles?: number;
             workflow?: components["schemas"]["WorkflowNode"] | null;
+            replaced_by?: string | null;
+            warnings?: string[];
         };
         JobViewPage: {
             /** @description The next page's cursor, if there is one. */
@@ -3845,6 +3859,7 @@ export interface components {
             unsettled_usage?: number;
             /** @description In the response to a `PUT`: its likely mistakes. */
             warnings?: components["schemas"]["EditWarning"][];
+            pause?: components["schemas"]["PauseView"] | null;
         };
         /** @description Another count for a rate of a quota. */
         RateCount: {
@@ -4289,6 +4304,7 @@ export interface components {
              * @description The total weight of these jobs.
              */
             weight: number;
+            events?: string[];
         };
         ServerViewPage: {
             /** @description The next page's cursor, if there is one. */
@@ -4680,6 +4696,7 @@ export interface components {
             tenant: string;
             /** @description In the response to an assignment: why it may not have the expected effect. */
             warnings?: components["schemas"]["EditWarning"][];
+            pause?: components["schemas"]["PauseView"] | null;
         };
         TenantUsagePage: {
             /** @description The next page's cursor, if there is one. */
@@ -4700,6 +4717,7 @@ export interface components {
             waits_for?: components["schemas"]["Gate"] | null;
             /** @description Whether that gate is the tenant's own `max`, which `waits_for` shows as `slot` (S84). */
             waits_for_tenant_slot?: boolean;
+            pause?: components["schemas"]["PauseView"] | null;
         };
         TenantViewPage: {
             /** @description The next page's cursor, if there is one. */
@@ -5144,6 +5162,34 @@ export interface components {
             job: string;
             /** @description The node, by its id in the parent's snapshot of the workflow. */
             node: string;
+        };
+        PauseView: {
+            id: string;
+            quota?: string | null;
+            tenant?: string | null;
+            event?: string | null;
+            note?: string | null;
+            author?: string | null;
+            since: components["schemas"]["Timestamp"];
+            until?: components["schemas"]["Timestamp"] | null;
+        };
+        ResumeView: {
+            id: string;
+            ended?: string[];
+            still?: components["schemas"]["Reason"][];
+        };
+        EventResult: {
+            job: string;
+            state: components["schemas"]["JobState"];
+            code?: number | null;
+            reason?: components["schemas"]["AbortReason"] | null;
+            started_at?: components["schemas"]["Timestamp"] | null;
+            ended_at: components["schemas"]["Timestamp"];
+            retries?: number;
+        };
+        EventResults: {
+            items: components["schemas"]["EventResult"][];
+            last_success?: components["schemas"]["EventResult"] | null;
         };
     };
     responses: {

@@ -4,6 +4,7 @@ import type {
   Flow,
   Job,
   Override,
+  Pause,
   Period,
   Schemas,
   Stats,
@@ -33,6 +34,7 @@ export interface Pool {
   waits_for: WaitsFor | null;
   backoff_until?: string;
   backoff_key?: string;
+  pause?: Pause;
   tenants?: number;
   quota?: string;
   unit?: string;

@@ -7,6 +7,7 @@ import { useIsAdmin } from "../state/session";
 import { CheckedForm } from "./checked-form";
 import { notify } from "./dialog";
 import { LoadState } from "./layout";
+import { Warnings } from "./warnings";
 
 const CONFLICT =
   "Someone else changed this after you opened it, so nothing was saved. Select Reload and repeat your edit.";
@@ -46,9 +47,11 @@ export function DocumentForm<T extends object>({
       </>
     );
   }
+  // Only the response to a save has them.
+  const { warnings } = state.data as { warnings?: string[] };
   const save = async () => {
     try {
-      const body = patch(state.text, state.data);
+      const body = patch(state.text, { ...state.data, warnings: undefined });
       setState(await request<T>("PUT", path, body, { "If-Match": state.etag }));
       notify("Saved");
     } catch (cause) {
@@ -65,6 +68,7 @@ export function DocumentForm<T extends object>({
       buttons={reloadButton}
     >
       {children(state.data, (data) => setState({ ...state, data }), state.text)}
+      <Warnings messages={warnings} />
     </CheckedForm>
   );
 }

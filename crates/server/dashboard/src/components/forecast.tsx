@@ -10,6 +10,7 @@ import {
 } from "../format";
 import { quotaOfWindow, REDACTED } from "../ids";
 import { MONEY } from "../money";
+import { PauseText } from "./pause";
 import { conditionOf, Status } from "./status";
 import { Badge, Countdown, Link, WindowLink } from "./values";
 
@@ -46,7 +47,7 @@ function RateUsage({
   const name =
     unit === MONEY ? `Spending of ${describeScope(owner ?? "a parent", tenant)}` : gate.name;
   const left = unit ? "left" : "tokens left";
-  // A backoff gives a rate gate to a job that has no rate.
+  // A backoff or pause gives a rate gate to a job that has no rate.
   const hasRate = max > 0 || window || override?.count === 0;
   return (
     <>
@@ -83,9 +84,18 @@ function GateUsage({ gate, quota }: { gate: Gate; quota?: string | null }) {
     case "slot":
       return (
         <>
-          <b>{gateTitle(gate, "Concurrency")}</b>: {number(gate.running)} running,{" "}
+          <b>
+            {gate.event ? (
+              <>
+                Event <Link to="events" id={gate.event} />
+              </>
+            ) : (
+              gateTitle(gate, "Concurrency")
+            )}
+          </b>
+          : {number(gate.running)} running,{" "}
           {gate.amount == null ? "no limit" : `${number(gate.amount)} allowed`}
-          {!gate.open && <Jobs label="Held by" ids={gate.holders} />}
+          {!gate.open && !gate.pause && <Jobs label="Held by" ids={gate.holders} />}
         </>
       );
     case "rate":
@@ -127,6 +137,7 @@ function Outcome({ forecast }: { forecast: Forecast }) {
   }
   const ahead = position ? `waits behind ${plural(position, "job")}` : "is first in the queue";
   const estimate = !earliest_is_exact && forecast.estimated_at;
+  const isPaused = forecast.gates.some((gate) => gate.pause);
   const place = forecast.tenant ? `${ahead} of tenant ${forecast.tenant}` : ahead;
   return (
     <p class="notice warn">
@@ -137,7 +148,10 @@ function Outcome({ forecast }: { forecast: Forecast }) {
           {earliest_is_exact ? "." : " at the earliest."}
         </>
       ) : (
-        !estimate && "Its start depends on other jobs, a server or an override."
+        !estimate &&
+        (isPaused
+          ? "It cannot start until the pause ends."
+          : "Its start depends on other jobs, a server or an override.")
       )}
       {estimate && (
         <>
@@ -178,6 +192,11 @@ export function ForecastView({ forecast }: { forecast: Forecast }) {
           <Badge tone={gate.open ? "good" : "neutral"}>{gate.open ? "Open" : "Closed"}</Badge>
           <div class="sentence">
             <GateUsage gate={gate} quota={forecast.quota} />
+            {gate.pause && (
+              <small>
+                <PauseText pause={gate.pause} />
+              </small>
+            )}
             {gate.reserve && (
               <small>
                 Its negative priority leaves a reserve of {quantity(gate.reserve, gate.unit)} unused

@@ -5,6 +5,7 @@ import type { Scalar } from "../api/types";
 import { parseCount, parseDollars } from "../count";
 import { isLarge, number, WINDOWS, words } from "../format";
 import { lengthInput, parseLength } from "../length";
+import { parseList } from "../list";
 import { dollars, dollarsInput, MONEY } from "../money";
 import { refresh } from "../state/poll";
 
@@ -204,6 +205,21 @@ export function Field(props: FieldProps) {
       )}
     </div>
   );
+}
+
+/** Edits a list of names as one text. */
+export function ListField({
+  value = [],
+  onChange,
+  ...spec
+}: FieldSpec & { name: string; value?: string[]; onChange: (value: string[]) => void }) {
+  // Keeps the comma that was typed last, which the list lacks.
+  const [text, setText] = useState(value.join(", "));
+  function type(typed: Scalar = "") {
+    setText(String(typed));
+    onChange(parseList(String(typed)));
+  }
+  return <Field {...spec} value={text} onChange={type} />;
 }
 
 export const LENGTH: FieldSpec = {

@@ -27,7 +27,7 @@ export function PoolStatus({ pool }: { pool: Pool }) {
   return (
     <>
       <Status condition={condition} scope={scopeOf(pool)} />
-      {backoff_key && <small>Paused by key {backoff_key}</small>}
+      {backoff_key && <small>Backoff set by key {backoff_key}</small>}
       {mismatches.map((text) => (
         <small key={text}>Mismatch: {text}</small>
       ))}

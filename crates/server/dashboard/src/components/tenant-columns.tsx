@@ -68,9 +68,10 @@ function rateColumns(quota: StoredQuota, rows: TenantRow[]) {
   }));
 }
 
-/** What holds all tenants is at the top of the page, so a row has only its own first reason. */
+/** What holds all tenants is at the top of the page, so a row has only its pause or first reason. */
 function ownCondition({ tenant, live }: TenantRow) {
-  const reason = live?.condition?.reasons?.find((reason) => reason.tenant === tenant);
+  const own = live?.condition?.reasons?.filter((reason) => reason.tenant === tenant);
+  const reason = own?.find(({ code }) => code === "pause") ?? own?.[0];
   return reason && conditionOf(reason);
 }
 

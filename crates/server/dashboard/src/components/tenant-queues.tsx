@@ -7,10 +7,12 @@ import { scopeOf } from "../state/route";
 import { useIsAdmin, useReadsAll } from "../state/session";
 import { DialogButton } from "./dialog";
 import { Card } from "./layout";
+import { PauseText } from "./pause";
 import { Table } from "./table";
 import { Bar, Link, TenantLink, WindowLink } from "./values";
 
-function waitsFor({ waits_for, waits_for_tenant_slot }: TenantQueue, quota?: string) {
+function waitsFor({ waits_for, waits_for_tenant_slot, pause }: TenantQueue, quota?: string) {
+  if (pause) return <PauseText pause={pause} />;
   if (waits_for?.gate === "rate") return <WindowLink id={waits_for.id} quota={quota} />;
   return waits_for_tenant_slot ? "Tenant's slot" : words(waits_for?.gate ?? "its turn");
 }

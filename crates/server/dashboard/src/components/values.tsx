@@ -222,7 +222,11 @@ export function Ago({ at }: At) {
 }
 
 /** The time from the start of the latest attempt until the job's end, or until now. */
-export function JobDuration({ job: { started_at, ended_at, take } }: { job: Job }) {
+export function JobDuration({
+  job: { started_at, ended_at, take },
+}: {
+  job: Pick<Job, "started_at" | "ended_at" | "take">;
+}) {
   const now = useNow();
   if (!started_at || take) return <>–</>;
   const ms = Math.max(0, (ended_at ? Date.parse(ended_at) : now) - Date.parse(started_at));

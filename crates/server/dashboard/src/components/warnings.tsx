@@ -16,11 +16,11 @@ export function Warnings({ messages = [] }: { messages?: string[] }) {
 export const messagesOf = ({ warnings = [] }: Warned) => warnings.map(({ message }) => message);
 
 /** Replaces the dialog of an edit that succeeded, because a toast would vanish unread. */
-export function showWarnings(title: string, response: Warned) {
+export function showWarnings(title: string, response: Warned, others: string[] = []) {
   if (!response.warnings?.length) return;
   dialog.set(
     <ResultDialog title={title}>
-      <Warnings messages={messagesOf(response)} />
+      <Warnings messages={[...messagesOf(response), ...others]} />
     </ResultDialog>,
   );
 }

@@ -1,9 +1,9 @@
 import { useState } from "preact/hooks";
 import { ApiError, get, request, resource } from "../api/http";
-import type { Impact, Override } from "../api/types";
+import type { Impact, Override, Warned } from "../api/types";
 import { Confirm, FormDialog, LoadingDialog } from "../components/dialog";
 import { count, EXPIRIES, Fields } from "../components/form";
-import { Warnings } from "../components/warnings";
+import { showWarnings, Warnings } from "../components/warnings";
 import { isBucket, keyOfPool, parseQuotaBucket } from "../ids";
 import { inSeconds } from "../state/clock";
 import { impactPath, useImpact } from "../state/impact";
@@ -63,10 +63,11 @@ function PoolOverrideDialog({ id, current }: Props) {
     const expiry = draft.expires_at;
     // The form's warnings lag behind the typing. A failed lookup must not prevent the change.
     const latest = await get<Impact>(impactPath(id, draft)).catch(() => undefined);
-    await request("PUT", resource("overrides", id), {
+    const { data } = await request<Warned>("PUT", resource("overrides", id), {
       ...draft,
       expires_at: typeof expiry === "number" ? inSeconds(expiry) : expiry,
     });
+    showWarnings("Override set", data, latest?.warnings);
     return latest?.warnings?.length ? `Override set, but ${latest.warnings.join("; ")}` : undefined;
   }
   return (
@@ -85,7 +86,7 @@ function PoolOverrideDialog({ id, current }: Props) {
         specs={{
           count: count("Rate", "Unchanged", "Only for jobs that have a rate"),
           window_s: { label: "Window", kind: "window", placeholder: "Unchanged" },
-          amount: !isBucket(id) && count("Max jobs", "Unchanged", "0 pauses the pool"),
+          amount: !isBucket(id) && count("Max jobs", "Unchanged", "0 allows no starts"),
           expires_at: { label: "Expires", options: expiries },
           note: { label: "Note", placeholder: "Reason or ticket" },
         }}

@@ -1,87 +1,102 @@
 import { useState } from "preact/hooks";
-import { get, request, resource, withQuery } from "../api/http";
-import type { Reason, StoredQuota } from "../api/types";
-import { Confirm, dialog, DialogButton, FormDialog, ResultDialog } from "../components/dialog";
+import { request, resource, withQuery } from "../api/http";
+import type { Reason, Schemas } from "../api/types";
+import {
+  Confirm,
+  dialog,
+  DialogButton,
+  FormDialog,
+  LoadingDialog,
+  ResultDialog,
+} from "../components/dialog";
 import { Fields, type Options } from "../components/form";
 import { Status } from "../components/status";
 import { describeScope, duration } from "../format";
 import { quotaPool } from "../ids";
-import { session, useCanBackOff, useIsAdmin } from "../state/session";
+import { useLoad } from "../state/poll";
+import { useIsAdmin } from "../state/session";
 import { loadUsage } from "../state/tenants";
-import { BACKOFF_S_MAX, backoffPath } from "./backoff";
-import { IfUpgraded, isUpgraded, NEEDS_UPGRADE } from "./upgrade";
+import { clearQuotaBackoff, DURATIONS_S, QuotaBackoffDialog } from "./quota-backoff";
+import { hasPauses, PAUSES_NEED_UPGRADE } from "./upgrade";
 
-const DURATIONS_S = [30, 300, 900, 3600, 4 * 3600, 86400, 7 * 86400];
 const HOLDING = ["blocked", "spent", "paused"];
+const ENDS: Options = [
+  [undefined, "Until resumed"],
+  ...DURATIONS_S.map((seconds): Options[0] => [seconds, duration(seconds)]),
+];
 
-interface Scope {
-  name: string;
+/** An event or pool by its ID, or a quota or one of its tenants. */
+export interface PauseTarget {
+  id: string;
+  quota?: string;
   tenant?: string;
+  /** Whether the quota or tenant has a backoff on any of its rates. */
+  hasBackoff?: boolean;
 }
 
-const pausePath = (name: string) => `${resource("quotas", name)}/backoff`;
+export const quotaTarget = (quota: string, tenant?: string): PauseTarget => ({
+  id: quotaPool(quota),
+  quota,
+  tenant,
+});
 
-// Before the upgrade, the routes of windows can still pause and resume a whole quota.
-async function pause({ name, tenant }: Scope, for_s: number) {
-  if (await isUpgraded()) return request("POST", pausePath(name), { for_s, tenant });
-  if (tenant) throw NEEDS_UPGRADE;
-  return request("POST", backoffPath(quotaPool(name)), { for_s });
-}
+const describe = ({ id, quota, tenant }: PauseTarget) =>
+  quota ? describeScope(quota, tenant) : id;
 
-async function resume({ name, tenant }: Scope) {
-  if (await isUpgraded()) return request("DELETE", withQuery(pausePath(name), { tenant }));
-  if (tenant) throw NEEDS_UPGRADE;
-  // A vendor's refusal also backs off the quota's further rates.
-  const { pool, usage } = await get<StoredQuota>(resource("quotas", name));
-  const windows = [pool, ...usage.rates.slice(1).map((rate) => rate.window)];
-  return Promise.all(windows.map((id) => request("DELETE", backoffPath(id))));
-}
-
-function PauseDialog({ name, tenant }: Scope) {
-  const max = session.use()?.backoff_max_s ?? BACKOFF_S_MAX;
-  const [draft, setDraft] = useState({ for_s: Math.min(900, max), tenant });
-  const scope = describeScope(name, draft.tenant);
-  const options: Options = [...DURATIONS_S.filter((s) => s < max), max].map((s) => [
-    s,
-    duration(s),
-  ]);
+function PauseForm(target: PauseTarget) {
+  const [draft, setDraft] = useState({ tenant: target.tenant });
+  const scope = describe({ ...target, ...draft });
   return (
     <FormDialog
       title={`Pause ${scope}`}
       submit="Pause"
       done={`Paused ${scope}`}
-      onSubmit={() => pause({ name, tenant: draft.tenant || undefined }, draft.for_s)}
+      onSubmit={() => request("PUT", resource("pauses", target.id), draft)}
     >
       <p class="muted">
-        Its jobs, permits and takes wait until the pause ends, and new ones that cannot wait are
-        refused. Running jobs continue. A longer pause stays in effect.
+        {target.quota ? "Its jobs, permits and takes" : "Its jobs"} wait until the pause ends, and
+        new ones that cannot wait are refused. Running jobs continue. A longer pause stays in
+        effect, and no override lifts it.
       </p>
       <Fields
         value={draft}
         onChange={setDraft}
         specs={{
-          for_s: { label: "Duration", options },
+          note: { label: "Note", placeholder: "Reason or ticket" },
+          for_s: { label: "Duration", options: ENDS },
           // An idle tenant has no row to pause it from.
-          tenant: !tenant && { label: "Tenant", placeholder: "All tenants" },
+          tenant: Boolean(target.quota && !target.tenant) && {
+            label: "Tenant",
+            placeholder: "All tenants",
+          },
         }}
       />
     </FormDialog>
   );
 }
 
-export function PauseButtons({ paused, ...target }: Scope & { paused?: boolean }) {
-  const scope = describeScope(target.name, target.tenant);
-  const admin = useIsAdmin();
-  const canPause = useCanBackOff(quotaPool(target.name));
-  const form = <PauseDialog {...target} />;
+function PauseDialog(target: PauseTarget) {
+  const { data, error } = useLoad("format", hasPauses);
+  if (data) return <PauseForm {...target} />;
+  const isOld = data === false;
+  if (isOld && target.quota)
+    return <QuotaBackoffDialog name={target.quota} tenant={target.tenant} label="Pause" />;
+  return (
+    <LoadingDialog
+      title={`Pause ${describe(target)}`}
+      error={isOld ? PAUSES_NEED_UPGRADE : error}
+    />
+  );
+}
+
+export function PauseButtons({ paused, ...target }: PauseTarget & { paused: boolean }) {
+  if (!useIsAdmin()) return null;
   return (
     <>
-      {admin && paused && <Resume {...target} />}
-      {canPause && (
-        <DialogButton label="Pause">
-          {target.tenant ? <IfUpgraded title={`Pause ${scope}`}>{form}</IfUpgraded> : form}
-        </DialogButton>
-      )}
+      {paused && <Resume {...target} />}
+      <DialogButton label="Pause">
+        <PauseDialog {...target} />
+      </DialogButton>
     </>
   );
 }
@@ -95,19 +110,30 @@ function StillHeld({ title, reasons }: { title: string; reasons: Reason[] }) {
   );
 }
 
-export function Resume(target: Scope) {
-  const scope = describeScope(target.name, target.tenant);
+/** Returns what still holds the target's work. */
+async function resume({ id, quota, tenant, hasBackoff }: PauseTarget) {
+  // A resume ends only the backoff at its own ID, and each further rate has another.
+  if (quota && hasBackoff) await clearQuotaBackoff({ name: quota, tenant });
+  if (quota && hasBackoff && !(await hasPauses())) {
+    // The backoff has ended, so a failed read is not a failure of the form.
+    const usage = await loadUsage(quota, tenant).catch(() => undefined);
+    return usage?.condition?.reasons?.filter(({ state }) => HOLDING.includes(state));
+  }
+  const path = withQuery(resource("pauses", id), { tenant });
+  return (await request<Schemas["ResumeView"]>("DELETE", path)).data.still;
+}
+
+export function Resume(target: PauseTarget) {
+  const scope = describe(target);
   async function submit() {
-    await resume(target);
-    // The pause has ended, so a failed read is not a failure of the form.
-    const usage = await loadUsage(target.name, target.tenant).catch(() => undefined);
-    const reasons = usage?.condition?.reasons?.filter(({ state }) => HOLDING.includes(state));
+    const reasons = await resume(target);
     if (reasons?.length)
       dialog.set(<StillHeld title={`Ended the pause of ${scope}`} reasons={reasons} />);
   }
   return (
     <Confirm label="Resume" title={`Resume ${scope}?`} done={`Resumed ${scope}`} onSubmit={submit}>
-      Queued jobs may start at once. If the vendor asked for this pause, it may refuse them.
+      Queued jobs may start at once. This also ends its backoff, and an override of 0 jobs at once.
+      If the vendor asked for the backoff, it may refuse them.
     </Confirm>
   );
 }

@@ -5,12 +5,23 @@ import { LoadingDialog } from "../components/dialog";
 import { useLoad } from "../state/poll";
 
 const FORMAT_MIN = 4;
+const PAUSES_FORMAT_MIN = 6;
 
-export const NEEDS_UPGRADE = new ApiError(
-  `This needs state format ${FORMAT_MIN}: run "fermata cluster upgrade" once every node has the new binary.`,
-);
+const needs = (format: number) =>
+  new ApiError(
+    `This needs state format ${format}: run "fermata cluster upgrade" once every node has the new binary.`,
+  );
 
-export const isUpgraded = async () => ((await get<Cluster>("cluster")).format ?? 0) >= FORMAT_MIN;
+export const NEEDS_UPGRADE = needs(FORMAT_MIN);
+export const PAUSES_NEED_UPGRADE = needs(PAUSES_FORMAT_MIN);
+
+const loadFormat = async () => (await get<Cluster>("cluster")).format ?? 0;
+
+export const isUpgraded = async () => (await loadFormat()) >= FORMAT_MIN;
+export const hasPauses = async () => (await loadFormat()) >= PAUSES_FORMAT_MIN;
+
+/** Whether to ask for pauses and events' results. Pages do not wait for the format to load. */
+export const useMayHavePauses = () => useLoad("format", hasPauses).data !== false;
 
 /** Shows its child, a dialog, unless the cluster's format is too old for it. */
 export function IfUpgraded({ title, children }: { title: string; children: VNode }) {

@@ -56,6 +56,8 @@ export const loadTenant = async (quota: string, tenant: string) =>
 export const loadUsage = async (quota: string, tenant?: string) =>
   tenant ? loadTenant(quota, tenant) : (await get<StoredQuota>(resource("quotas", quota))).usage;
 
+const isPaused = ({ live }: TenantRow) => Boolean(live?.pause ?? live?.backoff_until);
+
 function rank(active: TenantUsage[], overrides: LimitOverride[], recent?: RecentUsage) {
   const rows = new Map<string, TenantRow>();
   function row(tenant: string) {
@@ -70,7 +72,7 @@ function rank(active: TenantUsage[], overrides: LimitOverride[], recent?: Recent
   return [...rows.values()].sort(
     (a, b) =>
       // A paused tenant uses nothing, and would sink to the last page.
-      Number(Boolean(b.live?.backoff_until)) - Number(Boolean(a.live?.backoff_until)) ||
+      Number(isPaused(b)) - Number(isPaused(a)) ||
       (b.amount ?? 0) - (a.amount ?? 0) ||
       (b.live?.queued ?? 0) - (a.live?.queued ?? 0) ||
       a.tenant.localeCompare(b.tenant),

@@ -8,11 +8,12 @@ import { usePoll } from "../state/poll";
 function action({ operation, action }: AuditEntry) {
   // Keys and quotas are recorded as `put_settings`, which older clients understand.
   const name = operation ?? action;
-  if (name === "back_off") return <Badge>Pause</Badge>;
   return <Badge>{words(name.replace(/^put_/, "save_"))}</Badge>;
 }
 
 function target({ operation, target, quota, tenant }: AuditEntry) {
+  const isJob = operation === "promote_job" || operation === "replace_job";
+  if (isJob) return <Link to="jobs" id={target} />;
   if (!quota) return target ? nameWindow(target) : "–";
   return (
     <>

@@ -100,6 +100,7 @@ const SERVER_COLUMNS: Column<Server>[] = [
   },
   { title: "Status", cell: serverStatus },
   { title: "Groups", cell: ({ groups }) => groups.join(", ") || "–" },
+  { title: "Only events", optional: true, cell: ({ events }) => events?.join(", ") },
   {
     title: "Load",
     cell: ({ weight, max_jobs }) =>
@@ -116,7 +117,7 @@ const SERVER_COLUMNS: Column<Server>[] = [
 const SERVER_ACTIONS: Column<Server> = {
   title: "Actions",
   kind: "buttons",
-  cell({ id, enabled, groups, max_jobs, revision }) {
+  cell({ id, enabled, groups, events, max_jobs, revision }) {
     const path = resource("servers", id);
     return enabled ? (
       <Confirm
@@ -132,7 +133,7 @@ const SERVER_ACTIONS: Column<Server> = {
         label="Enable"
         title={`Enable ${id}?`}
         done="Server enabled"
-        onSubmit={() => request("PUT", path, { groups, max_jobs, revision, enabled: true })}
+        onSubmit={() => request("PUT", path, { groups, events, max_jobs, revision, enabled: true })}
       >
         The server gets jobs again once its worker is running.
       </Confirm>

@@ -2,10 +2,16 @@ import { resource, withQuery } from "../api/http";
 import { fieldText } from "../api/json";
 import type { EventDefinition } from "../api/types";
 import { DocumentForm } from "../components/document-form";
-import { Fields, integer, QUEUE_TIMEOUT } from "../components/form";
-import { Card, PageHeader } from "../components/layout";
+import { EventResults } from "../components/event-results";
+import { Fields, integer, ListField, QUEUE_TIMEOUT } from "../components/form";
+import { Card, PageHeader, Tile } from "../components/layout";
 import { INHERIT_RATES, LimitEditor } from "../components/limit-editor";
+import { PauseText } from "../components/pause";
+import { Ago, JobLink, JobState, Ratio } from "../components/values";
 import { LaunchButton } from "../dialogs/launch";
+import { PauseButtons } from "../dialogs/pause";
+import { useMayHavePauses } from "../dialogs/upgrade";
+import { eventPool } from "../ids";
 import { usePoll } from "../state/poll";
 import { href } from "../state/route";
 
@@ -16,7 +22,7 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
   return (
     <>
       <Card title="Definition" aside={`Revision ${event.revision}`}>
-        <div class="body">
+        <div class="body stack">
           <Fields
             value={event}
             onChange={onChange}
@@ -25,6 +31,7 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
               category: { label: "Category", placeholder: "None" },
               priority: integer("Priority", "0"),
               quota: QUOTA,
+              max: integer("Max running jobs", "Unlimited", "On top of the quota and all limits"),
               queue_timeout_s: QUEUE_TIMEOUT,
               enabled: {
                 label: "Launches",
@@ -38,6 +45,14 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
                 hint: "From the workflow node, category and settings",
               },
             }}
+          />
+          <ListField
+            name="targets"
+            label="Targets"
+            placeholder="Any server"
+            hint="Servers and groups that may run its jobs, separated by commas"
+            value={event.targets}
+            onChange={(targets) => onChange({ ...event, targets })}
           />
         </div>
       </Card>
@@ -74,15 +89,31 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
   );
 }
 
+function Summary({ event }: { event: EventDefinition }) {
+  const { running, max, last_result: last, last_success: success } = event;
+  return (
+    <div class="tiles">
+      <Tile label="Running" value={<Ratio value={running ?? 0} max={max} />} />
+      <Tile label="Last result" value={last && <JobState job={last} />}>
+        {last && <Ago at={last.ended_at} />}
+      </Tile>
+      <Tile label="Last success" value={success && <Ago at={success.ended_at} />}>
+        {success && <JobLink id={success.job} />}
+      </Tile>
+    </div>
+  );
+}
+
 export function EventView({ id }: { id: string }) {
   const path = resource("events", id);
-  const stored = usePoll<EventDefinition>(path).data;
+  const hasStatus = useMayHavePauses();
+  const stored = usePoll<EventDefinition>(hasStatus ? `${path}?status=true` : path).data;
   return (
     <>
       <PageHeader
         title={id}
         parent="events"
-        subtitle="Edits apply to future jobs. Queued jobs and open windows keep their limits unless the pool has an override."
+        subtitle="Max running jobs applies at once, and other edits to future jobs. Queued jobs and open windows keep their limits unless the pool has an override."
       >
         {stored?.quota && (
           <a class="button" href={href("quotas", stored.quota)}>
@@ -92,9 +123,17 @@ export function EventView({ id }: { id: string }) {
         <a class="button" href={withQuery("#/jobs", { event: id })}>
           All jobs
         </a>
+        {stored && hasStatus && <PauseButtons id={eventPool(id)} paused={Boolean(stored.pause)} />}
         {stored && <LaunchButton event={stored} />}
       </PageHeader>
+      {stored?.pause && (
+        <p class="notice warn">
+          <PauseText pause={stored.pause} />
+        </p>
+      )}
+      {stored && hasStatus && <Summary event={stored} />}
       <DocumentForm path={path}>{editor}</DocumentForm>
+      {stored && hasStatus && <EventResults path={path} />}
     </>
   );
 }

@@ -1,13 +1,18 @@
 import { useState } from "preact/hooks";
 import { ApiError, request, resource, toApiError } from "../api/http";
-import type { EventDefinition } from "../api/types";
+import type { EventDefinition, Limit } from "../api/types";
 import { DialogButton, FormDialog } from "../components/dialog";
+import { LastResult } from "../components/event-results";
 import { Fields } from "../components/form";
 import { Empty, PageHeader } from "../components/layout";
+import { PauseText } from "../components/pause";
 import { byId, type Column, PagedTable } from "../components/table";
-import { Badge, Link } from "../components/values";
+import { Ago, Badge, Link, Ratio } from "../components/values";
 import { LaunchButton } from "../dialogs/launch";
-import { describeLimit, describeQueueTimeout, plural } from "../format";
+import { Resume } from "../dialogs/pause";
+import { useMayHavePauses } from "../dialogs/upgrade";
+import { describeLimit, describeQueueTimeout, number, plural } from "../format";
+import { eventPool } from "../ids";
 import { href } from "../state/route";
 import { useIsAdmin } from "../state/session";
 
@@ -28,13 +33,46 @@ const COLUMNS: Column<EventDefinition>[] = [
   },
   {
     title: "Status",
-    cell: ({ enabled }) => (enabled ? <Badge tone="good">Enabled</Badge> : <Badge>Disabled</Badge>),
+    cell: ({ enabled, pause }) => (
+      <>
+        {pause && (
+          <>
+            <Badge tone="warn">Paused</Badge>{" "}
+          </>
+        )}
+        {enabled ? !pause && <Badge tone="good">Enabled</Badge> : <Badge>Disabled</Badge>}
+        {pause && (
+          <small>
+            <PauseText pause={pause} />
+          </small>
+        )}
+      </>
+    ),
+  },
+  {
+    title: "Running",
+    kind: "numeric",
+    optional: true,
+    cell: ({ running, max }) => running != null && <Ratio value={running} max={max} />,
+  },
+  {
+    title: "Last result",
+    optional: true,
+    cell: ({ last_result }) => last_result && <LastResult result={last_result} />,
+  },
+  {
+    title: "Last success",
+    optional: true,
+    cell: ({ last_result, last_success }) =>
+      last_success ? <Ago at={last_success.ended_at} /> : last_result && "None",
   },
   {
     title: "Limits",
     kind: "wide",
-    cell({ limits, category, inherit_rates, quota, queue_timeout_s }) {
-      const others = limits.filter((limit) => limit.enabled).map(describeLimit);
+    cell({ limits, max, category, inherit_rates, quota, queue_timeout_s }) {
+      const isReplaced = ({ type }: Limit) => quota && (type === "job" || type === "queue");
+      const others = limits.filter((it) => it.enabled && !isReplaced(it)).map(describeLimit);
+      if (max) others.unshift(`At most ${number(max)} running`);
       const first = quota ? (
         <>
           Quota <Link to="quotas" id={quota} />
@@ -81,11 +119,13 @@ function NewEventDialog() {
 
 export function EventsView() {
   const admin = useIsAdmin();
+  const status = useMayHavePauses() ? "true" : undefined;
   const actions: Column<EventDefinition> = {
     title: "Actions",
     kind: "buttons",
     cell: (event) => (
       <>
+        {admin && event.pause && <Resume id={eventPool(event.id)} />}
         <LaunchButton event={event} />
         <a class="button" href={href("events", event.id)}>
           {admin ? "Edit" : "View"}
@@ -105,10 +145,11 @@ export function EventsView() {
       <div class="card">
         <PagedTable
           path="events"
+          query={{ status }}
           columns={[...COLUMNS, actions]}
           rowKey={byId}
           empty={
-            <Empty title="No events yet" command="fermata event apply -f events.json">
+            <Empty title="No events yet" command="fermata event set nightly --max 1">
               {admin ? "Select New event, or run:" : "Ask an administrator to run:"}
             </Empty>
           }

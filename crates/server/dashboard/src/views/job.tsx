@@ -1,20 +1,22 @@
 import { get, request, resource } from "../api/http";
 import { fieldText } from "../api/json";
 import type { Forecast, Job } from "../api/types";
-import { Confirm } from "../components/dialog";
+import { Confirm, DialogButton } from "../components/dialog";
 import { ForecastView } from "../components/forecast";
 import { Card, Empty, Facts, LoadState, PageHeader } from "../components/layout";
 import { Table } from "../components/table";
 import { Badge, Costs, failureTone, JobState, Link, TenantLink, Time } from "../components/values";
+import { PromoteDialog } from "../dialogs/promote";
 import { describeLimit, describeQueueTimeout, words } from "../format";
 import { usePoll } from "../state/poll";
 import { href } from "../state/route";
 import { useOwnsJob } from "../state/session";
 
+const isWaiting = ({ state }: Job) => state === "queued" || state === "delayed";
+
 async function load(path: string) {
   const { data: job, text } = await request<Job>("GET", path);
-  const waits = job.state === "queued" || job.state === "delayed";
-  const why = waits ? await get<Forecast>(`${path}/why`) : undefined;
+  const why = isWaiting(job) ? await get<Forecast>(`${path}/why`) : undefined;
   return { job, why, params: fieldText(text, "params") };
 }
 
@@ -145,6 +147,11 @@ export function JobView({ id }: { id: string }) {
   return (
     <>
       <PageHeader title={id} parent="jobs" subtitle={job && <JobState job={job} />}>
+        {owned && isWaiting(job) && (
+          <DialogButton label="Promote">
+            <PromoteDialog job={job} />
+          </DialogButton>
+        )}
         {canCancel && (
           <Confirm
             label="Cancel job"
@@ -164,6 +171,12 @@ export function JobView({ id }: { id: string }) {
       </PageHeader>
       {job?.error && <p class={`notice error-line ${failureTone(job)}`}>{job.error}</p>}
       {job?.dismissed && <p class="notice info">This failure was dismissed.</p>}
+      {job?.replaced_by && (
+        <p class="notice info">
+          This job was replaced by <Link to="jobs" id={job.replaced_by} />.
+          {!job.ended_at && " It continues, but will not be retried."}
+        </p>
+      )}
       {job && <Reruns job={job} />}
       {state.error?.status === 404 ? (
         <Empty title="Job not found">

@@ -39,6 +39,11 @@ const COLUMNS: Column<Job>[] = [
             <a href={href("jobs", job.retry_of)}>Original job</a>
           </small>
         )}
+        {job.replaced_by && (
+          <small>
+            <a href={href("jobs", job.replaced_by)}>Replacement</a>
+          </small>
+        )}
         {job.retried_as && (
           <small>
             <a href={href("jobs", job.retried_as)}>Rerun</a>

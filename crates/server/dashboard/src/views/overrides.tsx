@@ -1,14 +1,16 @@
-import type { Backoff, LimitOverride, Schemas } from "../api/types";
+import type { Backoff, LimitOverride, Pause, Schemas } from "../api/types";
 import { DialogButton } from "../components/dialog";
 import { Card, Empty, LoadState, PageHeader } from "../components/layout";
 import { describeLimitOverride } from "../components/limit-override";
 import { byId, type Column, PagedTable, Pager, Table, usePages } from "../components/table";
-import { Countdown, Link, TenantLink, WindowLink } from "../components/values";
+import { Ago, Countdown, Link, TenantLink, WindowLink } from "../components/values";
 import { ClearBackoff } from "../dialogs/backoff";
 import { NewOverrideDialog } from "../dialogs/new-override";
 import { ClearOverride, OverrideDialog } from "../dialogs/override";
-import { Resume } from "../dialogs/pause";
+import { quotaTarget, Resume } from "../dialogs/pause";
+import { ClearQuotaBackoff } from "../dialogs/quota-backoff";
 import { ClearLimit, limitKey } from "../dialogs/quota-override";
+import { useMayHavePauses } from "../dialogs/upgrade";
 import { describeOverride, describeScope, plural, words } from "../format";
 import { parseQuotaBucket } from "../ids";
 import { type DetailedOverride, useOverrideDetails } from "../state/override-details";
@@ -102,14 +104,61 @@ const OVERRIDE_ACTIONS: Column<Row> = {
   },
 };
 
+const PAUSE_COLUMNS: Column<Pause>[] = [
+  {
+    title: "Event, pool or quota",
+    cell: ({ id, event, quota, tenant }) =>
+      event ? (
+        <>
+          Event <Link to="events" id={event} />
+        </>
+      ) : (
+        <Target id={id} quota={quota} tenant={tenant} />
+      ),
+  },
+  { title: "Began", cell: ({ since }) => <Ago at={since} /> },
+  { title: "Ends in", cell: ({ until }) => (until ? <Countdown at={until} /> : "When resumed") },
+  { title: "Set by", cell: ({ author }) => author ?? "–" },
+  { title: "Note", kind: "wide", optional: true, cell: ({ note }) => note },
+];
+
+const PAUSE_ACTIONS: Column<Pause> = {
+  title: "Actions",
+  kind: "buttons",
+  cell: ({ id, quota, tenant }) => (
+    <Resume
+      {...(quota && tenant ? quotaTarget(quota, tenant) : { id, quota: quota ?? undefined })}
+    />
+  ),
+};
+
+function Pauses() {
+  const admin = useIsAdmin();
+  return (
+    <Card title="Pauses">
+      <PagedTable<Pause>
+        path="pauses"
+        rowKey={byId}
+        columns={[...PAUSE_COLUMNS, admin && PAUSE_ACTIONS]}
+        empty={
+          <Empty title="No pauses">
+            A pause holds the jobs of a quota, tenant, event or pool until it is resumed.
+          </Empty>
+        }
+      />
+    </Card>
+  );
+}
+
 export function OverridesView() {
+  const mayHavePauses = useMayHavePauses();
   const admin = useIsAdmin();
   const readsAll = useReadsAll();
   const { page, pager } = usePages<Schemas["OverrideView"]>("overrides");
   const overrides = useOverrideDetails(page.data?.items);
   return (
     <>
-      <PageHeader title="Overrides and backoffs" subtitle="Temporary changes to limits">
+      <PageHeader title="Overrides, pauses and backoffs" subtitle="Temporary changes to limits">
         {admin && (
           <DialogButton label="New override" primary>
             <NewOverrideDialog />
@@ -141,6 +190,7 @@ export function OverridesView() {
         )}
         <Pager {...pager} />
       </Card>
+      {mayHavePauses && <Pauses />}
       <Card title="Backoffs">
         <PagedTable<Backoff>
           path="backoffs"
@@ -157,7 +207,7 @@ export function OverridesView() {
               kind: "buttons",
               cell: ({ id, quota, tenant }) =>
                 quota ? (
-                  <Resume name={quota} tenant={tenant ?? undefined} />
+                  <ClearQuotaBackoff name={quota} tenant={tenant ?? undefined} />
                 ) : (
                   <ClearBackoff id={id} />
                 ),

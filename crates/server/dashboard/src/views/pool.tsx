@@ -22,6 +22,7 @@ import {
 import { Warnings } from "../components/warnings";
 import { BackoffButtons } from "../dialogs/backoff";
 import { OverrideDialog } from "../dialogs/override";
+import { PauseButtons } from "../dialogs/pause";
 import { ResetDialog } from "../dialogs/reset";
 import { figure, nameWindow, noRate, number, per, words } from "../format";
 import { isBucket, parseQuotaBucket } from "../ids";
@@ -116,7 +117,7 @@ function Overview({
         <Summary pool={row} blocker={blocker} />
       ) : (
         <p class="notice info">
-          This pool has no window, jobs, override or backoff now.{" "}
+          This pool has no window, jobs, override, pause or backoff now.{" "}
           <a href="#/events">Launch an event</a> that uses it.
         </p>
       )}
@@ -196,6 +197,8 @@ export function PoolView({ id }: { id: string }) {
             <OverrideDialog id={id} current={pool.row?.override} />
           </DialogButton>
         )}
+        {/* A quota is paused on its own page. */}
+        {pool && !quota && <PauseButtons id={id} paused={Boolean(pool.row?.pause)} />}
         {pool && (
           <BackoffButtons id={id} name={nameWindow(id, quota)} until={pool.row?.backoff_until} />
         )}

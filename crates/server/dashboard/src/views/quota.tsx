@@ -173,7 +173,7 @@ export function QuotaView({ id }: { id: string }) {
       <div class="page-header">
         <div class="quota-status">
           <Status condition={quota?.usage.condition} scope={{ quota: id }} />
-          {live?.row?.backoff_key && <small>Paused by key {live.row.backoff_key}</small>}
+          {live?.row?.backoff_key && <small>Backoff set by key {live.row.backoff_key}</small>}
         </div>
         <nav class="tabs" aria-label="Quota">
           {[undefined, "limits"].map((tab) => (
