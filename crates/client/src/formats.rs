@@ -9,3 +9,5 @@ pub(crate) const LEDGER: u32 = 5;
 pub(crate) const LIMIT_OVERRIDES: u32 = 5;
 /// Takes with `tenants` and `costs`.
 pub(crate) const BATCHES: u32 = 5;
+/// Pauses, promotions, event filters and results, and completions without a retry.
+pub(crate) const EVENT_CONTROLS: u32 = 6;

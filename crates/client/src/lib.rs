@@ -103,6 +103,8 @@ pub mod worker;
 pub use batches::split_batches;
 #[expect(deprecated, reason = "the released paths")]
 pub use compat::{PermitError, PermitOutcome, batches, batches_extended};
+#[doc(hidden)]
+pub use description::CUT_MARK;
 pub use endpoints::attempts::CompleteBuilder;
 pub use endpoints::batch::BatchBuilder;
 pub use endpoints::credits::CreditBuilder;

@@ -1,11 +1,13 @@
 //! Events, categories and settings.
 
-use fermata_api::events::{Category, EventDefinition};
+use fermata_api::events::{Category, EventDefinition, EventResults, EventsQuery};
+use fermata_api::problem::ErrorCode;
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
 use fermata_api::settings::{MemoryBudget, MemoryView, Retention, Settings};
 
 use crate::error::ClientError;
+use crate::formats::EVENT_CONTROLS;
 use crate::transport::Client;
 
 /// Definitions.
@@ -43,6 +45,46 @@ impl Client {
         query: &PageQuery,
     ) -> Result<Page<EventDefinition>, ClientError> {
         self.page(routes::EVENTS, query).await
+    }
+
+    /// Like [`Client::get_event`], with its running jobs, pause and last results. An older leader
+    /// reports none of these.
+    ///
+    /// # Errors
+    /// Codes include `event_missing`.
+    pub async fn get_event_with_status(&self, id: &str) -> Result<EventDefinition, ClientError> {
+        let target = format!("{}?status=true", routes::path(routes::EVENT, id));
+        match self.get(target).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownField) => self.get_event(id).await,
+            response => response,
+        }
+    }
+
+    /// Like [`Client::list_events`], with the fields of [`Client::get_event_with_status`].
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn list_events_with_status(
+        &self,
+        query: &PageQuery,
+    ) -> Result<Page<EventDefinition>, ClientError> {
+        let mut with_status = EventsQuery::from(query.clone());
+        with_status.status = Some(true);
+        match self.page(routes::EVENTS, &with_status).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownField) => {
+                self.list_events(query).await
+            }
+            response => response,
+        }
+    }
+
+    /// Returns the last 20 results of an event's jobs, and its last success (S185).
+    ///
+    /// # Errors
+    /// Codes include `event_missing`, and `membership_conflict` before format 6.
+    pub async fn event_results(&self, id: &str) -> Result<EventResults, ClientError> {
+        let response = self.get(routes::path(routes::EVENT_RESULTS, id)).await;
+        self.explain_old_nodes(EVENT_CONTROLS, response).await
     }
 
     /// Deletes the event.

@@ -1,7 +1,8 @@
-//! Reading, listing, cancelling and rerunning jobs.
+//! Reading, listing, promoting, cancelling and rerunning jobs.
 
 use fermata_api::jobs::{
-    AbortReason, CancelOptions, Job, JobResult, JobSearch, JobState, JobsQuery,
+    AbortReason, CancelOptions, Job, JobResult, JobSearch, JobState, JobsQuery, Priority,
+    PromoteOptions,
 };
 use fermata_api::query::{Consistency, Page};
 use fermata_api::routes;
@@ -10,6 +11,7 @@ use fermata_api::why::Explanation;
 use http::Method;
 
 use crate::error::ClientError;
+use crate::formats::EVENT_CONTROLS;
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
@@ -56,6 +58,24 @@ impl Client {
     pub async fn retry_job(&self, id: &str) -> Result<Job, ClientError> {
         let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_RETRY, id));
         self.send(&call).await?.value()
+    }
+
+    /// Moves a waiting job to the front of its queue, and ends its delay (S187). Without `priority`,
+    /// it gets that of the first job if that is higher. A running job is returned unchanged.
+    ///
+    /// # Errors
+    /// Codes include `unknown_job`, `final` if the job has ended, `invalid_request` for a priority
+    /// below the job's own, and `membership_conflict` before format 6.
+    pub async fn promote_job(
+        &self,
+        id: &str,
+        priority: Option<Priority>,
+    ) -> Result<Job, ClientError> {
+        let mut options = PromoteOptions::default();
+        options.priority = priority;
+        let target = routes::path(routes::JOB_PROMOTE, id);
+        let response = self.post(target, &options).await;
+        self.explain_old_nodes(EVENT_CONTROLS, response).await
     }
 
     /// Cancels a job. Also succeeds if the job was already cancelled, since an earlier response may

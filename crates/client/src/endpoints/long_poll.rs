@@ -17,6 +17,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::query_string;
+use super::submit::log_warnings;
 use crate::batches::with_id;
 use crate::error::{Cause, ClientError};
 use crate::transport::Client;
@@ -111,6 +112,7 @@ impl Client {
                 Some(_turn) => self.slice(call, wait, ends).await?,
                 None => self.launch_without_waiting(call, ends).await?,
             };
+            log_warnings(&job);
             let rest = async {
                 let mut job = job.clone();
                 if is_watched && is_waiting(&job, wait, ends) {
@@ -126,7 +128,10 @@ impl Client {
                     cause,
                 }),
                 Err(error) if error.code() == Some(ErrorCode::UnknownJob) => Ok(job),
-                waited => waited,
+                waited => waited.map(|mut now| {
+                    now.warnings = job.warnings;
+                    now
+                }),
             }
         };
         match waited.await {

@@ -10,6 +10,7 @@ pub(crate) mod jobs;
 mod keys;
 pub(crate) mod long_poll;
 mod named_quotas;
+mod pauses;
 mod pools;
 mod quota_controls;
 pub(crate) mod quota_use;

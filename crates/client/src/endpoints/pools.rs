@@ -1,7 +1,7 @@
 //! Pools, windows, overrides and statistics.
 
 use fermata_api::flow::{PoolSort, PoolsQuery};
-use fermata_api::pools::{Override, OverrideView, Pool, Window};
+use fermata_api::pools::{Override, OverrideChange, OverrideView, Pool, Window};
 use fermata_api::query::{Page, PageQuery, ResetQuery};
 use fermata_api::routes;
 use fermata_api::stats::{Statistics, StatsView};
@@ -110,6 +110,18 @@ impl Client {
         id: &str,
         body: &Override,
     ) -> Result<OverrideView, ClientError> {
+        self.put(routes::path(routes::OVERRIDE, id), body).await
+    }
+
+    /// Like [`Client::put_override`], with warnings such as about the override that it replaced.
+    ///
+    /// # Errors
+    /// Codes include `invalid_request`.
+    pub async fn save_override(
+        &self,
+        id: &str,
+        body: &Override,
+    ) -> Result<OverrideChange, ClientError> {
         self.put(routes::path(routes::OVERRIDE, id), body).await
     }
 

@@ -1,4 +1,4 @@
-//! The actual cost or throttle that accompanies a completion (S65, S67).
+//! The actual cost, throttle or refusal to retry that accompanies a completion (S65, S67, S188).
 //!
 //! Invariant: a report never keeps its completion from being recorded. Invalid parts are removed
 //! before it is sent, and a report that the cluster rejects is reduced until nothing is left.
@@ -17,7 +17,7 @@ use tracing::warn;
 
 use crate::transport::request::seconds_rounded_up;
 
-/// What an attempt actually cost, and whether a vendor throttled it.
+/// What an attempt actually cost, whether a vendor throttled it, and whether to retry it.
 ///
 /// Pass it to [`FinishBuilder::report`](crate::FinishBuilder::report) or
 /// [`Run::report`](crate::worker::Run::report). Numbers are clamped to the API's ranges. Whatever
@@ -33,7 +33,7 @@ use crate::transport::request::seconds_rounded_up;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     deny_unknown_fields,
-    expecting = "an object with `cost` or `throttled`"
+    expecting = "an object with `cost`, `throttled` or `retry`"
 )]
 #[non_exhaustive]
 pub struct Report {
@@ -43,6 +43,9 @@ pub struct Report {
     /// Makes the job's windows back off, and requeues the job without using a retry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttled: Option<Throttled>,
+    /// False ends the job with this attempt: it is neither retried nor requeued. Needs format 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<bool>,
 }
 
 impl Report {
@@ -66,10 +69,18 @@ impl Report {
         self.with_throttle(Throttled::new(seconds_rounded_up(pause)))
     }
 
+    /// Reports that another attempt would be useless.
+    #[must_use]
+    pub fn without_retry(mut self) -> Self {
+        self.retry = Some(false);
+        self
+    }
+
     /// Adds a later report, whose values replace those for the same window or throttle.
     pub fn merge(&mut self, later: Self) {
         self.cost.extend(later.cost);
         self.throttled = later.throttled.or(self.throttled.take());
+        self.retry = later.retry.or(self.retry);
     }
 
     /// Removes or clamps what would make the cluster reject the whole request.
@@ -96,12 +107,17 @@ impl Report {
             throttled.retry_after_s = throttled.retry_after_s.clamp(1, LONG_BACKOFF_S_MAX);
             throttled.window.take_if(|window| !is_valid(window));
         }
+        // True is the default, and older nodes reject the field.
+        self.retry.take_if(|retries| *retries);
         self
     }
 }
 
 pub(crate) fn has_report(completion: &CompletedAttempt) -> bool {
-    !completion.cost.is_empty() || completion.throttled.is_some() || completion.requeue
+    !completion.cost.is_empty()
+        || completion.throttled.is_some()
+        || completion.requeue
+        || completion.retry.is_some()
 }
 
 /// Whether a completion may have been rejected for its report: by a node that predates reports, a

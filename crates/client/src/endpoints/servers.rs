@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
-use fermata_api::servers::{LeaveRequest, PollResponse, ServerBody, ServerView, WorkerPoll};
+use fermata_api::servers::{
+    LeaveRequest, PollResponse, Server, ServerBody, ServerDefinition, ServerView, WorkerPoll,
+};
 use fermata_api::trace::PollTraces;
 use http::Method;
 
@@ -39,6 +41,34 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn servers(&self, query: &PageQuery) -> Result<Page<ServerView>, ClientError> {
+        self.page(routes::SERVERS, query).await
+    }
+
+    /// Like [`Client::put_server`], with the event filter (S184).
+    ///
+    /// # Errors
+    /// Codes include `invalid_request` and `revision_conflict`.
+    pub async fn save_server(
+        &self,
+        id: &str,
+        server: &ServerDefinition,
+    ) -> Result<Server, ClientError> {
+        self.put(routes::path(routes::SERVER, id), server).await
+    }
+
+    /// Like [`Client::server`], with the event filter.
+    ///
+    /// # Errors
+    /// Codes include `unknown_server`.
+    pub async fn get_server(&self, id: &str) -> Result<Server, ClientError> {
+        self.get(routes::path(routes::SERVER, id)).await
+    }
+
+    /// Like [`Client::servers`], with the event filters.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn list_servers(&self, query: &PageQuery) -> Result<Page<Server>, ClientError> {
         self.page(routes::SERVERS, query).await
     }
 

@@ -9,6 +9,7 @@ use fermata_api::params::Params;
 use fermata_api::routes;
 use fermata_api::why::Explanation;
 use http::Method;
+use tracing::warn;
 
 use super::long_poll::{Subject, WaitBuilder};
 use crate::batches::with_id;
@@ -160,9 +161,17 @@ impl SubmitBuilder {
     }
 
     /// While a job of the event with this key is waiting, the launch returns that job, marked as
-    /// `deduplicated`, instead of creating one (S101).
+    /// `deduplicated`, instead of creating one (S101). If that job has another tenant or other
+    /// parameters, its `warnings` say so, and they are logged.
     pub fn dedup_key(mut self, key: impl Into<String>) -> Self {
         self.launch.dedup_key = Some(key.into());
+        self
+    }
+
+    /// Cancels the waiting jobs with the same [key](Self::dedup_key), event, owner and tenant instead
+    /// of joining one. Running ones continue, but are not retried (S186). Needs format 6.
+    pub fn replace(mut self, replace: bool) -> Self {
+        self.launch.replace = replace;
         self
     }
 
@@ -192,7 +201,8 @@ impl SubmitBuilder {
         let launch = with_id(self.launch);
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
         let sent = self.client.send(&call.combinable()).await;
-        sent.map_err(|error| error.of_launch(launch.id))?.value()
+        let response = sent.map_err(|error| error.of_launch(launch.id))?;
+        response.value().inspect(log_warnings)
     }
 
     /// Predicts the outcome of the launch without consuming capacity or an id.
@@ -202,5 +212,12 @@ impl SubmitBuilder {
     /// successful result.
     pub async fn dry_run(self) -> Result<Explanation, ClientError> {
         self.client.predict(&with_id(self.launch)).await
+    }
+}
+
+/// A launch that joined a different job looks like a success, although its own work never runs.
+pub(super) fn log_warnings(job: &Job) {
+    for warning in &job.warnings {
+        warn!(job = job.id, "{warning}");
     }
 }

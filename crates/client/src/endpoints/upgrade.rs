@@ -64,7 +64,7 @@ impl Client {
 
     /// A node that predates a feature only reports an unknown route or field. Replaces that error
     /// with one that names the nodes to upgrade.
-    pub(super) async fn explain_old_nodes<T>(
+    pub(crate) async fn explain_old_nodes<T>(
         &self,
         format: u32,
         response: Result<T, ClientError>,

@@ -27,6 +27,7 @@ pub(super) fn completion(
     let report = report.sanitized(&job.id);
     completed.cost = report.cost;
     completed.throttled = report.throttled;
+    completed.retry = report.retry;
     completed
 }
 
@@ -102,10 +103,15 @@ pub(super) async fn send(
             code,
             cost,
             throttled,
+            retry,
             ..
         } = &mut completed;
+        // A cluster that knows `retry` has rejected something else.
         let is_reduced = may_reject_report(problem.code)
-            && (drop_unused_windows(job, cost, throttled) || reduce(cost, throttled, code));
+            && (retry.take_if(|_| !client.knows_no_retry()).is_some()
+                || drop_unused_windows(job, cost, throttled)
+                || reduce(cost, throttled, code)
+                || retry.take().is_some());
         if !is_reduced {
             return Err(problem.into());
         }

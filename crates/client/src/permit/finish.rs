@@ -59,8 +59,8 @@ impl Permit {
 }
 
 impl FinishBuilder {
-    /// Describes the result. Only the last [`fermata_api::bounds::DESCRIPTION_BYTES_MAX`] bytes are
-    /// kept.
+    /// Describes the result. Beyond [`fermata_api::bounds::DESCRIPTION_BYTES_MAX`] bytes, a mark
+    /// replaces the beginning.
     pub fn description(mut self, description: impl Into<String>) -> Self {
         self.description = Some(description.into());
         self
@@ -82,7 +82,12 @@ impl FinishBuilder {
         self.report(Report::default().with_throttle_for(pause))
     }
 
-    /// [Merges](Report::merge) a report's costs and throttle into the result.
+    /// Ends the job with this attempt, even if it has retries left or was throttled (S188).
+    pub fn without_retry(self) -> Self {
+        self.report(Report::default().without_retry())
+    }
+
+    /// [Merges](Report::merge) a report into the result.
     pub fn report(mut self, report: Report) -> Self {
         self.report.merge(report);
         self

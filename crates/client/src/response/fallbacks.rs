@@ -44,6 +44,10 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
             object.list::<Limit>("limits")?;
             object.list::<NodeDefinition>("nodes")?;
         }
+        "EventResult" => {
+            object.replace("state", &JobState::Aborted)?;
+            object.optional::<AbortReason>("reason")?;
+        }
         "Node" | "Category" => object.list::<Limit>("limits")?,
         "StartAction" => object.optional::<OnFailure>("on_failure")?,
         "Settings" => object.optional::<UniversalLimits>("universal_limits")?,

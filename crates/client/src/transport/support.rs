@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::Client;
 use crate::error::Cause;
+use crate::formats::EVENT_CONTROLS;
 
 /// How long an upgrade of the cluster can go unnoticed.
 const REMEMBER_FOR: Duration = Duration::from_secs(60);
@@ -85,6 +86,11 @@ impl Client {
     pub(super) fn record_format(&self, header: Option<&str>) {
         let format = header.and_then(|it| it.parse().ok()).unwrap_or(0);
         self.shared.format.store(format, Ordering::Relaxed);
+    }
+
+    /// Whether the cluster certainly accepts `retry` in a completion (S188).
+    pub(crate) fn knows_no_retry(&self) -> bool {
+        self.last_seen_format() >= Some(EVENT_CONTROLS)
     }
 
     pub(crate) fn may_support_confirm(&self) -> bool {

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fermata_api::problem::{Problem, ProblemDetails};
-use fermata_api::servers::ServerBody;
+use fermata_api::servers::{ServerBody, ServerDefinition};
 use thiserror::Error;
 use tokio::sync::watch;
 use tracing::info;
@@ -111,7 +111,7 @@ pub struct Worker {
 #[derive(Debug, Default)]
 pub(super) struct Recovery {
     pub(super) requeues_interrupted: bool,
-    pub(super) registration: Option<ServerBody>,
+    pub(super) registration: Option<ServerDefinition>,
 }
 
 /// Shuts a worker down and observes its lease. A shutdown can only become more urgent. Dropping the
@@ -146,7 +146,12 @@ impl Worker {
 
     /// Registers the server again with this definition if it expired during an outage (S77).
     /// Otherwise the worker fails with `unknown_server`.
-    pub fn reregister_with(mut self, server: ServerBody) -> Self {
+    pub fn reregister_with(self, server: ServerBody) -> Self {
+        self.reregister_as(server.into())
+    }
+
+    /// Like [`Worker::reregister_with`], for the definition given to [`Client::register_worker`].
+    pub fn reregister_as(mut self, server: ServerDefinition) -> Self {
         self.recovery.registration = Some(server);
         self
     }

@@ -116,6 +116,7 @@ impl Ledger {
                 completion.cost = report.cost;
                 completion.throttled = report.throttled;
                 completion.requeue = requeue;
+                completion.retry = report.retry;
                 *state = AttemptState::Ended(completion);
             }
             Some(AttemptState::Running { .. }) => {
@@ -133,6 +134,14 @@ impl Ledger {
                 std::mem::take(&mut it.requeue)
                     || reduce(&mut it.cost, &mut it.throttled, &mut it.code)
             }
+            _ => false,
+        }
+    }
+
+    /// Removes `retry` from a rejected completion. Returns false if it had none.
+    pub(super) fn allow_retry(&mut self, attempt: &AttemptRef) -> bool {
+        match self.attempts.get_mut(attempt) {
+            Some(AttemptState::Ended(it)) => it.retry.take().is_some(),
             _ => false,
         }
     }

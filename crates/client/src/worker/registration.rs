@@ -1,13 +1,16 @@
 //! Registers a worker's server.
 
+use std::collections::BTreeSet;
+
 use fermata_api::headers::EPHEMERAL;
 use fermata_api::problem::ErrorCode;
 use fermata_api::routes;
-use fermata_api::servers::{ServerBody, ServerView};
+use fermata_api::servers::{Server, ServerBody, ServerDefinition, ServerView};
 use http::Method;
 use tracing::warn;
 
 use crate::error::ClientError;
+use crate::formats::EVENT_CONTROLS;
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
@@ -27,13 +30,27 @@ impl Client {
         server: &str,
         body: &ServerBody,
     ) -> Result<ServerView, ClientError> {
+        let registered = self.register_worker(server, &body.clone().into()).await;
+        registered.map(Into::into)
+    }
+
+    /// Like [`Client::register_server`], with a filter of the events whose jobs the worker takes
+    /// (S184). A filter that an admin stored may stay, so the result has the one in effect.
+    ///
+    /// # Errors
+    /// As [`Client::register_server`]. A filter needs format 6.
+    pub async fn register_worker(
+        &self,
+        server: &str,
+        body: &ServerDefinition,
+    ) -> Result<Server, ClientError> {
         let mut body = body.clone();
         loop {
             // Warn immediately, since users watch a worker's first log lines.
             let call = ApiRequest::new(Method::GET, routes::path(routes::SERVER, server))
                 .warn_on_failure();
             let known = self.send(&call).await;
-            let known = known.and_then(|answer| answer.value::<ServerView>());
+            let known = known.and_then(|answer| answer.value::<Server>());
             let registered = match known {
                 Ok(view) => {
                     (body.enabled, body.revision) = (view.enabled, Some(view.revision));
@@ -52,11 +69,7 @@ impl Client {
                 Err(error @ (ClientError::Unavailable { .. } | ClientError::Unknown { .. })) => {
                     warn!(%error, "server not registered yet; retrying");
                 }
-                Ok(view) if view.groups != body.groups => {
-                    warn!(server, groups = ?view.groups, "keeping the groups that an admin set");
-                    return Ok(view);
-                }
-                registered => return registered,
+                registered => return registered.inspect(|view| warn_of_kept(&body, view)),
             }
         }
     }
@@ -64,11 +77,26 @@ impl Client {
     async fn put_own_server(
         &self,
         server: &str,
-        body: &ServerBody,
-    ) -> Result<ServerView, ClientError> {
+        body: &ServerDefinition,
+    ) -> Result<Server, ClientError> {
         let call = ApiRequest::new(Method::PUT, routes::path(routes::SERVER, server));
-        self.send(&call.prefer(EPHEMERAL).json(body)?)
+        let response = self
+            .send(&call.prefer(EPHEMERAL).json(body)?)
             .await?
-            .value()
+            .value();
+        if body.events.is_none() {
+            return response;
+        }
+        self.explain_old_nodes(EVENT_CONTROLS, response).await
+    }
+}
+
+fn warn_of_kept(sent: &ServerDefinition, stored: &Server) {
+    let server = &stored.id;
+    if stored.groups != sent.groups {
+        warn!(server, groups = ?stored.groups, "keeping the groups that an admin set");
+    }
+    if BTreeSet::from_iter(&stored.events) != BTreeSet::from_iter(sent.events.iter().flatten()) {
+        warn!(server, events = ?stored.events, "keeping the server's stored event filter");
     }
 }

@@ -206,8 +206,8 @@ impl RunControl {
 pub struct Ending {
     /// The exit code; 0 is success.
     pub code: i32,
-    /// A description of the result. Only its last [`fermata_api::bounds::DESCRIPTION_BYTES_MAX`]
-    /// bytes are kept.
+    /// A description of the result. Beyond [`fermata_api::bounds::DESCRIPTION_BYTES_MAX`] bytes, a
+    /// mark replaces its beginning.
     pub description: Option<String>,
 }
 

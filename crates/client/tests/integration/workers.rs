@@ -999,6 +999,7 @@ async fn a_description_keeps_its_tail() {
         .as_str()
         .expect("text");
     assert!(received.len() <= 4_096 && received.len() > 4_000 && received.ends_with("éthe end"));
+    assert!(received.starts_with("[earlier output was cut]\né"));
 }
 
 #[tokio::test]

@@ -48,7 +48,7 @@ pub(super) struct EventLoop<F> {
     answer_timeout: Duration,
     long_poll: Slot,
     report: Slot,
-    /// The attempts whose completions in the last report poll had a cost, a throttle or `requeue`.
+    /// The attempts whose completions in the last report poll had more than a result.
     sent_reports: Vec<AttemptRef>,
     /// The number of the last poll.
     polls: u64,

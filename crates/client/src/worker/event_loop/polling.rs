@@ -104,7 +104,7 @@ where
                 sleep(jitter(pause)).await;
             }
             let registered = match &registration {
-                Some(body) => Box::pin(client.register_server(&server, body))
+                Some(body) => Box::pin(client.register_worker(&server, body))
                     .await
                     .map(drop),
                 None => Ok(()),
@@ -239,7 +239,10 @@ where
 
     /// Prepares a completion to be sent again with less of its report. Returns false if it had none.
     fn reduce_report(&mut self, attempt: &AttemptRef, error: &dyn Display) -> bool {
-        let is_reduced = self.ledger.reduce_report(attempt);
+        // A cluster that knows `retry` has rejected something else.
+        let is_reduced = (!self.client.knows_no_retry() && self.ledger.allow_retry(attempt))
+            || self.ledger.reduce_report(attempt)
+            || self.ledger.allow_retry(attempt);
         if is_reduced {
             let what = "the cluster rejected a report; resending the completion";
             warn!(job = attempt.job, attempt = attempt.attempt, %error, "{what}");
