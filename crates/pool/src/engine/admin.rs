@@ -1,21 +1,52 @@
 //! Admin commands that change the header, or a definition that waiting jobs depend on.
 
 use crate::engine::Pool;
-use crate::model::definitions::Settings;
+use crate::model::attribute::Attribute;
+use crate::model::definitions::{Event, Settings};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::preconditions::check_revision;
 use crate::model::stats::Stats;
 
 impl Pool {
+    pub(super) fn put_event(
+        &mut self,
+        event: &Event,
+        if_revision: Option<u64>,
+        attributes: &[Attribute],
+    ) -> Result<Outcome, Refusal> {
+        let old_max = self.definitions.event_max(&event.id);
+        let outcome = self
+            .definitions
+            .put_event(event, if_revision, attributes, &self.header)?;
+        self.event_max_changed(&event.id, old_max);
+        Ok(outcome)
+    }
+
+    /// Applies an event's `max` to the jobs that are already waiting (S182).
+    fn event_max_changed(&mut self, event: &str, old: Option<u32>) {
+        let new = self.definitions.event_max(event);
+        if old.is_some() != new.is_some() {
+            self.scheduler().reindex_event(&event.into());
+        } else if old != new {
+            self.scheduler().offer_event_slot(event.into());
+        }
+    }
+
     pub(super) fn delete_event(
         &mut self,
         event: &str,
         if_revision: Option<u64>,
     ) -> Result<Outcome, Refusal> {
+        let had_gate = self.definitions.event_max(event).is_some()
+            || self.windows.paused_event(event).is_some();
         let outcome = self
             .definitions
             .delete_event(event, if_revision, &mut self.header)?;
         self.scheduler().detach_event_heads(event);
+        if had_gate {
+            self.scheduler().reindex_event(&event.into());
+        }
+        self.usage.remove_event_results(event);
         Ok(outcome)
     }
 

@@ -223,7 +223,7 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         match command {
-            Command::Launch(launch) => self.launch_scoped(launch, attributes, context),
+            Command::Launch(launch) => self.launch_scoped(launch, attributes, actor, context),
             Command::Started { job, attempt, from } => {
                 self.started(job, *attempt, from.as_ref(), context)
             }
@@ -261,6 +261,15 @@ impl Pool {
             Command::PermitBatch(batch) => {
                 self.permit_batch(batch, context).map(PendingOutcome::Items)
             }
+            Command::Promote { job, priority } => {
+                self.promote(job, *priority, attributes, actor, context)
+            }
+            Command::Pause { scope, for_s, note } => self
+                .start_pause(scope, *for_s, note, actor, context.index)
+                .map(PendingOutcome::Plain),
+            Command::Resume { scope } => self
+                .resume(scope, actor, context.index)
+                .map(PendingOutcome::Plain),
             Command::Dismiss(job) => self.dismiss(*job),
             Command::AssignPlan(assignment) => self
                 .quota_editor()
@@ -297,7 +306,7 @@ impl Pool {
         let (definitions, header) = (&mut self.definitions, &mut self.header);
         match command {
             Command::PutEvent { event, if_revision } => {
-                definitions.put_event(event, *if_revision, attributes, header)
+                self.put_event(event, *if_revision, attributes)
             }
             Command::DeleteEvent { event, if_revision } => self.delete_event(event, *if_revision),
             Command::PutCategory {
@@ -375,6 +384,9 @@ impl Pool {
             | Command::UseQuota(_)
             | Command::TakeBatch(_)
             | Command::PermitBatch(_)
+            | Command::Promote { .. }
+            | Command::Pause { .. }
+            | Command::Resume { .. }
             | Command::Dismiss(_)
             | Command::AssignPlan(_)
             | Command::AuditBulk(_)

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `apply`, `timers`, `takeover` | One log entry: the advance of time, a new leader, then the commands |
 //! | `jobs`, `fleet`, `takes` | The commands that start and end work |
+//! | `admin`, `controls`, `pauses` | An admin's edits, resets, overrides and pauses |
 //! | `snapshot`, `restore` | The state as rows |
 //! | `borrows` | Lends the parts to the types of the modules below, which do not know `Pool` |
 //! | `resolver`, `access`, `audit` | What a launch means, what a key may do, and what an admin changed |
@@ -23,6 +24,7 @@ mod invariants;
 mod jobs;
 pub(super) mod ledger;
 mod legacy;
+mod pauses;
 pub(super) mod quotas;
 mod rate_checks;
 pub(super) mod resolver;

@@ -107,6 +107,11 @@ impl Pool {
                 rewind.shift(&mut split.max.expires_at);
                 rewind.shift(&mut split.rate.expires_at);
             }
+            Row::Pause(_, pause) => {
+                let pause = pause.to_mut();
+                rewind.shift(pause.until.iter_mut().chain([&mut pause.since]));
+            }
+            Row::EventResults(_, results) => results.to_mut().rewind(rewind),
             Row::ServerExpiry(_, at) => rewind.shift(at),
             Row::Receipt(_, receipt) => rewind.shift([&mut receipt.at]),
             Row::Slowdown(_, slowdown) => slowdown.to_mut().rewind(rewind),
@@ -185,6 +190,8 @@ impl Pool {
             | Row::Follower(..)
             | Row::Refunds(..)
             | Row::LeaderChange(..)
+            | Row::ServerEvents(..)
+            | Row::Promotion(..)
             | Row::BillingDay(..) => {}
         }
     }

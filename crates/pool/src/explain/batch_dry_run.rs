@@ -30,6 +30,7 @@ use crate::model::job::SpecNumber;
 use crate::model::job_spec::JobSpec;
 use crate::model::outcome::{JobStatus, Refusal};
 use crate::model::quota_controls::QuotaReset;
+use crate::model::resource::Resource;
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant, Stamp};
 use crate::parts::gates::Applicant;
@@ -258,13 +259,27 @@ impl DryRunner<'_> {
                 self.touch_needs(&job, touched);
             }
         }
+        for event in &touched.events {
+            touched
+                .buckets
+                .extend(self.pool.windows.paused_event(event));
+            // Without one, the event's heads would wait for the same servers as those of other events.
+            touched
+                .servers
+                .extend(self.pool.fleet.dedicated_to(&Arc::from(&**event)));
+        }
         Ok(())
     }
 
-    /// Adds the heads that hold the spec's buckets or servers (S64).
+    /// Adds the heads that hold the spec's event, buckets or servers (S64).
     fn touch_holders(self, interned: &InternedSpec, touched: &mut WorkingSet) {
         let managed = self.pool.waiters.managed();
-        let holders = interned.shared.iter().filter_map(|it| managed.holder(it));
+        let event = interned.event.clone().map(Resource::Event);
+        let holders = interned
+            .shared
+            .iter()
+            .chain(&event)
+            .filter_map(|it| managed.holder(it));
         touched.jobs.extend(holders.map(|holder| holder.job));
     }
 
@@ -310,7 +325,7 @@ impl DryRunner<'_> {
         touched: &mut WorkingSet,
     ) -> Result<(), RehearsalError> {
         if interned.spec.executor == Executor::Server {
-            let targeted = self.pool.fleet.capacity().targeted(&interned.spec.targets);
+            let targeted = self.pool.fleet.targeted_by(interned);
             for server in targeted.take(ROWS_MAX + 1) {
                 touched.servers.insert(server);
                 let reserver = self.pool.waiters.managed().reserver(server);

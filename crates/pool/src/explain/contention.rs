@@ -6,7 +6,6 @@
 //! The checks are conservative. They ignore how much capacity remains, and they assume contention
 //! when a scan of delayed jobs or servers reaches its limit.
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
@@ -17,7 +16,7 @@ use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::job_spec::Bucket;
 use crate::model::limits::Mode;
-use crate::model::queue_order::{job_of, order_of};
+use crate::model::queue_order::job_of;
 use crate::model::rate::RateOverride;
 use crate::model::scope::Gate;
 use crate::model::server::{Server, is_targeted};
@@ -217,7 +216,7 @@ impl<'a> Contention<'a> {
         let waiting = &self.waiters.demand().servers;
         interned.spec.executor == Executor::Server
             && !waiting.is_empty()
-            && self.any_server_for(&interned.spec.targets, |server| {
+            && self.any_server_for(interned, |server| {
                 let mut names = server.target_names();
                 names.any(|name| waiting.get(name).is_some_and(|pools| pools.has_other(pool)))
             })
@@ -225,13 +224,8 @@ impl<'a> Contention<'a> {
 
     /// Whether a targeted server matches, assuming so beyond [`SHOWN_MAX`] servers. False if a
     /// scanned server has unlimited capacity.
-    fn any_server_for(self, targets: &[Box<str>], predicate: impl Fn(&Server) -> bool) -> bool {
-        let numbers = self
-            .gates
-            .fleet
-            .capacity()
-            .targeted(targets)
-            .take(SHOWN_MAX + 1);
+    fn any_server_for(self, interned: &InternedSpec, predicate: impl Fn(&Server) -> bool) -> bool {
+        let numbers = self.gates.fleet.targeted_by(interned).take(SHOWN_MAX + 1);
         let servers = numbers.filter_map(|number| self.gates.fleet.get(number));
         let servers: Vec<&Server> = servers.collect();
         let is_bounded = !servers.iter().any(|server| server.room() == u32::MAX);
@@ -285,7 +279,7 @@ impl<'a> Contention<'a> {
             // A later job never overtakes one that waits in the same queue (S17).
             return has_options
                 || contender.due.is_some()
-                || order_of(number, other) < contender.order;
+                || self.gates.jobs.queue_order(number, other) < contender.order;
         }
         let wants = self.gates.jobs.interned(other);
         let awaits_slot =
@@ -312,9 +306,7 @@ impl<'a> Contention<'a> {
     fn share_servers(self, one: &InternedSpec, other: &InternedSpec) -> bool {
         one.spec.executor == Executor::Server
             && other.spec.executor == Executor::Server
-            && self.any_server_for(&other.spec.targets, |server| {
-                is_targeted(server, &one.spec.targets)
-            })
+            && self.any_server_for(other, |server| is_targeted(server, &one.spec.targets))
     }
 
     fn bucket_opens(self, forecast: &Forecast, bucket: &str, at: Instant) -> Option<Instant> {
@@ -356,7 +348,11 @@ impl<'a> Contention<'a> {
         pools.remove(&contender.pool);
         let heads = pools.into_iter().filter_map(|pool| {
             let (head, _) = self.waiters_view().first_head(pool)?;
-            Some(order_of(head, self.gates.jobs.get(head)?))
+            Some(
+                self.gates
+                    .jobs
+                    .queue_order(head, self.gates.jobs.get(head)?),
+            )
         });
         let heads: BTreeSet<u64> = heads.collect();
         let heads = heads.into_iter().take(SHOWN_MAX);

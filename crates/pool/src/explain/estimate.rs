@@ -91,9 +91,10 @@ impl<'a> Estimator<'a> {
     ) -> Estimate {
         let traffic = self.waiters.traffic_of(head.pool);
         let Some(from) = self.resumes_at(head, at, calendar) else {
-            // A head without a server starts nothing, but the pool's other lanes may.
-            let others_run =
-                head.queue.owner.is_lane() && self.stalls().server_shortage(head).is_some();
+            // A head without a server or with a paused event starts nothing, but the pool's other lanes may.
+            let others_run = head.queue.owner.is_lane()
+                && (self.stalls().server_shortage(head).is_some()
+                    || self.gates.event_pause(head, at).is_some());
             let traffic = traffic.filter(|_| others_run);
             return Estimate {
                 drain: Drain::Never,
@@ -110,7 +111,8 @@ impl<'a> Estimator<'a> {
             Some(traffic?.recent_starts_per_s(window_us, at))
         });
         let starts_per_s = started.map(|it| it.min(allowed.unwrap_or(it)));
-        let is_paused = self.paused_pools(head).next().is_some();
+        let is_paused =
+            self.paused_pools(head).next().is_some() || self.gates.pause_for(head).is_some();
         let gate = self.stalls().gate_of_head(head);
         let has_relatives = self.contention().relatives_have_waiters(head.pool);
         let needs_pace = work.loads.is_empty()
@@ -123,6 +125,7 @@ impl<'a> Estimator<'a> {
                         | Gate::TenantSlot
                         | Gate::ParentSlot(_)
                         | Gate::ParentTenantSlot(_)
+                        | Gate::Event
                         | Gate::Server
                 ));
         let is_outrun = |pace: f64| work.inflow_per_s >= pace * BUSY_MAX;
@@ -192,7 +195,8 @@ impl<'a> Estimator<'a> {
         if self.stalls().server_shortage(head).is_some() {
             return None;
         }
-        let mut from = at;
+        let event_pause = self.gates.event_pause(head, at);
+        let mut from = event_pause.map_or(Some(at), |pause| pause.until)?;
         for pool in self.paused_pools(head) {
             from = from.max(
                 self.gates

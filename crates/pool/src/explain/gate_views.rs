@@ -194,8 +194,7 @@ impl<'a> Predictor<'a> {
         let targeted = self
             .gates
             .fleet
-            .capacity()
-            .targeted(&interned.spec.targets)
+            .targeted_by(interned)
             .take(SCANNED_SERVERS_MAX);
         // Several targets may match the same server.
         let mut seen = BTreeSet::new();

@@ -11,9 +11,11 @@ use crate::model::command::Executor;
 use crate::model::id::ScopeId;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::Style;
+use crate::model::pause::Pause;
+use crate::model::queue_order::is_promoted;
 use crate::model::rate::RateOverride;
 use crate::model::scope::Gate;
-use crate::model::time::{Calendar, INSTANT_US_MAX, Instant, Stamp};
+use crate::model::time::{Calendar, Instant, Stamp};
 use crate::model::window::Opening;
 use crate::model::window::history::History;
 use crate::model::window::meter::{Charge, Meter};
@@ -84,9 +86,17 @@ impl<'a> Forecaster<'a> {
             need.scope.or(stand_in).map(Gate::Rate)
         });
         let server = (applicant.interned.spec.executor == Executor::Server).then_some(Gate::Server);
-        let gates = applicant
-            .pools()
-            .map(|pool| applicant.tenant_slot_gate(pool))
+        let event = self
+            .gates
+            .gated_event(&applicant.interned)
+            .map(|_| Gate::Event);
+        let gates = event
+            .into_iter()
+            .chain(
+                applicant
+                    .pools()
+                    .map(|pool| applicant.tenant_slot_gate(pool)),
+            )
             .chain(self.gates.tenant_backoff(applicant, at).map(Gate::Rate))
             .chain(of_tenant);
         let gates = gates.chain(shared).chain(server);
@@ -105,19 +115,22 @@ impl<'a> Forecaster<'a> {
         let features = self.gates.features();
         let backoffs = gates.iter().filter_map(|(it, _)| match it.gate {
             Gate::Rate(scope) if features.queued_jobs_outlast_backoffs() => {
-                Some((it.gate, self.gates.windows.backoff_of(scope, at)?))
+                Some((it.gate, self.gates.windows.suspended_until(scope, at)?))
             }
             Gate::Rate(_) => None,
             gate => {
                 let pool = gate.slots_of(applicant.pool).unwrap_or(applicant.pool);
                 let is_paused = it.mode.is_some() && self.gates.is_stopped(applicant, gate);
                 let ends = || self.gates.windows.override_end(pool, OverriddenLimit::Max);
-                is_paused.then(|| (gate, ends().unwrap_or(Instant::from_us(INSTANT_US_MAX))))
+                is_paused.then(|| (gate, ends().unwrap_or(Instant::FOREVER)))
             }
         });
         let is_managed = applicant.quota.is_some()
             || applicant.queue.tenant.is_some()
             || !applicant.options().costs.is_empty()
+            || event.is_some()
+            || self.gates.fleet.has_dedicated(&applicant.interned)
+            || is_promoted(applicant.order)
             || (features.has_lanes() && applicant.interned.is_heavy());
         Forecast {
             backoffs: backoffs.collect(),
@@ -172,6 +185,11 @@ impl<'a> Forecaster<'a> {
     ) -> OpenIntervals {
         match gate {
             Gate::Due => OpenIntervals::always(Some(at)),
+            Gate::Event => {
+                let resumes_at = self.gates.event_pause(job, at).map(Pause::end);
+                let opens = Opening::Open.not_before(resumes_at).time(at);
+                OpenIntervals::always(opens.filter(|_| self.gates.event_has_slots(job, starts + 1)))
+            }
             Gate::Slot => self.slot_opens(job, job.pool, starts, at),
             Gate::ParentSlot(pool) => self.slot_opens(job, pool, starts, at),
             Gate::ParentTenantSlot(pool) => {
@@ -198,9 +216,11 @@ impl<'a> Forecaster<'a> {
 
     /// When a pool's rate gate is open for a job without a rate there.
     fn backoff_opens(self, number: ScopeNumber, at: Instant) -> OpenIntervals {
-        let first = Some(self.gates.windows.backoff_of(number, at).unwrap_or(at));
+        let first = Opening::Open
+            .not_before(self.gates.windows.suspended_until(number, at))
+            .time(at);
         let ends = self.override_ends(number, at);
-        let then = ends.map(|ends| (ends, first.max(Some(ends))));
+        let then = ends.map(|ends| (ends, first.map(|first| first.max(ends))));
         OpenIntervals { first, then }
     }
 
@@ -285,7 +305,7 @@ impl<'a> Forecaster<'a> {
         };
         Some(OpenIntervals::always(
             opening
-                .not_before(self.gates.windows.backoff_of(number, at))
+                .not_before(self.gates.windows.suspended_until(number, at))
                 .time(at),
         ))
     }
@@ -317,7 +337,7 @@ impl<'a> Forecaster<'a> {
                 *after = self
                     .gates
                     .windows
-                    .backoff_of(number, *ends)
+                    .suspended_until(number, *ends)
                     .unwrap_or(*ends);
             }
         }
@@ -373,7 +393,7 @@ impl<'a> Forecaster<'a> {
             (
                 ends,
                 opening
-                    .not_before(self.gates.windows.backoff_of(number, ends))
+                    .not_before(self.gates.windows.suspended_until(number, ends))
                     .time(ends),
             )
         });

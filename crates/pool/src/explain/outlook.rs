@@ -23,9 +23,9 @@ use crate::parts::gates::Applicant;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stall {
-    /// An override allows no starts (S33).
+    /// A pause or an override allows no starts (S33, S183).
     Paused {
-        /// The pool or bucket that has the override.
+        /// The pool, bucket or whole tenant that has it.
         by: String,
     },
     /// A backoff has not ended (S66).
@@ -68,6 +68,18 @@ pub enum Stall {
     Slowed {
         /// The quota's pool.
         by: String,
+    },
+    /// The event of the next job has as many running jobs as its `max` allows (S182).
+    EventMax {
+        /// The event.
+        event: String,
+        /// Its `max`.
+        max: u32,
+    },
+    /// The event of the next job is paused. The pool's other jobs go on (S183).
+    EventPaused {
+        /// The event.
+        event: String,
     },
 }
 

@@ -10,6 +10,7 @@ use crate::engine::Pool;
 use crate::engine::restore::{Restore, RestoreError};
 use crate::explain::dry_run::DryRunner;
 use crate::model::access::JobOrigin;
+use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, SpecNumber};
 use crate::model::named_quota::QuotaOptions;
 use crate::model::scope::{Gate, Head, Scope, Waits};
@@ -42,6 +43,15 @@ impl<'a> DryRunner<'a> {
             .collect();
         for event in &events {
             restore.push(Row::Event(Cow::Borrowed(event)))?;
+            // The heads are indexed by whether their event has a gate.
+            let id = &event.event.id;
+            if let Some(max) = self.pool.definitions.event_max(id) {
+                let attributes = Arc::from([Attribute::Max(max)]);
+                restore.push(Row::DefinitionAttributes(
+                    DefinitionId::Event(id.clone()),
+                    attributes,
+                ))?;
+            }
         }
         let categories = events
             .iter()
@@ -54,6 +64,9 @@ impl<'a> DryRunner<'a> {
         for number in &touched.servers {
             if let Some(server) = self.pool.fleet.get(*number) {
                 restore.push(Row::Server(*number, Cow::Borrowed(server)))?;
+            }
+            if let events @ [_, ..] = self.pool.fleet.events_of(*number) {
+                restore.push(Row::ServerEvents(*number, events.into()))?;
             }
         }
         for number in &touched.specs {
@@ -84,6 +97,7 @@ impl<'a> DryRunner<'a> {
         }
         let mut pool = restore.finish_partial();
         for event in &touched.events {
+            pool.jobs.adopt_event_count(&self.pool.jobs, event);
             pool.definitions.store_event_attributes(
                 event,
                 self.pool.definitions.event_attributes(event),

@@ -213,6 +213,8 @@ impl<'a> Predictor<'a> {
             !self.waiters.queue_deadlines().is_empty() && in_queue > usize::from(is_queued);
         has_neighbours
             || may_move_up
+            // The event's jobs in other pools may take its slots.
+            || self.gates.event_max(job).is_some()
             || self.contention().relatives_have_waiters(job.pool)
             || self.contention().is_paced(job, subject.at)
             || self.contention().may_pass_over(job)

@@ -150,6 +150,25 @@ impl RetryAdvisor<'_> {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<Reason> {
+        let quota = self.gates.definitions.quota_of_pool(pool).into_iter();
+        let lineage = Vec::from_iter(
+            quota
+                .flat_map(|it| self.query.quota_lineage(&it.name))
+                .map(|it| &*it.name),
+        );
+        // Waiting for a rate would not help during a pause.
+        if self.gates.windows.has_pauses() {
+            let of_tenant = lineage
+                .iter()
+                .filter_map(|quota| Some(QuotaWindow::whole_tenant(quota, tenant?)));
+            let ids = of_tenant.chain(lineage.iter().map(|quota| pool_of(quota)));
+            let mut ids = ids
+                .chain([pool.into()])
+                .chain(rates.iter().map(|rate| rate.window.clone()));
+            if let Some(reason) = ids.find_map(|id| self.stalls().pause_reason(&id, at)) {
+                return Some(reason);
+            }
+        }
         let is_short = |rate: &JobRate| rate.cost > 0 && rate.remaining < rate.cost + rate.reserve;
         let closed = rates
             .iter()
@@ -162,12 +181,6 @@ impl RetryAdvisor<'_> {
                 .or(Some(Cause::Insufficient(rate).of(&id, None)));
         }
         // A pool or tenant can back off, and a quota be slowed, without having a rate.
-        let quota = self.gates.definitions.quota_of_pool(pool).into_iter();
-        let lineage = Vec::from_iter(
-            quota
-                .flat_map(|it| self.query.quota_lineage(&it.name))
-                .map(|it| &*it.name),
-        );
         let backoff = |quota: &&str| {
             let of_tenant = || {
                 self.stalls()

@@ -1,5 +1,6 @@
 //! Names what holds up a pool or bucket (S105).
 
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -7,7 +8,7 @@ use crate::explain::backlog::SCANNED_MAX;
 use crate::explain::outlook::Stall;
 use crate::explain::reason::{Cause, Reason};
 use crate::model::command::Executor;
-use crate::model::id::{QuotaWindow, is_bucket_name};
+use crate::model::id::{QuotaWindow, ScopeId, is_bucket_name};
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue_order::job_of;
 use crate::model::resource::Resource;
@@ -132,12 +133,26 @@ impl<'a> Stalls<'a> {
             }
             Gate::TenantSlot => stalled(Stall::TenantSlot, &tenant_in(head.pool)?),
             Gate::ParentTenantSlot(pool) => stalled(Stall::TenantSlot, &tenant_in(pool)?),
+            Gate::Event => self.event_stall(&head, at),
             Gate::Server => self.server_stall(&head, name),
             Gate::Rate(scope) => self
                 .suspension(scope, at)
                 .or_else(|| self.slowdown_stall(&head, scope, at))
                 .or_else(|| self.rate_stall(&head, scope, at)),
         }
+    }
+
+    fn event_stall(self, head: &Applicant, at: Instant) -> Option<Reason> {
+        let event = String::from(&**head.interned.event.as_ref()?);
+        let scope = ScopeId::Event(&event).name();
+        let (stall, until) = match self.gates.event_pause(head, at) {
+            Some(pause) => (Stall::EventPaused { event }, pause.until),
+            None => {
+                let max = self.gates.event_max(head)?;
+                (Stall::EventMax { event, max }, None)
+            }
+        };
+        Some(Cause::Stalled(stall).of(&scope, until))
     }
 
     fn server_stall(self, head: &Applicant, scope: &str) -> Option<Reason> {
@@ -164,16 +179,22 @@ impl<'a> Stalls<'a> {
         if heads.len() < 2 {
             return;
         }
-        let targets_of =
-            |reason: &Reason| Some(&self.query.job(reason.job.as_ref()?)?.terms.targets);
+        let targets_of = |reason: &Reason| {
+            let job = self
+                .gates
+                .jobs
+                .get(self.gates.jobs.number_of_job(reason.job.as_ref()?)?)?;
+            Some(Arc::clone(
+                self.gates.fleet.targets_of(&self.gates.jobs.interned(job)),
+            ))
+        };
         let mut named = Vec::from_iter(reasons.iter().filter_map(targets_of));
         for head in &heads {
-            let targets = &head.job.interned.spec.targets;
             if named.len() < TARGET_SETS_MAX
-                && !named.contains(&targets)
+                && !named.contains(&head.targets)
                 && self.server_shortage(&head.job).is_some()
             {
-                named.push(targets);
+                named.push(Arc::clone(&head.targets));
                 reasons.extend(self.server_stall(&head.job, name));
             }
         }
@@ -228,6 +249,9 @@ impl<'a> Stalls<'a> {
     pub(super) fn suspension(self, number: ScopeNumber, at: Instant) -> Option<Reason> {
         let scope = self.gates.windows.scope(number)?;
         let name = &*scope.name;
+        if let Some(reason) = self.pause_reason(name, at) {
+            return Some(reason);
+        }
         let has_rate = || is_bucket_name(name) || self.query.pool_rate(name).is_some();
         let limit = match &scope.sizes {
             Some(r#override) if r#override.amount == Some(0) => OverriddenLimit::Max,
@@ -238,6 +262,11 @@ impl<'a> Stalls<'a> {
         };
         let until = self.gates.windows.override_end(number, limit);
         Some(Cause::Stalled(Stall::Paused { by: name.into() }).of(name, until))
+    }
+
+    pub(super) fn pause_reason(self, id: &str, at: Instant) -> Option<Reason> {
+        let until = self.gates.named_pause(id, at)?.until;
+        Some(Cause::Stalled(Stall::Paused { by: id.into() }).of(id, until))
     }
 
     pub(super) fn backoff_reason(self, id: &str, at: Instant) -> Option<Reason> {
@@ -282,11 +311,7 @@ impl<'a> Stalls<'a> {
             return None;
         }
         let weight = job.interned.rules.weight;
-        let targeted = self
-            .gates
-            .fleet
-            .capacity()
-            .targeted(&job.interned.spec.targets);
+        let targeted = self.gates.fleet.targeted_by(&job.interned);
         let mut sizes = targeted
             .filter_map(|number| Some(self.gates.fleet.get(number)?.definition.max_jobs))
             .peekable();

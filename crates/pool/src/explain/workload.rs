@@ -6,9 +6,9 @@
 use alloc::vec::Vec;
 
 use crate::explain::backlog::{Backlog, SCANNED_MAX};
-use crate::model::job::{JobNumber, ScopeNumber};
+use crate::model::job::ScopeNumber;
 use crate::model::queue::{QueueKey, QueueOwner};
-use crate::model::queue_order::{job_of, order};
+use crate::model::queue_order::{first_order, job_of};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::parts::definitions::RateRef;
@@ -67,7 +67,7 @@ impl Backlog<'_> {
         let priority = job.priority();
         let rank =
             |queue: &QueueKey, order| self.waiters.jobs_in(queue).map_or(0, |it| it.rank(order));
-        let higher = |queue: &QueueKey| rank(queue, order(priority, JobNumber(0))) as f64;
+        let higher = |queue: &QueueKey| rank(queue, first_order(priority)) as f64;
         let turns = (work.own_jobs - higher(&job.queue)).max(1.0);
         let own_service_s = work.service_time_s(|load| load.units / work.own_jobs);
         self.add_other_queues(job, &mut work, |queue, service_s| {
@@ -77,7 +77,7 @@ impl Backlog<'_> {
             if queue.owner.is_lane() && queue.flow(priority) == Some(job.flow()) {
                 return rank(queue, job.order) as f64;
             }
-            let through = rank(queue, order(priority.saturating_sub(1), JobNumber(0))) as f64;
+            let through = rank(queue, first_order(priority.saturating_sub(1))) as f64;
             // In a quota, tenants get equal service time instead of equal numbers of starts (S95).
             let by_cost = job.quota.is_some() && service_s > 0.0 && own_service_s > 0.0;
             let turns = if by_cost {
@@ -100,12 +100,14 @@ impl Backlog<'_> {
         work
     }
 
-    /// Whether a lane waits for a server or a bucket that the job does not need.
+    /// Whether a lane waits for a server, a bucket or an event that the job does not need.
     fn is_stuck_elsewhere(self, lane: &QueueKey, job: &Applicant) -> bool {
         self.waiters.managed_head_of(lane).is_some_and(|head| {
             let is_foreign = |scope| self.gates.shared_rates_of(job).all(|own| own != scope);
             let has_bucket = |scope| !self.gates.is_quota_window(&head.job, scope);
             matches!(head.status.gate(), Gate::Rate(it) if has_bucket(it) && is_foreign(it))
+                || (head.status.gate() == Gate::Event
+                    && head.job.interned.event != job.interned.event)
                 || self.stalls().server_shortage(&head.job).is_some()
         })
     }

@@ -14,17 +14,18 @@ use serde::{Deserialize, Serialize};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
-    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, FAILED_JOBS, KEPT_BUDGETS, LEDGER, NAMED_QUOTAS,
-    PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS,
+    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, EVENT_CONTROLS, FAILED_JOBS, KEPT_BUDGETS, LEDGER,
+    NAMED_QUOTAS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS,
     SHARED_CLUSTERS, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
-use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
+use crate::model::limits::{AMOUNT_MAX, DURATION_S_MAX, InvalidField, within};
 use crate::model::named_quota::{Quota, QuotaOptions};
 use crate::model::quota::{Cost, Report, Throttle};
 use crate::model::rerun::JobLink;
 use crate::model::restrictions::Restrictions;
+use crate::model::server::check_event_filter;
 use crate::model::slowdown::VendorRefusal;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
@@ -110,6 +111,16 @@ pub enum Attribute {
     Leader(u64),
     /// A reset of all windows keeps the quotas' rates of a day or longer (S181).
     KeepBudgets,
+    /// How many jobs of an event may run at once, in all pools (S182).
+    Max(u32),
+    /// The only events whose jobs a server runs (S184).
+    Events(Vec<Box<str>>),
+    /// A launch replaces the jobs that have its `dedup_key`, instead of joining one (S186).
+    Replace,
+    /// The job that replaced this one. Only stored jobs have it.
+    ReplacedBy(JobLink),
+    /// A completed attempt must be the job's last. The job then keeps this (S188).
+    NoRetry,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -137,20 +148,23 @@ enum Target {
     Assignment,
     Takeover,
     ResetAll,
+    Promotion,
 }
 
 impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
         use Target::{
-            Assignment, Backoff, Cancel, Completion, Event, Launch, NewKey, Override, Quota,
-            QuotaUse, ResetAll, Server, TakeBatch, Takeover,
+            Assignment, Backoff, Cancel, Completion, Event, Launch, NewKey, Override, Promotion,
+            Quota, QuotaUse, ResetAll, Server, TakeBatch, Takeover,
         };
         match self {
             Self::Key(_) => (
                 "key",
                 ATTRIBUTES,
-                &[Launch, QuotaUse, TakeBatch, Completion, Server, Backoff],
+                &[
+                    Launch, QuotaUse, TakeBatch, Completion, Server, Backoff, Promotion,
+                ],
             ),
             Self::Trace(_) => ("trace", ATTRIBUTES, &[Launch]),
             Self::Costs(_) => ("cost", ATTRIBUTES, &[Launch, Completion]),
@@ -200,6 +214,11 @@ impl Attribute {
             Self::Force => ("force", ABANDONED_WORK, &[Cancel]),
             Self::Leader(_) => ("leader", REFUND_RECORDS, &[Takeover]),
             Self::KeepBudgets => ("keep_budgets", KEPT_BUDGETS, &[ResetAll]),
+            Self::Max(_) => ("max", EVENT_CONTROLS, &[Event]),
+            Self::Events(_) => ("events", EVENT_CONTROLS, &[Server]),
+            Self::Replace => ("replace", EVENT_CONTROLS, &[Launch]),
+            Self::ReplacedBy(_) => ("replaced_by", EVENT_CONTROLS, &[]),
+            Self::NoRetry => ("retry", EVENT_CONTROLS, &[Completion]),
         }
     }
 
@@ -217,6 +236,7 @@ impl Attribute {
                 | Self::Costs(_)
                 | Self::Tenant(_)
                 | Self::NoInheritedRates
+                | Self::Replace
         )
     }
 
@@ -267,6 +287,7 @@ pub(crate) fn check_attributes(
         Command::Cancel { .. } => Some(Target::Cancel),
         Command::Takeover => Some(Target::Takeover),
         Command::ResetAll => Some(Target::ResetAll),
+        Command::Promote { .. } => Some(Target::Promotion),
         _ => None,
     };
     for (position, attribute) in attributes.iter().enumerate() {
@@ -286,6 +307,8 @@ pub(crate) fn check_attributes(
             Attribute::Lease(seconds) => within(name, u64::from(*seconds), 1, DURATION_S_MAX)?,
             Attribute::UsageId(id) => check_key(name, id)?,
             Attribute::BillingDay(day) => within(name, u64::from(*day), 1, 31)?,
+            Attribute::Max(max) => within(name, u64::from(*max), 1, AMOUNT_MAX)?,
+            Attribute::Events(events) => check_event_filter(events)?,
             _ => {}
         }
     }

@@ -11,7 +11,7 @@ use crate::model::limits::Limit;
 use crate::model::named_quota::{Plan, QuotaRate};
 use crate::model::time::Instant;
 
-/// Maximum number of records of each kind: assignments, credits, pauses, admins' other records, and other
+/// Maximum number of records of each kind: assignments, credits, backoffs, changes to single jobs, admins' other records, and other
 /// keys' records. The oldest are dropped first.
 pub const AUDIT_RECORDS_MAX: usize = 10_000;
 
@@ -76,6 +76,10 @@ pub enum Action {
     CreditQuota,
     ClearCredits,
     BackOff,
+    Pause,
+    Resume,
+    PromoteJob,
+    ReplaceJob,
 }
 
 /// The before and after values of the [`AuditRecord`] with the same number. Since format 2.
@@ -172,6 +176,7 @@ pub enum Field {
     Units,
     StartsOn,
     Credits,
+    ReplacedBy,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

@@ -10,8 +10,13 @@ pub(crate) enum Change {
     Rate(ScopeNumber),
     /// A backoff or an overrun may have closed a rate for heads that wait at another gate.
     RateClosed(ScopeNumber),
+    /// A backoff or a pause ended.
     BackoffEnded(ScopeNumber),
     /// A job of this pool stopped running, and freed this tenant's slot.
     SlotFreed(ScopeNumber, Option<Arc<str>>),
+    /// A job of this event stopped running.
+    EventSlotFreed(Arc<str>),
+    /// An event's pause began or ended, or it gained its first dedicated server or lost its last.
+    Event(Arc<str>),
     Server(ServerNumber),
 }

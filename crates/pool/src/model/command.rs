@@ -371,6 +371,27 @@ pub enum Command {
     TakeBatch(Box<TakeBatch>),
     /// Several launches of permits or completions, with an outcome for each (S168). Since format 5.
     PermitBatch(Box<PermitBatch>),
+    /// Starts or extends a pause (S183). Since format 6.
+    Pause {
+        /// The ID of a pool, `rate` bucket or whole tenant. `event:ID` means all jobs of that event.
+        scope: Box<str>,
+        /// The duration in seconds. Without one, it lasts until it is resumed.
+        for_s: Option<u64>,
+        /// The reason.
+        note: Box<str>,
+    },
+    /// Ends a pause, a backoff and an override that allows no jobs (S183). Since format 6.
+    Resume {
+        /// The same ID as for a pause.
+        scope: Box<str>,
+    },
+    /// Moves a waiting job ahead of its tenant's other jobs in its pool (S187). Since format 6.
+    Promote {
+        /// The job.
+        job: Box<str>,
+        /// Its new priority. The default is that of the first of those jobs.
+        priority: Option<i8>,
+    },
 }
 
 /// A change of membership or leadership.

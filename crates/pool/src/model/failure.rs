@@ -30,7 +30,7 @@ const CODE_LABELS: [&str; 6] = ["code", "errno", "error", "http", "signal", "sta
 pub struct JobError {
     /// The last line of its error, or else its exit code or abort reason.
     pub line: String,
-    /// The same for lines that differ only in their numbers and ids.
+    /// The same for jobs with one exit code whose lines differ only in their numbers and ids.
     pub group: u32,
 }
 
@@ -48,7 +48,7 @@ impl JobError {
                 .map_or_else(|| format!("exit code {code}"), String::from),
         };
         Some(Self {
-            group: group_of(&line),
+            group: hash_of(&(end.result.ok(), group_of(&line))) as u32,
             line,
         })
     }

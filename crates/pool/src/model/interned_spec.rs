@@ -12,6 +12,7 @@ use crate::model::memory::spec_bytes;
 use crate::model::rate::{Rate, saturate};
 use crate::model::resource::Resource;
 use crate::model::retention::RetentionGroup;
+use crate::model::server::{event_target, job_targets};
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -44,6 +45,11 @@ pub(crate) struct InternedSpec {
     queue: Option<u32>,
     /// A hash of the gates that its jobs need, apart from those of every job in their pool (S169).
     pub(crate) gates: u64,
+    /// Its event, in a form that indexes can share.
+    pub(crate) event: Option<Arc<str>>,
+    pub(crate) targets: Arc<[Box<str>]>,
+    /// Its targets if they are to match the servers that are dedicated to its event too (S184).
+    pub(crate) event_targets: Arc<[Box<str>]>,
 }
 
 impl InternedSpec {
@@ -68,9 +74,13 @@ impl InternedSpec {
         }
         let buckets = rules.buckets.iter();
         let buckets = buckets.map(|bucket| Resource::Bucket(Arc::from(&*bucket.name)));
+        let targets = Arc::from(&*spec.targets);
         let servers = (spec.executor == Executor::Server)
-            .then(|| Resource::Servers(Arc::from(&*spec.targets), rules.weight));
+            .then(|| Resource::Servers(Arc::clone(&targets), rules.weight));
         InternedSpec {
+            event: spec.event.as_deref().map(Arc::from),
+            event_targets: event_targets(&spec).unwrap_or_else(|| Arc::clone(&targets)),
+            targets,
             bytes: spec_bytes(&spec),
             group: RetentionGroup::of(&spec),
             shared: buckets.chain(servers).collect(),
@@ -144,12 +154,23 @@ impl InternedSpec {
     }
 }
 
-/// Hashes the gates of a spec. The order of its keys and targets does not matter.
+fn event_targets(spec: &JobSpec) -> Option<Arc<[Box<str>]>> {
+    let event = spec.event.as_ref()?;
+    let dedicated = job_targets(&spec.targets).map(|target| event_target(event, target));
+    Some(
+        dedicated
+            .chain(job_targets(&spec.targets).map(Box::from))
+            .collect(),
+    )
+}
+
+/// Hashes the gates of a spec. The order of its keys and targets does not matter. The event counts
+/// even without a gate, because a backlog could not change lanes at once when the event is paused.
 fn hash_gates(spec: &JobSpec, rules: &Rules, has_pool_rate: bool) -> u64 {
     let buckets = BTreeSet::from_iter(rules.buckets.iter().map(|bucket| &bucket.name));
     let servers = (spec.executor == Executor::Server)
         .then(|| (BTreeSet::from_iter(&spec.targets), rules.weight));
-    hash_of(&(has_pool_rate, buckets, servers))
+    hash_of(&(&spec.event, has_pool_rate, buckets, servers))
 }
 
 /// The name of the pool of a job with this parent and id (S9).

@@ -16,6 +16,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+pub use crate::model::event_results::{EventResult, EventResults};
+pub use crate::model::queue_order::Promotion;
+
 // Released names.
 pub use self::ClassNumber as KindNumber;
 pub use self::RequeueCause as PutBackCause;
@@ -153,6 +156,12 @@ impl Job {
             self.meta.reserve_exact(if waits { 1 } else { 3 });
         }
         self.meta.push(MetaLine { at, note });
+    }
+
+    /// The meta log without the lines that a user can cause between two steps of the job.
+    pub(crate) fn steps(&self) -> impl DoubleEndedIterator<Item = &MetaLine> {
+        let lines = self.meta.iter();
+        lines.filter(|line| !matches!(line.note, Note::Promoted { .. } | Note::Replaced(_)))
     }
 
     /// Sets the pool and logs the mismatch warnings (S35, S80).
@@ -421,6 +430,15 @@ pub enum Note {
     },
     /// This limit aborts the job (S180). Since format 6.
     LimitReached(Box<ReachedLimit>),
+    /// The job was promoted (S187). Since format 6.
+    Promoted {
+        /// Its priority from then on.
+        priority: i8,
+    },
+    /// The job with this ID replaced it (S186). Since format 6.
+    Replaced(Arc<str>),
+    /// The executor asked for no further attempt (S188). Since format 6.
+    RetryDeclined,
 }
 
 /// Maximum bytes of a failure description in the meta log. The tail is kept, because commands

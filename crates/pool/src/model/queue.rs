@@ -46,7 +46,7 @@ pub enum QueueOwner {
 pub struct Lane {
     /// Which of its quota's gates the work passes freely. 0 if none, as for most jobs.
     pub(crate) class: u64,
-    /// Its buckets and servers, and whether it has an inline rate.
+    /// Its event, buckets and servers, and whether it has an inline rate.
     pub(crate) gates: u64,
 }
 
@@ -171,9 +171,10 @@ pub(crate) enum GateId {
     Server,
     Rate(Box<str>),
     ParentSlot(ScopeNumber),
-    /// Since format 6, like the next.
+    /// Since format 6, like the rest.
     TenantSlot,
     ParentTenantSlot(ScopeNumber),
+    Event,
 }
 
 /// A reserved server, as it was when it was reserved.
@@ -206,6 +207,8 @@ pub(crate) struct Rank {
     pub(crate) place: Place,
     /// The virtual finish time; 0 outside quotas.
     pub(crate) tag: u64,
+    /// The job's number, or a lower one if it was promoted.
+    pub(crate) age: JobNumber,
     pub(crate) job: JobNumber,
 }
 
@@ -295,7 +298,24 @@ impl Rank {
     }
 
     pub(crate) fn tagged(Tagged { place, tag }: Tagged, job: JobNumber) -> Rank {
-        Rank { place, tag, job }
+        let age = job;
+        Rank {
+            place,
+            tag,
+            age,
+            job,
+        }
+    }
+
+    /// The rank of the same head at another position.
+    pub(crate) fn moved_to(self, Tagged { place, tag }: Tagged) -> Rank {
+        Rank { place, tag, ..self }
+    }
+
+    /// Whether the head keeps its rank after a start of its flow. A promoted one is first in its flow
+    /// anyway, and must not use its age against other tenants.
+    pub(crate) fn is_older_than(self, last_start: JobNumber) -> bool {
+        self.age == self.job && self.job <= last_start
     }
 
     pub(crate) fn position(self) -> Tagged {

@@ -2,12 +2,50 @@
 //!
 //! Both are packed into one integer, the job's *order*, which also ranks heads across pools. A
 //! queue is a sorted set of these integers.
+//!
+//! | Bits | An ordinary job | A promoted job (S187) |
+//! |---|---|---|
+//! | 63–56 | Its priority, inverted | One less |
+//! | 55–48 | 0 | 256 minus its level, which puts it just before the ordinary jobs of its priority |
+//! | 47–0 | Its number | Its number |
+
+use serde::{Deserialize, Serialize};
 
 use crate::model::job::{Job, JobNumber};
 
-/// Bits for the job number: enough for a million launches per second for 2,000 years.
-const NUMBER_BITS: u32 = 56;
+/// Bits for the job number: enough for 100,000 launches per second for 89 years.
+const NUMBER_BITS: u32 = 48;
+const PRIORITY_SHIFT: u32 = 56;
 
+/// Beyond this many promoted jobs in one lane, the older one goes first.
+const LEVEL_MAX: u8 = 127;
+
+/// The place of a promoted job. Stored since format 6.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Promotion {
+    /// From 1. In its lane, a higher level goes first.
+    level: u8,
+    /// Among other lanes, it competes as if it had this number.
+    pub(crate) age: JobNumber,
+}
+
+impl Promotion {
+    /// A place in front of the order `first` in its lane, and of the head with this age.
+    pub(crate) fn ahead_of(first: u64, age: JobNumber) -> Promotion {
+        Promotion {
+            level: (level_of(first) + 1).min(LEVEL_MAX),
+            age: JobNumber(age.0.saturating_sub(1)),
+        }
+    }
+
+    /// The order of its job, given the one that it would have otherwise.
+    pub(crate) fn apply(self, order: u64) -> u64 {
+        order - (u64::from(self.level) << NUMBER_BITS)
+    }
+}
+
+/// The order of a job that was not promoted.
 pub(crate) fn order_of(number: JobNumber, job: &Job) -> u64 {
     order(job.priority, number)
 }
@@ -15,11 +53,24 @@ pub(crate) fn order_of(number: JobNumber, job: &Job) -> u64 {
 /// Higher priorities get lower values.
 pub(crate) fn order(priority: i8, number: JobNumber) -> u64 {
     let by_priority = (127 - i64::from(priority)).unsigned_abs();
-    (by_priority << NUMBER_BITS) | number.0
+    (by_priority << PRIORITY_SHIFT) | number.0
+}
+
+/// The lowest order that a job of this priority can have.
+pub(crate) fn first_order(priority: i8) -> u64 {
+    order(priority, JobNumber(0)).saturating_sub(u64::from(LEVEL_MAX) << NUMBER_BITS)
+}
+
+fn level_of(order: u64) -> u8 {
+    ((order >> NUMBER_BITS) as u8).wrapping_neg()
+}
+
+pub(crate) fn is_promoted(order: u64) -> bool {
+    level_of(order) > 0
 }
 
 pub(crate) fn priority_of(order: u64) -> i8 {
-    (127 - (order >> NUMBER_BITS) as i16) as i8
+    (127 - (order >> PRIORITY_SHIFT) as i16 - i16::from(is_promoted(order))) as i8
 }
 
 pub(crate) fn job_of(order: u64) -> JobNumber {
@@ -39,5 +90,22 @@ mod tests {
             assert_eq!(priority_of(order(priority, JobNumber(77))), priority);
         }
         assert_eq!(job_of(order(-100, JobNumber(77))), JobNumber(77));
+    }
+
+    #[test]
+    fn each_promotion_precedes_the_last_within_its_priority() {
+        for priority in [-100, 0, 100] {
+            let mut first = order(priority, JobNumber(1));
+            for number in (2..).take(LEVEL_MAX.into()).map(JobNumber) {
+                let promoted = Promotion::ahead_of(first, number).apply(order(priority, number));
+                assert!((first_order(priority)..first).contains(&promoted));
+                assert_eq!(
+                    (priority_of(promoted), job_of(promoted)),
+                    (priority, number)
+                );
+                first = promoted;
+            }
+            assert!(order(priority + 1, JobNumber((1 << NUMBER_BITS) - 1)) < first_order(priority));
+        }
     }
 }

@@ -45,4 +45,11 @@ pub enum Allowance {
     Backoff,
     /// Less than its rates, because of the vendor's responses.
     Slowdown,
+    /// This many running jobs of the job's event.
+    EventSlots(u64),
+    /// Nothing, because of a pause.
+    Pause {
+        /// The reason for the pause.
+        note: Box<str>,
+    },
 }

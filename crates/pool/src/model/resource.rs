@@ -23,6 +23,8 @@ pub(crate) enum Resource {
     /// Any server, for a tenant's jobs under an inline `job` limit. It replaces `Servers` while they
     /// are in several lanes, so that the first to lack a server keeps the others waiting (S170).
     Workers(ScopeNumber, Option<Arc<str>>),
+    /// The slots of an event that has a `max` or a pause (S182).
+    Event(Arc<str>),
     /// Needed by the heads that move with their flow's position (S171). Nobody holds it.
     Flow(FlowKey),
 }

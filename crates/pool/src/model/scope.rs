@@ -12,6 +12,8 @@ use crate::model::definitions::Override;
 use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
 use crate::model::window::Window;
 
+pub use crate::model::pause::Pause;
+
 /// A pool or a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
@@ -91,6 +93,8 @@ pub enum Gate {
     ParentSlot(ScopeNumber),
     /// A slot of its tenant in that ancestor. Since format 4.
     ParentTenantSlot(ScopeNumber),
+    /// The `max` or the pause of its event (S182). Since format 6.
+    Event,
 }
 
 impl Gate {
@@ -101,7 +105,8 @@ impl Gate {
             | Gate::Slot
             | Gate::TenantSlot
             | Gate::ParentSlot(_)
-            | Gate::ParentTenantSlot(_) => false,
+            | Gate::ParentTenantSlot(_)
+            | Gate::Event => false,
             Gate::Rate(scope) => scope != pool,
             Gate::Server => true,
         }

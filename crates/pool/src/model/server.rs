@@ -1,8 +1,11 @@
 //! A server's definition, liveness and load.
 
 use crate::model::definitions::ServerDefinition;
+use crate::model::id::check_id;
+use crate::model::limits::InvalidField;
 use crate::model::time::Instant;
 use alloc::boxed::Box;
+use alloc::format;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +15,9 @@ pub const SUPERSEDED_MAX: usize = 64;
 /// How long a server that no admin configured stays offline and without jobs before it is deleted,
 /// in seconds (S77).
 pub const SERVER_EXPIRY_S: u64 = 86_400;
+
+/// Maximum number of events in a server's filter (S184).
+const EVENT_FILTER_MAX: usize = 32;
 
 /// A target that executes jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,4 +94,24 @@ pub(crate) fn job_targets(targets: &[Box<str>]) -> impl Iterator<Item = &str> {
 /// Whether a job with these targets can run on the server.
 pub(crate) fn is_targeted(server: &Server, targets: &[Box<str>]) -> bool {
     job_targets(targets).any(|target| server.target_names().any(|name| name == target))
+}
+
+/// A target as it applies to the jobs of one event. A server with an event filter is indexed only under
+/// such names, so that the index needs no second kind of lookup. No ID has a slash.
+pub(crate) fn event_target(event: &str, target: &str) -> Box<str> {
+    [event, "/", target].concat().into()
+}
+
+pub(crate) fn is_event_target(target: &str) -> bool {
+    target.contains('/')
+}
+
+pub(crate) fn check_event_filter(events: &[Box<str>]) -> Result<(), InvalidField> {
+    if !(1..=EVENT_FILTER_MAX).contains(&events.len()) {
+        let given = format!("{} events", events.len());
+        let allowed = format!("1 to {EVENT_FILTER_MAX}");
+        return Err(InvalidField::new("events", given, allowed));
+    }
+    let mut events = events.iter().enumerate();
+    events.try_for_each(|(position, event)| check_id(&format!("events[{position}]"), event))
 }

@@ -46,6 +46,10 @@ impl<'a> Submission<'a> {
         !self.options.costs.is_empty() || find_attribute!(self.attributes, CostsMax).is_some()
     }
 
+    pub(crate) fn replaces(&self) -> bool {
+        self.attributes.contains(&Attribute::Replace)
+    }
+
     /// Validates the attributes, as far as they do not depend on the job's limits.
     ///
     /// # Errors
@@ -60,6 +64,9 @@ impl<'a> Submission<'a> {
         )?;
         if let Some(key) = find_attribute!(self.attributes, DedupKey) {
             self.check_dedup_key(key)?;
+        } else if self.replaces() {
+            let allowed = "false unless the launch has a `dedup_key`";
+            return Err(InvalidField::new("replace", true, allowed));
         }
         if let Some(lender) = find_attribute!(self.attributes, Borrows) {
             check_id("borrows", lender)?;

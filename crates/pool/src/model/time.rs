@@ -27,6 +27,9 @@ impl Instant {
     /// The Unix epoch, which precedes any real timestamp.
     pub const EPOCH: Instant = Instant(0);
 
+    /// The end of something that time alone does not end.
+    pub(crate) const FOREVER: Instant = Instant(INSTANT_US_MAX);
+
     /// Converts Unix microseconds, clamping to `0..=INSTANT_US_MAX`.
     #[must_use]
     pub const fn from_us(us: i64) -> Instant {

@@ -89,6 +89,7 @@ impl QueryView<'_> {
         let deadlines = [
             self.gates.jobs.states().next_deadline(),
             self.gates.windows.override_ends().next_deadline(),
+            self.gates.windows.pause_ends().next_deadline(),
             self.gates.windows.next_credit_end(),
             self.gates.fleet.next_deadline(),
             self.waiters.next_deadline(),

@@ -1,4 +1,4 @@
-//! Backoffs, slowdowns and memory limits, and what the leader must propose around the edit of a quota.
+//! Backoffs, pauses, slowdowns and memory limits, and what the leader must propose around the edit of a quota.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -9,6 +9,7 @@ use crate::model::calendar::Period;
 use crate::model::command::Command;
 use crate::model::ledger::QuotaCredit;
 use crate::model::memory::TenantMemory;
+use crate::model::pause::Pause;
 use crate::model::time::Instant;
 use crate::model::vendor::VendorLimit;
 
@@ -24,6 +25,23 @@ impl Pool {
     #[must_use]
     pub fn backoff_until(&self, name: &str, at: Instant) -> Option<Instant> {
         self.gates().backoff_until(name, at)
+    }
+
+    /// The pause of a pool, bucket, whole tenant or event, if it lasts beyond `at` (S183).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pause(&self, id: &str, at: Instant) -> Option<&Pause> {
+        self.gates().named_pause(id, at)
+    }
+
+    /// Lists the pauses that last beyond `at` after the cursor, in the order of their IDs.
+    #[doc(hidden)]
+    pub fn pauses_after(
+        &self,
+        id: &str,
+        at: Instant,
+    ) -> impl Iterator<Item = (&str, &Pause)> + use<'_> {
+        self.windows.pauses_after(id, at.max(self.now()))
     }
 
     /// How far the vendor's responses slow the rate with this window ID (S134, S157).

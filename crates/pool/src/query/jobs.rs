@@ -11,7 +11,6 @@ use crate::model::job::{Job, JobNumber, State};
 use crate::model::job_spec::JobSpec;
 use crate::model::memory::MemoryUsage;
 use crate::model::outcome::JobStatus;
-use crate::model::queue_order::order_of;
 use crate::model::quota::LaunchOptions;
 use crate::model::submission::Submission;
 use crate::model::time::Instant;
@@ -143,7 +142,7 @@ impl Pool {
         Some(
             self.waiters
                 .jobs_in(&queue)?
-                .rank(order_of(view.number, job)) as u64,
+                .rank(self.jobs.queue_order(view.number, job)) as u64,
         )
     }
 

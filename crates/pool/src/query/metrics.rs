@@ -10,12 +10,7 @@ impl Pool {
     /// log does not have that start.
     #[must_use]
     pub fn queue_wait_us(&self, job: &str, attempt: u32) -> Option<i64> {
-        let mut lines = self
-            .jobs
-            .get(self.jobs.number_of_job(job)?)?
-            .meta
-            .iter()
-            .rev();
+        let mut lines = self.jobs.get(self.jobs.number_of_job(job)?)?.steps().rev();
         let started = lines.find(
             |line| matches!(line.note, Note::Started { attempt: number, .. } if number == attempt),
         )?;

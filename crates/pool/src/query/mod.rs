@@ -8,6 +8,7 @@ mod authorization;
 mod cluster;
 mod controls;
 mod definitions;
+mod events;
 mod jobs;
 mod launches;
 mod ledger;

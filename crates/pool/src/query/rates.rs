@@ -57,13 +57,18 @@ pub struct JobRate {
     pub(crate) capacity: u64,
     /// When the open window of a quota has all its units again, unless an override may end first.
     pub(crate) replenished_at: Option<Instant>,
+    pub(crate) is_paused: bool,
 }
 
 impl JobRate {
-    /// The units left; 0 during a backoff.
+    /// The units left; 0 during a backoff or a pause.
     #[must_use]
     pub fn available(&self) -> u64 {
-        self.backoff_until.map_or(self.remaining, |_| 0)
+        if self.is_paused || self.backoff_until.is_some() {
+            0
+        } else {
+            self.remaining
+        }
     }
 
     /// A capacity of 0 is a pause, which blocks every cost alike.
@@ -79,11 +84,16 @@ pub(crate) struct RateState {
     pub(crate) reserve: u64,
     pub(crate) backoff_until: Option<Instant>,
     pub(crate) replenished_at: Option<Instant>,
+    is_paused: bool,
 }
 
 impl RateState {
     pub(crate) fn available(&self) -> u64 {
-        self.backoff_until.map_or(self.remaining, |_| 0)
+        if self.is_paused || self.backoff_until.is_some() {
+            0
+        } else {
+            self.remaining
+        }
     }
 
     /// Adds the rate's names, but neither the job that has reserved it nor its pace.
@@ -100,6 +110,7 @@ impl RateState {
             paced_until: None,
             capacity: self.rate.capacity(),
             replenished_at: self.replenished_at,
+            is_paused: self.is_paused,
         }
     }
 }
@@ -245,6 +256,7 @@ impl QueryView<'_> {
             paced_until: None,
             capacity: unused.capacity(),
             replenished_at: None,
+            is_paused: self.gates.named_pause(id, at).is_some(),
         }
     }
 
@@ -259,6 +271,9 @@ impl QueryView<'_> {
                 .gates
                 .windows
                 .backoff_of(need.scope.unwrap_or_default(), at),
+            is_paused: need
+                .scope
+                .is_some_and(|scope| self.gates.windows.pause_of(scope, at).is_some()),
             reserve: need.reserve(r#override),
             replenished_at: window
                 .filter(|_| !r#override.is_set())

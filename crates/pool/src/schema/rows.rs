@@ -12,13 +12,15 @@ use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, COMPACT_TENANTS, FAILED_JOBS, FAIR_SCHEDULING,
-    FORMAT_FIRST, LANES, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
-    QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
-    SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, COMPACT_TENANTS, EVENT_CONTROLS, FAILED_JOBS,
+    FAIR_SCHEDULING, FORMAT_FIRST, LANES, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS,
+    PARENT_LIMITS, PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS,
+    SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, VENDOR_CALLS,
+    WORKER_CHURN,
 };
 use crate::model::job::{
-    ClassNumber, Job, JobNumber, Params, PastAttempts, ScopeNumber, ServerNumber, SpecNumber,
+    ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ScopeNumber,
+    ServerNumber, SpecNumber,
 };
 use crate::model::job_spec::JobSpec;
 use crate::model::ledger::{
@@ -34,7 +36,7 @@ use crate::model::queue::{
 use crate::model::quota::LaunchOptions;
 use crate::model::receipt::{Grants, Receipt};
 use crate::model::refund::{LeaderChange, RefundCause};
-use crate::model::scope::{Gate, Scope, SplitOverride};
+use crate::model::scope::{Gate, Pause, Scope, SplitOverride};
 use crate::model::series::{
     Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
 };
@@ -258,4 +260,12 @@ rows! {
     Refunds(RefundCause, u64) since REFUND_RECORDS;
     /// A recent change of leader, by the new leader's term (S179).
     LeaderChange(u64, LeaderChange) since REFUND_RECORDS;
+    /// The pause of a pool, bucket, tenant or event (S183).
+    Pause(ScopeNumber, Cow<'a, Pause>) since PAUSES;
+    /// The only events whose jobs a server runs (S184).
+    ServerEvents(ServerNumber, Arc<[Box<str>]>) since EVENT_CONTROLS;
+    /// The last results of an event (S185).
+    EventResults(Arc<str>, Cow<'a, EventResults>) since EVENT_CONTROLS;
+    /// The place of an unfinished job that was promoted (S187).
+    Promotion(JobNumber, Promotion) since EVENT_CONTROLS;
 }

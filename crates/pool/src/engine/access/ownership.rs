@@ -1,9 +1,12 @@
 //! Which jobs belong to an API key (S59).
 
 use super::Authorizer;
-use crate::model::access::{ApiKey, Role};
+use crate::model::access::{ApiKey, Restrictions, Role};
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::JobNumber;
 use crate::model::limits::InvalidField;
+use crate::model::outcome::Refusal;
+use crate::model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 use alloc::format;
 
 impl Authorizer<'_> {
@@ -26,6 +29,30 @@ impl Authorizer<'_> {
             Some(event) => key.events.contains(event) || key.has_pool_of(&spec.limits),
             None => spec.limits.iter().any(|it| key.has_key_of(&it.limit)),
         })
+    }
+
+    /// Checks the key that promotes a job, if any. Returns the highest priority that it may give (S187).
+    pub(crate) fn authorize_promotion(
+        self,
+        job: JobNumber,
+        priority: Option<i8>,
+        attributes: &[Attribute],
+    ) -> Result<i8, Refusal> {
+        let sender = find_attribute!(attributes, Key).map(|id| self.access.sender(id));
+        let Some(key) = sender.transpose()?.flatten() else {
+            return Ok(PRIORITY_MAX);
+        };
+        if !self.owns_job(key, job) {
+            return Err(Refusal::UnknownJob);
+        }
+        let restrictions = self
+            .access
+            .restrictions(key)
+            .map_or(&Restrictions::NONE, |it| it);
+        let tenant = self.gates.jobs.launch_options(job).tenant.as_deref();
+        let checked = restrictions.authorize_work(tenant, priority.unwrap_or(PRIORITY_MIN));
+        checked.map_err(Refusal::Invalid)?;
+        Ok(restrictions.cap_priority(PRIORITY_MAX))
     }
 
     /// Returns whether the job exists, and fails if it is another owner's.

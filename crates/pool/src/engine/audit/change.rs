@@ -11,6 +11,7 @@ use crate::model::command::MemberChange;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::ledger::QuotaCredit;
 use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::pause::Pause;
 use crate::model::time::Instant;
 
 pub(super) type CountedOverride<'a> = (&'a Override, Option<u64>);
@@ -23,6 +24,9 @@ pub(super) type Assigned = (Option<Box<str>>, Option<u8>);
 
 pub(super) type EventVersion<'a> = (&'a Event, &'a [Attribute]);
 
+/// A server and its event filter.
+pub(super) type ServerVersion<'a> = (&'a ServerDefinition, &'a [Box<str>]);
+
 /// The affected object before and after the command. `None` means that it does not exist.
 pub(super) enum Change<'a> {
     Event(Option<EventVersion<'a>>, Option<EventVersion<'a>>),
@@ -34,7 +38,12 @@ pub(super) enum Change<'a> {
     Credit(Box<QuotaCredit>),
     /// The end of a backoff before and after it is extended.
     BackOff(Option<Instant>, Instant),
-    Server(Option<&'a ServerDefinition>, Option<&'a ServerDefinition>),
+    Pause(Option<&'a Pause>, Option<&'a Pause>),
+    /// The priority of a promoted job, before and after.
+    Promotion(i8, i8),
+    /// The ID of the job that replaces another.
+    Replacement(&'a str),
+    Server(Option<ServerVersion<'a>>, Option<ServerVersion<'a>>),
     Settings(&'a Settings, &'a Settings),
     Setting(Field, u64, u64),
     Key(Option<KeyVersion<'a>>, Option<KeyVersion<'a>>),

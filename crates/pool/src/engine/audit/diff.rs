@@ -4,15 +4,18 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::change::Defined;
-use crate::engine::audit::change::{Assigned, Change, CountedOverride, EventVersion, KeyVersion};
+use crate::engine::audit::change::{
+    Assigned, Change, CountedOverride, EventVersion, KeyVersion, ServerVersion,
+};
 use crate::model::access::Restrictions;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::audit::{AuditValues, Field, FieldChange, VALUES_BYTES_MAX, Value};
 use crate::model::command::MemberChange;
-use crate::model::definitions::{Category, Node, ServerDefinition, Settings};
+use crate::model::definitions::{Category, Node, Settings};
 use crate::model::ledger::QuotaCredit;
 use crate::model::limits::{Limit, LimitKind};
 use crate::model::named_quota::{Quota, QuotaOptions, QuotaRate};
+use crate::model::pause::Pause;
 
 /// Nominal size of a limit or workflow node without its strings. `size_of` would differ between
 /// platforms, and replicas must omit the same fields.
@@ -22,7 +25,10 @@ type Fields = Vec<(Field, Value)>;
 
 pub(super) fn values(change: &Change<'_>) -> AuditValues {
     let (before, after) = sides(change);
-    let keep_unchanged = matches!(change, Change::Override(..));
+    let keep_unchanged = matches!(
+        change,
+        Change::Override(..) | Change::Pause(..) | Change::Promotion(..)
+    );
     let mut budget = VALUES_BYTES_MAX;
     let mut fields = Vec::new();
     let all = before.as_ref().or(after.as_ref()).into_iter().flatten();
@@ -72,6 +78,14 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
         Change::BackOff(old, new) => (
             old.and_then(|until| one(Field::ExpiresAt, Value::Instant(until))),
             one(Field::ExpiresAt, Value::Instant(new)),
+        ),
+        Change::Pause(old, new) => (old.map(pause), new.map(pause)),
+        Change::Promotion(old, new) => [old, new]
+            .map(|priority| one(Field::Priority, Value::Signed(priority.into())))
+            .into(),
+        Change::Replacement(job) => (
+            one(Field::ReplacedBy, Value::Unset),
+            one(Field::ReplacedBy, text(job)),
         ),
         Change::Server(old, new) => (old.map(server), new.map(server)),
         Change::Settings(old, new) => (Some(settings(old)), Some(settings(new))),
@@ -135,6 +149,10 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
         (Field::InheritRates, optional(inherits_rates, Value::Bool)),
         (Field::Quota, optional(quota, text)),
         (Field::QueueTimeout, optional(timeout_s, number)),
+        (
+            Field::Max,
+            optional(find_attribute!(attributes, Max).copied(), number),
+        ),
     ]
 }
 
@@ -208,11 +226,20 @@ fn category(category: &Category) -> Fields {
     ]
 }
 
-fn server(server: &ServerDefinition) -> Fields {
+fn pause(pause: &Pause) -> Fields {
+    vec![
+        (Field::ExpiresAt, optional(pause.until, Value::Instant)),
+        (Field::Note, text(&pause.note)),
+    ]
+}
+
+fn server((server, events): ServerVersion<'_>) -> Fields {
+    let events = (!events.is_empty()).then(|| events.to_vec());
     vec![
         (Field::Groups, Value::Texts(server.groups.clone())),
         (Field::MaxJobs, optional(server.max_jobs, number)),
         (Field::Enabled, Value::Bool(server.enabled)),
+        (Field::Events, optional(events, Value::Texts)),
     ]
 }
 

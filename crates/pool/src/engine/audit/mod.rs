@@ -22,6 +22,7 @@ use crate::model::id::QuotaWindow;
 use crate::model::ledger::QuotaCredit;
 use crate::model::legacy::commands::legacy_command;
 use crate::model::named_quota::{Assignment, Quota, pool_of};
+use crate::model::pause::Pause;
 use crate::model::time_change::TimeChange;
 use crate::parts::access::{Access, AuditDraft};
 use crate::parts::gates::Gates;
@@ -60,6 +61,25 @@ impl<'a> Auditor<'a> {
             Some((&full.r#override, full.large_count.or(count)))
         });
         self.draft(self.audit_override_from(scope, old, new))
+    }
+
+    /// The record of a pause that begins, changes or ends (S183).
+    pub(super) fn draft_pause_record(
+        self,
+        scope: &str,
+        old: Option<&Pause>,
+        new: Option<&Pause>,
+    ) -> AuditDraft {
+        let action = new.map_or(Action::Resume, |_| Action::Pause);
+        self.draft((action, scope.into(), Change::Pause(old, new)))
+    }
+
+    pub(super) fn draft_promotion_record(self, job: &str, old: i8, new: i8) -> AuditDraft {
+        self.draft((Action::PromoteJob, job.into(), Change::Promotion(old, new)))
+    }
+
+    pub(super) fn draft_replacement_record(self, old: &str, new: &str) -> AuditDraft {
+        self.draft((Action::ReplaceJob, old.into(), Change::Replacement(new)))
     }
 
     fn draft(self, (action, target, change): Audited<'_>) -> AuditDraft {
@@ -171,8 +191,13 @@ impl<'a> Auditor<'a> {
         is_new.then(|| (action, target.into(), Change::Credit(shown)))
     }
 
-    /// A pause that ends no later than the one in effect changes nothing.
-    fn audit_pause(self, scope: &str, for_s: u64, attributes: &[Attribute]) -> Option<Audited<'a>> {
+    /// A backoff that ends no later than the one in effect changes nothing.
+    fn audit_backoff(
+        self,
+        scope: &str,
+        for_s: u64,
+        attributes: &[Attribute],
+    ) -> Option<Audited<'a>> {
         let old = self.gates.backoff_until(scope, self.gates.now());
         let until = BackoffSender::new(find_attribute!(attributes, Key), self.access)
             .end_of(for_s, self.gates.now());
@@ -197,7 +222,7 @@ impl<'a> Auditor<'a> {
         Some((action, target, change))
     }
 
-    fn audit_backoff(self, scope: &str) -> Audited<'a> {
+    fn audit_cleared_backoff(self, scope: &str) -> Audited<'a> {
         let change = Change::ClearBackoff(self.gates.backoff_until(scope, self.gates.now()));
         (Action::ClearBackoff, scope.into(), change)
     }
@@ -245,7 +270,7 @@ impl<'a> Auditor<'a> {
             }
             Command::AssignPlan(assignment) => self.audit_plan(assignment, attributes),
             Command::CreditQuota(request) => self.audit_credit(request)?,
-            Command::BackOff { scope, for_s } => self.audit_pause(scope, *for_s, attributes)?,
+            Command::BackOff { scope, for_s } => self.audit_backoff(scope, *for_s, attributes)?,
             Command::DeleteQuota { quota, .. } => self.audit_quota(quota, None),
             Command::PutSettings { settings, .. } => {
                 let change = Change::Settings(&self.gates.header.settings, settings);
@@ -256,7 +281,7 @@ impl<'a> Auditor<'a> {
             }
             Command::PutServer { .. }
             | Command::DeleteServer { .. }
-            | Command::DrainServer { .. } => self.audit_server(command)?,
+            | Command::DrainServer { .. } => self.audit_server(command, attributes)?,
             Command::PutOverride {
                 scope,
                 sizes: r#override,
@@ -266,7 +291,7 @@ impl<'a> Auditor<'a> {
                 self.audit_override(scope, Some((r#override, count)))
             }
             Command::DeleteOverride { scope } => self.audit_override(scope, None),
-            Command::ClearBackoff { scope } => self.audit_backoff(scope),
+            Command::ClearBackoff { scope } => self.audit_cleared_backoff(scope),
             Command::Reset { .. } | Command::ResetAll | Command::ResetQuota(_) => {
                 self.audit_reset(command, attributes)?
             }
@@ -286,6 +311,9 @@ impl<'a> Auditor<'a> {
             | Command::SetCalendar(_)
             | Command::PrepareEdit { .. }
             | Command::Dismiss(_)
+            | Command::Pause { .. }
+            | Command::Resume { .. }
+            | Command::Promote { .. }
             | Command::AuditBulk(_)
             | Command::OverrideQuota(_)
             | Command::ClearQuotaOverride(_)
@@ -310,23 +338,34 @@ impl<'a> Auditor<'a> {
         })
     }
 
-    fn audit_server(self, command: &'a Command) -> Option<Audited<'a>> {
-        let server_of = |id: &str| Some(&self.gates.fleet.server_named(id).ok()?.1.definition);
+    fn audit_server(
+        self,
+        command: &'a Command,
+        attributes: &'a [Attribute],
+    ) -> Option<Audited<'a>> {
+        let server_of = |id: &str| {
+            let (number, server) = self.gates.fleet.server_named(id).ok()?;
+            Some((&server.definition, self.gates.fleet.events_of(number)))
+        };
         Some(match command {
             Command::PutServer { server, .. } => {
-                let old = server_of(&server.id);
-                if old == Some(server) {
+                let events = find_attribute!(attributes, Events).map_or(&[][..], |it| it);
+                let (old, new) = (server_of(&server.id), Some((server, events)));
+                if old == new {
                     return None;
                 }
-                let change = Change::Server(old, Some(server));
-                (Action::PutServer, Box::from(&*server.id), change)
+                (
+                    Action::PutServer,
+                    Box::from(&*server.id),
+                    Change::Server(old, new),
+                )
             }
             Command::DeleteServer { server, .. } => {
                 let change = Change::Server(server_of(server), None);
                 (Action::DeleteServer, server.clone(), change)
             }
             Command::DrainServer { server } => {
-                let change = Change::Drain(server_of(server)?);
+                let change = Change::Drain(server_of(server)?.0);
                 (Action::DrainServer, server.clone(), change)
             }
             _ => return None,

@@ -2,7 +2,7 @@
 
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::Holder;
 use crate::model::definitions::ServerDefinition;
 use crate::model::id::check_id;
@@ -165,6 +165,8 @@ impl Pool {
             Some(number) => number,
             None => self.fleet.add_server(may_expire, &mut self.header)?,
         };
+        let events = find_attribute!(attributes, Events);
+        self.fleet.set_events(number, events.map_or(&[], |it| it));
         self.fleet.apply(
             number,
             ServerChange::Define {

@@ -217,9 +217,17 @@ impl Pool {
                 Attribute::Vendor(_) | Attribute::Refused(_) | Attribute::UsageId(_)
             )
         };
-        if !report.is_empty() || is_interrupted || attributes.iter().any(is_about_vendor) {
+        let declines_retry = attributes.contains(&Attribute::NoRetry);
+        if !report.is_empty()
+            || is_interrupted
+            || declines_retry
+            || attributes.iter().any(is_about_vendor)
+        {
             report.check().map_err(Refusal::Invalid)?;
             let number = self.attempt_of(job, attempt, from)?;
+            if declines_retry {
+                self.jobs.decline_retry(number, self.now());
+            }
             if self.apply_report(number, &report, attributes, &mut code, context)
                 || (is_interrupted && self.requeue_interrupted(number, context))
             {

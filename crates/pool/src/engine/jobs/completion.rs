@@ -41,7 +41,10 @@ impl Pool {
         }
         let result = stop.map_or(result, Err);
         let retry = interned.rules.retry.and_then(|retry| {
-            let job = self.jobs.get(number)?;
+            let job = self
+                .jobs
+                .get(number)
+                .filter(|_| !self.jobs.is_last_attempt(number))?;
             let retry = next_retry(job.retries, retry, result)?;
             let made = attempt.is_some().then_some(job.attempt);
             Some((retry, Failure::new(made, result, &description)))
@@ -89,6 +92,9 @@ impl Pool {
             self.recorder().record_end(number, pool, interned);
             self.windows.count_members(pool, -1);
             self.scheduler().drop_unused_scope(pool);
+        }
+        if let Some(event) = &interned.event {
+            self.recorder().record_event_result(number, event);
         }
         let stats = &mut self.header.stats;
         match result {

@@ -135,6 +135,7 @@ impl Pool {
             let arrival = gates.new_applicant(pool, interned, options, own_pool_spec, order);
             let mut arrival = gates.with_costs_max(arrival, submission.attributes);
             arrival.may_wait = timeout_s != Some(0);
+            let arrival = self.resolver().with_replaced_place(arrival, submission);
             self.admit(&arrival, context);
         } else {
             self.jobs

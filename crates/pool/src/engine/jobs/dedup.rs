@@ -1,6 +1,6 @@
-//! Lets a launch join a waiting job that has the same `dedup_key` (S101).
+//! Lets a launch join a waiting job that has the same `dedup_key`, or replace it (S101, S186).
 //!
-//! The launch leaves a finished row under its own id, so that a retry or a read by that id finds the
+//! A launch that joins leaves a finished row under its own id, so that a retry or a read by that id finds the
 //! job that it joined, even after that has started.
 
 use crate::collections::violations::Required;
@@ -8,7 +8,9 @@ use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
 use crate::model::command::Launch;
-use crate::model::job::{End, Job, JobNumber, State};
+use crate::model::job::{Attempt, End, Job, JobNumber, Note, State};
+use crate::model::outcome::Reason;
+use crate::model::rerun::JobLink;
 use crate::model::submission::Submission;
 use crate::parts::jobs::NewJob;
 use alloc::boxed::Box;
@@ -32,7 +34,10 @@ impl Pool {
             return;
         };
         let wanted = self.now().plus_s(launch.delay_s.unwrap_or(0));
-        let is_due_later = matches!(job.state, State::Delayed { due } if due > wanted);
+        // Each launch would otherwise spend a retry at once.
+        let keeps_backoff = job.retries > 0 && self.features().has_event_controls();
+        let is_due_later =
+            !keeps_backoff && matches!(job.state, State::Delayed { due } if due > wanted);
         if priority > job.priority {
             let queued_in = job.pool.filter(|_| job.state == State::Queued);
             if let Some(pool) = queued_in {
@@ -51,6 +56,51 @@ impl Pool {
             self.fall_due(joined, context);
         } else {
             self.notify(joined, context);
+        }
+    }
+
+    /// Cancels the waiting jobs that `new` replaces, and lets the running ones have no further attempt.
+    pub(super) fn replace_duplicates(
+        &mut self,
+        submission: &Submission<'_>,
+        new: JobNumber,
+        actor: &str,
+        context: &mut ApplyContext,
+    ) {
+        // If admission has aborted the new job, the old ones are all that is left of the work.
+        let admitted = self
+            .jobs
+            .get(new)
+            .filter(|job| !matches!(job.state, State::Ended(_)));
+        let Some(link) = admitted.map(|job| JobLink::new(new, Arc::clone(&job.id))) else {
+            return;
+        };
+        for old in self.resolver().jobs_to_replace(submission, new) {
+            if let Some(job) = self.jobs.get(old).required() {
+                let draft = self.auditor().draft_replacement_record(&job.id, &link.id);
+                self.access
+                    .store_audit_record(actor, draft, None, context.index, &mut self.header);
+            }
+            self.jobs
+                .add_attribute(old, Attribute::ReplacedBy(link.clone()));
+            self.jobs
+                .log(old, Note::Replaced(Arc::clone(&link.id)), self.now());
+            if self.jobs.is_waiting(old) {
+                self.end(old, Err(Reason::Cancelled), "".into(), context);
+            }
+        }
+    }
+
+    /// Ends a replaced job whose start was undone. It could otherwise run after its replacement.
+    pub(super) fn cancel_replaced(
+        &mut self,
+        number: JobNumber,
+        attempt: Box<Attempt>,
+        context: &mut ApplyContext,
+    ) {
+        if let Some(interned) = self.jobs.get(number).map(|job| self.jobs.interned(job)) {
+            let result = Err(Reason::Cancelled);
+            self.finish(number, &interned, result, "".into(), Some(attempt), context);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Decides whether a launch repeats a request, reruns a job, joins one or creates one.
+//! Decides whether a launch repeats a request, reruns a job, joins one, replaces one or creates one.
 
 use crate::engine::Pool;
 use crate::engine::context::{ApplyContext, PendingOutcome};
@@ -12,6 +12,7 @@ impl Pool {
     fn launch(
         &mut self,
         submission: &Submission<'_>,
+        actor: &str,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         let owner = self.authorizer().authorize_sender(submission)?;
@@ -31,23 +32,27 @@ impl Pool {
             self.expedite(joined, submission.launch, context);
             return Ok(PendingOutcome::first(joined));
         }
-        self.create_job(submission, fingerprint, owner, context)
-            .map(PendingOutcome::first)
+        let number = self.create_job(submission, fingerprint, owner, context)?;
+        if submission.replaces() {
+            self.replace_duplicates(submission, number, actor, context);
+        }
+        Ok(PendingOutcome::first(number))
     }
 
     pub(crate) fn launch_scoped(
         &mut self,
         launch: &Launch,
         attributes: &[Attribute],
+        actor: &str,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         let Some(id) = self.authorizer().rescoped_id(&launch.id, attributes) else {
-            return self.launch(&Submission::new(launch, attributes), context);
+            return self.launch(&Submission::new(launch, attributes), actor, context);
         };
         let launch = Launch {
             id,
             ..launch.clone()
         };
-        self.launch(&Submission::new(&launch, attributes), context)
+        self.launch(&Submission::new(&launch, attributes), actor, context)
     }
 }

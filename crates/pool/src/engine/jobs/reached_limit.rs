@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 
 use crate::engine::Pool;
+use crate::model::id::ScopeId;
 use crate::model::job::{JobNumber, Note, ScopeNumber};
 use crate::model::reached_limit::{Allowance, ReachedLimit};
 use crate::model::scope::Gate;
@@ -35,6 +36,18 @@ impl Pool {
 
 /// `None` if the job lacks a server, which is not a limit.
 fn gate_limit(gates: Gates<'_>, job: &Applicant, gate: Gate) -> Option<ReachedLimit> {
+    // A pause is the reason even if another gate comes first.
+    if let Some((scope, pause)) = gates.pause_for(job) {
+        let note = pause.note.clone();
+        return scope_limit(gates, scope, Allowance::Pause { note }, false);
+    }
+    if gate == Gate::Event {
+        return Some(ReachedLimit {
+            id: ScopeId::Event(job.interned.event.as_ref()?).name().into(),
+            allowance: Allowance::EventSlots(gates.event_max(job)?.into()),
+            is_overridden: false,
+        });
+    }
     if let Gate::Rate(scope) = gate {
         return rate_limit(gates, job, scope);
     }
@@ -51,7 +64,7 @@ fn gate_limit(gates: Gates<'_>, job: &Applicant, gate: Gate) -> Option<ReachedLi
 
 fn rate_limit(gates: Gates<'_>, job: &Applicant, scope: ScopeNumber) -> Option<ReachedLimit> {
     let now = gates.header.now();
-    if gates.backs_off(Gate::Rate(scope)) {
+    if gates.is_suspended(Gate::Rate(scope)) {
         return scope_limit(gates, scope, Allowance::Backoff, false);
     }
     // A tenant's rates are checked first, and may have no scope of their own.

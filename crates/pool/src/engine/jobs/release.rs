@@ -44,6 +44,9 @@ impl Pool {
         let Some(Released { attempt, pool }) = self.release(number, cause.into()).required() else {
             return;
         };
+        if self.jobs.is_replaced(number) {
+            return self.cancel_replaced(number, attempt, context);
+        }
         self.header.stats.put_back += 1;
         self.jobs.mark_requeued(number, cause, self.now());
         self.notify_with_server(number, attempt.server, context);

@@ -98,7 +98,8 @@ impl Pool {
                 .settle_report(&job, &attempt, &windows.rates, report, attributes);
             if let Some(throttle) = &report.throttle {
                 let backs_off = self.back_off_throttled(number, &windows, throttle, attributes);
-                if backs_off && !is_stopping && self.jobs.count_throttle(number) {
+                let may_requeue = !is_stopping && !self.jobs.is_last_attempt(number);
+                if backs_off && may_requeue && self.jobs.count_throttle(number) {
                     self.requeue(number, RequeueCause::Throttled, context);
                     return true;
                 }

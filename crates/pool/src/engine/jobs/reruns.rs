@@ -69,7 +69,10 @@ impl Pool {
         let event = definition.event;
         if event.is_some_and(|it| it.resolve == ResolveLimits::FirstStart)
             && spec.limits.is_empty()
-            && matches!(&job.meta[..], [first, _] if first.note == Note::Delayed)
+            && job
+                .steps()
+                .map(|line| &line.note)
+                .eq([&Note::Delayed, &Note::Ended])
         {
             let given = "a job that ended before its limits were resolved";
             return Err(not_retryable(given, "a job whose limits are known"));

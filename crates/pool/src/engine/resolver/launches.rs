@@ -303,6 +303,7 @@ impl<'a> Resolver<'a> {
                 .new_applicant(pool.unwrap_or_default(), interned, options, spec, order)
         };
         let job = self.gates.with_costs_max(job, submission.attributes);
+        let job = self.with_replaced_place(job, submission);
         self.gates.with_lender(job, submission.attributes)
     }
 

@@ -1,4 +1,4 @@
-//! Starts, extends and clears backoffs (S66).
+//! Starts, extends and clears backoffs and pauses (S66, S183).
 
 use alloc::sync::Arc;
 
@@ -7,6 +7,7 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::id::check_backoff_scope;
 use crate::model::job::ScopeNumber;
 use crate::model::outcome::{Outcome, Refusal};
+use crate::model::pause::Pause;
 use crate::model::quota::check_backoff;
 use crate::model::time::Instant;
 use crate::parts::access::Access;
@@ -66,6 +67,18 @@ impl Scopes<'_> {
 
     pub(crate) fn remove_backoff(&mut self, scope: ScopeNumber) {
         if self.windows.remove_backoff(scope) {
+            self.scheduler().drop_unused_scope(scope);
+        }
+    }
+
+    pub(crate) fn set_pause(&mut self, name: &str, pause: Pause) {
+        let scope = self.windows.ensure_scope(name, self.header);
+        self.windows.set_pause(scope, pause);
+        self.load_tenant_at(scope);
+    }
+
+    pub(crate) fn remove_pause(&mut self, scope: ScopeNumber) {
+        if self.windows.remove_pause(scope) {
             self.scheduler().drop_unused_scope(scope);
         }
     }

@@ -1,4 +1,4 @@
-//! Removes the backoffs, windows and overrides whose time has passed (S36).
+//! Removes the backoffs, pauses, windows and overrides whose time has passed (S36).
 
 use super::Scopes;
 use crate::model::retention::SWEPT_PER_ENTRY_MAX;
@@ -7,6 +7,9 @@ use crate::parts::windows::OverriddenLimit;
 impl Scopes<'_> {
     pub(crate) fn expire(&mut self) {
         self.sweep_backoffs();
+        while let Some(scope) = self.windows.pause_ends().first_due(self.now()) {
+            self.remove_pause(scope);
+        }
         self.sweep_windows();
         self.end_overrides();
         self.expire_quota_rows();

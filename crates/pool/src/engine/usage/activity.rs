@@ -28,7 +28,7 @@ impl Recorder<'_> {
             && let Some((pool, attempt)) = job.pool.zip(job.current())
         {
             // The last line is the start.
-            let queued = job.meta.iter().nth_back(1).and_then(queued_at);
+            let queued = job.steps().nth_back(1).and_then(queued_at);
             let wait_us = queued.map_or(0, |at| attempt.at.since_us(at));
             let applicant = self.gates().applicant_in(pool, number, job);
             let units = applicant.quota.as_ref().map(|_| units_of(&applicant));
@@ -49,7 +49,10 @@ impl Recorder<'_> {
     pub(crate) fn record_quota_use(&mut self, job: &Applicant, units: &[(&str, i64)]) {
         self.record_charge(job);
         // It is a job only if it has an id.
-        let line = self.jobs.get(job.number()).and_then(|job| job.meta.last());
+        let line = self
+            .jobs
+            .get(job.number())
+            .and_then(|job| job.steps().next_back());
         let queued = line.and_then(queued_at);
         let wait_us = queued.map_or(0, |at| self.now().since_us(at));
         self.record_start(job, units, wait_us);

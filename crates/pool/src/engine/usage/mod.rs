@@ -4,6 +4,7 @@
 
 mod activity;
 mod denials;
+mod event_results;
 mod legacy;
 mod samples;
 

@@ -7,7 +7,7 @@ use super::{
     SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES,
     USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
-use crate::model::format::{PARENT_LIMITS, QUOTA_OPTIONS};
+use crate::model::format::{EVENT_CONTROLS, PARENT_LIMITS, QUOTA_OPTIONS};
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
 /// The rules of one format.
@@ -249,7 +249,7 @@ impl Features {
         self.format >= LEDGER
     }
 
-    /// Pauses are audited, and they, assignments and credits displace only their own kind of record (S156).
+    /// Backoffs are audited, and they, assignments and credits displace only their own kind of record (S156).
     pub(crate) fn separates_routine_records(self) -> bool {
         self.format >= LEDGER
     }
@@ -365,5 +365,13 @@ impl Features {
     /// A job's log names the limit that aborts it (S180).
     pub(crate) fn logs_reached_limits(self) -> bool {
         self.format >= REFUND_RECORDS
+    }
+
+    /// Events keep their last results, and a job that a launch joins keeps the backoff of its retry
+    /// (S101, S185).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_event_controls(self) -> bool {
+        self.format >= EVENT_CONTROLS
     }
 }

@@ -142,6 +142,15 @@ pub(crate) const REFUND_RECORDS: u32 = 6;
 /// From this format on, a reset of all windows can keep the budgets (S181).
 pub(crate) const KEPT_BUDGETS: u32 = 6;
 
+/// From this format on, events have a `max`, results and dedicated workers, and jobs can be replaced or
+/// promoted (S182, S184–S188).
+#[doc(hidden)]
+pub const EVENT_CONTROLS: u32 = 6;
+
+/// From this format on, an admin can pause a quota, tenant, event or pool (S183).
+#[doc(hidden)]
+pub const PAUSES: u32 = 6;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -213,6 +222,8 @@ impl Command {
             Command::ClearQuotaOverride(_) => LIMIT_OVERRIDES,
             Command::PrepareEdit { .. } => PARENT_LIMITS,
             Command::CreditQuota(_) | Command::CountDenials(_) => LEDGER,
+            Command::Pause { .. } | Command::Resume { .. } => PAUSES,
+            Command::Promote { .. } => EVENT_CONTROLS,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

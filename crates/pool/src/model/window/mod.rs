@@ -90,6 +90,7 @@ impl Opening {
     /// Delays the opening until a future time, if one is given.
     pub(crate) fn not_before(self, time: Option<Instant>) -> Opening {
         match (self, time) {
+            (_, Some(Instant::FOREVER)) => Opening::Never,
             (Opening::Open, Some(time)) => Opening::At(time),
             (Opening::At(at), Some(time)) => Opening::At(at.max(time)),
             (opening, _) => opening,

@@ -26,11 +26,12 @@ enum RecordKind {
     NonAdmin,
     Assignment,
     Credit,
-    Pause,
-    NonAdminPause,
+    Job,
+    Backoff,
+    NonAdminBackoff,
 }
 
-pub(super) const RECORD_KINDS: usize = RecordKind::NonAdminPause as usize + 1;
+pub(super) const RECORD_KINDS: usize = RecordKind::NonAdminBackoff as usize + 1;
 
 impl Access {
     /// The records numbered below `before`, or all of them, newest first.
@@ -92,9 +93,10 @@ impl Access {
         let action = self.tables.audit.get(&number).map(|record| record.action);
         let is_admins = self.tables.non_admin_audit.get(&number).is_none();
         match action.filter(|_| features.separates_routine_records()) {
-            Some(Action::BackOff) if !is_admins => RecordKind::NonAdminPause,
+            Some(Action::BackOff) if !is_admins => RecordKind::NonAdminBackoff,
             _ if !is_admins => RecordKind::NonAdmin,
-            Some(Action::BackOff) => RecordKind::Pause,
+            Some(Action::BackOff) => RecordKind::Backoff,
+            Some(Action::PromoteJob | Action::ReplaceJob) => RecordKind::Job,
             Some(Action::AssignPlan) => RecordKind::Assignment,
             Some(Action::CreditQuota | Action::ClearCredits) => RecordKind::Credit,
             _ => RecordKind::Admin,

@@ -1,6 +1,6 @@
 //! Stores events, categories and settings, with optimistic concurrency control.
 
-use crate::model::attribute::{Attribute, DefinitionId};
+use crate::model::attribute::{Attribute, DefinitionId, find_attribute};
 use crate::model::definitions::{Algo, CATEGORIES_MAX, Category, EVENTS_MAX, Event, Settings};
 use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
@@ -73,6 +73,19 @@ impl Definitions {
             .contains(&Attribute::NoInheritedRates)
     }
 
+    /// How many jobs of an event may run at once (S182).
+    pub(crate) fn event_max(&self, event: &str) -> Option<u32> {
+        self.event_maxes.get(event).copied()
+    }
+
+    pub(super) fn index_event_maxes(&mut self) {
+        for (DefinitionId::Event(event), attributes) in self.tables.definition_attributes.iter() {
+            let max = find_attribute!(attributes, Max);
+            self.event_maxes
+                .extend(max.map(|max| (event.clone(), *max)));
+        }
+    }
+
     /// Replaces the attributes of an event.
     pub(crate) fn store_event_attributes(
         &mut self,
@@ -85,6 +98,10 @@ impl Definitions {
         self.tables
             .events_without_inherited_rates
             .remove(&event.into());
+        match find_attribute!(attributes, Max) {
+            Some(max) => self.event_maxes.insert(event.into(), *max),
+            None => self.event_maxes.remove(event),
+        };
         if attributes.is_empty() {
             return;
         }

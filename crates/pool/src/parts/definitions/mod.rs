@@ -49,6 +49,8 @@ pub(crate) struct Definitions {
     take_specs: SortedMap<ScopeNumber, OnceBox<Arc<InternedSpec>>>,
     /// By event, the spec of a launch that inherits everything. An edit that could change one clears it.
     inherited_specs: SortedMap<Box<str>, SpecNumber>,
+    /// The `max` of each event that has one.
+    event_maxes: SortedMap<Box<str>, u32>,
     /// The ancestors of each quota that has any, nearest first, and the reverse.
     ancestors: SortedMap<ScopeNumber, Vec<ScopeNumber>>,
     descendants: SortedMap<ScopeNumber, BTreeSet<ScopeNumber>>,
@@ -75,6 +77,7 @@ impl Definitions {
             });
         }
         self.tables.quotas.seal();
+        self.index_event_maxes();
         for pool in Vec::from_iter(self.tables.quota_options.iter().map(|(pool, _)| *pool)) {
             self.index_ancestors(pool);
         }

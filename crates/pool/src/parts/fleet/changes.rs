@@ -117,7 +117,7 @@ impl Fleet {
         header: &Header,
     ) {
         self.changes.push(Change::Server(number));
-        let capacity = &mut self.capacity;
+        let (capacity, events) = (&mut self.capacity, &self.tables.server_events);
         let is_edit = matches!(change, ServerChange::Define { .. });
         let may_regroup = is_edit || matches!(change, ServerChange::LeaveGroup(_));
         let restarts_expiry = self.tables.servers.change(&number, |server| {
@@ -125,7 +125,8 @@ impl Fleet {
             let old_groups = may_regroup.then(|| server.definition.groups.clone());
             change.apply_to(server, header);
             if let Some(old_groups) = old_groups {
-                capacity.define(number, &old_groups, &server.definition.groups);
+                let events = events.get(&number).map_or(&[][..], |it| it);
+                capacity.define(number, &old_groups, server, events);
             }
             capacity.place(&server.definition.id, number, Some(server));
             is_edit || server.is_idle() != was_idle

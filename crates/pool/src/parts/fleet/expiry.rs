@@ -58,10 +58,11 @@ impl Fleet {
         self.pin_server(number);
         self.tables.server_owners.remove(&number);
         self.tables.group_sources.remove(&number);
+        self.set_events(number, &[]);
         if let Some(gone) = self.tables.servers.remove(&number) {
             header.retire_revision(gone.revision);
             let fleet = &mut self.capacity;
-            fleet.define(number, &gone.definition.groups, &[]);
+            fleet.undefine(number, &gone.definition.groups);
             fleet.place(&gone.definition.id, number, None);
         }
     }

@@ -4,6 +4,7 @@
 
 mod capacity;
 mod changes;
+mod event_filters;
 mod expiry;
 mod tables;
 #[cfg(test)]
@@ -25,6 +26,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 pub(crate) use capacity::selection::Request;
@@ -45,6 +47,8 @@ pub(crate) struct Fleet {
     tables: FleetTables,
     capacity: CapacityIndex,
     server_expiries: SortedSet<(Instant, ServerNumber)>,
+    /// The servers that are dedicated to each event.
+    dedicated: SortedSet<(Arc<str>, ServerNumber)>,
     pub(crate) changes: Vec<Change>,
 }
 
@@ -110,8 +114,7 @@ impl Fleet {
 
     /// The members of a group, except a server of that name.
     pub(crate) fn other_members(&self, group: &str) -> Vec<ServerNumber> {
-        let (target, own) = ([Box::from(group)], self.capacity.number(group));
-        let members = self.capacity.targeted(&target);
+        let (members, own) = (self.capacity.members(group), self.capacity.number(group));
         members.filter(|it| Some(*it) != own).collect()
     }
 
@@ -129,7 +132,7 @@ impl Fleet {
 
     /// Returns any server with enough capacity.
     pub(crate) fn server_for(&self, interned: &InternedSpec) -> Option<ServerNumber> {
-        self.server_with_room(&interned.spec.targets, interned.rules.weight)
+        self.server_with_room(self.targets_of(interned), interned.rules.weight)
     }
 
     /// Returns any server with one of these IDs or groups that has room for this weight.
@@ -153,16 +156,22 @@ impl Fleet {
             let max_jobs = server.definition.max_jobs;
             server.is_available() && max_jobs.is_none_or(|max| interned.rules.weight <= max)
         };
-        let mut targeted = self.capacity.targeted(&interned.spec.targets).enumerate();
+        let mut targeted = self.targeted_by(interned).enumerate();
         targeted.any(|(seen, it)| seen >= SCANNED_MAX || self.get(it).is_some_and(is_suitable))
     }
 
     pub(crate) fn rebuild_indexes(&mut self) {
         for (number, server) in self.tables.servers.iter() {
+            let events = self
+                .tables
+                .server_events
+                .get(number)
+                .map_or(&[][..], |it| it);
+            self.dedicated
+                .extend(events.iter().map(|event| (Arc::from(&**event), *number)));
+            self.capacity.define(*number, &[], server, events);
             self.capacity
                 .place(&server.definition.id, *number, Some(server));
-            self.capacity
-                .define(*number, &[], &server.definition.groups);
         }
         for (number, at) in self.tables.server_expiries.iter() {
             self.server_expiries.reschedule(*number, None, *at);

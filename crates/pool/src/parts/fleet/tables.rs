@@ -29,4 +29,8 @@ tables! {
     group_sources: Table<ServerNumber, GroupSource> as GroupSource(server, source),
         write |server, source| (*server, *source),
         read (server, source);
+
+    server_events: Table<ServerNumber, Arc<[Box<str>]>> as ServerEvents(server, events),
+        write |server, events| (*server, Arc::clone(events)),
+        read (server, events);
 }

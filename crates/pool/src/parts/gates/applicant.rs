@@ -8,8 +8,8 @@ use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Job, JobNumber, ScopeNumber, SpecNumber};
 use crate::model::named_quota::QuotaRate;
 use crate::model::nesting::Slot;
-use crate::model::queue::{FlowKey, QueueKey, QueueOwner};
-use crate::model::queue_order::{job_of, order_of, priority_of};
+use crate::model::queue::{FlowKey, QueueKey, QueueOwner, Rank, Tagged, Turn};
+use crate::model::queue_order::{job_of, order, priority_of};
 use crate::model::quota::{Cost, LaunchOptions};
 use crate::parts::gates::Gates;
 use crate::schema::header::StoredQuota;
@@ -26,6 +26,8 @@ pub(crate) struct Applicant {
     pub(crate) needs_slot: bool,
     /// The job's sort key in its queue.
     pub(crate) order: u64,
+    /// The number with which it competes with other lanes: its own, or a lower one if it was promoted.
+    pub(crate) age: JobNumber,
     /// Whether the job was requeued or retried, which exempts it from queue limits and `skip` (S15).
     pub(crate) is_requeued: bool,
     /// The quota of the job's pool, whose limits replace the job's own concurrency and rate (S80).
@@ -57,6 +59,24 @@ pub(crate) struct Ancestor {
 impl Applicant {
     pub(crate) fn number(&self) -> JobNumber {
         job_of(self.order)
+    }
+
+    /// The order with which it competes with other lanes.
+    pub(crate) fn seniority(&self) -> u64 {
+        order(self.priority(), self.age)
+    }
+
+    /// Its rank as a head at this position.
+    pub(crate) fn rank_at(&self, position: Tagged) -> Rank {
+        Rank {
+            age: self.age,
+            ..Rank::tagged(position, self.number())
+        }
+    }
+
+    /// Its rank outside a quota, if its queue has this turn.
+    pub(crate) fn rank_in_turn(&self, turn: Option<Turn>) -> Rank {
+        self.rank_at(Rank::new(self.seniority(), turn).position())
     }
 
     pub(crate) fn is_take(&self) -> bool {
@@ -161,6 +181,7 @@ impl Gates<'_> {
             options,
             queue: QueueKey { owner, tenant },
             order,
+            age: job_of(order),
             is_requeued: false,
             quota: self.definitions.quota_at(pool).cloned(),
             may_wait: true,
@@ -224,9 +245,16 @@ impl Gates<'_> {
             .then_some(job.terms);
         let attributes = self.jobs.attributes(number);
         let job = Applicant {
+            age: self.jobs.age_of(number),
             is_requeued: job.put_back,
             may_wait: !attributes.contains(&Attribute::QueueTimeout(0)),
-            ..self.new_applicant(pool, interned, options, spec, order_of(number, job))
+            ..self.new_applicant(
+                pool,
+                interned,
+                options,
+                spec,
+                self.jobs.queue_order(number, job),
+            )
         };
         let job = self.with_costs_max(job, attributes);
         match find_attribute!(attributes, Borrows) {

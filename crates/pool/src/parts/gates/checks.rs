@@ -1,6 +1,6 @@
 //! Checks a job's gates in their fixed order (S12).
 //!
-//! Admission calls `check_own_gates`, for the pool's slot and window, and then `check_shared_gates`, for the
+//! Admission calls `check_own_gates`, for the event and the pool's slot and window, and then `check_shared_gates`, for the
 //! buckets and a server. `is_open_for` tests one rate. Most of the rest concerns quotas.
 
 use crate::model::command::Executor;
@@ -32,7 +32,8 @@ impl Blocked {
             | Gate::Slot
             | Gate::TenantSlot
             | Gate::ParentSlot(_)
-            | Gate::ParentTenantSlot(_) => Reason::ConcurrencyLimited,
+            | Gate::ParentTenantSlot(_)
+            | Gate::Event => Reason::ConcurrencyLimited,
             Gate::Rate(_) => Reason::RateLimited,
             Gate::Server => Reason::NoServer,
         }
@@ -40,8 +41,11 @@ impl Blocked {
 }
 
 impl<'a> Gates<'a> {
-    /// Checks the pool's slot and window, and the other gates of its quota and ancestors (S80, S131).
+    /// Checks the event, the pool's slot and window, and the other gates of its quota and ancestors (S80, S131).
     pub(crate) fn check_own_gates(self, job: &Applicant, at: Instant) -> Result<(), Blocked> {
+        if !self.is_event_open(job, at) {
+            return Err(self.blocked_at(job, Gate::Event));
+        }
         self.check_tenant_gates(job, at)?;
         for pool in job.pools() {
             if !self.has_slot(job, pool) {
@@ -116,13 +120,13 @@ impl<'a> Gates<'a> {
         gate.map_or(Ok(()), |gate| Err(self.blocked_at(job, gate)))
     }
 
-    /// The scope at which the job's tenant backs off, if it does (S128).
+    /// The scope at which the job's tenant backs off or is paused (S128).
     pub(crate) fn tenant_backoff(self, job: &Applicant, at: Instant) -> Option<ScopeNumber> {
         let tenant = job.queue.tenant.as_ref()?;
         let mut scopes = job
             .levels()
             .filter_map(|level| self.windows.whole_tenant(&level.stored.quota.name, tenant));
-        scopes.find(|scope| self.windows.backoff_of(*scope, at).is_some())
+        scopes.find(|scope| self.windows.suspended_until(*scope, at).is_some())
     }
 
     pub(crate) fn closed_tenant_rates(
@@ -139,7 +143,7 @@ impl<'a> Gates<'a> {
         if need.is_free {
             return need
                 .scope
-                .is_none_or(|scope| self.windows.backoff_of(scope, at).is_none());
+                .is_none_or(|scope| self.windows.suspended_until(scope, at).is_none());
         }
         let Some(units) = need.units(self.override_of(need)) else {
             return false;
@@ -171,7 +175,7 @@ impl<'a> Gates<'a> {
                 self.paced_need(job, scope, at)
                     .and_then(|need| self.paced_until(&need, at)),
             ),
-            None => Opening::Open.not_before(self.windows.backoff_of(scope, at)),
+            None => Opening::Open.not_before(self.windows.suspended_until(scope, at)),
         };
         opening.not_before(self.slowed_until(scope, job.priority(), at))
     }
@@ -186,7 +190,7 @@ impl<'a> Gates<'a> {
         }
         match self.cost_at(job, scope) {
             Some(cost) => self.windows.is_rate_open(scope, cost, at),
-            None => self.windows.backoff_of(scope, at).is_none(),
+            None => self.windows.suspended_until(scope, at).is_none(),
         }
     }
 
@@ -197,7 +201,8 @@ impl<'a> Gates<'a> {
             | Gate::Slot
             | Gate::TenantSlot
             | Gate::ParentSlot(_)
-            | Gate::ParentTenantSlot(_) => true,
+            | Gate::ParentTenantSlot(_)
+            | Gate::Event => true,
             Gate::Rate(scope) => self.windows.is_rate_open(scope, 1, self.header.now()),
             Gate::Server => self.fleet.server_for(interned).is_some(),
         }
@@ -208,8 +213,9 @@ impl<'a> Gates<'a> {
         (self.windows).backoff_of(self.windows.number(name)?, at.max(self.now()))
     }
 
-    pub(crate) fn backs_off(self, gate: Gate) -> bool {
-        matches!(gate, Gate::Rate(scope) if self.windows.backoff_of(scope, self.header.now()).is_some())
+    /// Whether a backoff or a pause closes a rate gate.
+    pub(crate) fn is_suspended(self, gate: Gate) -> bool {
+        matches!(gate, Gate::Rate(scope) if self.windows.suspended_until(scope, self.header.now()).is_some())
     }
 
     pub(crate) fn is_used_up_at_vendor(self, gate: Gate) -> bool {
@@ -221,14 +227,15 @@ impl<'a> Gates<'a> {
         matches!(gate, Gate::Rate(scope) if is_stopped(scope))
     }
 
-    /// Whether a backoff, an override of 0 or a vendor's limit closes the gate, which may last for days.
+    /// Whether a backoff, a pause, an override of 0 or a vendor's limit closes the gate, which may last for days.
     pub(crate) fn is_stopped(self, job: &Applicant, gate: Gate) -> bool {
         match gate {
             Gate::Rate(scope) => {
-                self.backs_off(gate)
+                self.is_suspended(gate)
                     || self.windows.override_count_at(scope) == Some(0)
                     || self.is_used_up_at_vendor(gate)
             }
+            Gate::Event => self.event_pause(job, self.now()).is_some(),
             _ => {
                 self.slots_in(
                     job,
@@ -255,7 +262,7 @@ impl<'a> Gates<'a> {
         let is_spared = || match blocked.gate {
             Gate::Rate(_) => {
                 self.header.features().queued_jobs_outlast_backoffs()
-                    && self.backs_off(blocked.gate)
+                    && self.is_suspended(blocked.gate)
             }
             // The slot may be free again by the time that the job could run.
             gate => self.is_stopped(job, gate) || !self.lacks_only_slots(job),

@@ -1,6 +1,6 @@
 //! Whether one job could start, if no other job were waiting (S12).
 //!
-//! A *gate* is a condition for starting. A job's *own* gates are its tenant's slot and rates, its pool's
+//! A *gate* is a condition for starting. A job's *own* gates are its event's, its tenant's slot and rates, its pool's
 //! slot, and the rates of its pool or quota. Its *shared* gates are its buckets and then a server. They
 //! are checked in that order. A quota's ancestors add their tenant's gates to the tenant's, and the rest
 //! after the quota's own.
@@ -8,6 +8,7 @@
 mod applicant;
 mod checks;
 mod costs;
+mod events;
 mod levels;
 mod loans;
 mod needs;

@@ -357,6 +357,7 @@ impl<'a> Gates<'a> {
                     self.header.features().has_slot_modes() && !job.queue.owner.predates_lanes();
                 job.interned.slot_mode().filter(|_| applies)
             }
+            Gate::Event => Some(Mode::Wait),
             Gate::Due | Gate::Server => None,
         }
     }

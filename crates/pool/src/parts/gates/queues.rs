@@ -6,7 +6,6 @@ use super::{Applicant, Gates};
 use crate::collections::digest::hash_of;
 use crate::model::job::JobNumber;
 use crate::model::queue::{Lane, QueueKey, QueueOwner};
-use crate::model::queue_order::order_of;
 
 impl Gates<'_> {
     /// The queue of a job that has a pool.
@@ -17,7 +16,7 @@ impl Gates<'_> {
         }
         let job = self.jobs.get(number)?;
         let mut queue = QueueKey::without_tenant(job.pool?);
-        if self.uses_lane(&queue, order_of(number, job)) {
+        if self.uses_lane(&queue, self.jobs.queue_order(number, job)) {
             let gates = self.jobs.interner().get(job.terms)?.gates;
             queue.owner = QueueOwner::Lane(job.pool?, Lane { class: 0, gates });
         }

@@ -28,7 +28,7 @@ impl<'a> Gates<'a> {
 
     fn server_request(self, interned: &'a InternedSpec, place: u64) -> Request<'a> {
         Request {
-            targets: &interned.spec.targets,
+            targets: self.fleet.targets_of(interned),
             weight: interned.rules.weight,
             algo: interned.spec.algo,
             last_pick: self.last_pick(interned),

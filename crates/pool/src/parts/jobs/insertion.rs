@@ -102,6 +102,9 @@ impl Jobs {
         {
             self.members.join(pool, job.terms, spec, number);
         }
+        if job.current().is_some() {
+            self.count_for_event(number, true);
+        }
         self.count_and_list(number);
     }
 

@@ -15,6 +15,7 @@
 //! only records a request, such as a launch that joined another job, is inserted as `ended`.
 
 mod dedup_keys;
+mod events;
 mod filters;
 mod idempotency;
 mod index;
@@ -25,6 +26,7 @@ mod memory;
 mod nesting;
 mod params;
 mod past_attempts;
+mod promotions;
 mod retention;
 mod tables;
 #[cfg(test)]
@@ -49,6 +51,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+pub(crate) use dedup_keys::Identity;
 pub(crate) use filters::listed_time;
 pub(crate) use idempotency::fingerprint;
 pub(crate) use index::listing::{ABORTED, COMPLETE, Class, Labels, failures_since, reason_bit};
@@ -83,6 +86,10 @@ pub(crate) struct Jobs {
     worker_failures: OpenFailures,
     /// Waiting jobs by the hash of their owner, event and `dedup_key`.
     dedup_keys: SortedSet<(u64, JobNumber)>,
+    /// Unfinished jobs that were not replaced, by the hash of the same and their tenant.
+    tenant_dedup_keys: SortedSet<(u64, JobNumber)>,
+    /// The number of starting and active jobs of each event that has any.
+    running_by_event: SortedMap<Arc<str>, u32>,
     sizes: Sizes,
     /// What tenants and receipts took of the budget at the end of the last entry.
     other_bytes: u64,
@@ -124,6 +131,7 @@ impl Jobs {
                 .map(|options| Row::JobOptions(number, Arc::clone(options))),
             attributes.map(|list| Row::JobAttributes(number, Arc::clone(list))),
             past.map(|past| Row::PastAttempts(number, Cow::Borrowed(past))),
+            self.promotion(number).map(|it| Row::Promotion(number, it)),
             self.nesting(number)
                 .map(|it| Row::Nesting(number, Cow::Borrowed(it))),
         ];
@@ -158,6 +166,7 @@ impl Jobs {
         if !states.matches(&self.states) {
             return Err("the index of states does not match the jobs".into());
         }
+        self.check_running_by_event()?;
         self.check_nestings()?;
         self.check_sizes()?;
         self.check_listing()

@@ -3,15 +3,34 @@
 use alloc::sync::Arc;
 
 use crate::model::attribute::Attribute;
-use crate::model::job::{FAILED_SERVERS_MAX, INTERRUPTIONS_MAX, JobNumber, PastAttempts, State};
+use crate::model::job::{
+    FAILED_SERVERS_MAX, INTERRUPTIONS_MAX, JobNumber, Note, PastAttempts, State,
+};
 use crate::model::quota::THROTTLES_MAX;
 use crate::model::rerun::JobLink;
+use crate::model::time::Instant;
 use crate::parts::jobs::Jobs;
 
 impl Jobs {
     /// How often a job was requeued because the vendor refused it (S67).
     pub(crate) fn throttles(&self, job: JobNumber) -> u32 {
         self.tables.throttles.get(&job).copied().unwrap_or(0)
+    }
+
+    /// Makes the attempt of an active job its last.
+    pub(crate) fn decline_retry(&mut self, number: JobNumber, now: Instant) {
+        if matches!(
+            self.get(number).map(|job| &job.state),
+            Some(State::Active(_))
+        ) {
+            self.add_attribute(number, Attribute::NoRetry);
+            self.log(number, Note::RetryDeclined, now);
+        }
+    }
+
+    /// Whether the job was replaced, or its executor has declined a retry (S186, S188).
+    pub(crate) fn is_last_attempt(&self, number: JobNumber) -> bool {
+        self.is_replaced(number) || self.attributes(number).contains(&Attribute::NoRetry)
     }
 
     /// Counts a requeue after a refusal by the vendor. Returns false if the job has had its last.
@@ -33,6 +52,7 @@ impl Jobs {
             .cloned()
             .unwrap_or_default();
         let may_requeue = matches!(state, Some(State::Active(it)) if it.stop.is_none())
+            && !self.is_last_attempt(number)
             && past.interruptions < INTERRUPTIONS_MAX;
         if may_requeue {
             past.interruptions += 1;

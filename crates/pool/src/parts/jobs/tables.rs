@@ -7,6 +7,7 @@ use crate::model::job::{Job, JobNumber, Params, PastAttempts, SpecNumber};
 use crate::model::job_spec::JobSpec;
 use crate::model::nesting::Nesting;
 use crate::model::queue::LaneMigration;
+use crate::model::queue_order::Promotion;
 use crate::model::quota::LaunchOptions;
 use crate::parts::jobs::Jobs;
 use crate::schema::tables::tables;
@@ -71,4 +72,8 @@ tables! {
     lane_migration: Table<(), LaneMigration> as LaneMigration(progress),
         write |(), progress| (progress.clone()),
         read ((), progress);
+
+    promotions: Table<JobNumber, Promotion> as Promotion(job, promotion),
+        write |job, promotion| (*job, *promotion),
+        read (job, promotion);
 }

@@ -38,7 +38,8 @@ impl Jobs {
         let mut tenant = None;
         if before.is_running() != after.is_running() {
             tenant = self.slot_tenant(number);
-            self.track_dedup_key(number, !after.is_running());
+            self.track_dedup_key(number, true);
+            self.count_for_event(number, after.is_running());
             if let Some(nesting) = self.tables.nestings.get(&number)
                 && let Some(pool) = self.get(number).and_then(|job| job.pool)
             {
@@ -251,6 +252,7 @@ impl Jobs {
         })?;
         self.count_and_list(number);
         self.forget_past_attempts(number);
+        self.set_promotion(number, None);
         self.finished.insert(tier, (now, number));
         self.finished_groups
             .insert(&interned.group, tier, (now, number));

@@ -6,6 +6,7 @@
 //! 2. adds activity, such as starts and units, to the open points;
 //! 3. at the end, takes back the touched scopes, reports their levels, and sweeps.
 
+mod event_results;
 mod index;
 mod last_denials;
 pub(crate) mod legacy;

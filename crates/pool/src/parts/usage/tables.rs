@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 
 use crate::collections::prefixed::Prefixed;
 use crate::collections::table::Table;
+use crate::model::event_results::EventResults;
 use crate::model::refund::{LeaderChange, RefundCause};
 use crate::model::series::{
     Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
@@ -42,4 +43,8 @@ tables! {
     leader_changes: Table<u64, LeaderChange> as LeaderChange(term, change),
         write |term, change| (*term, *change),
         read (term, change);
+
+    event_results: Table<Arc<str>, EventResults> as EventResults(event, results),
+        write |event, row| (Arc::clone(event), Cow::Borrowed(row)),
+        read (event, results.into_owned());
 }

@@ -7,7 +7,7 @@ use alloc::string::String;
 use super::managed::oversized::Passed;
 use crate::collections::sorted::SortedSet;
 use crate::model::job::{ClassNumber, ScopeNumber, State};
-use crate::model::queue_order::{job_of, order_of};
+use crate::model::queue_order::job_of;
 use crate::model::scope::{Gate, Waits};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::lanes::listed_queue;
@@ -42,7 +42,7 @@ impl WaitersView<'_> {
             demand.update(
                 true,
                 &self.gates.jobs.interned(job),
-                (order_of(number, job), pool),
+                (self.gates.jobs.queue_order(number, job), pool),
             );
             deadlines.reschedule(number, None, self.gates.jobs.queue_deadline(number));
         }

@@ -12,7 +12,7 @@ use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{
     FlowKey, Lane, ManagedQueue, QueueKey, QueueOwner, Reservation, queues_before_lanes,
 };
-use crate::model::queue_order::{job_of, order, order_of, priority_of};
+use crate::model::queue_order::{first_order, is_promoted, job_of, order_of, priority_of};
 use crate::model::scope::{Gate, Head, Waits};
 use crate::model::time::Instant;
 use crate::parts::waiters::lanes::listed_queue;
@@ -290,16 +290,22 @@ impl WaitersView<'_> {
         let first = self.waiters.jobs_in(queue)?.first()?;
         let options = gates.jobs.options(job_of(first));
         let has_costs = options.is_some_and(|options| !options.costs.is_empty());
-        // Only a managed head can reserve a server against lighter jobs.
-        let is_heavy = || {
+        // Only a managed head can reserve a server against lighter jobs. A waiter class mixes events,
+        // so it cannot wait for the gate or the servers of one.
+        let needs_holds = || {
             let spec = gates.jobs.get(job_of(first)).map(|job| job.terms);
             let spec = spec.and_then(|spec| gates.jobs.interner().get(spec));
-            spec.is_some_and(|it| it.is_heavy())
+            spec.is_some_and(|spec| {
+                (queue.owner.is_lane() && spec.is_heavy())
+                    || gates.gated_event(spec).is_some()
+                    || gates.fleet.has_dedicated(spec)
+            })
         };
         let is_managed = has_costs
+            || is_promoted(first)
             || self.waiters.has_tenant_jobs(pool)
             || gates.definitions.quota_at(pool).is_some()
-            || (queue.owner.is_lane() && is_heavy());
+            || (gates.features().has_lanes() && needs_holds());
         (!gates.is_being_split(queue)).then_some((first, is_managed))
     }
 
@@ -312,6 +318,6 @@ impl WaitersView<'_> {
 }
 
 fn has_priority(jobs: &Ranked, priority: i8) -> bool {
-    let first = jobs.first_from(order(priority, JobNumber(0)));
+    let first = jobs.first_from(first_order(priority));
     first.is_some_and(|first| priority_of(first) == priority)
 }

@@ -1,6 +1,6 @@
 //! The queues, and the choice of which queued job to look at next (S19, S20).
 //!
-//! A pool has a queue, called a *lane*, for each tenant and set of gates that jobs need. Work that can run thus
+//! A pool has a queue, called a *lane*, for each tenant, event and set of gates that jobs need. Work that can run thus
 //! never waits behind work that cannot. A nested permit that has *borrowed* a slot has a queue to itself.
 //! A tenant's jobs that each have a pool to themselves share one queue for their spec.
 //!
@@ -12,7 +12,7 @@
 //!
 //! | Folder | Heads | Across queues |
 //! |---|---|---|
-//! | `managed` | Those with a cost, tenant or weight, and all heads of a pool with a quota or several queues | By rank. A blocked head *holds* its gate against later jobs of either kind |
+//! | `managed` | Those with a cost, tenant, weight, promotion, event gate or dedicated server, and all heads of a pool with a quota or several queues | By rank. A blocked head *holds* its gate against later jobs of either kind |
 //! | `plain` | All others | By order. They hold nothing, and those alike move together |
 //!
 //! | File | Job |
@@ -20,6 +20,7 @@
 //! | `admission` | Whether an arriving job starts, queues or is aborted |
 //! | `queues` | Adds and removes jobs, and keeps each head up to date |
 //! | `lanes` | Finds a tenant's lanes, and the one case in which a lane waits for another |
+//! | `events`, `promotion` | Finds the queues of an event, and the place of a promoted job |
 //! | `wakeups`, `changes` | What other parts' changes mean for the heads |
 //! | `pass` | Hands out due heads one at a time. The caller starts or aborts them |
 //!
@@ -41,12 +42,14 @@
 mod admission;
 mod changes;
 mod deadlock_candidates;
+mod events;
 mod invariants;
 mod lanes;
 mod lookup;
 mod managed;
 mod pass;
 mod plain;
+mod promotion;
 mod queues;
 mod restore;
 mod statistics;
@@ -104,6 +107,8 @@ pub(crate) struct Waiters {
     other_queues: SortedMap<QueueKey, Ranked>,
     /// The lanes and borrowers' queues that have jobs, by pool and tenant.
     lanes: SortedSet<(ScopeNumber, Option<Arc<str>>, QueueOwner)>,
+    /// The queues that have jobs of each event. Only one of format 5 can count more than 1.
+    event_queues: SortedMap<(Arc<str>, QueueKey), u64>,
     /// The number of jobs in `other_queues`.
     flow_sizes: SortedMap<FlowKey, u64>,
     queued_total: u64,

@@ -4,7 +4,7 @@ use crate::collections::violations::Required;
 use crate::model::attribute::find_attribute;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{QueueKey, QueueOwner};
-use crate::model::queue_order::{job_of, order_of, priority_of};
+use crate::model::queue_order::{job_of, priority_of};
 use crate::model::scope::{Gate, Head, Waits};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::{Scheduler, Waiters};
@@ -78,7 +78,7 @@ impl Scheduler<'_> {
         waits: bool,
     ) -> Option<(QueueKey, Option<u64>)> {
         let job = self.jobs.get(number).required()?;
-        let order = order_of(number, job);
+        let order = self.jobs.queue_order(number, job);
         let queue = self.gates().queue_of(number)?;
         let waiters = &mut *self.waiters;
         let known = waiters.scopes.entry(pool).or_default();
@@ -125,6 +125,9 @@ impl Scheduler<'_> {
             waiters.forget_passed_from(&queue, order);
         }
         let interned = self.jobs.interned(job);
+        if let Some(event) = &interned.event {
+            waiters.index_event_queue(event, &queue, len, waits);
+        }
         waiters.demand.update(waits, &interned, (order, pool));
         if let Some(options) = self.jobs.options(number) {
             waiters.costs.update(waits, &queue, order, &options.costs);

@@ -22,6 +22,8 @@ impl Scheduler<'_> {
                 self.reopen(scope);
             }
             Change::SlotFreed(pool, tenant) => self.offer_slot(pool, tenant.as_ref()),
+            Change::EventSlotFreed(event) => self.offer_event_slot(event),
+            Change::Event(event) => self.reindex_event(&event),
             Change::Server(server) => {
                 let managed = &mut self.waiters.managed;
                 managed
@@ -114,7 +116,10 @@ impl Scheduler<'_> {
             return false;
         };
         let may_reserve = self.header.features().schedules_fairly();
-        self.waiters.managed.offer_server(server, may_reserve);
+        let names = || self.fleet.target_names(number);
+        self.waiters
+            .managed
+            .offer_server(server, names, may_reserve);
         let Some((order, pool)) = self.waiters.server_waiters.best_fit(self.fleet, number) else {
             return false;
         };

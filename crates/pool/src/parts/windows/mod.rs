@@ -1,4 +1,4 @@
-//! Rate windows, with the overrides and backoffs that modify them.
+//! Rate windows, with the overrides, backoffs and pauses that modify them.
 //!
 //! A *scope* is a named row with at most one open window. It is a *pool*, which also has jobs, or a
 //! *bucket*, which is only a rate. A quota's first rate is the window of its pool, `cap:NAME`. Each
@@ -15,7 +15,7 @@
 //!
 //! A window is *converted* to other settings when its quota is edited, or when a job comes to a bucket
 //! that only takes have used. An admin's *reset* closes it, which forgets what was used, and leaves any
-//! override and backoff in place.
+//! override, backoff and pause in place.
 //!
 //! | File | Job |
 //! |---|---|
@@ -25,13 +25,14 @@
 //! | `overrides` | An admin's replacement for a scope's count, window length or concurrency |
 //! | `credits` | What credits add to a budget's capacity |
 //! | `backoffs` | Blocks a scope until a time, whatever its window has left |
+//! | `pauses` | The same for an admin's pause, which may have no end |
 //! | `tenants` | The rows of tenants |
 //!
 //! This part refuses no charge and wakes nobody, so the caller must:
 //!
 //! - ask whether a cost fits before charging it, unless the use has already happened;
 //! - check for room before it adds an override, a backoff or the window of a take;
-//! - begin each entry by removing what has ended: backoffs, windows, their history, and overrides.
+//! - begin each entry by removing what has ended: backoffs, pauses, windows, their history, and overrides.
 
 mod backoffs;
 mod charges;
@@ -39,6 +40,7 @@ mod credits;
 mod openings;
 mod overrides;
 mod paces;
+mod pauses;
 mod scopes;
 mod slowdowns;
 mod tables;
@@ -88,6 +90,7 @@ pub(crate) struct Windows {
     credit_ends: SortedSet<(Instant, ScopeNumber)>,
     backoff_ends: SortedSet<(Instant, ScopeNumber)>,
     backoff_names: SortedMap<Box<str>, ScopeNumber>,
+    pause_index: pauses::PauseIndex,
     tenants: tenants::TenantIndex,
     pub(crate) changes: Vec<Change>,
 }
@@ -106,6 +109,9 @@ impl Windows {
             if let Some(until) = self.tables.backoffs.get(number) {
                 self.backoff_ends.insert((*until, *number));
                 self.backoff_names.insert(scope.name.clone(), *number);
+            }
+            if let Some(pause) = self.tables.pauses.get(number) {
+                self.pause_index.insert(&scope.name, *number, pause);
             }
             stored_windows.extend(scope.window.as_ref().map(|window| window.number));
             expiries.extend(self.compute_expiry(*number, scope).map(|at| (at, *number)));
@@ -166,6 +172,8 @@ impl Windows {
             self.credit_at(number)
                 .map(|it| Row::WindowCredit(number, it)),
         );
+        let pause = self.tables.pauses.get(&number);
+        rows.extend(pause.map(|pause| Row::Pause(number, Cow::Borrowed(pause))));
         let split = self.tables.split_overrides.get(&number);
         rows.extend(split.map(|split| Row::SplitOverride(number, Cow::Borrowed(split))));
         rows.extend(

@@ -166,8 +166,8 @@ impl Windows {
         is_replaced.then(|| self.named_window(bucket, header.now()))?
     }
 
-    /// When the scope's rate next allows a start of this cost. Without a window, only an override or
-    /// backoff blocks it, since the cost was checked against the job's own rate (S62). `Never` means not
+    /// When the scope's rate next allows a start of this cost. Without a window, only an override,
+    /// backoff or pause blocks it, since the cost was checked against the job's own rate (S62). `Never` means not
     /// while the current override lasts.
     pub(crate) fn rate_opening(&self, number: ScopeNumber, cost: u64, at: Instant) -> Opening {
         let Some(scope) = self.scope(number) else {
@@ -181,7 +181,7 @@ impl Windows {
         let opening = window.map_or(Opening::Open, |it| {
             it.opening(cost, r#override, at, &self.tables.history)
         });
-        opening.not_before(self.backoff_of(number, at))
+        opening.not_before(self.suspended_until(number, at))
     }
 
     /// Whether `rate_opening` is `Open`, which is cheaper to tell than a later time.
@@ -192,7 +192,7 @@ impl Windows {
         let r#override = self.rate_override(number, scope);
         let window = self.live_window(number, scope, at);
         r#override.count.is_none_or(|count| cost.max(1) <= count)
-            && self.backoff_of(number, at).is_none()
+            && self.suspended_until(number, at).is_none()
             && window.is_none_or(|it| it.is_open(cost, r#override, at, &self.tables.history))
     }
 

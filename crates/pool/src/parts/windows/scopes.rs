@@ -84,7 +84,7 @@ impl Windows {
         number
     }
 
-    /// Whether a scope exists without a job, window, override, credit or backoff.
+    /// Whether a scope exists without a job, window, override, credit, backoff or pause.
     pub(crate) fn is_idle(&self, number: ScopeNumber) -> bool {
         self.scope(number).is_some_and(|scope| {
             scope.members == 0
@@ -92,6 +92,7 @@ impl Windows {
                 && scope.sizes.is_none()
                 && self.credit_at(number).is_none()
                 && self.tables.backoffs.get(&number).is_none()
+                && self.tables.pauses.get(&number).is_none()
         })
     }
 

@@ -7,6 +7,7 @@ use alloc::sync::Arc;
 use crate::collections::table::{PagedTable, Table};
 use crate::model::job::ScopeNumber;
 use crate::model::pace::Pace;
+use crate::model::pause::Pause;
 use crate::model::scope::{Scope, SplitOverride};
 use crate::model::slowdown::Slowdown;
 use crate::model::tenant::{TenantRow, TenantSet};
@@ -78,4 +79,8 @@ tables! {
     slowdowns: Table<ScopeNumber, Slowdown> as Slowdown(pool, slowdown),
         write |pool, row| (*pool, Cow::Borrowed(row)),
         read (pool, slowdown.into_owned());
+
+    pauses: Table<ScopeNumber, Pause> as Pause(scope, pause),
+        write |scope, row| (*scope, Cow::Borrowed(row)),
+        read (scope, pause.into_owned());
 }

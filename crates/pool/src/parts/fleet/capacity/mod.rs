@@ -1,6 +1,7 @@
 //! Indexes servers with free capacity by target (S18).
 //!
-//! A target is a server id, a group name, or the empty string for any server. Within a target,
+//! A target is a server id, a group name, or the empty string for any server. A server with an event
+//! filter has only the names that `event_target` makes of those. Within a target,
 //! servers are sorted by size class (log₂ of free capacity), job count and id. An integer [`Label`]
 //! replaces the id to make comparisons cheap. The least loaded server for a weight is either the
 //! first of a higher class or the first that fits in the weight's own class.
@@ -11,7 +12,7 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
 use crate::model::job::ServerNumber;
-use crate::model::server::{ANY_SERVER, Server};
+use crate::model::server::{ANY_SERVER, Server, event_target, is_event_target, job_targets};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -37,6 +38,8 @@ pub(crate) struct CapacityIndex {
     labels: SortedMap<Label, ServerNumber>,
     /// Group membership of all servers, including full ones.
     in_group: SortedSet<(Box<str>, ServerNumber)>,
+    /// The names of each server that has an event filter. They count as its groups.
+    filtered: SortedMap<ServerNumber, Vec<Box<str>>>,
     /// The indexed values of each server with free capacity.
     placed: SortedMap<ServerNumber, Placed>,
     /// Servers with free capacity, by group and under [`ANY_SERVER`].
@@ -76,29 +79,69 @@ impl CapacityIndex {
             .map(|(_, (number, _))| *number)
     }
 
-    /// Replaces a server's group memberships.
-    pub(crate) fn define(&mut self, number: ServerNumber, old: &[Box<str>], new: &[Box<str>]) {
-        for group in old {
+    /// Replaces a server's group memberships and its event filter.
+    pub(crate) fn define(
+        &mut self,
+        number: ServerNumber,
+        old_groups: &[Box<str>],
+        server: &Server,
+        events: &[Box<str>],
+    ) {
+        self.undefine(number, old_groups);
+        let names_of = |event| {
+            server
+                .target_names()
+                .map(move |name| event_target(event, name))
+        };
+        let names = Vec::from_iter(events.iter().flat_map(|event| names_of(event)));
+        let groups = server.definition.groups.iter().chain(&names);
+        self.in_group
+            .extend(groups.map(|group| (group.clone(), number)));
+        if !names.is_empty() {
+            self.filtered.insert(number, names);
+        }
+    }
+
+    pub(crate) fn undefine(&mut self, number: ServerNumber, groups: &[Box<str>]) {
+        let names = self.filtered.remove(&number).unwrap_or_default();
+        for group in groups.iter().chain(&names) {
             self.in_group.remove(&(group.clone(), number));
         }
-        self.in_group
-            .extend(new.iter().map(|group| (group.clone(), number)));
+    }
+
+    fn is_filtered(&self, number: ServerNumber) -> bool {
+        !self.filtered.is_empty() && self.filtered.get(&number).is_some()
+    }
+
+    /// The targets that match a server.
+    pub(super) fn target_names<'a>(
+        &'a self,
+        number: ServerNumber,
+        server: &'a Server,
+    ) -> impl Iterator<Item = &'a str> {
+        let id = (!self.is_filtered(number)).then_some(&*server.definition.id);
+        group_names(&self.filtered, number, server).chain(id)
+    }
+
+    /// All members of a group, whatever their filters.
+    pub(super) fn members(&self, group: &str) -> impl Iterator<Item = ServerNumber> + use<'_> {
+        let at = |number| (Box::from(group), ServerNumber(number));
+        let members = self.in_group.range(at(0)..=at(u32::MAX));
+        members.map(|(_, number)| *number)
     }
 
     /// All servers that match the targets, including full ones.
-    pub(crate) fn targeted<'a>(
+    pub(super) fn targeted<'a>(
         &'a self,
         targets: &'a [Box<str>],
     ) -> impl Iterator<Item = ServerNumber> + 'a {
-        let every = targets.is_empty().then(|| self.numbers.values());
-        let every = every.into_iter().flatten().map(|(number, _)| *number);
-        let named = targets.iter().flat_map(|target| {
-            let first = (target.clone(), ServerNumber(0));
-            let last = (target.clone(), ServerNumber(u32::MAX));
-            let members = self.in_group.range(first..=last).map(|(_, number)| *number);
-            self.number(target).into_iter().chain(members)
-        });
-        every.chain(named)
+        job_targets(targets).flat_map(move |target| {
+            let every = (target == ANY_SERVER).then(|| self.numbers.values());
+            let every = every.into_iter().flatten().map(|(number, _)| *number);
+            let named = self.number(target).into_iter().chain(self.members(target));
+            let matches = move |number: &_| !self.is_filtered(*number) || is_event_target(target);
+            every.chain(named).filter(matches)
+        })
     }
 
     /// A server's free capacity, less any reservation.
@@ -149,11 +192,8 @@ impl CapacityIndex {
         if room == 0 {
             return;
         }
-        let named = server.definition.groups.iter().map(|group| &**group);
-        let groups: Vec<Arc<str>> = core::iter::once(ANY_SERVER)
-            .chain(named)
-            .map(|name| self.group_name(name))
-            .collect();
+        let groups = group_names(&self.filtered, number, server);
+        let groups = Vec::from_iter(groups.map(|name| self.group_name(name)));
         let placed = Placed {
             label,
             class: room.ilog2(),
@@ -232,8 +272,8 @@ impl CapacityIndex {
         let Some(placed) = self.placed.get_mut(&number).filter(|_| room > 0) else {
             return false;
         };
-        let same = placed.groups.iter().skip(1).map(|name| &**name);
-        if !same.eq(server.definition.groups.iter().map(|name| &**name)) {
+        let same = placed.groups.iter().map(|name| &**name);
+        if !same.eq(group_names(&self.filtered, number, server)) {
             return false;
         }
         let class = room.ilog2();
@@ -273,6 +313,20 @@ impl CapacityIndex {
             self.groups.remove(name);
         }
     }
+}
+
+/// The groups in which a server is listed while it has room.
+fn group_names<'a>(
+    filtered: &'a SortedMap<ServerNumber, Vec<Box<str>>>,
+    number: ServerNumber,
+    server: &'a Server,
+) -> impl Iterator<Item = &'a str> {
+    let names = (!filtered.is_empty()).then(|| filtered.get(&number));
+    let (any, groups) = match names.flatten() {
+        Some(names) => (None, names),
+        None => (Some(ANY_SERVER), &server.definition.groups),
+    };
+    any.into_iter().chain(groups.iter().map(|name| &**name))
 }
 
 #[cfg(test)]

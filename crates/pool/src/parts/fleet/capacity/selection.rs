@@ -37,7 +37,9 @@ impl CapacityIndex {
         let groups = targets.iter().filter_map(|name| self.groups.get(&**name));
         let single = targets
             .iter()
-            .filter_map(|name| self.placed.get(&self.number(name)?));
+            .filter_map(|name| self.number(name))
+            .filter(|number| !self.is_filtered(*number))
+            .filter_map(|number| self.placed.get(&number));
         every
             .into_iter()
             .chain(groups)

@@ -90,6 +90,10 @@ impl<'a> WaitersView<'a> {
                 let has_two = slots.is_none_or(|slots| u64::from(running) + 1 < slots);
                 Some(if has_two { Size::ANY } else { Size::Nothing })
             }
+            (Gate::Event, _) => {
+                let has_two = self.gates.event_has_slots(job, 2);
+                Some(if has_two { Size::ANY } else { Size::Nothing })
+            }
             (Gate::TenantSlot | Gate::ParentTenantSlot(_), Gate::Rate(_)) => {
                 let (tenant, pool) = (job.queue.tenant.as_ref(), gate.tenant_slots_of(job.pool)?);
                 let running = self.gates.slots_of(pool, tenant);
@@ -134,6 +138,9 @@ impl<'a> WaitersView<'a> {
     /// The largest request of this priority that one of the holder's gates has capacity for now.
     pub(super) fn room(self, job: &Applicant, gate: Gate, priority: i8) -> Option<Size> {
         let now = self.now();
+        if gate == Gate::Event {
+            return self.gates.is_event_open(job, now).then_some(Size::ANY);
+        }
         if let Some(pool) = gate.tenant_slots_of(job.pool) {
             return self.gates.has_tenant_slot(job, pool).then_some(Size::ANY);
         }
@@ -150,7 +157,8 @@ impl<'a> WaitersView<'a> {
                 .is_none_or(|it| u64::from(running) < it)
                 .then_some(Size::ANY);
         };
-        if self.gates.backs_off(gate) || self.gates.slowed_until(number, priority, now).is_some() {
+        if self.gates.is_suspended(gate) || self.gates.slowed_until(number, priority, now).is_some()
+        {
             return None;
         }
         if !self.gates.windows.is_rate_open(number, 0, now) {
@@ -187,7 +195,7 @@ impl<'a> WaitersView<'a> {
         let now = self.now();
         let slowed = self.gates.slowed_until(scope, priority, now);
         let Size::Units(cost) = size else {
-            return self.gates.windows.backoff_of(scope, now).max(slowed);
+            return self.gates.windows.suspended_until(scope, now).max(slowed);
         };
         let paced = self.gates.paced_need(job, scope, now).and_then(|mut need| {
             need.cost = cost;

@@ -9,7 +9,7 @@
 //! 2. It and all further ones move there, where they are ordered by age.
 //! 3. In a flow with many lanes they *follow* the position from then on, and `lines` moves them in one step.
 //!
-//! A head whose buckets or servers are closed neither gives way nor sets the position, so work that cannot
+//! A head whose event, buckets or servers are closed neither gives way nor sets the position, so work that cannot
 //! start affects no other rank. A head that is older than the last start keeps its rank, or the tenant's other
 //! lanes could starve it.
 
@@ -17,7 +17,7 @@ use crate::collections::violations::Required;
 use crate::model::command::Executor;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{FlowKey, FlowPosition, FlowState, QueueKey, Rank, Tagged, Turn};
-use crate::model::queue_order::{order, order_of};
+use crate::model::queue_order::{is_promoted, order};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::index::ManagedHead;
 use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
@@ -55,7 +55,7 @@ impl Scheduler<'_> {
             self.waiters.tables.flows.insert(flow, state);
         }
         let mut lanes = self.waiters.other_lanes(&job.queue);
-        let follows = lanes.nth(SIBLINGS_MAX).is_some();
+        let follows = lanes.nth(SIBLINGS_MAX).is_some() && !is_promoted(job.order);
         drop(lanes);
         self.move_head(&job, position, follows);
         true
@@ -96,7 +96,7 @@ impl Scheduler<'_> {
         self.stop_following(&job.queue, job.number());
         let flows = &mut self.waiters.tables.flows;
         flows.change(&job.flow(), |state| {
-            state.last_start = state.last_start.max(job.number());
+            state.last_start = state.last_start.max(job.age);
         });
     }
 
@@ -126,7 +126,7 @@ impl Waiters {
             .copied()
             .unwrap_or_default();
         let state = FlowState {
-            last_start: job.number(),
+            last_start: job.age,
             turn: turn.or(old.turn),
             is_current: false,
             ..old
@@ -181,10 +181,8 @@ impl Waiters {
         let state = flow
             .flatten()
             .and_then(|it| self.tables.flows.get(&it.job.flow()));
-        let state = state.filter(|state| state.is_current && state.last_start < head.job);
-        state.map_or(head, |state| {
-            head.max(Rank::tagged(state.position.tagged, head.job))
-        })
+        let state = state.filter(|state| state.is_current && !head.is_older_than(state.last_start));
+        state.map_or(head, |state| head.max(head.moved_to(state.position.tagged)))
     }
 }
 
@@ -201,9 +199,10 @@ impl<'a> WaitersView<'a> {
     pub(crate) fn may_compete(self, job: &Applicant) -> bool {
         let (gates, options) = (self.gates, job.options.as_deref());
         !job.queue.owner.is_lane()
-            || (gates
-                .check_buckets(&job.interned, options, self.now())
-                .is_ok()
+            || (gates.is_event_open(job, self.now())
+                && gates
+                    .check_buckets(&job.interned, options, self.now())
+                    .is_ok()
                 && (job.interned.spec.executor == Executor::Caller || self.has_server(job))
                 && !gates.is_passed_over(&self.current(job)))
     }
@@ -229,7 +228,7 @@ impl<'a> WaitersView<'a> {
     /// The last position among the older heads of a quota's flow that can compete. A cheaper job must not
     /// rank before them.
     pub(super) fn position_ahead(self, job: &Applicant, clock: ScopeNumber) -> Option<Tagged> {
-        let siblings = self.siblings(job, job.number());
+        let siblings = self.siblings(job, job.age);
         let siblings = siblings.filter(|it| it.is_sibling_of(job, clock));
         siblings.fold(None, |last, older| {
             let position = Some(self.waiters.managed.lines.rank(older.rank).position());
@@ -245,23 +244,30 @@ impl<'a> WaitersView<'a> {
     /// requeue. It must not rank behind that one.
     pub(super) fn position_behind(self, job: &Applicant, clock: ScopeNumber) -> Option<Tagged> {
         let managed = &self.waiters.managed;
-        let later = job.order + 1..order(job.priority() - 1, JobNumber(0));
+        let later = job.seniority() + 1..order(job.priority() - 1, JobNumber(0));
         let heads = managed.lane_heads(job.pool, job.queue.tenant.as_ref(), later);
         let younger = heads
             .take(SIBLINGS_MAX)
             .find(|it| it.is_sibling_of(job, clock))?;
         let former = self.waiters.tables.queues.get(&job.queue).map(|it| it.head);
-        let former = former.and_then(|head| Some(order_of(head, self.gates.jobs.get(head)?)));
+        let former = former.and_then(|head| {
+            Some(
+                self.gates
+                    .jobs
+                    .queue_order(head, self.gates.jobs.get(head)?),
+            )
+        });
         let is_successor = former.is_some_and(|former| former < job.order);
         (!is_successor).then(|| managed.lines.rank(younger.rank).position())
     }
 
     /// The later position that a head must move to, if any.
     fn position_to_take(self, job: &Applicant, state: &FlowState) -> Option<FlowPosition> {
-        let own = self.waiters.managed.get(job.number())?.rank.position();
-        if job.number() <= state.last_start {
+        let rank = self.waiters.managed.get(job.number())?.rank;
+        if rank.is_older_than(state.last_start) {
             return None;
         }
+        let own = rank.position();
         let position = if state.is_current {
             state.position
         } else {
@@ -281,7 +287,7 @@ impl<'a> WaitersView<'a> {
     /// The position of a head after its flow's last start, given the one that it has.
     fn new_position(self, job: &Applicant, own: Tagged, turn: Option<Turn>) -> FlowPosition {
         if job.quota.is_none() {
-            let tagged = Rank::new(job.order, turn).position();
+            let tagged = job.rank_in_turn(turn).position();
             return FlowPosition {
                 tagged,
                 clock: job.pool,

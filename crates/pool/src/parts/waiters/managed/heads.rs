@@ -7,7 +7,7 @@
 
 use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
-use crate::model::queue::{ManagedQueue, QueueKey, Rank};
+use crate::model::queue::{ManagedQueue, QueueKey};
 use crate::model::queue_order::{job_of, priority_of};
 use crate::model::scope::Gate;
 
@@ -15,6 +15,7 @@ use crate::parts::gates::{Applicant, Level};
 use crate::parts::waiters::managed::index::ManagedHead;
 use crate::parts::waiters::{Scheduler, WaitersView};
 use alloc::borrow::Cow;
+use alloc::sync::Arc;
 
 impl Scheduler<'_> {
     /// Updates a queue's row after its jobs changed. `first` is `None` unless it has a managed head.
@@ -37,7 +38,9 @@ impl Scheduler<'_> {
         turns.retain(|(priority, _)| self.waiters.has_priority(key, *priority));
         if key.owner.is_lane() {
             // A job launched after the lane's last turn ranks by its own age, not by that earlier turn.
-            turns.retain(|(at, turn)| *at != priority_of(first) || job_of(first) <= turn.after);
+            turns.retain(|(at, turn)| {
+                *at != priority_of(first) || self.jobs.age_of(job_of(first)) <= turn.after
+            });
         }
         let queue = ManagedQueue {
             head: job_of(first),
@@ -82,8 +85,8 @@ impl Scheduler<'_> {
             return;
         };
         let rank = match self.waiters.tables.head_tags.get(&queue.head) {
-            Some(tagged) => Rank::tagged(*tagged, queue.head),
-            None => Rank::new(job.order, queue.turn_at(priority_of(job.order))),
+            Some(tagged) => job.rank_at(*tagged),
+            None => job.rank_in_turn(queue.turn_at(job.priority())),
         };
         if self.waiters.is_dormant(&job.queue) {
             return self.waiters.dormant.insert(job.pool, rank);
@@ -100,6 +103,7 @@ impl Scheduler<'_> {
         );
         let position = self.waiters.followed_position(&job);
         let head = ManagedHead {
+            targets: Arc::clone(self.fleet.targets_of(&job.interned)),
             job,
             rank,
             clock,

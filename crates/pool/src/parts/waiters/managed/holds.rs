@@ -61,6 +61,7 @@ impl Scheduler<'_> {
                 Resource::TenantSlots(pool, _) => {
                     kept.push((applicant.tenant_slot_gate(*pool), resource));
                 }
+                Resource::Event(_) => kept.push((Gate::Event, resource)),
                 Resource::Takes(_) | Resource::Flow(_) => {}
             }
         }
@@ -123,8 +124,8 @@ impl Scheduler<'_> {
     }
 
     /// The resources that a head holds against starvation when `gate` blocks it a second time. They
-    /// are those that it has already waited for: all of them if `gate` is a rate, and only a server
-    /// or other slots if it is a slot (S93).
+    /// are those that it has already waited for: all of them if `gate` is a rate, and only a server,
+    /// its event or other slots if it is a slot (S93).
     fn resources_to_keep(&self, job: &Applicant, rank: Rank, gate: Gate) -> Vec<Resource> {
         let stored = self.waiters.tables.head_gates.get(&rank.job);
         let Some((HeadGates { cleared, .. }, awaited)) = stored.zip(self.view().gate_id(gate))
@@ -136,15 +137,15 @@ impl Scheduler<'_> {
             return Vec::new();
         }
         // A tenant with a `max` of 0 is paused, and its head would keep the server idle for good.
-        let awaits_tenant_slot = job.tenant_max_at(gate) > Some(0);
+        let awaits_own_slot = job.tenant_max_at(gate) > Some(0) || gate == Gate::Event;
         let may_keep = |id: GateId| {
             let is_in_order = match (gate.slots_of(job.pool), &id) {
-                (None, GateId::Server) if awaits_tenant_slot => true,
+                (None, GateId::Server) if awaits_own_slot => true,
                 (None, _) => matches!(gate, Gate::Rate(_)) && id != awaited,
                 // All heads acquire the slots of several quotas in the same order.
                 (Some(pool), GateId::Slot) => job.pool < pool,
                 (Some(pool), GateId::ParentSlot(kept)) => *kept < pool,
-                (Some(_), _) => id == GateId::Server,
+                (Some(_), _) => matches!(id, GateId::Server | GateId::Event),
             };
             is_in_order && cleared.contains(&id)
         };
@@ -279,6 +280,7 @@ impl WaitersView<'_> {
             Status::Holds(Gate::ParentTenantSlot(pool), _) => {
                 self.gates.has_tenant_slot(&head.job, pool)
             }
+            Status::Holds(Gate::Event, _) => self.gates.is_event_open(&head.job, self.now()),
             Status::Holds(Gate::Rate(scope), _) => {
                 self.gates.is_open_for(&head.job, scope, self.now())
             }
@@ -294,7 +296,7 @@ impl WaitersView<'_> {
         let Status::Holds(gate, _) = head.status else {
             return false;
         };
-        let is_paused = || self.gates.backs_off(gate) || self.gates.is_used_up_at_vendor(gate);
+        let is_paused = || self.gates.is_suspended(gate) || self.gates.is_used_up_at_vendor(gate);
         self.waiters.keeps_gates(head.rank.job) && is_paused()
             || self.is_at_own_limit(head)
             || self.is_stopped_below(&head.job, gate)
@@ -326,7 +328,8 @@ impl WaitersView<'_> {
             return false;
         }
         let awaits_own_gate = match gate {
-            Gate::TenantSlot | Gate::ParentTenantSlot(_) => true,
+            // The event's gate comes first, so the head would return to it at once.
+            Gate::TenantSlot | Gate::ParentTenantSlot(_) | Gate::Event => true,
             Gate::Rate(scope) => self.gates.tenant_at(scope).is_some(),
             _ => false,
         };

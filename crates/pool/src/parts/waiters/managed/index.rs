@@ -9,7 +9,6 @@ use crate::collections::merge::merge;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber};
 use crate::model::queue::{Place, Rank, Tagged};
-use crate::model::queue_order::job_of;
 use crate::model::resource::Resource;
 use crate::model::scope::Gate;
 use crate::model::server::{Server, job_targets};
@@ -35,6 +34,8 @@ pub(crate) enum Status {
 pub(crate) struct ManagedHead {
     pub(crate) job: Applicant,
     pub(crate) rank: Rank,
+    /// Its targets as they were when it was indexed.
+    pub(crate) targets: Arc<[Box<str>]>,
     /// The pool of the quota in whose virtual time its finish tag is measured.
     pub(crate) clock: ScopeNumber,
     pub(crate) status: Status,
@@ -72,10 +73,16 @@ impl ManagedHead {
 
     /// Its key among the heads of lanes.
     fn lane_key(&self) -> Option<LaneHeadKey> {
-        let Applicant {
-            pool, queue, order, ..
-        } = &self.job;
-        (queue.owner.is_lane()).then(|| (*pool, queue.tenant.clone(), *order))
+        let job = &self.job;
+        let key = || {
+            (
+                job.pool,
+                job.queue.tenant.clone(),
+                job.seniority(),
+                job.number(),
+            )
+        };
+        job.queue.owner.is_lane().then(key)
     }
 
     fn by_tag(&self) -> Option<((ScopeNumber, i8), u64, Rank)> {
@@ -87,8 +94,8 @@ impl ManagedHead {
     }
 }
 
-/// A pool, a tenant and a queue order.
-type LaneHeadKey = (ScopeNumber, Option<Arc<str>>, u64);
+/// A pool, a tenant, and the seniority and number of a job.
+type LaneHeadKey = (ScopeNumber, Option<Arc<str>>, u64, JobNumber);
 
 #[derive(Debug, Default)]
 pub(crate) struct ManagedHeads {
@@ -270,7 +277,7 @@ impl ManagedHeads {
             return;
         }
         let holder = (head.job.interned.rules.weight, head.rank.job);
-        for target in job_targets(&head.job.interned.spec.targets) {
+        for target in job_targets(&head.targets) {
             if head.awaits_offer() {
                 self.offers
                     .update(target, &head.job.flow(), head.rank, waits);
@@ -296,21 +303,21 @@ impl ManagedHeads {
         pool: ScopeNumber,
         tenant: &Arc<str>,
     ) -> impl Iterator<Item = JobNumber> {
-        let at = |order| (pool, Some(Arc::clone(tenant)), order);
+        let at = |order| (pool, Some(Arc::clone(tenant)), order, JobNumber(0));
         let heads = self.obstructing.range(at(0)..at(u64::MAX));
-        heads.map(|(.., order)| job_of(*order))
+        heads.map(|(.., job)| *job)
     }
 
-    /// The heads of a tenant's lanes whose queue order is in this range, in that order.
+    /// The heads of a tenant's lanes whose seniority is in this range, in that order.
     pub(crate) fn lane_heads(
         &self,
         pool: ScopeNumber,
         tenant: Option<&Arc<str>>,
         orders: Range<u64>,
     ) -> impl DoubleEndedIterator<Item = &ManagedHead> + use<'_> {
-        let at = |order| (pool, tenant.cloned(), order);
+        let at = |order| (pool, tenant.cloned(), order, JobNumber(0));
         let heads = self.by_age.range(at(orders.start)..at(orders.end));
-        heads.filter_map(|(.., order)| self.get(job_of(*order)))
+        heads.filter_map(|(.., job)| self.get(*job))
     }
 
     pub(super) fn set_next_fit(&mut self, job: JobNumber, at: Option<Instant>) {
@@ -381,13 +388,18 @@ impl ManagedHeads {
     }
 
     /// Schedules a recheck of the holders that fit on a server, or could reserve it (S94).
-    pub(crate) fn offer_server(&mut self, server: &Server, may_reserve: bool) {
-        self.offers.offer(server.target_names());
+    pub(crate) fn offer_server<'a, Names: Iterator<Item = &'a str>>(
+        &mut self,
+        server: &Server,
+        names: impl Fn() -> Names,
+        may_reserve: bool,
+    ) {
+        self.offers.offer(names());
         if self.server_holders.is_empty() {
             return;
         }
         let max_jobs = server.definition.max_jobs.filter(|_| may_reserve);
-        for target in server.target_names() {
+        for target in names() {
             let fits = ..=(
                 server.room().max(max_jobs.unwrap_or(0)),
                 JobNumber(u64::MAX),

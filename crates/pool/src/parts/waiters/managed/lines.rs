@@ -406,7 +406,7 @@ impl Lines {
 type Listing = (GroupState, Rank, Size);
 
 fn moved_to(position: Option<Tagged>, head: Rank) -> Rank {
-    position.map_or(head, |position| Rank::tagged(position, head.job))
+    position.map_or(head, |position| head.moved_to(position))
 }
 
 impl Group {

@@ -7,7 +7,7 @@
 use crate::model::job::{JobNumber, ServerNumber};
 use crate::model::queue::{HeadGates, Rank, Reservation};
 use crate::model::scope::Gate;
-use crate::model::server::{Server, is_targeted};
+use crate::model::server::Server;
 use crate::parts::fleet::SCANNED_MAX;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::index::ManagedHead;
@@ -25,11 +25,7 @@ impl<'a> WaitersView<'a> {
         job: &Applicant,
         rank: Rank,
     ) -> Option<(ServerNumber, &'a Server)> {
-        let targeted = self
-            .gates
-            .fleet
-            .capacity()
-            .targeted(&job.interned.spec.targets);
+        let targeted = self.gates.fleet.targeted_by(&job.interned);
         let servers = targeted.take(SCANNED_MAX).filter_map(|number| {
             let server = self.gates.fleet.get(number)?;
             let reserver = self.waiters.managed.reserver(number);
@@ -48,7 +44,7 @@ impl<'a> WaitersView<'a> {
                 let load = (server.used, server.definition.max_jobs);
                 load == (reserved.used, reserved.max_jobs)
                     && server.is_available()
-                    && is_targeted(server, &job.interned.spec.targets)
+                    && self.gates.fleet.is_targeted(reserved.server, &job.interned)
             }),
             None => {
                 head.status.gate() == Gate::Server
@@ -83,7 +79,7 @@ impl<'a> WaitersView<'a> {
             let server = self.gates.fleet.get(*number);
             server.is_some_and(|server| {
                 server.room() >= job.interned.rules.weight
-                    && is_targeted(server, &job.interned.spec.targets)
+                    && self.gates.fleet.is_targeted(*number, &job.interned)
             })
         })
     }

@@ -6,6 +6,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::model::command::Executor;
 use crate::model::queue::GateId;
 use crate::model::resource::Resource;
 use crate::model::scope::Gate;
@@ -37,6 +38,9 @@ impl WaitersView<'_> {
             Some(_) => Size::Nothing,
             None => Size::of_amount(amount),
         };
+        if let Some(event) = self.gates.gated_event(&job.interned) {
+            needs.push((Resource::Event(Arc::clone(event)), slot_size));
+        }
         for pool in job.pools() {
             // Unless related quotas or nested permits share a tenant's slots, only one queue needs
             // them.
@@ -77,14 +81,17 @@ impl WaitersView<'_> {
 
     /// The resource behind the job's server gate, if it needs a server.
     fn servers_of(self, job: &Applicant) -> Option<Resource> {
-        let servers = job.interned.shared.last().filter(|it| it.is_servers())?;
-        Some(self.workers_of(job).unwrap_or_else(|| servers.clone()))
+        let targets = || Arc::clone(self.gates.fleet.targets_of(&job.interned));
+        let servers = || Resource::Servers(targets(), job.interned.rules.weight);
+        let needs_server = job.interned.spec.executor == Executor::Server;
+        needs_server.then(|| self.workers_of(job).unwrap_or_else(servers))
     }
 
     /// The resource behind one of the job's gates.
     pub(super) fn resource_at(self, job: &Applicant, gate: Gate) -> Option<Resource> {
         let scope = match gate {
             Gate::Due => return None,
+            Gate::Event => return job.interned.event.clone().map(Resource::Event),
             Gate::TenantSlot => {
                 return Some(Resource::TenantSlots(job.pool, job.queue.tenant.clone()?));
             }
@@ -126,6 +133,7 @@ impl WaitersView<'_> {
         match gate {
             Gate::Slot => Some(GateId::Slot),
             Gate::Server => Some(GateId::Server),
+            Gate::Event => Some(GateId::Event),
             Gate::Rate(scope) => Some(GateId::Rate(self.gates.windows.scope(scope)?.name.clone())),
             Gate::ParentSlot(pool) => Some(GateId::ParentSlot(pool)),
             // Before lanes, no other queue of the pool competed for a tenant's slots.
@@ -142,6 +150,7 @@ impl WaitersView<'_> {
             Resource::Window(scope) => self.gate_id(Gate::Rate(*scope)),
             Resource::Bucket(name) => Some(GateId::Rate((**name).into())),
             Resource::TenantSlots(pool, _) => self.gate_id(job.tenant_slot_gate(*pool)),
+            Resource::Event(_) => Some(GateId::Event),
             Resource::Takes(_) | Resource::Flow(_) => None,
         }
     }

@@ -19,7 +19,8 @@ const COMPARED_MAX: usize = 64;
 /// The holders that name one server or group.
 #[derive(Debug, Default)]
 struct Target {
-    holders: SortedMap<(FlowKey, JobNumber), Rank>,
+    /// By flow, age and number.
+    holders: SortedMap<(FlowKey, JobNumber, JobNumber), Rank>,
     /// The oldest holder of each flow.
     oldest: SortedSet<Rank>,
 }
@@ -34,8 +35,10 @@ pub(crate) struct ServerOffers {
 
 impl Target {
     fn oldest_of(&self, flow: &FlowKey) -> Option<Rank> {
-        let mut holders = self.holders.range((flow.clone(), JobNumber(0))..);
-        let ((of, _), rank) = holders.next()?;
+        let mut holders = self
+            .holders
+            .range((flow.clone(), JobNumber(0), JobNumber(0))..);
+        let ((of, ..), rank) = holders.next()?;
         (of == flow).then_some(*rank)
     }
 }
@@ -48,9 +51,13 @@ impl ServerOffers {
         let was_offered = first.is_some_and(|first| self.offered.remove(&(*first, name.into())));
         target.oldest_of(flow).map(|it| target.oldest.remove(&it));
         if waits {
-            target.holders.insert((flow.clone(), holder.job), holder);
+            target
+                .holders
+                .insert((flow.clone(), holder.age, holder.job), holder);
         } else {
-            target.holders.remove(&(flow.clone(), holder.job));
+            target
+                .holders
+                .remove(&(flow.clone(), holder.age, holder.job));
         }
         let oldest = target.oldest_of(flow);
         target.oldest.extend(oldest);

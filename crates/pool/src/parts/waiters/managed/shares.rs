@@ -123,14 +123,14 @@ impl WaitersView<'_> {
     pub(crate) fn rank_of(self, job: &Applicant) -> Rank {
         let tables = &self.waiters.tables;
         if let Some(position) = self.waiters.managed.lines.position_of(job.number()) {
-            return Rank::tagged(position, job.number());
+            return job.rank_at(position);
         }
         if let Some(tagged) = job
             .quota
             .as_ref()
             .and_then(|_| tables.head_tags.get(&job.number()))
         {
-            return Rank::tagged(*tagged, job.number());
+            return job.rank_at(*tagged);
         }
         let queue = tables.queues.get(&job.queue);
         self.rank_at(job, queue.and_then(|queue| queue.turn_at(job.priority())))
@@ -139,11 +139,8 @@ impl WaitersView<'_> {
     /// The rank that the job gets if its queue has this round-robin position.
     pub(super) fn rank_at(self, job: &Applicant, turn: Option<Turn>) -> Rank {
         match job.quota {
-            Some(_) => Rank::tagged(
-                self.tagged_at(job, &self.account_of(job), turn),
-                job.number(),
-            ),
-            None => Rank::new(job.order, turn),
+            Some(_) => job.rank_at(self.tagged_at(job, &self.account_of(job), turn)),
+            None => job.rank_in_turn(turn),
         }
     }
 
@@ -178,7 +175,7 @@ impl WaitersView<'_> {
             .waiters
             .managed
             .places_around((account.0, account.1), tag);
-        let own = Rank::new(job.order, turn).place;
+        let own = job.rank_in_turn(turn).place;
         let place = own.max(lower.unwrap_or(own));
         let place = place.min(higher.unwrap_or(place));
         Tagged { place, tag }

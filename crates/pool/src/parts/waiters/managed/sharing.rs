@@ -43,7 +43,7 @@ impl Scheduler<'_> {
             let queued = self
                 .jobs
                 .get(job.number())
-                .and_then(|job| queued_at(job.meta.last()?));
+                .and_then(|job| queued_at(job.steps().next_back()?));
             let has_waited = queued.is_some_and(|at| now.since_us(at) >= window_us / 10);
             let is_paced = self
                 .windows

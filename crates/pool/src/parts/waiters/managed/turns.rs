@@ -7,7 +7,6 @@ use crate::model::queue::{QueueKey, Rank, Turn};
 use crate::model::queue_order::priority_of;
 use crate::model::resource::Resource;
 use crate::model::scope::Gate;
-use crate::model::server::{Server, is_targeted};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::Scheduler;
 
@@ -58,17 +57,25 @@ impl Scheduler<'_> {
             return None;
         }
         let server = self.jobs.get(started.number())?.current()?.server;
-        let server = server.and_then(|server| self.fleet.get(server));
-        let is_contended = |need: &Resource| {
-            let mut used = contended.iter();
-            used.any(|used| overlaps(need, used, server))
+        // The same bucket that the start used, or servers that include its server.
+        let is_contended = |head: &Applicant, need: &Resource| {
+            contended.iter().any(|used| match (need, used, server) {
+                (Resource::Servers(..), Resource::Servers(..), Some(server)) => {
+                    self.fleet.is_targeted(server, &head.interned)
+                }
+                _ => need == *used,
+            })
         };
         let competes = |head: &&Applicant| {
             // The other lanes of its own pool move back with their flow.
             let is_same_flow = head.queue.owner.is_lane() && head.flow() == started.flow();
             head.queue != started.queue
                 && !is_same_flow
-                && head.interned.shared.iter().any(is_contended)
+                && head
+                    .interned
+                    .shared
+                    .iter()
+                    .any(|need| is_contended(head, need))
                 && self
                     .view()
                     .check_gates(&self.view().current(head), 0, self.header.now())
@@ -78,7 +85,7 @@ impl Scheduler<'_> {
                             Gate::Server => head.interned.shared.last().cloned(),
                             gate => self.view().resource_at(head, gate),
                         };
-                        blocking.as_ref().is_some_and(is_contended)
+                        blocking.is_some_and(|need| is_contended(head, &need))
                     })
         };
         let heads = managed.of_tenant(tenant, priority_of(started.order), HEADS_PER_TURN_MAX);
@@ -89,15 +96,5 @@ impl Scheduler<'_> {
             heads.filter(|head| head.rank > rank || !self.header.features().schedules_fairly());
         let heads = heads.map(|head| &head.job).filter(competes);
         Some(heads.map(|head| head.queue.clone()).collect())
-    }
-}
-
-/// Whether a head's need is the same bucket that a start used, or includes the start's server.
-fn overlaps(need: &Resource, used: &Resource, server: Option<&Server>) -> bool {
-    match (need, used, server) {
-        (Resource::Servers(targets, _), Resource::Servers(..), Some(server)) => {
-            is_targeted(server, targets)
-        }
-        _ => need == used,
     }
 }

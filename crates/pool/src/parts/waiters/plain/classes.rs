@@ -139,7 +139,11 @@ impl Scheduler<'_> {
         interned: &InternedSpec,
     ) {
         match gate {
-            Gate::Slot | Gate::TenantSlot | Gate::ParentSlot(_) | Gate::ParentTenantSlot(_) => {}
+            Gate::Slot
+            | Gate::TenantSlot
+            | Gate::ParentSlot(_)
+            | Gate::ParentTenantSlot(_)
+            | Gate::Event => {}
             Gate::Due if waits => {
                 self.waiters
                     .candidates

@@ -41,8 +41,8 @@ impl ServerWaiters {
         }
         let server = fleet.get(number)?;
         let room = Some(fleet.capacity().room(number, server)).filter(|room| *room > 0)?;
-        server
-            .target_names()
+        fleet
+            .target_names(number)
             .filter_map(|target| best_within(self.0.get(target)?, room))
             .min()
     }

@@ -53,9 +53,9 @@ impl Windows {
         self.has_tenant_scopes() && self.scopes_of_tenant(quota, name).next().is_some()
     }
 
-    /// The scope of a tenant's own backoff, which may have ended.
+    /// The scope of a tenant's own backoff or pause, which may have ended.
     pub(crate) fn whole_tenant(&self, quota: &str, name: &str) -> Option<ScopeNumber> {
-        if self.tables.backoffs.len() == 0 {
+        if self.tables.backoffs.len() == 0 && !self.has_pauses() {
             return None;
         }
         self.scopes_of_tenant(quota, name)
@@ -135,8 +135,8 @@ impl Windows {
         self.tenants.to_pack.pop_first()
     }
 
-    /// Moves the windows of a tenant without queued work into a row, unless it has an override, a credit
-    /// or a backoff. Returns the emptied scopes, which the caller must drop.
+    /// Moves the windows of a tenant without queued work into a row, unless it has an override, a credit,
+    /// a backoff or a pause. Returns the emptied scopes, which the caller must drop.
     pub(crate) fn pack(
         &mut self,
         quota: &str,
@@ -148,7 +148,9 @@ impl Windows {
         for (number, id) in self.scopes_of_tenant(quota, name) {
             let scope = self.scope(number).required()?;
             let is_adjusted = scope.sizes.is_some() || self.credit_at(number).is_some();
-            if is_adjusted || self.tables.backoffs.get(&number).is_some() {
+            let is_suspended = self.tables.backoffs.get(&number).is_some()
+                || self.tables.pauses.get(&number).is_some();
+            if is_adjusted || is_suspended {
                 return None;
             }
             let window = self.live_window(number, scope, now);

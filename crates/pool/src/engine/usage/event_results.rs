@@ -1,0 +1,28 @@
+//! Adds a job that has ended to the results of its event (S185).
+
+use alloc::sync::Arc;
+
+use super::Recorder;
+use crate::model::event_results::EventResult;
+use crate::model::job::{JobNumber, State};
+
+impl Recorder<'_> {
+    pub(crate) fn record_event_result(&mut self, number: JobNumber, event: &Arc<str>) {
+        if self.header.features().has_event_controls()
+            && self.definitions.event(event).is_some()
+            && let Some(job) = self.jobs.get(number)
+            && let State::Ended(end) = &job.state
+            // A debounce would otherwise push out the results of all jobs that ran.
+            && !(job.attempt == 0 && self.jobs.is_replaced(number))
+        {
+            let result = EventResult {
+                job: Arc::clone(&job.id),
+                result: end.result,
+                started_at: end.last.as_ref().and_then(|last| last.confirmed_at),
+                ended_at: end.at,
+                retries: job.retries,
+            };
+            self.usage.add_event_result(event, result);
+        }
+    }
+}

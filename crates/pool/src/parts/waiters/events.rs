@@ -1,0 +1,58 @@
+//! Updates the heads of an event whose gate or dedicated servers have changed (S182, S184).
+//!
+//! Each event has its own lanes, so this visits one head per lane and none of the backlog.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::model::job::ScopeNumber;
+use crate::model::queue::QueueKey;
+use crate::model::resource::Resource;
+use crate::parts::waiters::{Scheduler, Waiters};
+
+impl Waiters {
+    /// Call this when a job of an event enters or leaves a queue, which then has `len` jobs.
+    pub(super) fn index_event_queue(
+        &mut self,
+        event: &Arc<str>,
+        queue: &QueueKey,
+        len: usize,
+        waits: bool,
+    ) {
+        // A queue of format 5 mixes events, so each of its jobs counts.
+        if len != usize::from(waits) && !queue.owner.predates_lanes() {
+            return;
+        }
+        let key = (Arc::clone(event), queue.clone());
+        match self.event_queues.get_mut(&key) {
+            Some(count) if waits => *count += 1,
+            Some(count @ 2..) => *count -= 1,
+            Some(_) => drop(self.event_queues.remove(&key)),
+            None => drop(self.event_queues.insert(key, 1)),
+        }
+    }
+}
+
+impl Scheduler<'_> {
+    /// Makes an event's heads due, because they now need other resources or another scheduler.
+    pub(crate) fn reindex_event(&mut self, event: &Arc<str>) {
+        let from = (Arc::clone(event), QueueKey::without_tenant(ScopeNumber(0)));
+        let queues = self.waiters.event_queues.range(from..);
+        let queues = queues.map_while(|((of, queue), _)| (of == event).then(|| queue.clone()));
+        for queue in Vec::from_iter(queues) {
+            if self.waiters.tables.queues.get(&queue).is_some() {
+                self.reindex_as_due(&queue);
+            }
+            if let Some(pool) = queue.owner.pool().filter(|_| queue.may_be_plain()) {
+                self.refresh_head_without_tenant(pool);
+            }
+        }
+    }
+
+    /// Rechecks the head that holds an event's gate.
+    pub(crate) fn offer_event_slot(&mut self, event: Arc<str>) {
+        let managed = &mut self.waiters.managed;
+        let holder = managed.holder(&Resource::Event(event));
+        managed.to_recheck.extend(holder.map(|head| head.job));
+    }
+}
