@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::bounds::DURATION_S_MAX;
+use crate::bounds::LONG_BACKOFF_S_MAX;
 use crate::condition::Reason;
 use crate::integer;
 use crate::time::Timestamp;
@@ -23,7 +23,7 @@ pub struct PauseRequest {
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
-        deserialize_with = "integer::optional::<_, _, 1, DURATION_S_MAX>"
+        deserialize_with = "integer::optional::<_, _, 1, LONG_BACKOFF_S_MAX>"
     )]
     pub for_s: Option<u64>,
     /// Pauses only this tenant of a quota.

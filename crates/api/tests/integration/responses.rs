@@ -6,14 +6,16 @@ use fermata_api::audit::AuditRecord;
 use fermata_api::auth::{CreatedKey, SessionView};
 use fermata_api::cluster::{ClusterView, NetworkView};
 use fermata_api::credits::CreditView;
+use fermata_api::events::EventResults;
 use fermata_api::jobs::{BatchResponse, Job, MinimalBatchResponse};
 use fermata_api::named_quotas::{Quota, QuotaReceipt, TenantUsage};
+use fermata_api::pauses::{PauseView, ResumeView};
 use fermata_api::pools::{Pool, Window};
 use fermata_api::problem::{DETAIL_BYTES_MAX, ErrorCode, ProblemDetails};
 use fermata_api::query::Page;
 use fermata_api::quotas::{BackoffView, TakeView, TenantView};
 use fermata_api::routes;
-use fermata_api::servers::{PollResponse, ServerView};
+use fermata_api::servers::{PollResponse, Server, ServerView};
 use fermata_api::settings::MemoryView;
 use fermata_api::stats::StatsView;
 use fermata_api::time::Timestamp;
@@ -72,6 +74,13 @@ fn responses_round_trip() {
     round_trip::<CreditView>(&ledger["credit"]);
     round_trip::<TenantUsage>(&ledger["assignment"]);
     round_trip::<UsageHistory>(&ledger["usage"]);
+    let controls: Value =
+        serde_json::from_str(include_str!("../data/event_controls.json")).expect("JSON");
+    round_trip::<PauseView>(&controls["pause"]);
+    round_trip::<ResumeView>(&controls["resume"]);
+    round_trip::<EventResults>(&controls["results"]);
+    round_trip::<Server>(&controls["server"]);
+    round_trip::<Server>(&documents["server"]);
 }
 
 #[test]

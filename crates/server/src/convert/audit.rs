@@ -9,7 +9,7 @@ use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, 
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::to_api::{self, text, time};
-use super::{keys, named_quotas, names, window_labels};
+use super::{keys, named_quotas, names, pauses, window_labels};
 
 /// Shown in place of start-action header values.
 pub(crate) const REDACTED: &str = "<redacted>";
@@ -64,9 +64,11 @@ pub(crate) fn record(
             | Action::ClearCredits
             | Action::SetTime
             | Action::DismissJobs
+            | Action::PromoteJob
+            | Action::ReplaceJob
             | Action::CancelJobs => AuditAction::PutSettings,
-            Action::BackOff => AuditAction::PutOverride,
-            Action::ClearBackoff => AuditAction::DeleteOverride,
+            Action::BackOff | Action::Pause => AuditAction::PutOverride,
+            Action::ClearBackoff | Action::Resume => AuditAction::DeleteOverride,
         },
         target: match record.action {
             Action::CreateKey | Action::RevokeKey => Some(format!("key:{}", record.target)),
@@ -109,6 +111,10 @@ pub(crate) fn operation(action: Action) -> Option<String> {
         Action::BackOff => Some("back_off".to_owned()),
         Action::SetTime => Some("set_time".to_owned()),
         Action::CancelJobs => Some("cancel_jobs".to_owned()),
+        Action::Pause => Some("pause".to_owned()),
+        Action::Resume => Some("resume".to_owned()),
+        Action::PromoteJob => Some("promote_job".to_owned()),
+        Action::ReplaceJob => Some("replace_job".to_owned()),
         Action::PutQuota => Some("put_quota".to_owned()),
         Action::DeleteQuota => Some("delete_quota".to_owned()),
         _ => None,
@@ -126,6 +132,8 @@ pub(crate) fn subject(pool: &Pool, record: &AuditRecord) -> (Option<String>, Opt
         | Action::CreditQuota
         | Action::ClearCredits
         | Action::ClearBackoff
+        | Action::Pause
+        | Action::Resume
         | Action::AssignPlan => {
             let label = window_labels::WindowLabel::of(pool, &record.target);
             (label.quota, label.tenant)
@@ -198,6 +206,14 @@ fn summary(action: Action, values: &AuditValues, words: Words) -> Option<String>
             format!("backoff cleared; it was set until {until}")
         }
         (Action::ClearBackoff, _) => "no backoff was set".to_owned(),
+        (Action::Pause, _) => format!("paused {}", pause_summary(values, AFTER)),
+        (Action::Resume, _) if !values.has_before => "resumed; no pause was set".to_owned(),
+        (Action::Resume, _) => format!("resumed; it was paused {}", pause_summary(values, BEFORE)),
+        (Action::PromoteJob, Some((_, priority))) => {
+            format!("job promoted, with priority {}", json(priority)?)
+        }
+        (Action::PromoteJob, None) => "job promoted".to_owned(),
+        (Action::ReplaceJob, Some((_, Value::Text(job)))) => format!("replaced by job {job}"),
         (Action::PutOverride, _) => override_summary(values, AFTER, words),
         (Action::DeleteOverride, None) => "none was set".to_owned(),
         (Action::DeleteOverride, _) => format!("was: {}", override_summary(values, BEFORE, words)),
@@ -291,6 +307,18 @@ fn reset_summary(values: &AuditValues, words: Words) -> Option<String> {
         }
     }
     (!parts.is_empty()).then(|| format!("discarded {}{whose}", parts.join(", ")))
+}
+
+fn pause_summary(values: &AuditValues, side: Side) -> String {
+    let (mut end, mut note) = ("without an end".to_owned(), String::new());
+    for change in &values.fields {
+        match (change.field, side(change)) {
+            (Field::ExpiresAt, Value::Instant(at)) => end = format!("until {at}"),
+            (Field::Note, Value::Text(text)) => note = pauses::noted(text),
+            _ => {}
+        }
+    }
+    end + &note
 }
 
 fn override_summary(values: &AuditValues, side: Side, words: Words) -> String {
@@ -438,6 +466,7 @@ fn name(field: Field) -> &'static str {
         Field::Quota => "quota",
         Field::QueueTimeout => "queue_timeout_s",
         Field::Max => "max",
+        Field::ReplacedBy => "replaced_by",
         Field::Queue => "queue",
         Field::Rates => "rates",
         Field::TenantMax => "per_tenant.max",

@@ -7,7 +7,7 @@ use fermata_api::events::{self, Algorithm, EventType};
 use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::jobs::{self, JobState};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_api::servers::ServerBody;
+use fermata_api::servers;
 use fermata_api::{limits as api_limits, pools, settings};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{
@@ -88,10 +88,16 @@ pub(crate) fn launch(
     Ok(launch)
 }
 
-pub(crate) fn event_attributes(body: &events::EventDefinition) -> Vec<Attribute> {
+pub(crate) fn event_attributes(
+    body: &events::EventDefinition,
+) -> Result<Vec<Attribute>, ProblemDetails> {
     let rates = (body.inherit_rates == Some(false)).then_some(Attribute::NoInheritedRates);
     let timeout = body.queue_timeout_s.map(Attribute::QueueTimeout);
-    rates.into_iter().chain(timeout).collect()
+    let max = body.max.map(|max| number("max", max)).transpose()?;
+    Ok([rates, timeout, max.map(Attribute::Max)]
+        .into_iter()
+        .flatten()
+        .collect())
 }
 
 pub(crate) fn event(body: events::EventDefinition, id: &str) -> Result<Event, ProblemDetails> {
@@ -225,7 +231,10 @@ pub(crate) fn settings(body: settings::Settings) -> Result<Settings, ProblemDeta
     Ok(settings)
 }
 
-pub(crate) fn server(body: ServerBody, id: &str) -> Result<ServerDefinition, ProblemDetails> {
+pub(crate) fn server(
+    body: servers::ServerDefinition,
+    id: &str,
+) -> Result<ServerDefinition, ProblemDetails> {
     let definition = ServerDefinition {
         id: id.into(),
         groups: names(body.groups),

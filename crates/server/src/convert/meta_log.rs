@@ -4,12 +4,14 @@ use fermata_api::jobs;
 use fermata_ids::amount::{number, of_window, plural};
 use fermata_pool::Pool;
 use fermata_pool::condition::{Allowance, ReachedLimit};
-use fermata_pool::job::{Difference, Failure, MetaLine, Note, RequeueCause};
+use fermata_pool::job::{Difference, Failure, MetaLine, Note, RequeueCause, State};
+use fermata_pool::outcome::Reason;
+use fermata_pool::query::JobView;
 use fermata_pool::refund::Refund;
 
-use super::names;
 use super::to_api::time;
 use super::visibility::Visibility;
+use super::{event_status, names, pauses};
 
 /// The line names only the jobs and windows that the reader may see.
 pub(super) fn line(pool: &Pool, line: &MetaLine, visibility: &Visibility) -> jobs::MetaLine {
@@ -81,8 +83,16 @@ fn note(pool: &Pool, note: &Note, visibility: &Visibility) -> String {
                 refunds => format!("attempt {attempt} refunded: {refunds}"),
             }
         }
-        Note::LimitReached(limit) if visibility.sees_scope(pool, &limit.id) => reached(limit),
+        Note::LimitReached(limit) if visibility.sees_scope(pool, &limit.id) => reached(pool, limit),
         Note::LimitReached(_) => "limit reached".to_owned(),
+        Note::Promoted { priority } => format!("promoted, with priority {priority}"),
+        Note::Replaced(job) if visibility.sees_job_id(pool, job) => {
+            format!("replaced by job {job}")
+        }
+        Note::Replaced(_) => "replaced by another job".to_owned(),
+        Note::RetryDeclined => {
+            "not retried: the attempt reported that a retry would not help".to_owned()
+        }
     }
 }
 
@@ -96,7 +106,37 @@ fn refund(refund: &Refund) -> String {
     )
 }
 
-fn reached(limit: &ReachedLimit) -> String {
+/// Describes the pause or event's `max` that aborted a job, which its abort reason does not tell.
+pub(crate) fn pause_or_event_max(pool: &Pool, view: &JobView<'_>) -> Option<String> {
+    let State::Ended(end) = &view.job.state else {
+        return None;
+    };
+    if !matches!(
+        end.result,
+        Err(Reason::RateLimited | Reason::ConcurrencyLimited)
+    ) {
+        return None;
+    }
+    let limit = view
+        .job
+        .meta
+        .iter()
+        .rev()
+        .find_map(|line| match &line.note {
+            Note::LimitReached(limit) => Some(limit),
+            _ => None,
+        })?;
+    match &limit.allowance {
+        Allowance::Pause { note } => Some(pauses::past_message(pool, &limit.id, note)),
+        Allowance::EventSlots(max) => Some(event_status::max_message(
+            pauses::event_of(&limit.id)?,
+            *max,
+        )),
+        _ => None,
+    }
+}
+
+fn reached(pool: &Pool, limit: &ReachedLimit) -> String {
     let jobs = |count: u64| plural(count, "job");
     let queued = |count: u64| plural(count, "queued job");
     let state = match &limit.allowance {
@@ -112,6 +152,13 @@ fn reached(limit: &ReachedLimit) -> String {
         } => {
             let length = period.map_or_else(|| format!("{window_s} s"), |it| it.word().to_owned());
             format!("allows {} per {length}", of_window(unit.as_deref(), *count))
+        }
+        Allowance::EventSlots(count) => format!("has a max of {} at once", jobs(*count)),
+        Allowance::Pause { note } => {
+            return format!(
+                "not started: {}",
+                pauses::past_message(pool, &limit.id, note)
+            );
         }
         Allowance::Backoff => "is backing off".to_owned(),
         Allowance::Slowdown => "is slowed by the vendor's responses".to_owned(),

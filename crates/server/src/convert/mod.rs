@@ -6,13 +6,15 @@
 pub(crate) mod audit;
 pub(crate) mod costs;
 pub(crate) mod credits;
+pub(crate) mod event_status;
 pub(crate) mod from_api;
 pub(crate) mod keys;
 pub(crate) mod limits;
-mod meta_log;
+pub(crate) mod meta_log;
 pub(crate) mod named_quotas;
 pub(crate) mod names;
 pub(crate) mod normalize;
+pub(crate) mod pauses;
 pub(crate) mod pools;
 pub(crate) mod quota_controls;
 pub(crate) mod reasons;

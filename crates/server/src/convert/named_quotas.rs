@@ -17,9 +17,9 @@ use fermata_pool::time::{Calendar, Instant};
 
 use super::from_api::{self, invalid};
 use super::limits::{limits, mark_scarcest, own_rates};
-use super::status;
 use super::to_api::{self, time};
 use super::visibility::Visibility;
+use super::{pauses, status};
 
 /// Validates everything but the time zones, which only the leader can check.
 pub(crate) fn stored(body: api::Quota, name: &str) -> Result<Quota, ProblemDetails> {
@@ -150,6 +150,7 @@ pub(crate) fn view(
         mark_scarcest(&mut usage.limits, name, usage.condition.as_ref());
         usage.flow = status::flow(pool, &id, at, calendar);
         usage.backoff_until = pool.backoff_until(&id, at).map(time);
+        usage.pause = pauses::of_scope(pool, &id, visibility, at);
         usage.ancestors = pool
             .quota_lineage(name)
             .skip(1)
@@ -272,7 +273,13 @@ pub(crate) fn usage(pool: &Pool, name: &str, at: Instant) -> Option<QuotaUsage> 
     Some(shown)
 }
 
-pub(crate) fn tenant(pool: &Pool, name: &str, tenant: &str, at: Instant) -> Option<TenantUsage> {
+pub(crate) fn tenant(
+    pool: &Pool,
+    name: &str,
+    tenant: &str,
+    visibility: &Visibility,
+    at: Instant,
+) -> Option<TenantUsage> {
     let rates = &pool
         .tenant_limits(pool.quota(name)?.definition, tenant)
         .rates;
@@ -281,9 +288,9 @@ pub(crate) fn tenant(pool: &Pool, name: &str, tenant: &str, at: Instant) -> Opti
     shown.tenant = tenant.to_owned();
     shown.plan = pool.tenant_plan(name, tenant).map(str::to_owned);
     shown.starts_on = pool.billing_day(name, &tenant.into());
-    shown.backoff_until = pool
-        .backoff_until(&QuotaWindow::whole_tenant(name, tenant), at)
-        .map(time);
+    let id = QuotaWindow::whole_tenant(name, tenant);
+    shown.backoff_until = pool.backoff_until(&id, at).map(time);
+    shown.pause = pauses::of_scope(pool, &id, visibility, at);
     shown.running = usage.running;
     shown.queued = usage.queued;
     let units = rates.iter().map(|rate| &*rate.unit);

@@ -20,10 +20,11 @@ use crate::convert::{from_api, named_quotas, to_api};
 pub fn event_definition(event: EventDefinition) -> Result<EventDefinition, ProblemDetails> {
     let (id, revision) = (event.id.clone().unwrap_or_default(), event.revision);
     let inherit_rates = event.inherit_rates.filter(|inherits| !inherits);
-    let queue_timeout_s = event.queue_timeout_s;
+    let (queue_timeout_s, max) = (event.queue_timeout_s, event.max);
     let mut event = to_api::event_fields(&stored(&from_api::event(event, &id)?));
     event.inherit_rates = inherit_rates;
     event.queue_timeout_s = queue_timeout_s;
+    event.max = max;
     event.revision = revision;
     Ok(event)
 }

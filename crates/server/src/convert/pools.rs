@@ -3,7 +3,7 @@
 use fermata_api::pools::{self, Gate, LimitsInForce, Override, OverrideView, RateInForce, Window};
 use fermata_api::quotas::{BackoffView, TenantView};
 use fermata_api::stats::{JobCounts, RateOutcomes, Statistics, StatsView};
-use fermata_pool::id::ScopeId;
+use fermata_pool::id::{QuotaWindow, ScopeId};
 use fermata_pool::limits::Style;
 use fermata_pool::outcome::Reason;
 use fermata_pool::query::WindowUsage;
@@ -13,10 +13,10 @@ use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::{Pool, command, query, scope};
 
 use super::rejections::reason;
-use super::status;
 use super::to_api::{align, millis_until, style, text, time};
 use super::visibility::Visibility;
 use super::window_labels::WindowLabel;
+use super::{pauses, status};
 
 /// A pool with its flow and next start, even if only its recent failures are left.
 pub(crate) fn named_pool(
@@ -71,6 +71,7 @@ pub(crate) fn pool(
         .as_ref()
         .map(|it| nested_window(state, it, at, calendar));
     shown.backoff_until = state.backoff_until(name, at).map(time);
+    shown.pause = pauses::of_scope(state, name, visibility, at);
     shown.tenants = state.tenant_count(name);
     shown.waits_for_tenant_slot = matches!(view.head, Some((_, scope::Gate::TenantSlot)));
     let label = WindowLabel::of(state, name);
@@ -87,6 +88,7 @@ fn gate(state: &Pool, gate: scope::Gate, pool: &str) -> Option<Gate> {
         scope::Gate::Due => None,
         // Released clients cannot parse a new gate.
         scope::Gate::Slot
+        | scope::Gate::Event
         | scope::Gate::TenantSlot
         | scope::Gate::ParentSlot(_)
         | scope::Gate::ParentTenantSlot(_) => Some(Gate::Slot),
@@ -259,5 +261,9 @@ pub(crate) fn tenant(state: &Pool, pool: &str, view: &query::TenantView<'_>) -> 
         view.gate,
         scope::Gate::TenantSlot | scope::Gate::ParentTenantSlot(_)
     );
+    shown.pause = state.quota_of_pool(pool).and_then(|quota| {
+        let id = QuotaWindow::whole_tenant(&quota.name, view.tenant);
+        pauses::of_scope(state, &id, &Visibility::ALL, state.stamp().at)
+    });
     shown
 }

@@ -116,7 +116,7 @@ fn limit_override(r#override: &Override, actor: Option<&str>) -> LimitOverride {
 }
 
 /// Viewers read this too, and only admins may see the address that a key was used from.
-fn author(actor: &str) -> String {
+pub(super) fn author(actor: &str) -> String {
     match actor.split_once('@') {
         Some((key, _)) if key != "anonymous" => key.to_owned(),
         _ => actor.to_owned(),

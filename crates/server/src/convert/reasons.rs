@@ -12,11 +12,12 @@ use fermata_pool::limits::Style;
 use fermata_pool::named_quota::QuotaRate;
 use fermata_pool::outlook::Stall;
 use fermata_pool::query::JobRate;
+use fermata_pool::scope::Pause;
 
-use super::names;
 use super::to_api::time;
 use super::visibility::Visibility;
 use super::window_labels::WindowLabel;
+use super::{event_status, names, pauses};
 
 /// The reason's code, state, severity and released status.
 fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity, PoolStatus) {
@@ -26,11 +27,13 @@ fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity,
     use Severity::{Critical, Info, Warning};
     match &reason.cause {
         Cause::Stalled(stall) => match stall {
-            // Without an end, nothing starts until somebody clears the override.
-            Stall::Paused { .. } if reason.at.is_none() => {
+            // Without an end, nothing starts until somebody clears the override or resumes.
+            Stall::Paused { .. } | Stall::EventPaused { .. } if reason.at.is_none() => {
                 ("override", State::Paused, Critical, Paused)
             }
-            Stall::Paused { .. } => ("override", State::Paused, Warning, Paused),
+            Stall::Paused { .. } | Stall::EventPaused { .. } => {
+                ("override", State::Paused, Warning, Paused)
+            }
             Stall::BackingOff { .. } => ("backoff", State::Paused, Warning, BackingOff),
             Stall::Rate { cost, capacity, .. } if cost > capacity => {
                 ("oversized", State::Blocked, Critical, Blocked)
@@ -41,6 +44,7 @@ fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity,
             Stall::Rate { .. } => ("rate", State::Waiting, Info, Throttled),
             Stall::Slowed { .. } => ("slowed", State::Waiting, Info, Throttled),
             Stall::BusyServers => ("servers", State::Waiting, Info, Saturated),
+            Stall::EventMax { .. } => (event_status::MAX_CODE, State::Waiting, Info, Saturated),
             _ => ("slots", State::Waiting, Info, Saturated),
         },
         Cause::TooCostly(..) => ("too_costly", State::AtLimit, Warning, PoolStatus::Ok),
@@ -83,10 +87,13 @@ pub(crate) fn convert(
         "the next job waits for a limit that this key may not read".clone_into(&mut shown.message);
         return (status, shown);
     }
+    if let Some((id, pause)) = pause_of(pool, reason) {
+        return (status, pauses::reason(pool, id, pause, visibility.is_all()));
+    }
     shown.limit = match &reason.cause {
-        Cause::Stalled(Stall::Slot | Stall::TenantSlot | Stall::ParentSlot { .. }) => {
-            Some("max".to_owned())
-        }
+        Cause::Stalled(
+            Stall::Slot | Stall::TenantSlot | Stall::ParentSlot { .. } | Stall::EventMax { .. },
+        ) => Some("max".to_owned()),
         Cause::Stalled(Stall::Rate { .. })
         | Cause::Insufficient(_)
         | Cause::Paced(_)
@@ -112,6 +119,16 @@ pub(crate) fn convert(
         }
     }
     (status, shown)
+}
+
+/// The pause that a reason stands for, and its scope. An override of 0 has the same cause, and no pause.
+fn pause_of<'a>(pool: &'a Pool, reason: &'a Reason) -> Option<(&'a str, &'a Pause)> {
+    let by = match &reason.cause {
+        Cause::Stalled(Stall::Paused { by }) => by,
+        Cause::Stalled(Stall::EventPaused { .. }) => &reason.scope,
+        _ => return None,
+    };
+    Some((by, pool.pause(by, pool.stamp().at)?))
 }
 
 fn lacks_worker(reason: &Reason, job: &str, targets: &[String]) -> String {
@@ -155,6 +172,9 @@ pub(crate) fn denial(pool: &Pool, reason: &Reason, visibility: &Visibility) -> S
 }
 
 pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
+    if let Some((id, pause)) = pause_of(pool, reason) {
+        return pauses::message(pool, id, pause, false);
+    }
     let id = &reason.scope;
     let limit = || names::limit(pool, id);
     let rate = pool.quota_rate_of(id);
@@ -202,6 +222,7 @@ fn stalled(pool: &Pool, id: &str, stall: &Stall) -> String {
     let unit = rate.map_or("units", |rate| &rate.unit);
     match *stall {
         Stall::Paused { .. } => format!("an override of {} allows no starts", owner()),
+        Stall::EventMax { ref event, max } => event_status::max_message(event, max.into()),
         Stall::BackingOff { .. } => format!("{} is in a backoff", owner()),
         Stall::Rate {
             cost,

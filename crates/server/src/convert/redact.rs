@@ -4,6 +4,7 @@
 
 use std::collections::HashSet;
 
+use fermata_api::pauses::PauseView;
 use fermata_api::pools::Gate;
 use fermata_api::quotas::{BackoffView, TenantView};
 use fermata_api::why::{Explanation, GateDetail};
@@ -16,6 +17,7 @@ impl Visibility {
     pub(crate) fn redact_tenant(&self, pool: &Pool, mut view: TenantView) -> TenantView {
         self.redact_job(pool, Some(&mut view.head));
         self.redact_gate(pool, &mut view.waits_for);
+        self.redact_pause(view.pause.as_mut());
         view
     }
 
@@ -38,6 +40,7 @@ impl Visibility {
         view.turn.take_if(|turn| !sees(&turn.job));
         for gate in &mut view.gates {
             gate.reserved_by.iter_mut().for_each(redact);
+            self.redact_pause(gate.pause.as_mut());
             match &mut gate.what {
                 GateDetail::Slot { holders: jobs, .. } | GateDetail::Rate { ahead: jobs, .. } => {
                     jobs.retain(sees);
@@ -56,6 +59,12 @@ impl Visibility {
     pub(crate) fn redact_backoff(&self, pool: &Pool, mut view: BackoffView) -> BackoffView {
         view.key.take_if(|key| !self.sees_key(pool, key));
         view
+    }
+
+    fn redact_pause(&self, pause: Option<&mut PauseView>) {
+        if let Some(pause) = pause.filter(|_| !self.is_all()) {
+            pause.author = None;
+        }
     }
 
     pub(crate) fn redact_gate(&self, pool: &Pool, gate: &mut Option<Gate>) {

@@ -35,6 +35,10 @@ pub(crate) fn tenant_only(throttled: Option<&Throttled>) -> Option<Attribute> {
     throttled?.tenant.then_some(Attribute::TenantOnly)
 }
 
+pub(crate) fn no_retry(retry: Option<bool>) -> Option<Attribute> {
+    (retry == Some(false)).then_some(Attribute::NoRetry)
+}
+
 pub(crate) fn vendor(given: Vec<vendor::VendorReading>) -> Option<Attribute> {
     let readings = Vec::from_iter(given.into_iter().map(|given| {
         let mut reading = VendorReading::default();

@@ -10,9 +10,9 @@ use fermata_pool::id::{QuotaWindow, ScopeId};
 use fermata_pool::outlook;
 use fermata_pool::time::{Calendar, Instant};
 
-use super::reasons;
 use super::to_api::time;
 use super::visibility::Visibility;
+use super::{pauses, reasons};
 
 /// The events that a pool names.
 const EVENTS_MAX: usize = 16;
@@ -51,6 +51,12 @@ pub(crate) fn status(
             };
             shown.severity = Severity::Info;
         }
+        // A shared pool also still serves its other events.
+        let is_one_events = reason.scope != id && pauses::event_of(&reason.scope).is_some();
+        if is_one_events && shown.state == ConditionState::Paused {
+            (released, shown.state) = (PoolStatus::Throttled, ConditionState::Waiting);
+            shown.severity = Severity::Info;
+        }
         // The older `status` field has room for one reason, and gets the first that holds up work.
         if status >= PoolStatus::Failing {
             status = status.min(released);
@@ -63,6 +69,12 @@ pub(crate) fn status(
         .sort_by_key(|reason| (reason.severity, reason.state));
     if let Some(first) = condition.reasons.first() {
         (condition.state, condition.severity) = (first.state, first.severity);
+    }
+    // An operator must see that work is stopped on purpose, whatever else is wrong.
+    let is_stopped = |it: &Reason| it.state == ConditionState::Paused && it.code != "backoff";
+    if let Some(position) = condition.reasons.iter().position(is_stopped) {
+        condition.reasons[..=position].rotate_right(1);
+        (condition.state, status) = (ConditionState::Paused, PoolStatus::Paused);
     }
     (
         Some(status),

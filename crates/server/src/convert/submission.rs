@@ -64,9 +64,9 @@ impl NewJob {
         }
     }
 
-    /// The id of a launch that may join another job (S101).
-    pub(crate) fn dedup_id(&self) -> Option<Box<str>> {
-        find_attribute!(self.attributes, DedupKey).map(|_| self.launch.id.clone())
+    /// Whether the launch may join or replace another job (S101, S186).
+    pub(crate) fn has_dedup_key(&self) -> bool {
+        find_attribute!(self.attributes, DedupKey).is_some()
     }
 
     /// Lets the pool replace the id if a command in flight takes it (S111).
@@ -123,6 +123,9 @@ fn take_attributes(request: &mut jobs::Launch) -> Vec<Attribute> {
             .take()
             .map(|key| Attribute::DedupKey(key.into())),
     );
+    if request.replace {
+        attributes.push(Attribute::Replace);
+    }
     attributes.extend(
         request
             .borrows

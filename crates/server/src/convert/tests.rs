@@ -3,7 +3,7 @@
 use fermata_api::events::EventDefinition;
 use fermata_api::jobs::Launch;
 use fermata_api::problem::ErrorCode;
-use fermata_api::servers::ServerBody;
+use fermata_api::servers::ServerDefinition;
 use fermata_api::settings::Settings;
 use fermata_pool::query::Stored;
 use serde_json::{Value, json};
@@ -148,7 +148,7 @@ fn invalid_definitions_name_the_field() {
         assert_eq!(problem.field.as_deref(), Some(field), "{body}");
     }
     let server = |body: Value| {
-        let body: ServerBody = serde_json::from_value(body).expect("a server");
+        let body: ServerDefinition = serde_json::from_value(body).expect("a server");
         from_api::server(body, "s").map_err(|problem| problem.field)
     };
     assert_eq!(

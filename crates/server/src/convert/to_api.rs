@@ -3,7 +3,7 @@
 use fermata_api::events::{self, Algorithm, EventDefinition, EventType};
 use fermata_api::jobs::{self, Job, JobState, LogPlace, Priority};
 use fermata_api::params::Params;
-use fermata_api::servers::{JobOffer, ServerView, StopReason};
+use fermata_api::servers::{self, JobOffer, StopReason};
 use fermata_api::time::Timestamp;
 use fermata_api::{limits as api_limits, settings};
 use fermata_pool::Pool;
@@ -96,6 +96,11 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
             (shown.error, shown.error_group) = JobError::of(job)
                 .map(|error| (error.line, super::selector::group_id(error.group)))
                 .unzip();
+            if let Some(error) = &mut shown.error
+                && let Some(cause) = meta_log::pause_or_event_max(pool, view)
+            {
+                *error = format!("{error}: {cause}");
+            }
             shown.description = text(&end.description);
             if let Some(last) = &end.last {
                 shown.server = last.server.as_deref().map(Into::into);
@@ -127,6 +132,7 @@ fn show_links(pool: &Pool, view: &JobView<'_>, shown: &mut Job) {
             Attribute::Dismissed => shown.dismissed = true,
             Attribute::Borrows(lender) => shown.borrows = Some(String::from(&**lender)),
             Attribute::RetryOf(link) => shown.retry_of = Some(pool.linked_id(link).into()),
+            Attribute::ReplacedBy(link) => shown.replaced_by = Some(pool.linked_id(link).into()),
             Attribute::RetriedAs(link) => shown.retried_as = Some(pool.linked_id(link).into()),
             _ => {}
         }
@@ -211,6 +217,7 @@ pub(crate) fn event(pool: &Pool, stored: &Stored<'_, Event>) -> EventDefinition 
     // Released clients reject the field, so it appears only while it is in use.
     shown.inherit_rates = (!pool.inherits_rates(&stored.definition.id)).then_some(false);
     shown.queue_timeout_s = queue_timeout_s(pool.event_attributes(&stored.definition.id));
+    shown.max = pool.event_max(&stored.definition.id).map(u64::from);
     shown
 }
 
@@ -324,34 +331,27 @@ pub(crate) fn settings(stored: &Stored<'_, Settings>) -> settings::Settings {
 }
 
 /// Leaves `seen_at` unset, because it is not replicated.
-pub(crate) fn server(pool: &Pool, server: &Server) -> ServerView {
+pub(crate) fn server(pool: &Pool, server: &Server) -> servers::Server {
     let id = &server.definition.id;
     let starting = pool
         .held_by(id)
         .filter(|view| matches!(view.job.state, State::Starting(_)))
         .count() as u64;
-    ServerView {
-        id: id.to_string(),
-        groups: server
-            .definition
-            .groups
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
-        max_jobs: server.definition.max_jobs.map(Into::into),
-        enabled: server.definition.enabled,
-        revision: server.revision,
-        online: server.online,
-        draining: server.draining,
-        incarnation: server
-            .incarnation
-            .as_deref()
-            .and_then(|digits| digits.parse().ok()),
-        starting,
-        active: u64::from(server.jobs).saturating_sub(starting),
-        weight: server.used.into(),
-        seen_at: None,
-    }
+    let names = |names: &[Box<str>]| names.iter().map(ToString::to_string).collect();
+    let mut shown = servers::Server::default();
+    shown.id = id.to_string();
+    shown.groups = names(&server.definition.groups);
+    shown.events = names(pool.server_events(id));
+    shown.max_jobs = server.definition.max_jobs.map(Into::into);
+    shown.enabled = server.definition.enabled;
+    shown.revision = server.revision;
+    shown.online = server.online;
+    shown.draining = server.draining;
+    shown.incarnation = server.incarnation.as_deref().and_then(|it| it.parse().ok());
+    shown.starting = starting;
+    shown.active = u64::from(server.jobs).saturating_sub(starting);
+    shown.weight = server.used.into();
+    shown
 }
 
 fn sourced(sourced: &SourcedLimit) -> Option<api_limits::SourcedLimit> {

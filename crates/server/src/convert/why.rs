@@ -1,5 +1,6 @@
 //! Converts the explanation of why a job waits to an API response.
 
+use fermata_api::condition::Reason;
 use fermata_api::jobs::AbortReason;
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom, Turn};
 use fermata_pool::Pool;
@@ -14,16 +15,17 @@ use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::why::{self, What, Why};
 
 use super::pools::{nested_window, overridden};
-use super::reasons;
 use super::rejections::reason;
 use super::status::whole_second;
 use super::to_api::{mode, queue_timeout_s, standing, time};
 use super::visibility::Visibility;
 use super::window_labels::WindowLabel;
+use super::{event_status, pauses, reasons};
 
 /// What an explanation needs from a job or a launch.
 struct Subject<'a> {
     id: &'a str,
+    event: Option<&'a str>,
     options: &'a LaunchOptions,
     rates: Vec<JobRate>,
     priority: i8,
@@ -41,6 +43,7 @@ pub(crate) fn of_job(
 ) -> Explanation {
     let subject = Subject {
         id: &view.job.id,
+        event: view.terms.event.as_deref(),
         options: pool.launch_options(view.number),
         rates: pool.job_rates(view, at),
         priority: view.job.priority,
@@ -76,6 +79,7 @@ pub(crate) fn of_dry_run(
         .or_else(|| queue_timeout_s(pool.event_attributes(&event?.id)));
     let subject = Subject {
         id: &launch.id,
+        event: launch.event.as_deref(),
         options: job.options(),
         rates: pool.submission_rates(job, at),
         outlook: why
@@ -136,7 +140,19 @@ fn explain(
     shown.tenant = tenant.map(Into::into);
     shown.quota = quota.map(|it| it.name.to_string());
     shown.times_out_at = subject.times_out_at.filter(|_| is_waiting).map(time);
-    shown.gates = tenant_slots.chain(gates).collect();
+    let event = subject
+        .event
+        .filter(|_| is_waiting || !why.gates.is_empty());
+    let of_event = event.and_then(|event| {
+        let mut gate = event_status::gate(pool, event, at)?;
+        gate.waited_for = why.waits_for == Some(Gate::Event);
+        Some(gate)
+    });
+    shown.gates = of_event
+        .into_iter()
+        .chain(tenant_slots)
+        .chain(gates)
+        .collect();
     if let Some(outlook) = &subject.outlook {
         add_outlook(why, outlook, &mut shown);
         let whose = (why.pool.as_deref().unwrap_or_default(), tenant);
@@ -151,7 +167,22 @@ fn explain(
         // The cause names the job's own limits, or a job that `redact_why` checks.
         shown.cause = cause.map(|reason| reasons::convert(pool, &reason, &Visibility::ALL).1);
     }
+    if why.standing == JobStatus::Queued
+        && let Some(cause) = pause_or_event_max(pool, &shown.gates, at)
+    {
+        shown.cause = Some(cause);
+    }
     shown
+}
+
+/// A pause comes before every other cause, because no other change starts the job.
+fn pause_or_event_max(pool: &Pool, gates: &[GateStatus], at: Instant) -> Option<Reason> {
+    let paused = gates.iter().find_map(|gate| {
+        let id = &gate.pause.as_ref()?.id;
+        // The gate has the author, from where it can be redacted.
+        Some(pauses::reason(pool, id, pool.pause(id, at)?, false))
+    });
+    paused.or_else(|| event_status::max_reason(pool, gates.first()?.event.as_deref()?))
 }
 
 /// Adds the estimate, whose turn it is, and whether the job is too heavy (S105).
@@ -181,6 +212,7 @@ fn add_rate(pool: &Pool, subject: &Subject<'_>, at: Instant, shown: &mut GateSta
     let label = WindowLabel::of(pool, id);
     (shown.unit, shown.period, shown.tenant) = (label.unit, label.period, label.tenant);
     shown.backoff_until = pool.backoff_until(id, at).map(time);
+    shown.pause = pauses::of_scope(pool, id, &Visibility::ALL, at);
     let rate = subject.rates.iter().find(|rate| rate.window == *id);
     let cost = rate.map_or_else(|| subject.options.cost_of(id), |rate| rate.cost);
     shown.cost = Some(cost).filter(|cost| *cost != 1);
@@ -194,6 +226,7 @@ fn add_rate(pool: &Pool, subject: &Subject<'_>, at: Instant, shown: &mut GateSta
         shown.oversized = *max > 0 && cost + rate.reserve > *max;
         shown.awaits_settlement = !shown.open
             && shown.backoff_until.is_none()
+            && shown.pause.is_none()
             && (rate.paced_until.is_none() || shown.paced_until < shown.opens_at)
             && pool.may_open_on_settlement(id, cost + rate.reserve, at);
     }
@@ -262,6 +295,7 @@ fn is_waited_for(pool: &Pool, waits_for: Option<Gate>, what: &What<'_>) -> bool 
         (
             Some(
                 Gate::Due
+                | Gate::Event
                 | Gate::Slot
                 | Gate::TenantSlot
                 | Gate::ParentSlot(_)

@@ -27,6 +27,7 @@ mod idempotency_keys;
 pub(crate) mod jobs;
 mod operation;
 mod pagination;
+pub(crate) mod pauses;
 pub(crate) mod pools;
 pub(crate) mod quotas;
 mod rate_headers;

@@ -28,12 +28,14 @@ use super::takes::list::TakeList;
 use super::takes::quota::{QuotaRequest, SharedUse};
 use super::takes::rate::RateResult;
 use crate::convert::visibility::Visibility;
+use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{self, ApiError, json};
 use crate::state::AppState;
 use crate::state::budget::Share;
 use crate::state::rejections::Suggestions;
+use crate::warnings::joins::Joiner;
 
 /// A parsed request.
 pub(super) enum Operation {
@@ -62,8 +64,8 @@ pub(super) enum Unverified {
 
 /// What is needed to finish an operation whose command was proposed.
 pub(super) enum Pending {
-    /// Has the id of a launch that may join another job.
-    Launch(Option<Box<str>>),
+    /// Describes a launch that may join another job.
+    Launch(Option<Box<Joiner>>),
     /// Has the count of a counted take.
     UseQuota(Arc<SharedUse>, Option<u32>),
     Withdrawal(Arc<SharedUse>, Arc<str>),
@@ -92,12 +94,16 @@ pub(super) struct Launched {
     pub(super) outcome: JobOutcome,
     /// Whether it joined another job instead of creating one (S101).
     pub(super) has_joined: bool,
+    /// How the job that it joined differs from it.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Runs operations of one sender, which share their quorum confirmations and their proposal.
 pub(super) struct Runner<'a> {
     pub(super) app: &'a AppState,
     pub(super) principal: &'a Principal,
+    /// Where the request came from, for the audit record of a launch that replaces jobs.
+    pub(super) origin: Option<&'a Actor>,
     pub(super) visibility: Visibility,
     pub(super) deadline: Deadline,
     pub(super) confirmation: Confirmation,
@@ -158,6 +164,7 @@ impl<'a> Runner<'a> {
         Self {
             app,
             principal,
+            origin: None,
             visibility: principal.visibility(),
             deadline,
             confirmation: Confirmation::new(deadline),
@@ -289,7 +296,7 @@ impl<'a> Runner<'a> {
     ) -> Result<Step, ApiError> {
         let mut outcome = || outcomes.next().ok_or_else(ApiError::unknown);
         match pending {
-            Pending::Launch(dedup_id) => self.finish_launch(dedup_id.as_deref(), outcome()?),
+            Pending::Launch(joiner) => self.finish_launch(joiner.as_deref(), outcome()?),
             Pending::UseQuota(shared, count) => self.finish_use(shared, count, outcome()?),
             Pending::Withdrawal(shared, id) => {
                 outcome().and_then(|_| self.finish_withdrawal(shared, &id))

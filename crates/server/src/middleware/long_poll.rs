@@ -270,9 +270,10 @@ impl AppState {
                         .filter(is_same)
                         .map(|view| to_api::job(pool, &view, Detail::Full(visibility)))
                 });
-                let deduplicated = known.deduplicated;
+                // Only the leader's response describes the launch.
+                let of_launch = (known.deduplicated, known.warnings.clone());
                 let mut view = view.unwrap_or(known);
-                view.deduplicated = deduplicated;
+                (view.deduplicated, view.warnings) = of_launch;
                 return match has_come {
                     true => WaitOutcome::Reached(view),
                     false => WaitOutcome::TimedOut(view),

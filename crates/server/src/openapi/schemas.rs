@@ -45,6 +45,8 @@ const RANGES: &[(&str, &str, u64, u64)] = &[
         bounds::DURATION_S_MAX,
     ),
     ("Event", "queue_timeout_s", 0, bounds::DURATION_S_MAX),
+    ("Event", "max", 1, bounds::EVENT_JOBS_MAX),
+    ("PauseRequest", "for_s", 1, bounds::LONG_BACKOFF_S_MAX),
     ("Quota", "max", 1, bounds::AMOUNT_MAX),
     ("Quota", "queue", 0, bounds::AMOUNT_MAX),
     ("Quota", "reserve_percent", 0, bounds::RESERVE_PERCENT_MAX),

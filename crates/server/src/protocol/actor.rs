@@ -31,6 +31,14 @@ impl Actor {
         Self(format!("{ANONYMOUS}@node-{node}").into())
     }
 
+    /// The sender of a request. `known` is the actor in its extensions.
+    pub(crate) fn of(known: Option<&Self>, principal: &Principal) -> Self {
+        match known {
+            Some(actor) => actor.with_key(principal),
+            None => Self(ANONYMOUS.into()).with_key(principal),
+        }
+    }
+
     /// Names the sender's key, if it has one.
     pub(crate) fn with_key(&self, principal: &Principal) -> Self {
         match (&principal.key, self.0.split_once('@')) {
@@ -62,8 +70,10 @@ impl<S: Sync> FromRequestParts<S> for Actor {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        let known = parts.extensions.get::<Self>().cloned();
-        let actor = known.unwrap_or_else(|| Self(ANONYMOUS.into()));
-        Ok(actor.with_key(parts.extensions.get().unwrap_or(&Principal::ANONYMOUS)))
+        let extensions = &parts.extensions;
+        Ok(Self::of(
+            extensions.get(),
+            extensions.get().unwrap_or(&Principal::ANONYMOUS),
+        ))
     }
 }

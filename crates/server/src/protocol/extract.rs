@@ -36,6 +36,9 @@ pub(crate) struct Scope(pub(crate) Box<str>);
 /// Like [`Scope`], or the ID of a whole tenant, as the list of backoffs has it.
 pub(crate) struct BackoffScope(pub(crate) Box<str>);
 
+/// Like [`BackoffScope`], or a name without a prefix.
+pub(crate) struct ScopeOrName(pub(crate) Box<str>);
+
 /// The key of a bucket or the name of a quota in the path, percent-decoded and checked.
 pub(crate) struct Key(pub(crate) Box<str>);
 
@@ -65,6 +68,20 @@ impl<S: Send + Sync> FromRequestParts<S> for BackoffScope {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         let segment = segment(parts)?;
         check_backoff_scope(&segment).map_err(from_api::invalid)?;
+        Ok(Self(segment.into()))
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for ScopeOrName {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let segment = segment(parts)?;
+        let checked = match fermata_ids::prefix(&segment) {
+            Some(_) => check_backoff_scope(&segment),
+            None => check_key("id", &segment),
+        };
+        checked.map_err(from_api::invalid)?;
         Ok(Self(segment.into()))
     }
 }

@@ -7,7 +7,7 @@ use fermata_api::decode::parse;
 use fermata_api::excerpt::excerpt;
 use fermata_api::pools::Override;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_api::servers::ServerBody;
+use fermata_api::servers::ServerDefinition;
 use fermata_api::settings::MemoryBudget;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
@@ -24,7 +24,7 @@ pub(crate) trait Writable: DeserializeOwned {
     const ENVELOPE: Option<&'static str> = None;
 }
 
-impl Writable for ServerBody {
+impl Writable for ServerDefinition {
     const READ_ONLY: &'static [&'static str] = &[
         "id",
         "online",
@@ -38,7 +38,7 @@ impl Writable for ServerBody {
 }
 
 impl Writable for Override {
-    const READ_ONLY: &'static [&'static str] = &["id"];
+    const READ_ONLY: &'static [&'static str] = &["id", "warnings"];
     const ENVELOPE: Option<&'static str> = Some("override");
 }
 

@@ -1,10 +1,10 @@
 //! Routes of events, categories and settings.
 
-use fermata_api::events::{Category, EventDefinition};
+use fermata_api::events::{Category, EventDefinition, EventQuery, EventResults, EventsQuery};
 use fermata_api::query::PageQuery;
 use fermata_api::routes;
 use fermata_api::settings::{MemoryBudget, MemoryView, Retention, Settings};
-use fermata_pool::format::{FAILED_JOBS, MEMORY_BUDGET};
+use fermata_pool::format::{EVENT_CONTROLS, FAILED_JOBS, MEMORY_BUDGET};
 
 use super::route::{Route, delete, get, put};
 use crate::handlers::definitions::{categories, events, memory, retention, settings};
@@ -21,12 +21,14 @@ pub(super) fn routes() -> Vec<Route> {
             .filtered()
             .preconditions()
             .describe("list_events", "List events", |it| {
-                it.query(inline::<PageQuery>).ok(&[page::<EventDefinition>])
+                it.query(inline::<EventsQuery>)
+                    .ok(&[page::<EventDefinition>])
             }),
         put(routes::EVENT, Admin, events::put)
             .preconditions()
             .describe("put_event", "Create or replace an event", |it| {
-                it.body(&[of::<EventDefinition>], EVENT)
+                it.query(inline::<EventQuery>)
+                    .body(&[of::<EventDefinition>], EVENT)
                     .ok(&[of::<EventDefinition>])
                     .with_revision()
             }),
@@ -34,8 +36,18 @@ pub(super) fn routes() -> Vec<Route> {
             .filtered()
             .preconditions()
             .describe("get_event", "Get an event", |it| {
-                it.ok(&[of::<EventDefinition>]).with_revision()
+                it.query(inline::<EventQuery>)
+                    .ok(&[of::<EventDefinition>])
+                    .with_revision()
             }),
+        get(routes::EVENT_RESULTS, Viewer, events::results)
+            .filtered()
+            .needs_format(EVENT_CONTROLS)
+            .describe(
+                "get_event_results",
+                "Get the last results of an event",
+                |it| it.ok(&[of::<EventResults>]),
+            ),
         delete(routes::EVENT, Admin, events::delete)
             .preconditions()
             .describe("delete_event", "Delete an event", |it| {

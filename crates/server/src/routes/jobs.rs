@@ -6,14 +6,15 @@ use fermata_api::failures::{DismissProgress, DismissRequest, Failures, FailuresQ
 use fermata_api::incidents::{CancelProgress, CancelRequest, RetryProgress, RetryRequest};
 use fermata_api::jobs::{
     AttemptAnswer, Batch, BatchResponse, CancelOptions, CompletionReport, HeartbeatRequest, Job,
-    JobQuery, JobSearch, Launch, LaunchQuery, MinimalBatchResponse, MinimalJob, StartedRequest,
+    JobQuery, JobSearch, Launch, LaunchQuery, MinimalBatchResponse, MinimalJob, PromoteOptions,
+    StartedRequest,
 };
 use fermata_api::routes;
 use fermata_api::why::{DryRunResponse, Explanation};
-use fermata_pool::format::{FAILED_JOBS, QUOTA_CONTROLS};
+use fermata_pool::format::{EVENT_CONTROLS, FAILED_JOBS, QUOTA_CONTROLS};
 
 use super::route::{Route, get, post};
-use crate::handlers::jobs::{attempts, bulk_cancel, failures, launch, read, rerun, why};
+use crate::handlers::jobs::{attempts, bulk_cancel, failures, launch, promote, read, rerun, why};
 use crate::middleware::auth::policy::Access::{Admin, Executor, Submitter, Viewer};
 use crate::middleware::launch_ids;
 use crate::middleware::leader_forwarding::{
@@ -108,7 +109,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-/// Routes that rerun jobs, or cancel many.
+/// Routes that rerun or promote jobs, or cancel many.
 pub(super) fn incident_routes() -> Vec<Route> {
     vec![
         post(routes::JOB_RETRY, Submitter, rerun::one)
@@ -127,6 +128,13 @@ pub(super) fn incident_routes() -> Vec<Route> {
                     .errors(&[429])
                 },
             ),
+        post(routes::JOB_PROMOTE, Submitter, promote::promote)
+            .filtered()
+            .needs_format(EVENT_CONTROLS)
+            .describe("promote_job", "Move a waiting job to the front", |it| {
+                it.optional_body(&[of::<PromoteOptions>], r#"{"priority": 10}"#)
+                    .ok(&[of::<Job>])
+            }),
         post(routes::RETRY, Submitter, rerun::step)
             .filtered()
             .needs_format(FAILED_JOBS)

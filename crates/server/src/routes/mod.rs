@@ -14,6 +14,7 @@ mod dispatch;
 mod jobs;
 mod named_quotas;
 mod node;
+mod pauses;
 mod pools;
 mod rates;
 mod route;
@@ -49,6 +50,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         rates::routes(),
         definitions::routes(),
         pools::routes(),
+        pauses::routes(),
         usage::routes(),
         cluster::routes(),
         access::routes(),

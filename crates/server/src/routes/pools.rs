@@ -2,7 +2,7 @@
 
 use fermata_api::flow::PoolsQuery;
 use fermata_api::incidents::{ImpactQuery, ImpactView};
-use fermata_api::pools::{Override, OverrideView, Pool, Window};
+use fermata_api::pools::{Override, OverrideChange, OverrideView, Pool, Window};
 use fermata_api::query::{PageQuery, ResetQuery};
 use fermata_api::routes;
 use fermata_api::stats::Statistics;
@@ -65,7 +65,7 @@ pub(super) fn routes() -> Vec<Route> {
                         &[of::<Override>],
                         r#"{"amount": 0, "note": "vendor outage"}"#,
                     )
-                    .ok(&[of::<OverrideView>])
+                    .ok(&[of::<OverrideChange>])
             },
         ),
         get(routes::OVERRIDE, Viewer, overrides::get)

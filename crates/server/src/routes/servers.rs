@@ -2,7 +2,7 @@
 
 use fermata_api::query::PageQuery;
 use fermata_api::routes;
-use fermata_api::servers::{LeaveRequest, PollResponse, ServerBody, ServerView, WorkerPoll};
+use fermata_api::servers::{LeaveRequest, PollResponse, Server, ServerDefinition, WorkerPoll};
 use fermata_api::trace::PollTraces;
 
 use super::route::{Route, delete, get, post, put};
@@ -30,17 +30,17 @@ pub(super) fn routes() -> Vec<Route> {
         get(routes::SERVERS, Viewer, servers::list)
             .filtered()
             .describe("list_servers", "List servers", |it| {
-                it.query(inline::<PageQuery>).ok(&[page::<ServerView>])
+                it.query(inline::<PageQuery>).ok(&[page::<Server>])
             }),
         put(routes::SERVER, Worker, servers::put)
             .filtered()
             .preconditions()
             .describe("put_server", "Create or replace a server", |it| {
                 it.body(
-                    &[of::<ServerBody>],
+                    &[of::<ServerDefinition>],
                     r#"{"groups": ["main"], "max_jobs": 8}"#,
                 )
-                .ok(&[of::<ServerView>])
+                .ok(&[of::<Server>])
                 .with_revision()
                 .headers(&["If-Match", "If-None-Match", "Prefer"], &[])
             }),
@@ -48,7 +48,7 @@ pub(super) fn routes() -> Vec<Route> {
             .filtered()
             .preconditions()
             .describe("get_server", "Get a server", |it| {
-                it.ok(&[of::<ServerView>]).with_revision()
+                it.ok(&[of::<Server>]).with_revision()
             }),
         delete(routes::SERVER, Worker, servers::delete)
             .filtered()
@@ -59,13 +59,13 @@ pub(super) fn routes() -> Vec<Route> {
         post(routes::SERVER_DRAIN, Admin, servers::drain).describe(
             "drain_server",
             "Drain a server",
-            |it| it.ok(&[of::<ServerView>]),
+            |it| it.ok(&[of::<Server>]),
         ),
         post(routes::SERVER_LEAVE, Worker, servers::leave)
             .filtered()
             .describe("leave_server", "Report that a worker has stopped", |it| {
                 it.body(&[of::<LeaveRequest>], r#"{"incarnation": 1}"#)
-                    .ok(&[of::<ServerView>])
+                    .ok(&[of::<Server>])
             }),
     ]
 }

@@ -63,6 +63,7 @@ fn is_new_work(pool: &Pool, command: &Command, attributes: &[Attribute]) -> bool
             command,
             attributes,
         } => is_new_work(pool, command, attributes),
+        Command::By { command, .. } => is_new_work(pool, command, attributes),
         Command::Launch(launch) => {
             pool.holder_of_id(&launch.id).is_none()
                 && pool

@@ -6,6 +6,7 @@ use fermata_api::condition::Condition;
 use fermata_api::flow::{Flow, PoolStatus};
 use fermata_api::limits::Style;
 use fermata_api::named_quotas::Period;
+use fermata_api::pauses::PauseView;
 use fermata_api::pools::{self, Gate, LimitsInForce, Override};
 use fermata_api::time::Timestamp;
 use fermata_pool::Pool;
@@ -47,6 +48,8 @@ pub(super) struct Row {
     pub(super) backoff_key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tenants: Option<NonZeroU64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pause: Option<PauseView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) quota: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -98,7 +101,7 @@ impl Row {
         self
     }
 
-    /// Returns `None` if there is no open window, unfinished job, recent failure, override or backoff.
+    /// Returns `None` if there is no open window, unfinished job, recent failure, override, backoff or pause.
     pub(super) fn new(
         state: &Pool,
         mut view: ScopeView<'_>,
@@ -109,9 +112,9 @@ impl Row {
         // Without a window, the conversion makes no forecast and never uses the calendar.
         let window = view.pool.window.take();
         let pool = convert::pools::pool(state, &view.pool, visibility, at, &Boundaries::utc);
-        let backoff_until = pool.backoff_until;
+        let is_stopped = pool.backoff_until.is_some() || pool.pause.is_some();
         let jobs = pool.running + pool.waiting + pool.delayed + pool.recent_failures;
-        if jobs == 0 && window.is_none() && pool.r#override.is_none() && backoff_until.is_none() {
+        if jobs == 0 && window.is_none() && pool.r#override.is_none() && !is_stopped {
             return None;
         }
         let differences = view.differences.iter();
@@ -180,6 +183,7 @@ impl Row {
             backoff_until: pool.backoff_until,
             backoff_key: backoff_key.map(str::to_owned),
             tenants: NonZeroU64::new(pool.tenants),
+            pause: pool.pause,
             quota: pool.quota,
             unit: pool.unit,
             period: pool.period,
@@ -204,10 +208,10 @@ impl Row {
     pub(super) fn startable(&self, allowance: u64) -> u64 {
         let amount = self.limits.amount.unwrap_or(u64::MAX);
         let free_slots = amount.saturating_sub(self.running);
-        match self.backoff_until {
-            Some(_) => 0,
-            None => self.queued.min(free_slots).min(allowance),
+        if self.backoff_until.is_some() || self.pause.is_some() {
+            return 0;
         }
+        self.queued.min(free_slots).min(allowance)
     }
 
     /// The starts that a new window of the row's own rate allows.

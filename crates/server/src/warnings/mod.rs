@@ -2,8 +2,11 @@
 //! the dashboard say the same.
 
 mod changes;
+pub(crate) mod events;
+pub(crate) mod joins;
 pub(crate) mod keys;
 pub(crate) mod limits;
 pub(crate) mod overrides;
 pub(crate) mod quotas;
+pub(crate) mod replaced;
 pub(crate) mod tenants;

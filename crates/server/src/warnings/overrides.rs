@@ -119,8 +119,8 @@ fn cannot_help(pool: &Pool, id: &str, proposed: &ImpactQuery, at: Instant) -> Op
     }
     let sets_rate = proposed.count.is_some() || proposed.window_s.is_some();
     let addresses_it = match stall {
-        // The new override replaces the one that pauses.
-        Stall::Paused { .. } => is_here,
+        // The new override replaces the one that blocks, but lifts no pause.
+        Stall::Paused { by } => is_here && pool.pause(by, at).is_none(),
         Stall::Rate { .. } => is_here && sets_rate,
         Stall::Slot => proposed.amount.is_some(),
         _ => false,

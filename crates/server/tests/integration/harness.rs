@@ -381,6 +381,15 @@ impl Node {
         self.send(method, target, &all, body.to_string()).await
     }
 
+    /// Sends `METHOD /path`, and returns the body of a response that has this status.
+    pub(crate) async fn call(&self, status: u16, request: &str, body: Value) -> Value {
+        let (method, target) = request.split_once(' ').expect("METHOD /path");
+        let method = method.parse().expect("a method");
+        let response = self.json(method, target, &[], body).await;
+        assert_eq!(response.status, status, "{request}: {}", response.json());
+        response.json()
+    }
+
     /// Polls as the worker of `s1`. By default it is incarnation 1 and does not wait.
     pub(crate) async fn poll(&self, mut body: Value) -> Value {
         for (field, value) in [("incarnation", 1), ("wait_ms", 0)] {

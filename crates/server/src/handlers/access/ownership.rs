@@ -123,7 +123,7 @@ impl AppState {
         self.authorize(principal, confirmation, check).await
     }
 
-    /// Checks that the sender may cancel or rerun a job.
+    /// Checks that the sender may cancel, promote or rerun a job.
     pub(crate) async fn authorize_cancel(
         &self,
         principal: &Principal,

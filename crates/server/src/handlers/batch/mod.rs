@@ -32,6 +32,7 @@ use self::output::Output;
 use crate::handlers::jobs::launch::response::Form;
 use crate::handlers::operation::{Operation, Runner};
 use crate::idempotency::job_id::IdSeed;
+use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract;
 use crate::protocol::principal::Principal;
@@ -75,13 +76,22 @@ pub(crate) async fn batch(
     };
     // Reading the body drops the request, but the body must stay counted while it is in memory.
     let _slot = request.extensions().get::<Arc<RequestSlot>>().cloned();
+    let origin = request.extensions().get::<Actor>().cloned();
     let items = parse_items(&parser, &extract::body(request).await?)?;
     // Leave half of the time for the commit.
     let until = Instant::now() + deadline.left() / 2;
     let bytes = app.replica.read(|pool| params_bytes(pool, &items));
     let reservation = app.capacity.reserve_response(bytes, until).await?;
     let mut output = Output::new(app, principal.visibility(), form, items.len());
-    run(app, principal, deadline, items, &mut output).await?;
+    run(
+        app,
+        principal,
+        origin.as_ref(),
+        deadline,
+        items,
+        &mut output,
+    )
+    .await?;
     reservation.attach(output.into_response()).await
 }
 
@@ -113,6 +123,7 @@ fn parse_items(parser: &Parser<'_>, body: &[u8]) -> Result<Vec<Item>, ProblemDet
 async fn run(
     app: &AppState,
     principal: &Principal,
+    origin: Option<&Actor>,
     deadline: Deadline,
     items: Vec<Item>,
     output: &mut Output<'_>,
@@ -133,6 +144,7 @@ async fn run(
             });
         }
         let mut runner = Runner::new(app, principal, deadline, bytes);
+        runner.origin = origin;
         let replies = runner.run(operations).await;
         has_effect |= runner.has_effect;
         let mut errors = replies.iter().filter_map(|reply| reply.as_ref().err());

@@ -3,16 +3,18 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::events::EventDefinition;
+use fermata_api::events::{EventDefinition, EventQuery, EventsQuery};
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_pool::Pool;
-use fermata_pool::command::Command;
+use fermata_pool::command::{Command, Event};
 use fermata_pool::outcome::Refusal;
+use fermata_pool::query::Stored;
+use fermata_pool::time::Instant;
 use http::{HeaderMap, StatusCode};
 
 use crate::convert::visibility::{Visibility, select};
-use crate::convert::{from_api, rejections, to_api};
+use crate::convert::{event_status, from_api, rejections, to_api};
 use crate::handlers::revisions::{Resource, with_etag};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
@@ -20,6 +22,7 @@ use crate::protocol::extract::{Id, Json, Query};
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
+use crate::warnings::events::warnings;
 
 #[expect(clippy::too_many_arguments, reason = "each is an extractor")]
 pub(crate) async fn put(
@@ -28,14 +31,14 @@ pub(crate) async fn put(
     Extension(deadline): Extension<Deadline>,
     actor: Actor,
     Id(id): Id,
-    Query(CallQuery { .. }): Query<CallQuery>,
+    Query(query): Query<EventQuery>,
     headers: HeaderMap,
     Json(body): Json<EventDefinition>,
 ) -> Result<Response, ApiError> {
     let expected = app.expected(Resource::Event(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
     app.check_params(body.params.as_ref())?;
-    let attributes = from_api::event_attributes(&body);
+    let attributes = from_api::event_attributes(&body)?;
     let quotas = named_quotas(&body);
     let event = Box::new(from_api::event(body, &id)?);
     if let Some(action) = &event.on_start {
@@ -44,7 +47,12 @@ pub(crate) async fn put(
     let command = Command::PutEvent { event, if_revision }.with(attributes);
     let edited = app.edit(actor, deadline, expected, command).await;
     edited.map_err(|error| locate_unknown_quota(&app, quotas, error))?;
-    event_response(&app, &principal, &id)
+    let mut event = read(&app, &principal, &id, query)?;
+    event.warnings = app.replica.read(|pool| {
+        let stored = pool.event(&id);
+        stored.map_or_else(Vec::new, |it| warnings(pool, it.definition))
+    });
+    Ok(with_etag(&event, event.revision))
 }
 
 /// The path and value of each `quota` field of an event.
@@ -82,9 +90,23 @@ pub(crate) async fn get(
     State(app): State<AppState>,
     principal: Principal,
     Id(id): Id,
+    Query(query): Query<EventQuery>,
+) -> Result<Response, ApiError> {
+    let event = read(&app, &principal, &id, query)?;
+    Ok(with_etag(&event, event.revision))
+}
+
+pub(crate) async fn results(
+    State(app): State<AppState>,
+    visibility: Visibility,
+    Id(id): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    event_response(&app, &principal, &id)
+    let results = app.replica.read(|pool| {
+        let is_known = pool.event(&id).is_some() && visibility.sees_event(pool, &id);
+        is_known.then(|| event_status::results(pool, &id, &visibility))
+    });
+    Ok(json(StatusCode::OK, &results.ok_or_else(|| missing(&id))?))
 }
 
 pub(crate) async fn delete(
@@ -105,28 +127,55 @@ pub(crate) async fn delete(
 pub(crate) async fn list(
     State(app): State<AppState>,
     principal: Principal,
-    Query(query): Query<PageQuery>,
+    Query(query): Query<EventsQuery>,
 ) -> Response {
+    let status_at = (query.status == Some(true)).then(|| app.replica.now());
     let events = |pool: &Pool, after: &str, most| {
         let names = principal.visibility().events(pool);
         select(names, after, pool.events(after), |id| pool.event(id))
             .take(most)
-            .map(|stored| principal.redact(to_api::event(pool, &stored)))
+            .map(|stored| view(pool, &stored, &principal, status_at))
             .collect()
+    };
+    let query = PageQuery {
+        limit: query.limit,
+        after: query.after,
+        ..PageQuery::default()
     };
     let page = app.page(&query, events, |event| event.id.clone().unwrap_or_default());
     json(StatusCode::OK, &page)
 }
 
-fn event_response(app: &AppState, principal: &Principal, id: &str) -> Result<Response, ApiError> {
+fn read(
+    app: &AppState,
+    principal: &Principal,
+    id: &str,
+    query: EventQuery,
+) -> Result<EventDefinition, ApiError> {
+    let status_at = (query.status == Some(true)).then(|| app.replica.now());
     let event = app.replica.read(|pool| {
         pool.event(id)
             .filter(|_| principal.visibility().sees_event(pool, id))
-            .map(|stored| principal.redact(to_api::event(pool, &stored)))
+            .map(|stored| view(pool, &stored, principal, status_at))
     });
-    let Some(event) = event else {
-        let missing = Refusal::EventMissing { event: id.into() };
-        return Err(rejections::refusal(missing).into());
-    };
-    Ok(with_etag(&event, event.revision))
+    event.ok_or_else(|| missing(id))
+}
+
+/// Released clients reject unknown fields of an event, so its status is added only on request.
+fn view(
+    pool: &Pool,
+    stored: &Stored<'_, Event>,
+    principal: &Principal,
+    status_at: Option<Instant>,
+) -> EventDefinition {
+    let mut event = principal.redact(to_api::event(pool, stored));
+    if let Some(at) = status_at {
+        let id = &stored.definition.id;
+        event_status::add_status(pool, id, &principal.visibility(), at, &mut event);
+    }
+    event
+}
+
+fn missing(id: &str) -> ApiError {
+    rejections::refusal(Refusal::EventMissing { event: id.into() }).into()
 }

@@ -171,8 +171,9 @@ impl Runner<'_> {
             .or_else(|| may_slow.then(|| app.sender_attribute(principal))?);
         let mut attributes = report.into_attributes();
         let usage_id = reports::usage_id(body.usage_id)?;
+        let no_retry = reports::no_retry(body.retry);
         attributes.extend(
-            [sender, tenant_only, vendor, refused, usage_id]
+            [sender, tenant_only, vendor, refused, usage_id, no_retry]
                 .into_iter()
                 .flatten(),
         );

@@ -10,6 +10,7 @@ pub(crate) mod bulk_cancel;
 pub(crate) mod failures;
 pub(crate) mod launch;
 mod params;
+pub(crate) mod promote;
 pub(crate) mod read;
 pub(crate) mod rerun;
 pub(crate) mod watch;

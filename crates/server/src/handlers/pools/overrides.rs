@@ -3,7 +3,7 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::pools::{Override, OverrideView};
+use fermata_api::pools::{Override, OverrideChange, OverrideView};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_pool::Pool;
@@ -18,6 +18,7 @@ use crate::protocol::extract::{Query, Scope};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::protocol::round_trip::PutBody;
 use crate::state::AppState;
+use crate::warnings::replaced;
 
 pub(crate) async fn put(
     State(app): State<AppState>,
@@ -27,16 +28,20 @@ pub(crate) async fn put(
     Query(CallQuery { .. }): Query<CallQuery>,
     PutBody(body): PutBody<Override>,
 ) -> Result<Response, ApiError> {
-    let answer = OverrideView {
-        id: scope.to_string(),
-        r#override: Override {
-            note: body.note.clone().filter(|note| !note.is_empty()),
-            ..body
-        },
+    let mut change = OverrideChange::default();
+    change.id = scope.to_string();
+    change.r#override = Override {
+        note: body.note.clone().filter(|note| !note.is_empty()),
+        ..body
     };
     let command = from_api::put_override(body, scope, app.replica.read(Pool::features))?;
+    let describe = |pool: &Pool| pools::describe_overrides(pool, &change.id);
+    let before = app.replica.read(describe);
     app.propose_by(actor, deadline, command).await?;
-    Ok(json(StatusCode::OK, &answer))
+    let after = app.replica.read(describe);
+    let warning = replaced::of_scope(&change.id, before.as_deref(), after.as_deref());
+    change.warnings.extend(warning);
+    Ok(json(StatusCode::OK, &change))
 }
 
 pub(crate) async fn get(

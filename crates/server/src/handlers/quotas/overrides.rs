@@ -24,6 +24,7 @@ use crate::protocol::extract::{Json, Key, OptionalJson, Query};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
 use crate::warnings::limits::{of_budgets, unknown_tenant};
+use crate::warnings::replaced;
 
 pub(crate) async fn list(
     State(app): State<AppState>,
@@ -72,7 +73,7 @@ async fn change_overrides(
 ) -> Result<Response, ApiError> {
     app.confirm(deadline).await?;
     // Only this error suggests a similar name.
-    read_quota(app, name, |pool| pool.quota(name).map(drop))?;
+    let before = overrides(app, name)?;
     app.propose_by(actor, deadline, command).await?;
     let mut view = overrides(app, name)?;
     view.items.retain(|item| item.tenant == tenant);
@@ -80,6 +81,8 @@ async fn change_overrides(
     view.warnings = app
         .replica
         .read(|pool| of_budgets(pool, name, tenant.as_deref(), at));
+    view.warnings
+        .extend(replaced::of_quota(&before.items, &view.items));
     let overridden = tenant.as_deref().filter(|_| !view.items.is_empty());
     view.warnings.extend(
         app.replica

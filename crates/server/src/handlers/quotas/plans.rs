@@ -62,7 +62,7 @@ pub(crate) async fn unassign(
 fn tenant_with_warnings(app: &AppState, name: &str, tenant: &str) -> Result<Response, ApiError> {
     let at = app.replica.now();
     let usage = app.replica.read(|pool| {
-        let mut usage = named_quotas::tenant(pool, name, tenant, at)?;
+        let mut usage = named_quotas::tenant(pool, name, tenant, &Visibility::ALL, at)?;
         let limits = limits(pool, name, Some(tenant), &Visibility::ALL, at).into_iter();
         let own = limits.filter(|limit| limit.quota == name && limit.tenant.is_some());
         usage.overrides = own.filter_map(|limit| limit.r#override).collect();

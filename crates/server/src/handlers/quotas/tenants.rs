@@ -42,7 +42,7 @@ pub(crate) async fn get(
     let (at, mut query) = (app.replica.now(), SpendingQuery::default());
     query.tenant = Some(tenant.to_string());
     let view = app.replica.read(|pool| {
-        let mut view = named_quotas::tenant(pool, &name, &tenant, at)?;
+        let mut view = named_quotas::tenant(pool, &name, &tenant, &visibility, at)?;
         let plan_in = |quota: &str| {
             Some((
                 pool.tenant_plan(quota, &tenant)?.to_owned(),
@@ -76,7 +76,8 @@ pub(crate) async fn list(
     app.require_visible(&name, None, &visibility)?;
     let (at, text) = (app.replica.now(), query.search.take());
     let (sort, query) = query.into_parts();
-    let view = |pool: &Pool, tenant: &str| named_quotas::tenant(pool, &name, tenant, at);
+    let view =
+        |pool: &Pool, tenant: &str| named_quotas::tenant(pool, &name, tenant, &visibility, at);
     let page = match (sort, text) {
         (TenantSort::Backlog, Some(_)) => return Err(unsupported_search().into()),
         (TenantSort::Backlog, None) => {

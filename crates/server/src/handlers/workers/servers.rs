@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::query::{CallQuery, PageQuery};
-use fermata_api::servers::{LeaveRequest, ServerBody, ServerView};
+use fermata_api::servers::{LeaveRequest, Server, ServerDefinition};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
@@ -33,10 +33,11 @@ pub(crate) async fn put(
     Id(id): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     headers: HeaderMap,
-    PutBody(body): PutBody<ServerBody>,
+    PutBody(mut body): PutBody<ServerDefinition>,
 ) -> Result<Response, ApiError> {
     let expected = app.expected(Resource::Server(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
+    let given = body.events.take().map(event_names).transpose()?;
     let mut server = from_api::server(body, &id)?;
     // Workers send their groups at every start, and would exit after a rejection (S108).
     if !principal.is_admin()
@@ -54,13 +55,43 @@ pub(crate) async fn put(
     };
     let is_worker = !principal.is_admin() || prefers_ephemeral(&headers);
     let may_expire = is_worker && app.replica.read(Pool::features).expires_servers();
+    let is_registration = prefers_ephemeral(&headers);
+    let events = app
+        .replica
+        .read(|pool| event_filter(pool, &id, given, &principal, is_registration));
     let attributes = [
+        (!events.is_empty()).then_some(Attribute::Events(events)),
         may_expire.then_some(Attribute::SelfRegistered),
         app.sender_attribute(&principal),
     ];
     let command = command.with(attributes.into_iter().flatten().collect());
     app.edit(actor, deadline, expected, command).await?;
     respond(&app, &id)
+}
+
+fn event_names(given: Vec<String>) -> Result<Vec<Box<str>>, ProblemDetails> {
+    let names = given.into_iter().enumerate();
+    names
+        .map(|(place, name)| from_api::id(&format!("events[{place}]"), &name))
+        .collect()
+}
+
+/// The filter that a `PUT` leaves (S184). Released clients omit it from every edit, which must keep it.
+fn event_filter(
+    pool: &Pool,
+    id: &str,
+    given: Option<Vec<Box<str>>>,
+    principal: &Principal,
+    is_registration: bool,
+) -> Vec<Box<str>> {
+    let stored = pool.server_events(id);
+    let is_admins = !stored.is_empty() && pool.admin_groups(id).is_some();
+    match given {
+        Some(given) if principal.is_admin() || !is_admins => given,
+        // Only a server that no operator has edited expires.
+        None if is_registration && pool.server_expires_at(id).is_some() => Vec::new(),
+        _ => stored.to_vec(),
+    }
 }
 
 pub(crate) async fn get(
@@ -143,14 +174,14 @@ pub(crate) async fn list(
             .map(|server| to_api::server(pool, server))
             .collect()
     };
-    let mut page = app.page(&query, servers, |server: &ServerView| server.id.clone());
+    let mut page = app.page(&query, servers, |server: &Server| server.id.clone());
     for server in &mut page.items {
         set_last_seen(&app, server);
     }
     json(StatusCode::OK, &page)
 }
 
-fn set_last_seen(app: &AppState, server: &mut ServerView) {
+fn set_last_seen(app: &AppState, server: &mut Server) {
     let heard = app.replica.server_last_heard(&server.id);
     server.seen_at = heard.map(to_api::time);
 }

@@ -46,6 +46,16 @@ pub(crate) fn of_batch<'a>(items: impl Iterator<Item = &'a str>) -> u64 {
     first_bytes(&text)
 }
 
+/// Whether two JSON texts have the same value, by the rules of a fingerprint.
+pub(crate) fn is_same_json(one: &[u8], other: &[u8]) -> bool {
+    let canonical = |json| {
+        let mut text = String::new();
+        canonical_json::write(&String::from_utf8_lossy(json), &mut text);
+        text
+    };
+    one == other || canonical(one) == canonical(other)
+}
+
 /// A field's name, which is borrowed unless it has escapes.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 struct Name<'a>(#[serde(borrow)] Cow<'a, str>);

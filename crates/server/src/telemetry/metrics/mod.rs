@@ -1,5 +1,6 @@
 //! `GET /metrics`, in the Prometheus text format. `docs/reference/metrics.md` lists the metrics.
 
+mod events;
 mod jobs;
 mod node;
 mod pools;
@@ -25,6 +26,7 @@ pub(crate) async fn metrics(app: &AppState, shows_pools: bool) -> Result<Respons
     jobs::collect(&app.replica, &scrape);
     if shows_pools {
         pools::collect(&app.replica, app.options.metrics_pools, &scrape);
+        events::collect(&app.replica, app.options.metrics_pools, &scrape);
     } else {
         let help =
             "1 if the metrics of pools are left out, because the scrape has no suitable key.";

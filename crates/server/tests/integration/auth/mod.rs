@@ -5,6 +5,7 @@ mod batch;
 mod bindings;
 mod browsers;
 mod confined_costs;
+mod event_controls;
 mod groups;
 mod idempotency;
 mod isolation;

@@ -104,7 +104,7 @@ impl AppState {
 
     /// Which job a launch would join depends on its owner (S101).
     fn name_sender(&self, principal: &Principal, jobs: Vec<&mut NewJob>) {
-        if jobs.iter().any(|job| job.dedup_id().is_some()) {
+        if jobs.iter().any(|job| job.has_dedup_key()) {
             let key = self.owning_key(principal).map(Attribute::Key);
             for job in jobs {
                 job.parts_mut().1.extend(key.clone());

@@ -14,7 +14,6 @@ use fermata_pool::trace::TraceContext;
 use tokio::time::Instant;
 
 use super::response::Form;
-use super::steps::launch_step;
 use crate::convert::rejections;
 use crate::convert::submission::NewJob;
 use crate::handlers::operation::{Launched, Reply, Runner};
@@ -99,7 +98,7 @@ impl Runner<'_> {
         let is_proposed = Vec::from_iter(launches.iter().map(Result::is_ok));
         let steps = launches
             .into_iter()
-            .map(|launch| Ok(launch_step(launch?, &sender)))
+            .map(|launch| Ok(self.launch_step(launch?, &sender)))
             .collect();
         self.suggestions = Suggestions::ForFirst;
         let replies = self.run_as_one(steps, share).await?;

@@ -16,7 +16,7 @@ use serde::{Serialize, Serializer};
 
 use super::list::in_batch;
 use crate::convert::visibility::Visibility;
-use crate::convert::{names, pools, reasons, summary, to_api};
+use crate::convert::{meta_log, names, pools, reasons, summary, to_api};
 use crate::handlers::full_queue::{self, Cause};
 use crate::handlers::operation::Launched;
 use crate::handlers::rate_headers::{self, Rate};
@@ -110,6 +110,7 @@ impl AppState {
         let outcome = &launched.outcome;
         let mut job = self.job(&outcome.job, visibility)?;
         job.deduplicated = launched.has_joined;
+        job.warnings.clone_from(&launched.warnings);
         self.explain(job, outcome, visibility)
     }
 
@@ -123,6 +124,7 @@ impl AppState {
         match self.replica.read(read).filter(|it| it.reason.is_none()) {
             Some(mut job) => {
                 job.deduplicated = launched.has_joined;
+                job.warnings.clone_from(&launched.warnings);
                 Ok(job)
             }
             // The error for an aborted job includes the full job, even in a minimal response.
@@ -168,6 +170,7 @@ impl AppState {
         let state = to_api::standing(&outcome.standing);
         let mut job = MinimalJob::new(String::from(&*outcome.job), state);
         job.deduplicated = launched.has_joined;
+        job.warnings.clone_from(&launched.warnings);
         Ok(job)
     }
 
@@ -205,12 +208,14 @@ impl AppState {
         let Some(job) = problem.job.take_if(|job| job.deadlock.is_none()) else {
             return problem;
         };
-        if problem.code == ErrorCode::RateLimited
+        let recorded = |pool: &Pool| meta_log::pause_or_event_max(pool, &pool.job(&job.id)?);
+        if let Some(cause) = self.replica.read(recorded) {
+            problem.detail = format!("{}; {cause}", problem.detail);
+        } else if problem.code == ErrorCode::RateLimited
             && let Some(cause) = self.blocking_rate(&job.id, visibility)
         {
             problem.detail = format!("{}; {cause}", problem.detail);
-        }
-        if let Some(cause) = self.blocking_limit(&job, visibility) {
+        } else if let Some(cause) = self.blocking_limit(&job, visibility) {
             problem.detail = format!("{}; {}", problem.detail, cause.detail);
             problem.field = cause.field;
         }

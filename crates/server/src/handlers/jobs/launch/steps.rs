@@ -1,22 +1,35 @@
 //! The steps of a launch before and after its proposal, for [`Runner`].
 
 use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Command;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::trace::TraceContext;
 
 use super::single::SingleLaunch;
 use crate::convert::submission::NewJob;
 use crate::handlers::operation::{Launched, Pending, Reply, Runner, Step};
+use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
-use crate::state::{AppState, unexpected};
-
-/// Proposes an authorized launch, with the attributes of its sender.
-pub(super) fn launch_step(job: NewJob, sender: &[Attribute]) -> Step {
-    let pending = Pending::Launch(job.dedup_id());
-    Step::Propose(job.into_command(sender), pending)
-}
+use crate::state::unexpected;
+use crate::warnings::joins::Joiner;
 
 impl Runner<'_> {
+    /// Proposes an authorized launch, with the attributes of its sender.
+    pub(super) fn launch_step(&mut self, job: NewJob, sender: &[Attribute]) -> Step {
+        if job.has(&Attribute::Replace) {
+            // It cancels other jobs, which is audited and may end their reservations.
+            self.may_free_quota = true;
+            let command = Command::By {
+                actor: Actor::of(self.origin, self.principal).into_name(),
+                command: Box::new(job.into_command(sender)),
+            };
+            return Step::Propose(command, Pending::Launch(None));
+        }
+        let joiner = || Box::new(Joiner::new(&job.submission()));
+        let pending = Pending::Launch(job.has_dedup_key().then(joiner));
+        Step::Propose(job.into_command(sender), pending)
+    }
+
     /// The launch's job, with the id that it has for the sender's owner (S111).
     pub(super) fn scoped_job(&self, mut launch: SingleLaunch) -> NewJob {
         if launch.is_derived {
@@ -37,32 +50,25 @@ impl Runner<'_> {
     ) -> Result<Step, ApiError> {
         let sender = self.sender(launch.trace.take());
         let job = self.authorize_launch(self.scoped_job(launch)).await?;
-        Ok(launch_step(job, &sender))
+        Ok(self.launch_step(job, &sender))
     }
 
     pub(in crate::handlers) fn finish_launch(
         &mut self,
-        dedup_id: Option<&str>,
+        joiner: Option<&Joiner>,
         outcome: Outcome,
     ) -> Result<Step, ApiError> {
         match outcome {
             Outcome::Job(outcome) => {
-                let has_joined = dedup_id.is_some_and(|id| self.app.has_joined(id));
+                let joined = joiner.and_then(|it| self.app.replica.read(|pool| it.joined(pool)));
                 Ok(Step::Done(Reply::Launched(Launched {
                     outcome,
-                    has_joined,
+                    has_joined: joined.is_some(),
+                    warnings: joined.unwrap_or_default(),
                 })))
             }
             Outcome::Refused(refusal) => Err(self.rejection(refusal).into()),
             outcome => Err(unexpected(&outcome)),
         }
-    }
-}
-
-impl AppState {
-    /// Whether the launch with this id joined another job (S101).
-    fn has_joined(&self, id: &str) -> bool {
-        self.replica
-            .read(|pool| pool.job(id).is_some_and(|it| *it.job.id != *id))
     }
 }

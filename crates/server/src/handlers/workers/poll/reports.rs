@@ -90,6 +90,8 @@ impl Reports {
             let mut attributes = report.into_attributes();
             attributes.extend(key);
             attributes.extend(tenant_only);
+            attributes
+                .extend(reports::no_retry(ended.retry).filter(|_| features.has_event_controls()));
             if ended.requeue && features.requeues_interrupted_jobs() {
                 attributes.push(Attribute::Interrupted);
             } else if ended.requeue && code == 0 {

@@ -21,7 +21,15 @@ pub(super) fn worker(team: &str) -> String {
 
 /// A team's ids of jobs, definitions, servers and keys.
 pub(super) fn names(team: &str) -> Vec<String> {
-    let others = ["event", "category", "quota", "rate", "server", "submitter"];
+    let others = [
+        "event",
+        "private",
+        "category",
+        "quota",
+        "rate",
+        "server",
+        "submitter",
+    ];
     let suffixes = JOBS.iter().chain(&others);
     suffixes.map(|it| format!("{team}-{it}")).collect()
 }
@@ -46,7 +54,7 @@ async fn send(node: &Node, team: &str, key: &str, request: &str, body: Value) {
     assert!(response.status < 300, "{request}: {}", response.json());
 }
 
-/// B holds the head of both shared queues and a backoff, and the queue of `shared` is full.
+/// B holds the head of both shared queues, a backoff and a pause, and the queue of `shared` is full.
 pub(super) async fn populate(node: &Node) {
     let settings = json!({"server_timeout_s": 3600, "start_timeout_s": 3600});
     node.expect(200, ROOT, "PUT /v1/settings", settings).await;
@@ -78,6 +86,8 @@ pub(super) async fn populate(node: &Node) {
         let request = format!("POST /v1/windows/{pool}/backoff");
         send(node, B, &submitter(B), &request, json!({"for_s": 3600})).await;
     }
+    let note = json!({"note": "TEAM-note"});
+    send(node, B, ROOT, "PUT /v1/pauses/TEAM-private", note).await;
 }
 
 async fn define(node: &Node, team: &str, amount: u32, rates: &Value) {

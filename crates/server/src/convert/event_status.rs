@@ -1,0 +1,104 @@
+//! Converts the state of an event: its gate and its last results (S182, S185).
+
+use fermata_api::condition::{ConditionState, Reason, Severity};
+use fermata_api::events::{EventDefinition, EventResult, EventResults};
+use fermata_api::jobs::JobState;
+use fermata_api::why::{GateDetail, GateStatus};
+use fermata_ids::amount::plural;
+use fermata_pool::id::ScopeId;
+use fermata_pool::time::Instant;
+use fermata_pool::{Pool, job};
+
+use super::to_api::time;
+use super::visibility::Visibility;
+use super::{pauses, rejections};
+
+/// The code of a reason that is an event's `max`.
+pub(super) const MAX_CODE: &str = "event_max";
+
+pub(crate) fn add_status(
+    pool: &Pool,
+    id: &str,
+    visibility: &Visibility,
+    at: Instant,
+    shown: &mut EventDefinition,
+) {
+    shown.running = Some(pool.event_running(id).into());
+    shown.pause = pauses::of_scope(pool, &ScopeId::Event(id).name(), visibility, at);
+    if let Some(stored) = visible_results(pool, id, visibility) {
+        shown.last_result = stored.recent.last().map(result);
+        shown.last_success = stored.last_success.as_ref().map(result);
+    }
+}
+
+pub(crate) fn results(pool: &Pool, id: &str, visibility: &Visibility) -> EventResults {
+    let mut shown = EventResults::default();
+    if let Some(stored) = visible_results(pool, id, visibility) {
+        shown.items = stored.recent.iter().rev().map(result).collect();
+        shown.last_success = stored.last_success.as_ref().map(result);
+    }
+    shown
+}
+
+/// A result does not record its job's owner, so a key with `read: "own"` sees none.
+fn visible_results<'a>(
+    pool: &'a Pool,
+    id: &str,
+    visibility: &Visibility,
+) -> Option<&'a job::EventResults> {
+    pool.event_results(id).filter(|_| visibility.is_all())
+}
+
+fn result(stored: &job::EventResult) -> EventResult {
+    let mut shown = EventResult::default();
+    shown.job = stored.job.to_string();
+    (shown.state, shown.code, shown.reason) = match stored.result {
+        Ok(code) => (JobState::Complete, Some(code), None),
+        Err(why) => (JobState::Aborted, None, Some(rejections::reason(why))),
+    };
+    shown.started_at = stored.started_at.map(time);
+    shown.ended_at = time(stored.ended_at);
+    shown.retries = stored.retries;
+    shown
+}
+
+/// The event's gate, if it has a `max` or a pause. Released clients cannot parse a new kind of gate, so
+/// it is a slot gate.
+pub(super) fn gate(pool: &Pool, event: &str, at: Instant) -> Option<GateStatus> {
+    let pause = pauses::of_scope(pool, &ScopeId::Event(event).name(), &Visibility::ALL, at);
+    let (running, max) = (pool.event_running(event), pool.event_max(event));
+    if pause.is_none() && max.is_none() {
+        return None;
+    }
+    let mut shown = GateStatus::new(GateDetail::Slot {
+        running: running.into(),
+        amount: max.map(u64::from),
+        holders: Vec::new(),
+        r#override: None,
+    });
+    let has_slot = max.is_none_or(|max| running < max);
+    shown.open = has_slot && pause.is_none();
+    shown.opens_at = pause.as_ref().filter(|_| has_slot).and_then(|it| it.until);
+    shown.name = Some(format!("event \"{event}\""));
+    (shown.event, shown.pause) = (Some(event.to_owned()), pause);
+    Some(shown)
+}
+
+/// The reason for an event that is at its `max`.
+pub(crate) fn max_reason(pool: &Pool, event: &str) -> Option<Reason> {
+    let max = pool.event_max(event)?;
+    (pool.event_running(event) >= max).then(|| {
+        let mut shown = Reason::default();
+        (shown.code, shown.limit) = (MAX_CODE.to_owned(), Some("max".to_owned()));
+        (shown.state, shown.severity) = (ConditionState::Waiting, Severity::Info);
+        shown.message = max_message(event, max.into());
+        shown
+    })
+}
+
+pub(super) fn max_message(event: &str, max: u64) -> String {
+    format!(
+        "event \"{event}\" is at its max of {}",
+        plural(max, "running job")
+    )
+}

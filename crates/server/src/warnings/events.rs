@@ -1,0 +1,51 @@
+//! Warnings about the definition of an event.
+
+use fermata_pool::Pool;
+use fermata_pool::command::Event;
+use fermata_pool::limits::{Limit, LimitKind};
+
+use super::limits::NAMED_MAX;
+
+/// Names each `job` limit whose amount or rate a quota replaces (S80).
+pub(crate) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
+    let own_pool = pool.scopes_of_event(event).into_iter().next();
+    let quota = own_pool.and_then(|(id, _)| pool.quota_of_pool(&id));
+    let mut warnings = Vec::new();
+    if let Some(quota) = quota {
+        let (amount, rate) = job_limit(&event.limits);
+        let name = &quota.name;
+        if amount > 0 {
+            warnings.push(format!(
+                "the job limit's amount of {amount} is ignored, because quota \"{name}\" replaces it; \
+                 to limit this event's running jobs, set the event's max to {amount}"
+            ));
+        }
+        if rate > 0 {
+            warnings.push(format!(
+                "the job limit's rate of {rate} is ignored, because quota \"{name}\" replaces it; \
+                 a `rate` limit and the event's max apply on top of the quota"
+            ));
+        }
+    }
+    let of_nodes = event.nodes.iter().filter_map(|node| {
+        let quota = node.limits.iter().find_map(Limit::quota_name)?;
+        (job_limit(&node.limits) != (0, 0)).then(|| {
+            format!(
+                "the job limit of node \"{}\" is ignored, because quota \"{quota}\" replaces it; \
+                 the max of the node's event applies on top of the quota",
+                node.id
+            )
+        })
+    });
+    warnings.extend(of_nodes.take(NAMED_MAX));
+    warnings
+}
+
+/// The amount and rate of the enabled `job` limit; 0 means unlimited.
+fn job_limit(limits: &[Limit]) -> (u64, u64) {
+    let found = limits.iter().find_map(|limit| match &limit.kind {
+        LimitKind::Job(job) if limit.enabled => Some((job.amount, job.rate)),
+        _ => None,
+    });
+    found.unwrap_or_default()
+}

@@ -1,0 +1,96 @@
+//! What keys may do and see of promotions, pauses, results and event filters.
+
+use super::*;
+
+#[tokio::test]
+async fn promotion_obeys_ownership_and_priority_max() {
+    let node = secured().await;
+    let capped = json!({"role": "submitter", "priority_max": 5});
+    let owner = node.create_key("owner", capped).await;
+    let other = node.create_key("other", json!({"role": "submitter"})).await;
+    let queued = json!({"limits": [{"type": "queue", "amount": 9}]});
+    node.expect(200, ROOT, "PUT /v1/events/e", queued).await;
+    let urgent = json!({"event": "e", "priority": 50});
+    node.expect(201, ROOT, "POST /v1/jobs", urgent).await;
+    node.expect(
+        201,
+        &owner,
+        "POST /v1/jobs",
+        json!({"id": "j", "event": "e"}),
+    )
+    .await;
+
+    let promote = "POST /v1/jobs/j/promote";
+    node.expect(403, &other, promote, json!({})).await;
+    let denied = node
+        .expect(403, &owner, promote, json!({"priority": 6}))
+        .await;
+    assert_eq!(denied["field"], "priority");
+    assert_eq!(
+        node.expect(200, &owner, promote, json!({})).await["priority"],
+        5
+    );
+    assert_eq!(
+        node.expect(200, ROOT, promote, json!({})).await["priority"],
+        50
+    );
+}
+
+#[tokio::test]
+async fn own_reader_sees_its_pauses_without_authors_and_no_results() {
+    let node = secured().await;
+    for event in ["mine", "theirs"] {
+        node.expect(200, ROOT, &format!("PUT /v1/events/{event}"), json!({}))
+            .await;
+    }
+    let launch = json!({"id": "secret", "event": "mine", "delay_s": 600});
+    node.expect(201, ROOT, "POST /v1/jobs", launch).await;
+    node.expect(200, ROOT, "POST /v1/jobs/secret/cancel", json!({}))
+        .await;
+    for event in ["mine", "theirs"] {
+        node.expect(200, ROOT, &format!("PUT /v1/pauses/{event}"), json!({}))
+            .await;
+    }
+    let own = json!({"role": "submitter", "read": "own", "events": ["mine"]});
+    let key = node.create_key("team", own).await;
+    node.expect(403, &key, "DELETE /v1/pauses/mine", json!({}))
+        .await;
+    node.expect(404, &key, "GET /v1/events/theirs/results", json!({}))
+        .await;
+    for (path, hidden) in [
+        ("pauses", "theirs"),
+        ("pauses", "author"),
+        ("events/mine?status=true", "author"),
+        ("events?status=true", "secret"),
+        ("events/mine/results", "secret"),
+    ] {
+        for (key, is_shown) in [(&*key, false), (ROOT, true)] {
+            let body = node
+                .expect(200, key, &format!("GET /v1/{path}"), json!({}))
+                .await;
+            assert_eq!(
+                body.to_string().contains(hidden),
+                is_shown,
+                "{path}: {body}"
+            );
+        }
+    }
+    let pauses = node.expect(200, &key, "GET /v1/pauses", json!({})).await;
+    assert_eq!(pauses["items"][0]["id"], "event:mine");
+}
+
+#[tokio::test]
+async fn worker_key_keeps_the_filter_of_an_admin() {
+    let node = secured().await;
+    let worker = node.create_key("w", json!({"role": "worker"})).await;
+    let server = json!({"groups": ["main"], "events": ["stock"]});
+    node.expect(200, ROOT, "PUT /v1/servers/s1", server).await;
+    for body in [
+        json!({}),
+        json!({"events": []}),
+        json!({"events": ["mail"]}),
+    ] {
+        let stored = node.expect(200, &worker, "PUT /v1/servers/s1", body).await;
+        assert_eq!(stored["events"], json!(["stock"]));
+    }
+}

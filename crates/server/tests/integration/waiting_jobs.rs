@@ -1,0 +1,216 @@
+//! Joining, replacing and promoting waiting jobs, and declining a retry (S101, S186-S188).
+
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::event_controls::{finish, job, submit, with_stock};
+use crate::harness::Node;
+
+/// The job `running` holds the only slot of the event `stock`.
+async fn busy() -> Node {
+    let node = with_stock(Some(1)).await;
+    submit(&node, "running", json!({"event": "stock"})).await;
+    node
+}
+
+fn deploy(commit: u32, replace: bool) -> Value {
+    let params = json!({"commit": commit, "branch": "main"});
+    json!({"event": "stock", "dedup_key": "prod", "params": params, "replace": replace})
+}
+
+fn retried() -> Value {
+    json!({"event": "stock", "dedup_key": "k", "limits": [{"type": "retry", "amount": 3, "duration": 600}]})
+}
+
+async fn audited(node: &Node, operation: &str) -> Vec<Value> {
+    let audit = node.get("/v1/audit").await.json();
+    let records = audit["items"].as_array().expect("a list").iter();
+    records
+        .filter(|it| it["operation"] == operation)
+        .cloned()
+        .collect()
+}
+
+#[tokio::test]
+async fn join_keeps_the_backoff_of_a_retry() {
+    let node = with_stock(None).await;
+    submit(&node, "a", retried()).await;
+    let due = finish(&node, "a", 1).await["due_at"].take();
+    let joined = submit(&node, "b", retried()).await;
+    assert_eq!(
+        json!([joined["id"], joined["state"], joined["due_at"]]),
+        json!(["a", "delayed", due])
+    );
+}
+
+#[tokio::test]
+async fn join_warns_about_other_params_or_another_tenant() {
+    let node = busy().await;
+    submit(&node, "a", deploy(1, false)).await;
+    assert_eq!(
+        submit(&node, "b", deploy(1, false)).await.get("warnings"),
+        None
+    );
+    let mut of_tenant = deploy(1, false);
+    of_tenant["tenant"] = json!("acme");
+    let warnings = submit(&node, "c", of_tenant).await["warnings"].take();
+    assert_eq!(warnings.as_array().unwrap().len(), 1);
+    assert!(
+        warnings[0]
+            .as_str()
+            .unwrap()
+            .contains("tenant \"acme\" will not run"),
+        "{warnings}"
+    );
+
+    let launch = deploy(2, false);
+    let batch = json!({"requests": [{"path": "/v1/jobs", "body": launch}]});
+    for (target, body, pointer) in [
+        ("/v1/jobs", launch.clone(), "/warnings/0"),
+        (
+            "/v1/jobs?wait=start&timeout_s=1",
+            launch.clone(),
+            "/warnings/0",
+        ),
+        (
+            "/v1/jobs",
+            json!({"jobs": [launch]}),
+            "/results/0/job/warnings/0",
+        ),
+        ("/v1/batch", batch, "/responses/0/body/warnings/0"),
+    ] {
+        for headers in [&[][..], &[("prefer", "return=minimal")]] {
+            let response = node
+                .json(Method::POST, target, headers, body.clone())
+                .await
+                .json();
+            let warning = response.pointer(pointer).and_then(Value::as_str);
+            assert!(
+                warning.is_some_and(|it| it.contains("other params")),
+                "{target}: {response}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn replace_cancels_the_waiting_job_of_its_own_tenant() {
+    let node = busy().await;
+    let mut of_tenant = deploy(0, true);
+    of_tenant["tenant"] = json!("acme");
+    submit(&node, "other", of_tenant).await;
+    // The third launch repeats the first.
+    for (id, commit) in [("a", 1), ("b", 2), ("a", 1)] {
+        submit(&node, id, deploy(commit, true)).await;
+    }
+    let old = job(&node, "a").await;
+    assert_eq!(
+        json!([old["reason"], old["replaced_by"]]),
+        json!(["cancelled", "b"])
+    );
+    assert!(
+        old["meta"].to_string().contains("replaced by job b"),
+        "{old}"
+    );
+
+    let mut refused = deploy(3, true);
+    (refused["executor"], refused["queue_timeout_s"]) = (json!("caller"), json!(0));
+    node.call(429, "POST /v1/jobs", refused).await;
+    for id in ["b", "other"] {
+        assert_eq!(job(&node, id).await["state"], "queued", "{id}");
+    }
+    let records = audited(&node, "replace_job").await;
+    assert_eq!(records.len(), 1);
+    let seen = json!([
+        records[0]["target"],
+        records[0]["change"],
+        records[0]["actor"]
+    ]);
+    assert_eq!(
+        seen,
+        json!(["a", "replaced by job b", "anonymous@127.0.0.1"])
+    );
+
+    let problem = node
+        .call(400, "POST /v1/jobs", json!({"replace": true}))
+        .await;
+    assert_eq!(problem["field"], "replace");
+}
+
+#[tokio::test]
+async fn promoted_job_starts_next_within_the_limits() {
+    let node = busy().await;
+    for id in ["a", "b"] {
+        submit(&node, id, json!({"event": "stock"})).await;
+    }
+    let promoted = node.call(200, "POST /v1/jobs/b/promote", json!({})).await;
+    assert_eq!(
+        json!([promoted["state"], promoted["position"]]),
+        json!(["queued", 0])
+    );
+    assert!(
+        promoted["meta"].to_string().contains("promoted"),
+        "{promoted}"
+    );
+    assert_eq!(audited(&node, "promote_job").await[0]["target"], "b");
+    let lower = node
+        .call(400, "POST /v1/jobs/a/promote", json!({"priority": -1}))
+        .await;
+    assert_eq!(lower["field"], "priority");
+
+    finish(&node, "running", 0).await;
+    assert_eq!(
+        node.call(200, "POST /v1/jobs/b/promote", json!({})).await["state"],
+        "active"
+    );
+    assert_eq!(job(&node, "a").await["state"], "queued");
+    assert_eq!(
+        node.call(409, "POST /v1/jobs/running/promote", json!({}))
+            .await["code"],
+        "final"
+    );
+    node.call(404, "POST /v1/jobs/unknown/promote", json!({}))
+        .await;
+}
+
+#[tokio::test]
+async fn completion_declines_the_retry_on_each_route() {
+    let node = with_stock(None).await;
+    submit(&node, "caller", retried()).await;
+    let report = json!({"attempt": 1, "code": 1, "retry": false});
+    node.call(200, "POST /v1/jobs/caller/completed", report)
+        .await;
+
+    node.call(200, "PUT /v1/servers/s1", json!({})).await;
+    node.poll(json!({})).await;
+    let mut launch = retried();
+    launch["id"] = json!("worker");
+    node.call(201, "POST /v1/jobs", launch).await;
+    let held = json!([{"job": "worker", "attempt": 1}]);
+    node.poll(json!({"holds": held, "started": held})).await;
+    let completed = json!([{"job": "worker", "attempt": 1, "code": 1, "retry": false}]);
+    node.poll(json!({"holds": held, "completed": completed}))
+        .await;
+
+    for id in ["caller", "worker"] {
+        let ended = job(&node, id).await;
+        assert_eq!(
+            json!([ended["state"], ended["result"]]),
+            json!(["complete", "failed"])
+        );
+        assert!(ended["meta"].to_string().contains("not retried"), "{ended}");
+    }
+}
+
+#[tokio::test]
+async fn exit_codes_separate_failure_groups() {
+    let node = with_stock(None).await;
+    let mut groups = Vec::new();
+    for (id, code) in [("a", 22), ("b", 28)] {
+        submit(&node, id, json!({"event": "stock"})).await;
+        let report = json!({"attempt": 1, "code": code, "description": "cleaning up"});
+        let request = format!("POST /v1/jobs/{id}/completed");
+        groups.push(node.call(200, &request, report).await["error_group"].take());
+    }
+    assert_ne!(groups[0], groups[1]);
+}
