@@ -1,6 +1,7 @@
 """Follows the tutorial and the other pages that need one node, and checks what they promise."""
 
 import json
+import re
 import signal
 from datetime import datetime, timedelta
 
@@ -9,24 +10,43 @@ from harness.vendor import INPUT_TOKENS, OUTPUT_TOKENS, TEXT
 from harness.wait import wait_for
 
 
-def test_tutorial_event(terminal):
-    start, define, submit, override, *_ = blocks("docs/tutorial.md", "sh")
-    waiting = blocks("docs/tutorial.md", "text")[0]
-    terminal.start_node(start)
-    terminal.run(define + submit)
-    show = submit.splitlines()[-1]
-    wait_for(lambda: terminal.run(show).startswith(waiting), "three finished jobs")
-    assert "all 3 starts" in terminal.run("fermata job why mail-5")
+def start_with_worker(terminal, command="fermata dev"):
+    """Returns once the sample worker has registered, so that the page can disable it."""
+    terminal.start_node(command)
+    wait_for(lambda: terminal.query("server list")["items"], "the sample worker")
 
-    terminal.run(override)
-    wait_for(lambda: "5/10 starts" in terminal.run("fermata pool windows"), "five starts")
+
+def test_tutorial_event(terminal):
+    page = "docs/tutorial.md"
+    start, define, work, limit, submit, why, raise_limit, *_ = blocks(page, "sh")
+    echoed, explanation = blocks(page, "text")
+
+    def wait_for_success(job):
+        wait_for(lambda: terminal.query(f"job show {job}").get("result") == "succeeded", job)
+
+    start_with_worker(terminal, start)
+    terminal.run(define)
+    worker = terminal.start(f"exec {work}")
+    terminal.run(limit + submit)
+    wait_for_success("stock-3")
+    assert without_numbers(terminal.run(why)) == without_numbers(explanation)
+    assert terminal.query("usage vendor")["total"]["peak_running"] == 1
+
+    assert "stock-3" in terminal.run(raise_limit)
+    wait_for_success("stock-4")
+    worker.send_signal(signal.SIGINT)
+    assert finish(worker) == echoed + "[stock-4] fetched the stock\n"
+
+
+def without_numbers(text):
+    """Times differ between runs, and so do the widths of their columns."""
+    return re.sub(r"\d+", "0", text).split()
 
 
 def test_tutorial_quotas(terminal):
     page = "docs/tutorial.md"
-    start, _, _, _, *quota_steps = blocks(page, "sh")
-    create, sync, sync_again, show, raise_limit, set_budget, ask = quota_steps
-    _, created, synced, status = blocks(page, "text")
+    start, *_, create, sync, raise_limit, set_budget, ask = blocks(page, "sh")
+    synced = "".join(f"synced account {account}\n" for account in range(1, 7))
     for name, program in zip(["sync.py", "ask.py"], blocks(page, "python"), strict=True):
         (terminal.directory / name).write_text(program)
 
@@ -34,13 +54,12 @@ def test_tutorial_quotas(terminal):
         return terminal.query(f"job list --quota crm --state {state}")["items"]
 
     node = terminal.start_node(start)
-    assert terminal.run(create) == created
+    terminal.run(create)
     assert terminal.run(sync) == synced
     assert terminal.query("usage crm")["total"]["peak_running"] == 2
 
-    waiting = terminal.start(sync_again)
+    waiting = terminal.start(sync)
     wait_for(lambda: len(jobs("queued")) == 6, "six waiting calls")
-    assert terminal.run(show).startswith(status)
     first_start = min(datetime.fromisoformat(job["started_at"]) for job in jobs("complete"))
     why = terminal.query(f"job why {jobs('queued')[0]['id']}")
     assert why["earliest_is_exact"]
@@ -100,23 +119,28 @@ def test_sizing_page(terminal):
 
 def test_jobs_page(terminal):
     page = "docs/jobs.md"
-    limit, cron, work, apply, submit, delay, fail, rerun, workflow, drain = blocks(page, "sh")
-    for name, language in [("sync.py", "python"), ("sync.yaml", "yaml")]:
-        (terminal.directory / name).write_text(blocks(page, language)[0])
-    terminal.start_node()
-    terminal.run(limit + cron + apply)
+    disable, limit, cron, define, work, submit, promote, replace, *rest = blocks(page, "sh")
+    check, fail, rerun, work_on_steps, workflow, drain = rest
+    (terminal.directory / "sync.py").write_text(blocks(page, "python")[0])
+    start_with_worker(terminal)
+    terminal.run(disable + limit + cron + define)
     worker = terminal.start(f"exec {work}")
 
     assert terminal.run(submit).endswith("sync-42  complete  code 0\n")
-    terminal.run(delay)
-    assert terminal.query("job show sync-42")["pool"] == "cap:crm"
+    terminal.run(promote)
+    wait_for(lambda: terminal.query("job show sync-7").get("code") == 0, "the promoted job")
+    terminal.run(replace)
+    assert terminal.query("job show old")["replaced_by"] == "new"
+    assert "sync-42" in terminal.run(check)
 
     # The submission exits with the code of its job.
-    assert "e85baa40" in terminal.run(f"set +e\n{fail}")
+    group = blocks(page, "text")[-1].splitlines()[1].split()[0]
+    assert group in terminal.run(f"set +e\n{fail}")
     terminal.run(rerun)
     jobs = terminal.query("job list --event sync")["items"]
-    assert len(jobs) == 4, "the page submits three jobs and reruns one"
+    assert len(jobs) == 6, "the page submits five jobs and reruns one"
 
+    terminal.start(f"exec {work_on_steps}")
     assert terminal.run(workflow).endswith("fetched everything\n")
     (parent,) = terminal.query("job list --event import")["items"]
     steps = terminal.query("job list --event fetch")["items"]
@@ -125,7 +149,22 @@ def test_jobs_page(terminal):
 
     terminal.run(drain)
     worker.terminate()
-    finish(worker)
+    assert "[sync-42] synced account 42\n" in finish(worker)
+
+
+def test_pausing_on_call(terminal):
+    *pauses, resume = blocks("docs/on-call.md", "sh")[1].splitlines(keepends=True)
+    terminal.start_node()
+    terminal.run("fermata quota set openai --max 5; fermata event set stock --quota openai")
+    terminal.run("".join(pauses))
+    assert "incident 7" in terminal.run("fermata quota show openai")
+    for kind in ["quota", "pool", "event"]:
+        assert "paused" in terminal.run(f"fermata {kind} list")
+
+    held = terminal.run(resume)
+    assert "acme" in held
+    assert "stock" in held
+    terminal.run("fermata job submit --quota openai --wait end")
 
 
 def test_http_page(terminal):
