@@ -237,7 +237,7 @@ fn queues(model: &Model, pool: &Pool) -> Check {
                 pool_scope::Gate::ParentTenantSlot(number) => pool
                     .scope_name(number)
                     .map(|name| Gate::TenantSlot(name.into())),
-                pool_scope::Gate::Due => None,
+                pool_scope::Gate::Due | pool_scope::Gate::Event => None,
                 pool_scope::Gate::TenantSlot => Some(Gate::TenantSlot(name.clone())),
                 pool_scope::Gate::Slot => Some(Gate::Slot(name.clone())),
                 pool_scope::Gate::Server => Some(Gate::Server),

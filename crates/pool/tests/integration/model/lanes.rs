@@ -14,8 +14,10 @@ use super::history::{Fact, Gate, Job, Model, Number, Scope, Wait};
 use super::job_spec;
 use super::turns::{Head, Place, Queue, Rank, queue_of, queues_by_snapshot};
 
-/// Whether its `job` limit has a rate, its keys, and its targets and weight if it needs a server.
-pub(crate) type Lane = (bool, BTreeSet<Box<str>>, Option<(BTreeSet<Box<str>>, u64)>);
+type Names = BTreeSet<Box<str>>;
+
+/// Its event, whether its `job` limit has a rate, its keys, and its targets and weight if it needs a server.
+pub(crate) type Lane = (Option<Box<str>>, bool, Names, Option<(Names, u64)>);
 
 /// A pool, a tenant, whether it consists of takes, and a priority.
 pub(crate) type Flow = (Scope, Option<Arc<str>>, bool, i8);
@@ -52,7 +54,7 @@ pub(crate) fn lane_of(job: &Job<'_>) -> Option<Lane> {
     let has_rate = job_spec::pool_rate(limits).is_some() && job_spec::quota_name(limits).is_none();
     let targets = || BTreeSet::from_iter(job.plan.targets.iter().cloned());
     let servers = (job.plan.executor == Executor::Server).then(|| (targets(), job.weight()));
-    Some((has_rate, keys.collect(), servers))
+    Some((job.plan.event.clone(), has_rate, keys.collect(), servers))
 }
 
 pub(crate) fn flow_of(job: &Job<'_>) -> Flow {
