@@ -7,8 +7,8 @@ use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand, ValueEnum as
 
 use crate::commands::{
     apply, audit, backoff, backup, category, certs, cluster, completions, demo, dev, event, exec,
-    export, inspect, internal, job, key, man, overrides, pool, quota, report, restore, serve,
-    server, settings, stats, take, usage, worker,
+    export, inspect, internal, job, key, man, overrides, pause, pool, quota, report, restore,
+    serve, server, settings, stats, take, usage, worker,
 };
 use crate::error::CommandError;
 use crate::error::exit_code::EXIT_CODES;
@@ -52,7 +52,7 @@ enum Command {
     Worker(worker::WorkerArgs),
     /// Run a command or workflow under a concurrency or rate limit
     Exec(exec::ExecArgs),
-    /// Report the actual cost or a throttle from inside a job's command
+    /// Report a cost, a throttle or a final failure from inside a job's command
     Report(report::ReportArgs),
     /// Take units from a rate bucket; for a quota, use `quota take`
     Take(take::TakeArgs),
@@ -68,9 +68,13 @@ enum Command {
     Job(job::JobArgs),
     /// Inspect pools and reset their rate windows
     Pool(pool::PoolArgs),
+    /// Stop a quota, tenant, event or pool from starting jobs
+    Pause(pause::PauseArgs),
+    /// End a pause, and show what still holds the jobs
+    Resume(pause::ResumeArgs),
     /// Override limits, for example during an incident
     Override(overrides::OverrideArgs),
-    /// Pause a pool, quota or tenant, for example after a 429
+    /// Hold back a pool, quota or tenant for a while, for example after a 429
     Backoff(backoff::BackoffArgs),
     /// Manage the servers that execute jobs
     Server(server::ServerArgs),
@@ -109,7 +113,7 @@ enum Command {
 const GROUPS: [(&str, &str); 7] = [
     (
         "Jobs, events and pools",
-        "job event pool override backoff category stats",
+        "job event pool pause resume override backoff category stats",
     ),
     ("Running work", "worker server exec report take"),
     ("Running the conductors", "demo dev serve cluster certs"),
@@ -227,6 +231,8 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         | Command::Export(_)
         | Command::Job(_)
         | Command::Pool(_)
+        | Command::Pause(_)
+        | Command::Resume(_)
         | Command::Override(_)
         | Command::Backoff(_)
         | Command::Take(_)
@@ -252,6 +258,8 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         Command::Event(args) => event::run(&args, printer),
         Command::Job(args) => job::run(&args, printer),
         Command::Pool(args) => pool::run(&args, printer),
+        Command::Pause(args) => pause::pause(&args, printer),
+        Command::Resume(args) => pause::resume(&args, printer),
         Command::Override(args) => overrides::run(&args, printer),
         Command::Backoff(args) => backoff::run(&args, printer),
         Command::Take(args) => take::run(&args, printer),

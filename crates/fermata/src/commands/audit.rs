@@ -14,8 +14,9 @@ use crate::text::printable;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The audit log records every change to a quota, event, category, server or setting, and every
-override, credit, assignment, pause, reset and membership change. The newest come first. The cluster
-keeps the last 10000 records, and as many again each of assignments, credits and pauses.
+override, credit, assignment, pause, backoff, reset, promoted or replaced job and membership change.
+The newest come first. The cluster keeps the last 10000 records, and as many again each of
+assignments, credits and backoffs.
 
 Examples:
   fermata audit
@@ -84,6 +85,10 @@ fn action(entry: &AuditEntry) -> &'static str {
         (Some("clear_credits"), _) => "credits cleared",
         (Some("back_off"), _) => "backoff set",
         (Some("clear_backoff"), _) => "backoff cleared",
+        (Some("pause"), _) => "paused",
+        (Some("resume"), _) => "resumed",
+        (Some("promote_job"), _) => "job promoted",
+        (Some("replace_job"), _) => "job replaced",
         (_, AuditAction::ResetWindow) if entry.quota.is_some() => "quota reset",
         (_, action) => action.words(),
     }

@@ -2,12 +2,12 @@
 
 use clap::Subcommand;
 use fermata_api::bounds::LONG_BACKOFF_S_MAX;
-use fermata_api::condition::{ConditionState, Reason};
 use fermata_api::quotas::BackoffView;
 use fermata_client::Client;
 use fermata_ids as ids;
 
 use super::batch::for_each;
+use super::holds;
 use super::impact::Impact;
 use super::names::{Target, quota_or_id};
 use super::pagination::{ListArgs, show_page};
@@ -15,19 +15,16 @@ use super::quota::overrides::subject;
 use crate::config::arguments::{is_quota, key, name_or_id};
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
-use crate::config::time::after_s;
 use crate::error::CommandError;
-use crate::output::flow;
 use crate::output::printer::Printer;
 use crate::output::table::{Cell, cell, maybe, table};
 use crate::process::runtime::block_on;
-use crate::text::printable;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A backoff pauses a pool, rate bucket or quota for a while, for example after a vendor's 429. It can
-only be extended or cleared, and it is independent of overrides and resets. Give the name of a
-capacity key, event, rate key or quota, or an id from `fermata pool list`.
+A backoff stops a pool, rate bucket or quota for a while, for example after a vendor's 429. It can
+only be extended or cleared, and it is independent of pauses, overrides and resets. Give the name of
+a capacity key, event, rate key or quota, or an id from `fermata pool list`.
 
 Examples:
   fermata backoff set openai --for 30s
@@ -100,19 +97,10 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
                             .map_err(|error| CommandError::for_item("backoff", id, error))?;
                         warn_if_unused(&client, id, printer).await;
                     }
-                    let holds = still_holds(&client, id, tenant).await.unwrap_or_default();
-                    let mut response = serde_json::json!({ "cleared": id });
-                    if !holds.is_empty() {
-                        response["still_holds"] = serde_json::json!(holds);
-                    }
+                    let holds = holds::of(&client, id, tenant).await;
+                    let response = holds::added_to(serde_json::json!({ "cleared": id }), &holds);
                     printer.show_next(&response, |_| {
-                        let lines = holds.iter().map(|it| {
-                            format!(
-                                "  still held: {}\n",
-                                printable(&flow::reason(it, after_s(0)))
-                            )
-                        });
-                        format!("{} cleared\n{}", name(id, tenant), String::from_iter(lines))
+                        format!("{} cleared\n{}", name(id, tenant), holds::lines(&holds))
                     })
                 })
                 .await
@@ -120,24 +108,6 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
             BackoffAction::List(list) => show_list(&client, list, printer).await,
         }
     })
-}
-
-/// What else stops the work. The change has succeeded, so a failed lookup is ignored.
-async fn still_holds(client: &Client, id: &str, tenant: Option<&str>) -> Option<Vec<Reason>> {
-    let condition = match (ids::prefix(id), tenant) {
-        (_, Some(tenant)) => client.quota_tenant(id, tenant).await.ok()?.condition,
-        (None, _) => client.get_quota(id).await.ok()?.usage?.condition,
-        (Some(ids::RATE | ids::QUOTA_RATE), _) => client.get_window(id).await.ok()?.condition,
-        _ => client.get_pool(id).await.ok()?.condition,
-    };
-    let mut reasons = condition?.reasons;
-    reasons.retain(|it| {
-        matches!(
-            it.state,
-            ConditionState::Paused | ConditionState::Spent | ConditionState::Blocked
-        )
-    });
-    Some(reasons)
 }
 
 fn name(given: &str, tenant: Option<&str>) -> String {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
-use fermata_api::servers::ServerBody;
+use fermata_api::servers::ServerDefinition;
 use fermata_client::worker::WorkerOptions;
 use fermata_supervisor::{Spawner, Watchdog};
 use tempfile::TempDir;
@@ -76,12 +76,11 @@ pub(crate) fn run(args: DevArgs, printer: Printer) -> Result<(), CommandError> {
         server: SERVER.to_owned(),
         spawner: Spawner::new(command, GRACE, Watchdog::start()?),
         journal: None,
+        echo: None,
         fatal_error: watch::Sender::default(),
     };
-    let server = ServerBody {
-        groups: vec!["main".to_owned()],
-        ..ServerBody::default()
-    };
+    let mut server = ServerDefinition::default();
+    server.groups = vec!["main".to_owned()];
     node::run(
         &settings,
         Hangup::Stop,

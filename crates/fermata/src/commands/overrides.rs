@@ -3,14 +3,18 @@
 use std::collections::BTreeSet;
 
 use clap::{ArgGroup, Subcommand};
+use fermata_api::condition::Reason;
 use fermata_api::named_quotas::QuotaRate;
 use fermata_api::pools::{Override, OverrideView};
-use fermata_api::quota_controls::{ClearLimitsRequest, LimitOverride, QuotaOverrideRequest};
+use fermata_api::quota_controls::{
+    ClearLimitsRequest, LimitOverride, QuotaOverrideRequest, QuotaOverrides,
+};
 use fermata_client::Client;
 use fermata_ids::amount::with_unit;
 use serde::Serialize;
 
 use super::batch::for_each;
+use super::holds;
 use super::impact::{Impact, unless_refused};
 use super::names::{Target, quota_or_id};
 use super::pagination::{ListArgs, show_page};
@@ -33,6 +37,7 @@ use crate::text::printable;
 An override replaces the numbers of a pool, rate bucket or quota until it expires or is cleared. It
 applies immediately, including to queued jobs. It does not refund what was used or stop running jobs.
 Give the name of a capacity key, event, rate key or quota, or an id from `fermata pool list`.
+To stop all work until further notice, use `fermata pause`, which no override lifts.
 
 Examples:
   fermata override set salesforce --rate 50/1m --for 2h
@@ -163,6 +168,16 @@ struct SetResult {
     replaced: Option<Override>,
     #[serde(flatten)]
     impact: Impact,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    still_holds: Vec<Reason>,
+}
+
+#[derive(Serialize)]
+struct SetQuotaResult {
+    #[serde(flatten)]
+    view: QuotaOverrides,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    still_holds: Vec<Reason>,
 }
 
 async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), CommandError> {
@@ -192,14 +207,23 @@ async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), Co
         expires_at: args.expiry.timestamp()?,
         note: args.note.clone(),
     };
-    let impact = Impact::of_override(client, id, &body).await?;
+    let mut impact = Impact::of_override(client, id, &body).await?;
     let replaced = unless_refused(client.override_of(id).await)?.map(|it| it.r#override);
-    let view = client.put_override(id, &body).await?;
+    let change = client.save_override(id, &body).await?;
+    for warning in change.warnings {
+        if !impact.warnings.contains(&warning.message) {
+            impact.warnings.push(warning.message);
+        }
+    }
     impact.warn(printer);
     let result = SetResult {
-        view,
+        view: OverrideView {
+            id: change.id,
+            r#override: change.r#override,
+        },
         replaced,
         impact,
+        still_holds: holds::by_pauses(client, id, None).await,
     };
     printer.show(&result, |printer| {
         let done = printer.paint(Tone::Good, "overridden");
@@ -218,7 +242,7 @@ async fn set(client: &Client, args: &SetArgs, printer: Printer) -> Result<(), Co
         if let Some(old) = &result.replaced {
             text += &format!("replaced: {}\n", printable(&old.to_string()));
         }
-        text
+        text + &holds::lines(&result.still_holds)
     })
 }
 
@@ -240,12 +264,15 @@ async fn set_quota(client: &Client, args: &SetArgs, printer: Printer) -> Result<
     request.note.clone_from(&args.note);
     let view = client.override_quota(&args.id, &request).await?;
     warnings::print(&view.warnings, printer.format);
-    printer.show(&view, |printer| {
+    let still_holds = holds::by_pauses(client, &args.id, args.tenant.as_deref()).await;
+    let result = SetQuotaResult { view, still_holds };
+    printer.show(&result, |printer| {
         let done = printer.paint(Tone::Good, "overridden");
         format!(
-            "{} {done}\n{}",
+            "{} {done}\n{}{}",
             subject(&args.id, args.tenant.as_deref()),
-            lines("", &view.items)
+            lines("", &result.view.items),
+            holds::lines(&result.still_holds)
         )
     })
 }
@@ -271,8 +298,11 @@ async fn clear(client: &Client, args: &ClearArgs, printer: Printer) -> Result<()
         let for_item = |error| CommandError::for_item("override", id, error);
         client.override_of(id).await.map_err(for_item)?;
         client.delete_override(id).await.map_err(for_item)?;
-        let response = serde_json::json!({ "cleared": id });
-        printer.show_next(&response, |_| format!("{id} cleared\n"))
+        let holds = holds::of(client, id, None).await;
+        let response = holds::added_to(serde_json::json!({ "cleared": id }), &holds);
+        printer.show_next(&response, |_| {
+            format!("{id} cleared\n{}", holds::lines(&holds))
+        })
     })
     .await
 }
@@ -295,17 +325,19 @@ async fn clear_quota(
         client.clear_quota_overrides(name, tenant).await?;
     }
     let response = serde_json::json!({ "cleared": name, "items": cleared });
-    printer.show_next(&response, |_| {
+    let holds = holds::of(client, name, tenant).await;
+    printer.show_next(&holds::added_to(response, &holds), |_| {
         let result = match (cleared.is_empty(), args.names_limits()) {
             (true, true) => "had no such override",
             (true, false) => "had no override",
             (false, _) => "cleared",
         };
         format!(
-            "{} {result}\n{}{}",
+            "{} {result}\n{}{}{}",
             subject(name, tenant),
             lines("ended ", &cleared),
-            lines("kept ", &kept)
+            lines("kept ", &kept),
+            holds::lines(&holds)
         )
     })
 }

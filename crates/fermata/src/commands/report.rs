@@ -1,4 +1,4 @@
-//! `fermata report`: writes a command's actual cost or a throttle to its report file.
+//! `fermata report`: writes a command's actual cost, a throttle or a final failure to its report file.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ use crate::process::report_file::{self, REPORT_VARIABLE};
 
 #[derive(Debug, clap::Args)]
 #[command(
-    group = ArgGroup::new("report").required(true).multiple(true).args(["cost", "throttled"]),
+    group = ArgGroup::new("report").required(true).multiple(true).args(["cost", "throttled", "no_retry"]),
     after_help = "\
 Run this inside a command of `fermata worker` or `fermata exec`. It writes the file named by
 FERMATA_REPORT, which is sent with the result when the command exits. It needs no connection or
@@ -23,12 +23,18 @@ API key. A later report replaces only the values that it sets.
 After a throttle, the job's quota or windows back off and the job is requeued without using a retry,
 whatever its exit code. This happens at most 10 times per job.
 
+After --no-retry, the command's exit code is the job's result. A throttle still starts its backoff,
+but the job is not requeued.
+
 A command can also write the file itself:
   {\"cost\": {\"tokens\": 900}, \"throttled\": {\"retry_after_s\": 0.35}}
+  {\"throttled\": {\"retry_after_s\": 600, \"tenant\": true}, \"retry\": false}
 
 Examples:
   fermata report --cost tokens=900
-  fermata report --throttled 30"
+  fermata report --throttled 30
+  fermata report --throttled 600 --tenant-only
+  fermata report --no-retry; exit 1"
 )]
 pub(crate) struct ReportArgs {
     /// Actual cost of this attempt in a unit of its quota, or in one of its windows; may be
@@ -42,6 +48,12 @@ pub(crate) struct ReportArgs {
     /// The quota or window that was throttled [default: all of the job's]
     #[arg(long, value_name = "ID", value_parser = as_pool_id, requires = "throttled")]
     window: Option<String>,
+    /// Back off only the job's tenant in its quota. Without both, all of the job's windows back off
+    #[arg(long, requires = "throttled", conflicts_with = "window")]
+    tenant_only: bool,
+    /// End the job with this attempt, even if it has retries left
+    #[arg(long)]
+    no_retry: bool,
 }
 
 /// Parses the times that vendors send, and rounds them up to seconds.
@@ -63,8 +75,10 @@ pub(crate) fn run(args: ReportArgs) -> Result<(), CommandError> {
     report.throttled = args.throttled.map(|retry_after_s| {
         let mut throttled = Throttled::new(retry_after_s);
         throttled.window = args.window;
+        throttled.tenant = args.tenant_only;
         throttled
     });
+    report.retry = args.no_retry.then_some(false);
     report_file::add(&path, report).map_err(|source| CommandError::Unwritable { path, source })
 }
 

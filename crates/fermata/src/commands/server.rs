@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use fermata_api::bounds::DURATION_S_MAX;
 use fermata_api::problem::ErrorCode;
-use fermata_api::servers::{ServerBody, ServerView};
+use fermata_api::servers::{Server, ServerDefinition, ServerView};
 use fermata_client::Client;
 use tokio::time::{Instant, sleep};
 
@@ -19,8 +19,8 @@ use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, enabled, fields, maybe, table};
 use crate::process::runtime::block_on;
 
-const HEADING: [&str; 8] = [
-    "SERVER", "ONLINE", "ENABLED", "GROUPS", "STARTING", "ACTIVE", "CAPACITY", "SEEN",
+const HEADING: [&str; 9] = [
+    "SERVER", "ONLINE", "ENABLED", "GROUPS", "STARTING", "ACTIVE", "CAPACITY", "SEEN", "EVENTS",
 ];
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -96,7 +96,7 @@ pub(crate) fn run(args: &ServerArgs, printer: Printer) -> Result<(), CommandErro
         match &args.action {
             ServerAction::List(list) => show_list(&client, list, printer).await,
             ServerAction::Show { id } => {
-                let server = client.server(id).await?;
+                let server = client.get_server(id).await?;
                 printer.show(&server, |printer| {
                     let names = HEADING.map(str::to_lowercase);
                     fields(
@@ -145,16 +145,14 @@ async fn set_enabled(
     for_each(ids, printer.format, async |id: &String| {
         let server = loop {
             let server = client
-                .server(id)
+                .get_server(id)
                 .await
                 .map_err(|error| for_item(id, error))?;
-            let body = ServerBody {
-                groups: server.groups,
-                max_jobs: server.max_jobs,
-                enabled: is_enabled,
-                revision: Some(server.revision),
-            };
-            match client.put_server(id, &body).await {
+            // Without `events`, the stored filter stays.
+            let mut body = ServerDefinition::default();
+            (body.groups, body.max_jobs) = (server.groups, server.max_jobs);
+            (body.enabled, body.revision) = (is_enabled, Some(server.revision));
+            match client.save_server(id, &body).await {
                 // Retry after a concurrent update, such as the worker registering again.
                 Err(error) if error.code() == Some(ErrorCode::RevisionConflict) => {}
                 server => break server.map_err(|error| for_item(id, error))?,
@@ -224,7 +222,7 @@ fn is_drained(server: &ServerView) -> bool {
 
 async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
     let page = list
-        .fetch_unfiltered(async |query| client.servers(&query).await)
+        .fetch_unfiltered(async |query| client.list_servers(&query).await)
         .await?;
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
@@ -232,7 +230,7 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
     })
 }
 
-fn row(server: &ServerView) -> [Cell; 8] {
+fn row(server: &Server) -> [Cell; 9] {
     let online = if server.online {
         match server.draining {
             true => Cell::new(Tone::Busy, "draining"),
@@ -254,5 +252,6 @@ fn row(server: &ServerView) -> [Cell; 8] {
         cell(server.active),
         cell(capacity),
         maybe(server.seen_at),
+        cell(server.events.join(",")),
     ]
 }

@@ -88,6 +88,22 @@ where
     }
 }
 
+/// The value of a flag that `none` clears.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Clearable<T>(pub(crate) Option<T>);
+
+/// Returns a parser that also accepts `none`.
+pub(crate) fn or_none<T>(
+    parse: impl Fn(&str) -> Result<T, String> + Clone + Send + Sync + 'static,
+) -> impl Fn(&str) -> Result<Clearable<T>, String> + Clone + Send + Sync + 'static {
+    move |text| match text {
+        "none" => Ok(Clearable(None)),
+        _ => parse(text)
+            .map(|value| Clearable(Some(value)))
+            .map_err(|allowed| format!("{allowed}, or none")),
+    }
+}
+
 pub(crate) fn priority(text: &str) -> Result<Priority, String> {
     text.parse()
         .ok()

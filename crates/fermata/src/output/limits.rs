@@ -30,10 +30,6 @@ pub(crate) fn limit(limit: &Limit) -> String {
     }
 }
 
-pub(crate) fn limits<'a>(limits: impl IntoIterator<Item = &'a Limit>) -> String {
-    limits.into_iter().map(limit).collect::<Vec<_>>().join("; ")
-}
-
 /// A window's count and capacity, with what they count. A token bucket counts what is left.
 pub(crate) fn counted(window: &Window, separator: &str, default_unit: &str) -> String {
     let (Window { count, max, .. }, is_bucket) = (window, window.style == Style::TokenBucket);

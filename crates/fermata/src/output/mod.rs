@@ -5,5 +5,6 @@ pub(crate) mod flow;
 pub(crate) mod limits;
 pub(crate) mod logging;
 mod otlp;
+pub(crate) mod pauses;
 pub(crate) mod printer;
 pub(crate) mod table;

@@ -1,4 +1,4 @@
-//! The file through which a command reports its actual cost or a throttle.
+//! The file through which a command reports its actual cost, a throttle or a final failure.
 //!
 //! Each attempt gets a random path in the temporary directory, and only a command that reports
 //! creates the file. Other users can neither guess the path nor have a file of theirs accepted.
@@ -41,7 +41,8 @@ impl ReportFile {
         &self.path
     }
 
-    /// Returns what the command reported. An invalid report is logged, and only its throttle counts.
+    /// Returns what the command reported. Of an invalid report, which is logged, only the throttle
+    /// and `retry` count.
     pub(crate) fn into_report(self, job: &str) -> Report {
         match open(Path::new(&self.path), false).and_then(|file| read(&file)) {
             Ok(report) => report,
@@ -101,17 +102,24 @@ fn read(file: &File) -> io::Result<Report> {
         return Ok(Report::default());
     }
     serde_json::from_slice(&json).or_else(|error| {
-        let report = recover_throttle(&json).ok_or(io::Error::from(error))?;
-        warn!("the report in {REPORT_VARIABLE} is invalid; using only its throttle");
+        let report = recover(&json).ok_or(io::Error::from(error))?;
+        warn!("the report in {REPORT_VARIABLE} is invalid; using only its throttle and `retry`");
         Ok(report)
     })
 }
 
-/// Finds the throttle in an invalid report, since without it the job could succeed with its work
-/// undone. Scripts copy `Retry-After`, which may be a fraction, a string or missing.
-fn recover_throttle(json: &[u8]) -> Option<Report> {
-    let report: Value = serde_json::from_slice(json).ok()?;
-    let throttled = report.get("throttled")?;
+/// Finds the throttle and `retry` in an invalid report. Without them the job could succeed with its
+/// work undone, or run again although it must not.
+fn recover(json: &[u8]) -> Option<Report> {
+    let invalid: Value = serde_json::from_slice(json).ok()?;
+    let mut report = Report::default();
+    report.throttled = invalid.get("throttled").and_then(recover_throttle);
+    report.retry = invalid["retry"].as_bool();
+    (report != Report::default()).then_some(report)
+}
+
+/// Scripts copy `Retry-After`, which may be a fraction, a string or missing.
+fn recover_throttle(throttled: &Value) -> Option<Throttled> {
     if matches!(throttled, Value::Null | Value::Bool(false)) {
         return None;
     }
@@ -119,7 +127,8 @@ fn recover_throttle(json: &[u8]) -> Option<Report> {
     let seconds = time.as_f64().or_else(|| time.as_str()?.trim().parse().ok());
     let mut recovered = Throttled::new(seconds.map_or(1, |it: f64| it.ceil().max(1.0) as u64));
     recovered.window = throttled["window"].as_str().map(str::to_owned);
-    Some(Report::default().with_throttle(recovered))
+    recovered.tenant = throttled["tenant"] == true;
+    Some(recovered)
 }
 
 #[cfg(test)]
@@ -141,8 +150,18 @@ mod tests {
             (r#"{"cost": 1, "throttled": false}"#, None),
             ("throttled", None),
         ] {
-            let throttled = recover_throttle(json.as_bytes()).and_then(|it| it.throttled);
+            let throttled = recover(json.as_bytes()).and_then(|it| it.throttled);
             assert_eq!(throttled.map(|it| it.retry_after_s), expected, "{json}");
         }
+    }
+
+    #[test]
+    fn an_invalid_report_keeps_tenant_and_retry() {
+        let report = recover(br#"{"cost": 1, "throttled": {"tenant": true}, "retry": false}"#);
+        let report = report.unwrap();
+        assert!(report.throttled.unwrap().tenant);
+        assert_eq!(report.retry, Some(false));
+        let report = recover(br#"{"cost": 1, "retry": false}"#);
+        assert_eq!(report, Some(Report::default().without_retry()));
     }
 }

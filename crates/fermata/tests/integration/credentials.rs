@@ -238,6 +238,19 @@ fn key_creation_without_a_response_says_how_to_start_over() {
 }
 
 #[test]
+fn worker_of_an_event_registers_as_its_keys_server() {
+    let cluster = start();
+    run(&cluster, ADMIN, "event set e").assert_exit(0, "created");
+    let key = create(&cluster, "w --role worker --server bound");
+    let mut worker = command(&cluster, &key, "worker --event e -- true");
+    let _worker = Process::start(&mut worker, cluster.path("worker.log"));
+    run(&cluster, ADMIN, "job submit e --id j --wait end").assert_exit(0, "code 0");
+    let job = run(&cluster, ADMIN, "job show j --output json").json();
+    assert_eq!(job["server"], "bound");
+    run(&cluster, &key, "pause e").assert_exit(4, "permission denied");
+}
+
+#[test]
 fn help_shows_no_key() {
     for name in ["serve", "dev", "worker", "exec", "job", "key", "backup"] {
         let keys = ["FERMATA_API_KEY", "FERMATA_BOOTSTRAP_KEY"].map(|name| (name, ADMIN));

@@ -409,6 +409,11 @@ impl Cluster {
     }
 }
 
+/// Runs a client, and asserts its success and a substring of its output.
+pub(crate) fn ok(cluster: &Cluster, line: &str, with: &str) -> Outcome {
+    cluster.run_line(line).assert_exit(0, with)
+}
+
 /// A number that is unique within this process.
 fn next_number() -> u64 {
     static LAST: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);

@@ -80,9 +80,7 @@ fn duplicate_of_another_tenant_is_reported() {
     let line = |tenant| format!("job submit e --delay 1h --dedup-key k --tenant {tenant}");
     silent(&cluster, &line("a"));
     silent(&cluster, &line("a"));
-    cluster
-        .run_line(&line("b"))
-        .assert_exit(0, "has another tenant");
+    cluster.run_line(&line("b")).assert_exit(0, "will not run");
 }
 
 #[test]

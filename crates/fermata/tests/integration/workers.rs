@@ -112,6 +112,8 @@ fn the_tail_of_the_output_is_kept() {
     let description = shown["description"].as_str().expect("a description");
     assert!(description.len() <= 4_096, "{}", description.len());
     assert!(description.len() > 4_000, "{}", description.len());
+    assert!(description.starts_with("[earlier output was cut]\n"));
+    assert_eq!(description.matches("cut]").count(), 1);
     assert!(
         description.ends_with("19999\n20000\n\u{fffd}é"),
         "{description}"

@@ -15,6 +15,9 @@ use crate::config::definitions::{Definition, Entry, Kind, all_valid};
 use crate::error::CommandError;
 use crate::output::printer::Format;
 
+/// The first format with an event's `max`.
+const EVENT_MAX_FORMAT: u32 = 6;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Outcome {
@@ -267,6 +270,10 @@ fn check_event(
     if event.inherit_rates == Some(false) && state_format < QUOTAS {
         let detail = format!("inherit_rates needs format {QUOTAS}; see `fermata cluster status`");
         return Err(invalid("inherit_rates", detail));
+    }
+    if event.max.is_some() && state_format < EVENT_MAX_FORMAT {
+        let detail = format!("max needs format {EVENT_MAX_FORMAT}; see `fermata cluster status`");
+        return Err(invalid("max", detail));
     }
     let bytes = event.params.as_ref().map_or(0, |it| it.as_json().len());
     if bytes as u64 > params_bytes_max {

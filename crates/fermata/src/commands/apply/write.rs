@@ -122,6 +122,9 @@ async fn write(client: &Client, change: &Change, warnings: &Warnings) -> Result<
                 .map(|usage| warnings.print_for_assignment(&id, usage.warnings))
         }
         Definition::Category(category) => client.put_category(&id, category).await.map(drop),
-        Definition::Event(event) => client.save_event(&id, event).await.map(drop),
+        Definition::Event(event) => {
+            let stored = client.save_event(&id, event).await;
+            stored.map(|it| warnings.print_for_event(&id, &it.warnings))
+        }
     }
 }

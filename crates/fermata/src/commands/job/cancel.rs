@@ -23,7 +23,7 @@ use crate::output::printer::Printer;
     after_help = "\
 Filters cancel up to 1,000 jobs per step, newest first, and need the admin role. Jobs
 submitted meanwhile are kept. A queued job that starts during its step is stopped; to avoid that,
-first pause the pool with an override. If the command is interrupted, run it again.
+first use `fermata pause`. If the command is interrupted, run it again.
 
 Examples:
   fermata job cancel import-7 import-8

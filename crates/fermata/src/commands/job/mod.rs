@@ -1,4 +1,4 @@
-//! `fermata job`: submits, lists, watches, cancels and reruns jobs.
+//! `fermata job`: submits, lists, watches, promotes, cancels and reruns jobs.
 
 mod cancel;
 mod failures;
@@ -13,13 +13,13 @@ mod why;
 use std::time::Duration;
 
 use clap::{Subcommand, ValueEnum};
-use fermata_api::jobs::{JobSearch, JobState};
+use fermata_api::jobs::{JobSearch, JobState, Priority};
 use fermata_client::Client;
 
 use self::filters::{CommonFilters, ResultFilters, hint_at_rejected, warn_of_unknown};
 use super::pagination::{ListArgs, show_page};
 use crate::commands::names::pool_filter;
-use crate::config::arguments::id;
+use crate::config::arguments::{id, priority};
 use crate::config::remote::RemoteArgs;
 use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
@@ -39,9 +39,10 @@ pub(crate) struct JobArgs {
 }
 
 const WHY_HELP: &str = "\
-A job starts when all its gates are open: a slot in its pool, the pool's rate, each of its rate
-buckets, and a server with free capacity. The head of a queue waits on one gate at a time, the first
-blocked one, but all gates are shown. To check in advance, use `fermata job submit --dry-run`.
+A job starts when all its gates are open: its event's max and pause, a slot in its pool, the pool's
+rate, each of its rate buckets, and a server with free capacity. The head of a queue waits on one gate
+at a time, the first blocked one, but all gates are shown. To check in advance, use `fermata job
+submit --dry-run`.
 
 The earliest start assumes that nothing else changes. It is exact if the job only has to wait for
 time to pass, including the expiry of an override. \"not before\" marks a lower bound: other jobs are
@@ -49,6 +50,14 @@ ahead in the queue or at a bucket, or the job's limits are not resolved yet.
 
 Example:
   fermata job why import-2026-03-02";
+
+const PROMOTE_HELP: &str = "\
+The job moves ahead of its tenant's other jobs in its pool, and its delay or retry backoff ends. All
+limits, pauses and the turns of other tenants still apply. A running job is unchanged.
+
+Examples:
+  fermata job promote import-7
+  fermata job promote import-7 --priority 10";
 
 #[derive(Debug, Subcommand)]
 enum JobAction {
@@ -74,6 +83,16 @@ enum JobAction {
     },
     /// Follow a job until it finishes; exit with 1 if it fails
     Watch(watch::WatchArgs),
+    /// Move a waiting job to the front of its queue
+    #[command(after_help = PROMOTE_HELP)]
+    Promote {
+        /// Job id
+        #[arg(value_parser = id)]
+        id: String,
+        /// New priority, at least the job's own [default: that of the first job, if higher]
+        #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = priority)]
+        priority: Option<Priority>,
+    },
     /// Cancel jobs; running jobs are stopped by their workers
     Cancel(cancel::CancelArgs),
     /// Count failed jobs by their error
@@ -159,6 +178,10 @@ pub(crate) fn run(args: &JobArgs, printer: Printer) -> Result<(), CommandError> 
                 printer.show(&why, |printer| why::details(&why, printer))
             }
             JobAction::Watch(watch) => watch::run(&client, watch, printer).await,
+            JobAction::Promote { id, priority } => {
+                let job = client.promote_job(id, *priority).await?;
+                printer.show(&job, |printer| view::line(&job, printer))
+            }
             JobAction::Failures(filters) => failures::list(&client, filters, printer).await,
             JobAction::Dismiss(dismiss) => failures::dismiss(&client, dismiss, printer).await,
             JobAction::Retry(retry) => retry::run(&client, retry, printer).await,

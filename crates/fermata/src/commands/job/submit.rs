@@ -1,13 +1,12 @@
 //! `fermata job submit`. Jobs get their ids before the first request, so a retry with the same id
 //! is idempotent (S40).
 
-use std::path::Path;
+use std::collections::BTreeSet;
 
 use clap::ValueEnum;
 use fermata_api::bounds::DURATION_S_MAX;
 use fermata_api::decode;
 use fermata_api::jobs::{Executor, Job, JobState, Launch, Wait, WorkflowNode};
-use fermata_api::params::Params;
 use fermata_api::problem::ProblemDetails;
 use fermata_client::{Client, ClientError, split_batches};
 use fermata_supervisor::ShutdownSignals;
@@ -17,7 +16,7 @@ use uuid::Uuid;
 use super::watch::{WaitTimeout, succeeded, wait};
 use super::{view, why};
 use crate::config::arguments::{id, key, number};
-use crate::config::definitions::{MIB, invalid_json, read_text};
+use crate::config::definitions::{invalid_json, read_params};
 use crate::config::duration::seconds;
 use crate::config::launch::{LaunchArgs, WORKFLOW_VARIABLE};
 use crate::error::CommandError;
@@ -33,6 +32,7 @@ Examples:
   fermata job submit salesforce --params '{\"account\": 17}' --wait end --timeout 60
   fermata job submit salesforce --id import-2026-03-02   # safe to retry
   fermata job submit salesforce --count 200
+  fermata job submit deploy --dedup-key prod --replace   # the latest wins; add --delay to debounce
   fermata job submit summarize --quota openai --tenant acme --cost tokens=1200
   fermata job submit salesforce --dry-run                # only show what would happen
   fermata job submit fetch --node fetch --wait end       # a step, under `fermata exec --event`
@@ -63,6 +63,10 @@ pub(super) struct SubmitArgs {
     /// If a job of the event with this key is waiting, return it instead of submitting another
     #[arg(long, value_name = "KEY", value_parser = key, requires = "event")]
     dedup_key: Option<String>,
+    /// Cancel the waiting jobs with this key and tenant instead of returning one. Running ones
+    /// continue, but are not retried
+    #[arg(long, requires = "dedup_key", conflicts_with = "count")]
+    replace: bool,
     /// Submit a step of a running workflow, under the limits of this node. With --wait, interrupting
     /// this command cancels the step
     #[arg(long, value_name = "ID", value_parser = id)]
@@ -134,7 +138,12 @@ async fn launch_one(
         .send()
         .await
         .map_err(not_launched)?;
-    if job.deduplicated && tenant.is_some() && job.tenant != tenant {
+    let warnings = job.warnings.clone();
+    for warning in &warnings {
+        warn(printer.format, warning);
+    }
+    // Older nodes send no warnings.
+    if warnings.is_empty() && job.deduplicated && tenant.is_some() && job.tenant != tenant {
         warn(
             printer.format,
             "the waiting job with this --dedup-key has another tenant; put the tenant in the key to keep their jobs apart",
@@ -167,7 +176,7 @@ async fn launch_one(
             Err(CommandError::Failed("interrupted, so the step was cancelled".into()))
         }
     };
-    job.deduplicated = deduplicated;
+    (job.deduplicated, job.warnings) = (deduplicated, warnings);
     // Print the job even if the wait failed, so that the user has its id.
     show(&job)?;
     waited?;
@@ -232,6 +241,7 @@ async fn launch_many(
     });
     let mut exit_codes = Vec::new();
     let mut is_begun = false;
+    let mut warned = BTreeSet::new();
     for batch in split_batches(launches) {
         let response = client.submit_batch(batch).send().await.map_err(|error| {
             if !is_begun && !matches!(error, ClientError::Unknown { .. }) {
@@ -247,6 +257,11 @@ async fn launch_many(
         for result in response.results {
             if let Some(problem) = &result.problem {
                 exit_codes.push(refusal_exit_code(problem.code));
+            }
+            for warning in result.job.iter().flat_map(|job| &job.warnings) {
+                if warned.insert(warning.clone()) {
+                    warn(printer.format, warning);
+                }
             }
             printer.show_next(&result, |printer| match (&result.job, &result.problem) {
                 (_, Some(problem)) => refusal(problem, printer),
@@ -265,7 +280,7 @@ fn refusal(problem: &ProblemDetails, printer: Printer) -> String {
 }
 
 fn launch(args: &SubmitArgs) -> Result<Launch, CommandError> {
-    let params = args.params.as_deref().map(params).transpose()?;
+    let params = args.params.as_deref().map(read_params).transpose()?;
     let mut launch = limits(args.limits.as_deref())?;
     launch.id.clone_from(&args.id);
     launch.event.clone_from(&args.event);
@@ -278,6 +293,7 @@ fn launch(args: &SubmitArgs) -> Result<Launch, CommandError> {
         .transpose()?;
     launch.delay_s = args.delay_s;
     launch.dedup_key.clone_from(&args.dedup_key);
+    launch.replace = args.replace;
     launch.executor = args.executor.map(|executor| match executor {
         ExecutorArg::Server => Executor::Server,
         ExecutorArg::Caller => Executor::Caller,
@@ -299,15 +315,6 @@ fn step(args: &SubmitArgs, node: &str) -> Result<WorkflowNode, CommandError> {
         })?,
         node: node.to_owned(),
     })
-}
-
-fn params(given: &str) -> Result<Params, CommandError> {
-    let json = match given.strip_prefix('@') {
-        Some(file) => read_text(Path::new(file), MIB)?,
-        None if given == "-" => read_text(Path::new("-"), MIB)?,
-        None => given.to_owned(),
-    };
-    Params::from_json(&json).map_err(|error| invalid_json("--params", &error))
 }
 
 /// Decodes the limits as part of a launch request, so that errors have the same field paths.

@@ -28,6 +28,7 @@ pub(super) fn row(job: &Job) -> [Cell; 12] {
     let links = [
         job.retry_of.as_ref().map(|_| "is a rerun".to_owned()),
         job.retried_as.as_ref().map(|_| "was rerun".to_owned()),
+        job.replaced_by.as_ref().map(|_| "was replaced".to_owned()),
         job.dismissed.then(|| "dismissed".to_owned()),
     ];
     let parts = [kind, result(job)].into_iter().chain(links);
@@ -65,10 +66,11 @@ pub(super) fn line(job: &Job, printer: Printer) -> String {
     };
     let more = more.map_or_else(String::new, |more| format!("  {}", printable(&more)));
     let state_word = printer.paint(tone(job), &state_word);
-    let link = match &job.retry_of {
+    let link = match (&job.replaced_by, &job.retry_of) {
         _ if job.deduplicated => "  (deduplicated)".to_owned(),
-        Some(original) => format!("  (rerun of {})", printable(original)),
-        None => String::new(),
+        (Some(newer), _) => format!("  (replaced by {})", printable(newer)),
+        (None, Some(original)) => format!("  (rerun of {})", printable(original)),
+        (None, None) => String::new(),
     };
     format!("{}  {state_word}{more}{link}\n", job.id)
 }
@@ -94,6 +96,7 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("dedup key", job.dedup_key.as_ref().map(cell)),
         ("rerun of", job.retry_of.as_ref().map(cell)),
         ("rerun as", job.retried_as.as_ref().map(cell)),
+        ("replaced by", job.replaced_by.as_ref().map(cell)),
         ("priority", Some(cell(job.priority.get()))),
         ("position", job.position.map(cell)),
         ("executor", Some(cell(json_name(&job.executor)))),

@@ -8,7 +8,7 @@ use fermata_ids::amount::{number, part};
 use crate::config::time::after_s;
 use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, maybe, table};
-use crate::output::{flow, limits};
+use crate::output::{flow, limits, pauses};
 use crate::text::{json_name, printable};
 
 pub(super) fn details(why: &Explanation, printer: Printer) -> String {
@@ -70,6 +70,8 @@ fn earliest(why: &Explanation) -> String {
             .gates
             .iter()
             .any(|gate| gate.awaits_settlement && gate.period.is_some());
+    let mut pauses = why.gates.iter().flat_map(|gate| &gate.pause);
+    let awaits_resume = pauses.any(|pause| pause.until.is_none());
     match (why.earliest_at, why.aborts_at) {
         _ if awaits_budget => {
             "unknown: once running work has returned enough of the budget".to_owned()
@@ -88,6 +90,7 @@ fn earliest(why: &Explanation) -> String {
             "never: its event was deleted, so it will be aborted at the head of the queue"
                 .to_owned()
         }
+        (None, None) if awaits_resume => "unknown: not before `fermata resume`".to_owned(),
         (None, None) if why.gates.iter().any(|gate| gate.oversized) => {
             "unknown: not before a limit is raised".to_owned()
         }
@@ -141,7 +144,7 @@ fn queue_position(why: &Explanation) -> String {
 }
 
 fn row(gate: &GateStatus) -> [Cell; 4] {
-    let (name, details) = match &gate.what {
+    let (name, mut details) = match &gate.what {
         GateDetail::Slot {
             running,
             amount,
@@ -155,9 +158,10 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
             details.push_str(&list_ids(holders, *running));
             details.push_str(&overridden(r#override.as_ref()));
             details.push_str(&reserve(gate));
-            let name = match &gate.tenant {
-                Some(tenant) => format!("slot of tenant {tenant}"),
-                None => "slot".to_owned(),
+            let name = match (&gate.event, &gate.tenant) {
+                (Some(event), _) => format!("event {event}"),
+                (None, Some(tenant)) => format!("slot of tenant {tenant}"),
+                (None, None) => "slot".to_owned(),
             };
             (name, details)
         }
@@ -171,7 +175,7 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
         } => {
             let mut details = match window {
                 Some(window) => counted(window, gate),
-                // Only a backoff gives a rate gate to a job without a rate.
+                // Only a backoff or a pause gives a rate gate to a job without a rate.
                 None if *max == 0 && r#override.is_none() => "no rate limit".to_owned(),
                 None => format!("{} used", part(unit(gate), 0, *max)),
             };
@@ -198,6 +202,9 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
         }
         _ => ("unknown".to_owned(), String::new()),
     };
+    if let Some(pause) = &gate.pause {
+        details.push_str(&format!("; {}", pauses::standing(pause)));
+    }
     [
         cell(gate.name.clone().unwrap_or(name)),
         gate_status(gate),
@@ -249,6 +256,8 @@ fn overridden(it: Option<&Override>) -> String {
 fn gate_status(gate: &GateStatus) -> Cell {
     match (gate.open, gate.waited_for) {
         (true, _) => Cell::new(Tone::Good, "open"),
+        (false, true) if gate.pause.is_some() => Cell::new(Tone::Busy, "paused (waiting)"),
+        (false, false) if gate.pause.is_some() => pauses::paused(),
         (false, true) => Cell::new(Tone::Bad, "blocked (waiting)"),
         (false, false) => Cell::new(Tone::Bad, "blocked"),
     }

@@ -21,6 +21,7 @@ use crate::config::time::after_s;
 use crate::error::CommandError;
 use crate::output::flow;
 use crate::output::limits::{counted, length};
+use crate::output::pauses::{REASON_PAUSE, paused};
 use crate::output::printer::{Format, Printer, Tone};
 use crate::output::table::{Cell, cell, fields, maybe, of, table};
 use crate::text::json_name;
@@ -185,11 +186,15 @@ fn tenant_table(tenants: &[TenantView], printer: Printer) -> String {
 }
 
 fn tenant_row(queue: &TenantView) -> [Cell; 4] {
+    let waits_for = match queue.pause {
+        Some(_) => Some(paused()),
+        None => gate(queue.waits_for.as_ref(), queue.waits_for_tenant_slot),
+    };
     [
         cell(&queue.tenant),
         cell(queue.waiting),
         cell(&queue.head),
-        gate(queue.waits_for.as_ref(), queue.waits_for_tenant_slot).unwrap_or_default(),
+        waits_for.unwrap_or_default(),
     ]
 }
 
@@ -267,9 +272,16 @@ fn window_count(window: &Window) -> Cell {
 }
 
 fn waits_for(pool: &Pool) -> Option<Cell> {
-    let mut reasons = pool.condition.iter().flat_map(|it| &it.reasons);
-    let of_head = reasons.find(|reason| reason.job == pool.head && !reason.targets.is_empty());
+    let reasons = || pool.condition.iter().flat_map(|it| &it.reasons);
+    let of_head = reasons().find(|reason| reason.job == pool.head && !reason.targets.is_empty());
+    let is_held_by = |code: &str| reasons().any(|it| it.code == code && it.tenant.is_none());
     match (&pool.waits_for, of_head) {
+        (Some(Gate::Slot | Gate::Window | Gate::Rate { .. }), _) if is_held_by(REASON_PAUSE) => {
+            Some(Cell::new(Tone::Busy, "the end of a pause"))
+        }
+        (Some(Gate::Slot), _) if is_held_by("event_max") => {
+            Some(Cell::new(Tone::Busy, "a slot of its event"))
+        }
         (Some(Gate::Server), Some(reason)) => Some(Cell::new(
             Tone::Busy,
             format!("a worker in {}", reason.targets.join(" or ")),

@@ -1,6 +1,7 @@
 //! `fermata pool show` for a rate bucket or a quota's window.
 
 use fermata_api::bounds::PAGE_ITEMS_MAX;
+use fermata_api::pauses::PauseView;
 use fermata_api::pools::{Gate, Override, Window};
 use fermata_api::query::PageQuery;
 use fermata_api::time::Timestamp;
@@ -8,10 +9,12 @@ use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
 use super::view::next_at;
+use crate::commands::holds::pause_of;
 use crate::commands::impact::unless_refused;
 use crate::error::CommandError;
 use crate::output::flow;
 use crate::output::limits::{counted, length};
+use crate::output::pauses::standing;
 use crate::output::printer::{Format, Printer};
 use crate::output::table::{Cell, cell, fields};
 use crate::text::json_name;
@@ -26,6 +29,8 @@ struct Closed<'a> {
     r#override: Option<Override>,
     #[serde(skip_serializing_if = "Option::is_none")]
     backoff_until: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pause: Option<PauseView>,
 }
 
 pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
@@ -34,15 +39,22 @@ pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<
         Format::Text => waiting_pools(client, id).await?,
         _ => None,
     };
+    let pause = pause_of(client, id).await?;
+    let status = pause.as_ref().map(|it| cell(standing(it)));
     let error = match window {
-        Ok(window) => return printer.show(&window, |printer| details(&window, waiting, printer)),
+        Ok(window) => {
+            return printer.show(&window, |printer| {
+                details(&window, status, waiting, printer)
+            });
+        }
         Err(error) if error.is_refused() => error,
         Err(error) => return Err(error.into()),
     };
-    let closed = closed(client, id).await?.ok_or(error)?;
+    let closed = closed(client, id, pause).await?.ok_or(error)?;
     printer.show(&closed, |printer| {
         let lines = [
             ("rate", Some(cell(id))),
+            ("status", status),
             ("count", Some(cell("no open window"))),
             ("override", closed.r#override.as_ref().map(cell)),
             ("backoff until", closed.backoff_until.map(cell)),
@@ -60,16 +72,21 @@ fn largest_page() -> PageQuery {
 }
 
 /// `None` if nothing uses the rate.
-async fn closed<'a>(client: &Client, id: &'a str) -> Result<Option<Closed<'a>>, ClientError> {
+async fn closed<'a>(
+    client: &Client,
+    id: &'a str,
+    pause: Option<PauseView>,
+) -> Result<Option<Closed<'a>>, ClientError> {
     let is_used = unless_refused(client.impact(id).await)?.is_some_and(|it| it.in_use);
     let set = unless_refused(client.override_of(id).await)?;
     let backoffs = unless_refused(client.backoffs(&largest_page()).await)?;
     let backoff = backoffs.and_then(|page| page.items.into_iter().find(|it| it.id == id));
-    let exists = is_used || set.is_some() || backoff.is_some();
+    let exists = is_used || set.is_some() || backoff.is_some() || pause.is_some();
     Ok(exists.then(|| Closed {
         id,
         r#override: set.map(|it| it.r#override),
         backoff_until: backoff.map(|it| it.until),
+        pause,
     }))
 }
 
@@ -85,13 +102,18 @@ async fn waiting_pools(client: &Client, id: &str) -> Result<Option<Cell>, Client
     Ok((!shown.is_empty()).then(|| cell(format!("{shown}{more}"))))
 }
 
-fn details(window: &Window, waiting: Option<Cell>, printer: Printer) -> String {
+fn details(
+    window: &Window,
+    pause: Option<Cell>,
+    waiting: Option<Cell>,
+    printer: Printer,
+) -> String {
     let count = counted(window, "/", "starts");
     let lines = [
         ("rate", Some(cell(&window.id))),
         (
             "status",
-            Some(flow::status(window.condition.as_ref(), window.status)),
+            pause.or_else(|| Some(flow::status(window.condition.as_ref(), window.status))),
         ),
         ("quota", window.quota.as_ref().map(cell)),
         ("tenant", window.tenant.as_ref().map(cell)),

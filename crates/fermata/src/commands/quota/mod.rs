@@ -25,7 +25,7 @@ use crate::process::runtime::block_on;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A quota is a named set of limits that the cluster stores. Jobs, events and takes name it and send
-only their cost. During an incident, see also `fermata override` and `fermata backoff`.
+only their cost. During an incident, see also `fermata pause` and `fermata override`.
 
 Examples:
   fermata quota set openai --max 20 --rate 500/1m --rate tokens=90k/1m

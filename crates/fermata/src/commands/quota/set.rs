@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::changes::{changes, find};
 use super::warnings;
 use crate::commands::apply::{Outcome, found};
-use crate::config::arguments::{id, key, number, unit};
+use crate::config::arguments::{Clearable, id, key, number, or_none, unit};
 use crate::config::quota_rate::{
     format_rate, format_rate_name, is_same_rate, quota_rate, rate_name,
 };
@@ -51,8 +51,8 @@ pub(super) struct SetArgs {
     #[arg(value_parser = key)]
     name: String,
     /// Jobs that may run at once; unlimited in a new quota
-    #[arg(long, value_name = "NUMBER|none", value_parser = bound(1))]
-    max: Option<Bound>,
+    #[arg(long, value_name = "NUMBER|none", value_parser = or_none(number(1..=AMOUNT_MAX)))]
+    max: Option<Clearable<u64>>,
     /// Jobs and takes that may wait; 10000 in a new quota
     #[arg(long, value_name = "NUMBER", value_parser = number(0..=AMOUNT_MAX))]
     queue: Option<u64>,
@@ -72,11 +72,11 @@ pub(super) struct SetArgs {
     #[arg(long, value_name = "NUMBER", value_parser = number(0..=RESERVE_PERCENT_MAX))]
     reserve_percent: Option<u64>,
     /// Like --max, for each tenant
-    #[arg(long, value_name = "NUMBER|none", value_parser = bound(1))]
-    tenant_max: Option<Bound>,
+    #[arg(long, value_name = "NUMBER|none", value_parser = or_none(number(1..=AMOUNT_MAX)))]
+    tenant_max: Option<Clearable<u64>>,
     /// Like --queue, for each tenant
-    #[arg(long, value_name = "NUMBER|none", value_parser = bound(0))]
-    tenant_queue: Option<Bound>,
+    #[arg(long, value_name = "NUMBER|none", value_parser = or_none(number(0..=AMOUNT_MAX)))]
+    tenant_queue: Option<Clearable<u64>>,
     /// Like --rate, for each tenant
     #[arg(long, value_name = "RATE", value_parser = quota_rate)]
     tenant_rate: Vec<QuotaRate>,
@@ -107,19 +107,6 @@ pub(super) struct SetArgs {
     /// Show the changes and warnings, and change nothing
     #[arg(long)]
     dry_run: bool,
-}
-
-/// A limit, or none.
-#[derive(Clone, Copy, Debug)]
-struct Bound(Option<u64>);
-
-fn bound(least: u64) -> impl Fn(&str) -> Result<Bound, String> + Clone + Send + Sync + 'static {
-    move |text| match text {
-        "none" => Ok(Bound(None)),
-        _ => number(least..=AMOUNT_MAX)(text)
-            .map(|most| Bound(Some(most)))
-            .map_err(|allowed| format!("{allowed}, or none")),
-    }
 }
 
 #[derive(Serialize)]
@@ -236,7 +223,7 @@ async fn write(
 }
 
 fn merge(mut quota: Quota, args: &SetArgs) -> Quota {
-    let or = |given: Option<Bound>, stored| given.map_or(stored, |Bound(most)| most);
+    let or = |given: Option<Clearable<u64>>, stored| given.map_or(stored, |Clearable(most)| most);
     quota.max = or(args.max, quota.max);
     quota.queue = args.queue.unwrap_or(quota.queue);
     quota.reserve_percent = args.reserve_percent.unwrap_or(quota.reserve_percent);

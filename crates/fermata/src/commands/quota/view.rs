@@ -20,9 +20,9 @@ use crate::commands::pagination::{ListArgs, show_next_cursor, show_page};
 use crate::config::quota_rate::format_rate;
 use crate::config::time::after_s;
 use crate::error::CommandError;
-use crate::output::flow;
 use crate::output::printer::{Format, Printer};
 use crate::output::table::{Cell, Line, cell, fields, maybe, of, table};
+use crate::output::{flow, pauses};
 
 #[derive(Serialize)]
 struct Shown {
@@ -257,6 +257,7 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
             "RATES",
             "PLAN",
             "BACKOFF UNTIL",
+            "PAUSE",
             "BILLING DAY",
         ];
         parts.push(table(printer, heading, &rows));
@@ -308,7 +309,7 @@ fn units<'a>(quota: &'a Quota, usage: &'a QuotaUsage) -> impl Iterator<Item = St
     })
 }
 
-fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 7] {
+fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 8] {
     [
         cell(&usage.tenant),
         of(usage.running, limits.max),
@@ -316,6 +317,7 @@ fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 7] {
         rates_in_use(&limits.rates, &usage.rates),
         maybe(usage.plan.as_ref()),
         maybe(usage.backoff_until),
+        maybe(usage.pause.as_ref().map(pauses::standing)),
         maybe(usage.starts_on),
     ]
 }

@@ -4,28 +4,26 @@ use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
-use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
 use fermata_api::servers::JobOffer;
 use fermata_client::worker::{Ending, LeaseEnd, Run, Stop, StopSignal};
 use fermata_supervisor::{
     CODE_NOT_RUN, ExecRequest, LEFTOVER_WARNING, Process, ProcessTree, SPAWN_FAILED, Spawner,
     exit_code, is_resource_exhaustion,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::unix::pipe::{Receiver, Sender};
+use tokio::io::AsyncWriteExt;
+use tokio::net::unix::pipe::Sender;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{error, info, warn};
 
+use super::echo::Echo;
 use super::journal::Journal;
+use super::tail::Tail;
 use crate::config::trace::TRACEPARENT;
 use crate::error::CommandError;
 use crate::process::report_file::{REPORT_VARIABLE, ReportFile};
 use crate::text::error_chain;
 
-/// How long to read output after the command exits. A process that the reaper could not kill may
-/// hold the pipe open forever.
-const OUTPUT_WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long to retry spawning while system resources are exhausted.
 const PROCESS_WAIT_MAX: Duration = Duration::from_secs(5);
 const PROCESS_PAUSE: Duration = Duration::from_millis(200);
@@ -34,13 +32,13 @@ const CODES_NOT_EXECUTED: [i32; 2] = [126, 127];
 /// Exit codes from here up mean termination by a signal.
 const CODE_SIGNALLED: u8 = 128;
 const CODE_SIGKILL: u8 = 137;
-const READ_BYTES: usize = 16 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Execution {
     pub(crate) server: String,
     pub(crate) spawner: Spawner,
     pub(crate) journal: Option<Journal>,
+    pub(crate) echo: Option<Echo>,
     /// Set when the worker can no longer execute jobs.
     pub(crate) fatal_error: watch::Sender<Option<CommandError>>,
 }
@@ -129,7 +127,8 @@ impl Execution {
             output,
         } = process;
         let started_at = Instant::now();
-        let mut tail = Tail::new(output);
+        let echo = self.echo.as_ref().map(|it| it.of_job(&run.assignment.job));
+        let mut tail = Tail::new(output, echo);
         let report_file = ReportFile::new();
         let request = request(&self.server, run, &report_file);
         let input = feed(input, &request, &run.assignment);
@@ -152,11 +151,10 @@ impl Execution {
         };
         tree.finish(&waited).await;
         run.report(report_file.into_report(&run.assignment.job));
-        // The writers have exited. Read what remains in the pipe.
-        let _ = timeout(OUTPUT_WAIT_MAX, tail.read()).await;
+        let output = tail.finish().await;
         match waited {
             Ok(status) if status.signal() == Some(SPAWN_FAILED.as_raw()) => {
-                let why = io::Error::other(tail.into_text().unwrap_or_default());
+                let why = io::Error::other(output.unwrap_or_default());
                 self.give_up(run, CommandError::cannot("start commands")(why))
             }
             Ok(status) => {
@@ -173,7 +171,6 @@ impl Execution {
                 // Cancellations and time limits already show in the job's abort reason.
                 let drained = (stopping.requested == Some(Stop::DrainEnded))
                     .then_some("stopped by the worker: drain timeout expired");
-                let output = tail.into_text();
                 let last_line = output.as_deref().and_then(|text| text.lines().next_back());
                 if last_line.is_some_and(|line| line.contains(LEFTOVER_WARNING)) {
                     let (job, attempt) = (&run.assignment.job, run.assignment.attempt);
@@ -296,46 +293,5 @@ fn not_started(run: &Run, why: &str) -> Ending {
     Ending {
         code: CODE_NOT_RUN.into(),
         description: Some(format!("the worker could not execute the job: {why}")),
-    }
-}
-
-/// The last bytes of a command's output.
-struct Tail {
-    output: Receiver,
-    bytes: Vec<u8>,
-    is_eof: bool,
-}
-
-impl Tail {
-    fn new(output: Receiver) -> Self {
-        Self {
-            output,
-            bytes: Vec::new(),
-            is_eof: false,
-        }
-    }
-
-    /// Reads until EOF. Cancel safe.
-    async fn read(&mut self) {
-        let mut buffer = vec![0; READ_BYTES];
-        while !self.is_eof {
-            match self.output.read(&mut buffer).await {
-                Ok(0) | Err(_) => self.is_eof = true,
-                Ok(length) => self.keep(&buffer[..length]),
-            }
-        }
-    }
-
-    fn keep(&mut self, bytes: &[u8]) {
-        self.bytes.extend_from_slice(bytes);
-        let surplus = self.bytes.len().saturating_sub(DESCRIPTION_BYTES_MAX);
-        self.bytes.drain(..surplus);
-    }
-
-    /// Replaces invalid UTF-8. That can lengthen the text, so the worker loop truncates it again.
-    fn into_text(self) -> Option<String> {
-        let text = String::from_utf8_lossy(&self.bytes);
-        let text = text.trim_end();
-        (!text.is_empty()).then(|| text.to_owned())
     }
 }

@@ -4,9 +4,13 @@
 //! single thread, because the parent-death signal fires when the *thread* that spawned a process
 //! exits.
 
+mod echo;
 pub(super) mod execution;
 mod journal;
+mod server_id;
+mod tail;
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::num::NonZero;
 use std::path::PathBuf;
@@ -15,7 +19,7 @@ use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use fermata_api::bounds::{DURATION_S_MAX, WEIGHT_MAX};
-use fermata_api::servers::ServerBody;
+use fermata_api::servers::ServerDefinition;
 use fermata_client::Client;
 use fermata_client::worker::{Departure, Worker, WorkerOptions};
 use fermata_supervisor::{
@@ -32,8 +36,10 @@ use crate::error::CommandError;
 use crate::output::logging::LogArgs;
 use crate::process::runtime::block_on;
 use crate::process::{notify, open_files};
+use echo::Echo;
 use execution::Execution;
 use journal::Journal;
+use server_id::default_id;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -49,8 +55,11 @@ Input:
 Result:
   The job's code is the command's exit code, 128+N after signal N, 127 if it was not found, 126 if
   it is not executable, or 125 if the worker failed. The job's description is the last 4 KiB of
-  stdout and stderr combined. To report an actual cost or a throttle, the command runs `fermata
-  report` or writes the file named by FERMATA_REPORT.
+  stdout and stderr combined, with a mark if there was more. To report an actual cost, a throttle or
+  a final failure, the command runs `fermata report` or writes the file named by FERMATA_REPORT.
+
+  --echo prints all of the output. If nothing reads the worker's stdout, commands block when they
+  write, but the worker keeps its lease and reports the jobs that finish.
 
   Before the result is reported, the command's parent process (keep-command) kills any remaining
   descendants, even those in another process group or session (timeout, setsid). It waits up to 5 s
@@ -89,6 +98,7 @@ Exit codes:
   126, 127  the command is not executable or was not found
 
 Examples:
+  fermata worker --event stock --echo -- ./stock.sh
   fermata worker --server w1 -- ./handle-job
   fermata worker --server w2 --group main --group eu --max-jobs 4 -- python3 handle.py
   fermata worker --server w3 -- sh -c 'echo \"$FERMATA_JOB: $FERMATA_PARAMS\"'")]
@@ -96,9 +106,24 @@ pub(crate) struct WorkerArgs {
     #[command(flatten)]
     remote: RemoteArgs,
     /// Server id to register as. A newer worker with the same id supersedes this one, which then
-    /// kills its jobs
-    #[arg(long, env = "FERMATA_SERVER", value_name = "ID", value_parser = id)]
-    server: String,
+    /// kills its jobs [default with --event: the API key's server, or an id unique to this process]
+    #[arg(
+        long,
+        env = "FERMATA_SERVER",
+        value_name = "ID",
+        value_parser = id,
+        required_unless_present = "events"
+    )]
+    server: Option<String>,
+    /// Take only the jobs of this event, if its targets allow this server; may be repeated
+    #[arg(
+        long = "event",
+        env = "FERMATA_EVENTS",
+        value_delimiter = ',',
+        value_name = "EVENT",
+        value_parser = id
+    )]
+    events: Vec<String>,
     /// Group that events can target; may be repeated
     #[arg(
         long = "group",
@@ -132,6 +157,9 @@ pub(crate) struct WorkerArgs {
     /// retries; up to 10 times per job
     #[arg(long, env = "FERMATA_REQUEUE_INTERRUPTED", value_parser = BoolishValueParser::new())]
     requeue_interrupted: bool,
+    /// Print the output of all jobs to stdout, with the job's id before each line
+    #[arg(long, env = "FERMATA_ECHO", value_parser = BoolishValueParser::new())]
+    echo: bool,
     /// Append a durable record of each job's start and end to this file, for audits
     #[arg(long, env = "FERMATA_JOURNAL", value_name = "FILE")]
     journal: Option<PathBuf>,
@@ -149,33 +177,45 @@ pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
     open_files::check_available()?;
     let client = args.remote.client()?;
     let journal = args.journal.as_deref().map(Journal::open).transpose()?;
-    let body = ServerBody {
-        groups: args.groups,
-        max_jobs: args.max_jobs,
-        ..ServerBody::default()
-    };
-    let execution = Execution {
-        server: args.server,
-        spawner: Spawner::new(args.command, args.grace.time(), Watchdog::start()?),
-        journal,
-        fatal_error: watch::Sender::default(),
-    };
+    let body = definition(&args);
+    let spawner = Spawner::new(args.command, args.grace.time(), Watchdog::start()?);
+    let echo = args.echo.then(Echo::start).transpose()?;
     let drain_timeout =
         (args.drain_timeout_s > 0).then(|| Duration::from_secs(args.drain_timeout_s));
-    let options = WorkerOptions {
-        drain_timeout,
-        // --grace-s already bounds each command.
-        stop_timeout: None,
-        ..WorkerOptions::new(&execution.server)
-    };
-    let worker = client
-        .worker(options)
-        .requeue_interrupted(args.requeue_interrupted);
-    let handle = worker.handle();
     block_on(async {
         let mut signals = ShutdownSignals::new()?;
         notify::limit_start("waiting for the cluster");
-        let mut working = std::pin::pin!(work(&client, worker, body, execution));
+        let server = match args.server {
+            Some(server) => server,
+            None => tokio::select! {
+                server = default_id(&client) => server?,
+                _ = signals.next() => return Ok(()),
+            },
+        };
+        let options = WorkerOptions {
+            drain_timeout,
+            // --grace-s already bounds each command.
+            stop_timeout: None,
+            ..WorkerOptions::new(&server)
+        };
+        let worker = client
+            .worker(options)
+            .requeue_interrupted(args.requeue_interrupted);
+        let handle = worker.handle();
+        let execution = Execution {
+            server,
+            spawner,
+            journal,
+            echo: echo.clone(),
+            fatal_error: watch::Sender::default(),
+        };
+        let mut working = Box::pin(async {
+            let worked = work(&client, worker, body, execution).await;
+            if let Some(echo) = &echo {
+                echo.flush().await;
+            }
+            worked
+        });
         let mut signal_count = 0_u32;
         loop {
             let signal = tokio::select! {
@@ -202,12 +242,21 @@ pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
     })
 }
 
+fn definition(args: &WorkerArgs) -> ServerDefinition {
+    let mut body = ServerDefinition::default();
+    (body.groups, body.max_jobs) = (args.groups.clone(), args.max_jobs);
+    let events = BTreeSet::from_iter(args.events.iter().cloned());
+    // An empty list would remove a filter that an admin stored.
+    body.events = (!events.is_empty()).then(|| Vec::from_iter(events));
+    body
+}
+
 /// Registers the server and executes jobs until a handle or the cluster stops the worker. Capacity
 /// defaults to the number of CPUs. Dropping the future kills running jobs.
 pub(crate) async fn work(
     client: &Client,
     worker: Worker,
-    body: ServerBody,
+    body: ServerDefinition,
     execution: Execution,
 ) -> Result<(), CommandError> {
     let mut handle = worker.handle();
@@ -224,7 +273,7 @@ pub(crate) async fn work(
         let execution = Arc::clone(&executing);
         async move { execution.execute(run).await }
     };
-    let mut working = std::pin::pin!(worker.reregister_with(body).run(execute));
+    let mut working = std::pin::pin!(worker.reregister_as(body).run(execute));
     let departure = loop {
         tokio::select! {
             biased;
@@ -260,16 +309,13 @@ pub(crate) async fn work(
 async fn register(
     client: &Client,
     server: &str,
-    body: ServerBody,
-) -> Result<ServerBody, CommandError> {
+    mut body: ServerDefinition,
+) -> Result<ServerDefinition, CommandError> {
     let cpu_count = || std::thread::available_parallelism().map_or(1, NonZero::get);
     let cpu_count = || u64::try_from(cpu_count()).unwrap_or(1);
     let max_jobs = body.max_jobs.unwrap_or_else(cpu_count);
-    let body = ServerBody {
-        max_jobs: Some(open_files::job_capacity(max_jobs)),
-        ..body
-    };
-    let view = client.register_server(server, &body).await?;
+    body.max_jobs = Some(open_files::job_capacity(max_jobs));
+    let view = client.register_worker(server, &body).await?;
     if !view.enabled {
         warn!(server, "the server is disabled and will receive no jobs");
     }

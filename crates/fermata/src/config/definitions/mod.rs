@@ -18,6 +18,7 @@ mod zones;
 use std::path::{Path, PathBuf};
 
 use fermata_api::excerpt::excerpt;
+use fermata_api::params::Params;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 
 pub(crate) use self::assignment::{Assigned, Assignment};
@@ -293,4 +294,14 @@ pub(crate) fn invalid_json(place: &str, error: &impl ToString) -> CommandError {
             error.to_string(),
         )),
     }
+}
+
+/// Reads the value of `--params`: JSON, `@FILE`, or `-` for stdin.
+pub(crate) fn read_params(given: &str) -> Result<Params, CommandError> {
+    let json = match given.strip_prefix('@') {
+        Some(file) => read_text(Path::new(file), MIB)?,
+        None if given == "-" => read_text(Path::new("-"), MIB)?,
+        None => given.to_owned(),
+    };
+    Params::from_json(&json).map_err(|error| invalid_json("--params", &error))
 }

@@ -1,11 +1,14 @@
 //! `fermata event`: manages event definitions.
 
+mod scopes;
+mod set;
+mod view;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use fermata_api::events::{EventDefinition, StartAction};
-use fermata_api::limits::Limit;
+use fermata_api::events::EventDefinition;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
 use futures_util::{StreamExt, stream};
@@ -13,18 +16,22 @@ use futures_util::{StreamExt, stream};
 use super::apply::{WRITES_MAX, found, progress, warn_about};
 use super::batch::for_each;
 use super::import::{self, ImportArgs};
-use super::pagination::{ListArgs, show_page};
+use super::pagination::ListArgs;
 use crate::config::arguments::id;
 use crate::config::definitions::{self, Definition, ERRORS_MAX, Entry};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
-use crate::output::limits::{limit, limits};
+use crate::output::logging::warn;
 use crate::output::printer::{Printer, Tone};
-use crate::output::table::{Cell, cell, enabled, fields, maybe, table};
 use crate::process::runtime::block_on;
-use crate::text::json_name;
 
 #[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  fermata event set stock --quota vendor --max 1 --retries 2
+  fermata worker --event stock -- ./stock.sh
+  fermata job submit stock
+  fermata event show stock")]
 pub(crate) struct EventArgs {
     #[command(flatten)]
     remote: RemoteArgs,
@@ -34,6 +41,8 @@ pub(crate) struct EventArgs {
 
 #[derive(Debug, Subcommand)]
 enum EventAction {
+    /// Create an event, or change the given values of an existing one
+    Set(Box<set::SetArgs>),
     /// Create or replace events from files
     #[command(after_help = "\
 A file contains one event, a list of events, or an object with an `events` list. In JSON:
@@ -67,9 +76,9 @@ Examples:
     },
     /// Convert events from another system into a file for `fermata apply`
     Import(ImportArgs),
-    /// List events
+    /// List events with their pauses and last results
     List(ListArgs),
-    /// Show one event
+    /// Show an event and its last 20 results
     #[command(visible_alias = "get")]
     Show {
         /// Event id
@@ -100,13 +109,11 @@ pub(crate) fn run(args: &EventArgs, printer: Printer) -> Result<(), CommandError
     let client = args.remote.client()?;
     block_on(async {
         match &args.action {
+            EventAction::Set(args) => set::run(&client, args, printer).await,
             EventAction::Apply { file } => apply(&client, file, printer).await,
             EventAction::Import(args) => import::run(args, printer),
-            EventAction::List(list) => show_list(&client, list, printer).await,
-            EventAction::Show { id } => {
-                let event = client.get_event(id).await?;
-                printer.show(&event, |printer| details(&event, printer))
-            }
+            EventAction::List(list) => view::list(&client, list, printer).await,
+            EventAction::Show { id } => view::show(&client, id, printer).await,
             EventAction::Enable { id } => set_enabled(&client, id, true, printer).await,
             EventAction::Disable { id } => set_enabled(&client, id, false, printer).await,
             EventAction::Delete { id } => {
@@ -149,6 +156,9 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
     while let Some((index, (id, stored))) = writes.next().await {
         let stored = stored.map_err(|error| CommandError::for_item("event", id, error));
         let shown = stored.and_then(|event| {
+            for warning in &event.warnings {
+                warn(printer.format, &format!("event {id}: {warning}"));
+            }
             printer.show_next(&event, |printer| {
                 let revision = event.revision.unwrap_or_default();
                 let applied = printer.paint(Tone::Good, "applied");
@@ -202,83 +212,4 @@ async fn set_enabled(
         printer.show_next(&event, |_| format!("{id} {state}\n"))
     })
     .await
-}
-
-async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
-    let page = list
-        .fetch_unfiltered(async |query| client.list_events(&query).await)
-        .await?;
-    show_page(printer, &page, |printer| {
-        let rows: Vec<_> = page.items.iter().map(row).collect();
-        let heading = ["EVENT", "ENABLED", "LIMITS", "TARGETS", "CATEGORY", "TITLE"];
-        table(printer, heading, &rows)
-    })
-}
-
-fn row(event: &EventDefinition) -> [Cell; 6] {
-    [
-        maybe(event.id.as_ref()),
-        enabled(event.enabled),
-        cell(with_quota(event.quota.as_deref(), &event.limits)),
-        cell(event.targets.join(",")),
-        maybe(event.category.as_ref()),
-        maybe(event.title.as_ref()),
-    ]
-}
-
-fn with_quota(quota: Option<&str>, own: &[Limit]) -> String {
-    match quota {
-        None => limits(own),
-        Some(name) if own.is_empty() => format!("quota {name}"),
-        Some(name) => format!("quota {name}; {}", limits(own)),
-    }
-}
-
-fn details(event: &EventDefinition, printer: Printer) -> String {
-    let one = [
-        ("event", Some(maybe(event.id.as_ref()))),
-        ("title", event.title.as_ref().map(cell)),
-        ("type", Some(cell(json_name(&event.r#type)))),
-        ("enabled", Some(enabled(event.enabled))),
-        ("revision", event.revision.map(cell)),
-        ("category", event.category.as_ref().map(cell)),
-        ("quota", event.quota.as_ref().map(cell)),
-        (
-            "queue timeout",
-            event.queue_timeout_s.map(|s| cell(format!("{s} s"))),
-        ),
-        ("priority", Some(cell(event.priority.get()))),
-        ("targets", Some(cell(event.targets.join(", ")))),
-        ("algo", Some(cell(json_name(&event.algo)))),
-        (
-            "resolve_limits",
-            Some(cell(json_name(&event.resolve_limits))),
-        ),
-        ("inherit_rates", event.inherit_rates.map(enabled)),
-        (
-            "params",
-            event.params.as_ref().map(|p| cell(p.as_json().to_owned())),
-        ),
-        (
-            "on_start",
-            event.on_start.as_ref().map(|action| {
-                let StartAction { url, timeout_s, .. } = action;
-                let failing = json_name(&action.on_failure);
-                cell(format!(
-                    "{url} (timeout {timeout_s} s, on failure: {failing})"
-                ))
-            }),
-        ),
-    ];
-    let limit_rows = event.limits.iter().map(|l| ("limit", Some(cell(limit(l)))));
-    let nodes = event.nodes.iter().map(|node| {
-        let text = format!(
-            "{}: {} {}",
-            node.id,
-            node.event.as_deref().unwrap_or_default(),
-            with_quota(node.quota.as_deref(), &node.limits)
-        );
-        ("node", Some(cell(text)))
-    });
-    fields(printer, one.into_iter().chain(limit_rows).chain(nodes))
 }

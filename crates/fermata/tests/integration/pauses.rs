@@ -1,0 +1,100 @@
+//! `fermata pause` and `resume`, and how other commands show a pause.
+
+use serde_json::json;
+
+use crate::harness::{Cluster, ok, words};
+
+fn cluster() -> Cluster {
+    let cluster = Cluster::start();
+    ok(&cluster, "quota set vendor --max 5", "");
+    for event in ["stock", "invoices"] {
+        ok(&cluster, &format!("event set {event} --quota vendor"), "");
+    }
+    cluster
+}
+
+#[test]
+fn only_resume_lifts_a_pause() {
+    let cluster = cluster();
+    let _worker = cluster.worker("w", &[], "true");
+    ok(&cluster, "pause vendor --note incident-7", "(incident-7)")
+        .assert_exit(0, "quota vendor is paused until it is resumed");
+    ok(&cluster, "pause vendor --for 1s", "does not shorten it");
+    ok(&cluster, "job submit stock --id j", "queued");
+    for line in ["quota list", "pool list", "event list"] {
+        ok(&cluster, line, " paused ");
+    }
+    for line in [
+        "quota show vendor",
+        "pool show vendor",
+        "event show stock",
+        "job why j",
+    ] {
+        ok(&cluster, line, "incident-7");
+    }
+    for line in [
+        "override set vendor --max 9 --for 1h",
+        "override set cap:vendor --max 8",
+        "override clear vendor",
+        "backoff clear vendor",
+    ] {
+        ok(&cluster, line, "still held: ").assert_exit(0, "incident-7");
+    }
+    assert_eq!(cluster.json(&words("job show j"))["state"], "queued");
+
+    ok(&cluster, "backoff set vendor --for 1h", "");
+    ok(&cluster, "override set vendor --max 0", "");
+    assert_eq!(
+        ok(&cluster, "resume vendor", "").stdout,
+        "vendor resumed: ended its pause, backoff and override of 0\n"
+    );
+    cluster.wait_for_state("j", "complete");
+    ok(&cluster, "resume vendor", "had no pause");
+    ok(&cluster, "audit", " paused ").assert_exit(0, " resumed ");
+}
+
+#[test]
+fn pause_of_an_event_or_tenant_holds_no_other_jobs() {
+    let cluster = cluster();
+    let _worker = cluster.worker("w", &[], "true");
+    ok(&cluster, "pause stock", "event stock is paused");
+    let of_tenant = "tenant acme of quota vendor is paused until 2";
+    ok(&cluster, "pause vendor --tenant acme --for 1h", of_tenant);
+    ok(&cluster, "job submit stock --id s", "queued");
+    ok(
+        &cluster,
+        "job submit invoices --id a --tenant acme",
+        "queued",
+    );
+    ok(&cluster, "job submit invoices --wait end", "code 0");
+    ok(&cluster, "job why s", "not before `fermata resume`");
+    ok(&cluster, "quota show vendor", "paused until 2");
+
+    ok(&cluster, "pause vendor --note all", "");
+    let resumed = cluster.json(&words("resume vendor --tenant acme"));
+    assert_eq!(resumed["ended"], json!(["pause"]));
+    assert_eq!(resumed["still"][0]["code"], "pause", "{resumed}");
+    ok(&cluster, "resume stock", "still held: ");
+    ok(&cluster, "resume vendor", "ended its pause");
+    for job in ["s", "a"] {
+        cluster.wait_for_state(job, "complete");
+    }
+}
+
+#[test]
+fn mistyped_target_pauses_nothing() {
+    let cluster = cluster();
+    cluster.run_line("pause vednor").assert_exit(3, "vednor");
+    cluster
+        .run_line("pause event:stock --tenant acme")
+        .assert_exit(2, "--tenant");
+    assert!(!ok(&cluster, "event list", "").stdout.contains("paused"));
+}
+
+#[test]
+fn override_names_the_one_that_it_replaces() {
+    let cluster = cluster();
+    ok(&cluster, "override set vendor --max 0 --note outage", "");
+    let outcome = ok(&cluster, "override set vendor --max 9 --for 8h", "");
+    assert!(outcome.stderr.contains("outage"), "{outcome:?}");
+}
