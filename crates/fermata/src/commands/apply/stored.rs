@@ -69,7 +69,7 @@ impl Stored {
         let categories = async |page: PageQuery| client.categories(&page).await;
         for_each_item(categories, |it| add(Definition::Category(it))).await?;
         let events = async |page: PageQuery| client.list_events(&page).await;
-        for_each_item(events, |it| add(Definition::Event(it))).await?;
+        for_each_item(events, |it| add(Definition::Event(Box::new(it)))).await?;
         if entries
             .iter()
             .any(|it| !targets_of(&it.definition).is_empty())

@@ -138,7 +138,7 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
             let detail = format!("{name} is not an event; use `fermata apply`");
             return Err(origin.invalid(ProblemDetails::new(ErrorCode::InvalidRequest, detail)));
         };
-        events.push((name.id.unwrap_or_default(), event));
+        events.push((name.id.unwrap_or_default(), event.as_ref()));
     }
     warn_about(client, &entries, printer.format).await?;
     // Of several events with one id, the last must win.

@@ -63,7 +63,7 @@ pub(crate) enum Definition {
     Quota(Box<Quota>),
     Assignment(Assignment),
     Category(Category),
-    Event(EventDefinition),
+    Event(Box<EventDefinition>),
 }
 
 impl Definition {
@@ -111,7 +111,7 @@ impl Definition {
             Self::Event(mut event) => {
                 // Their limit is a cluster setting, so they are checked later.
                 let params = event.params.take();
-                event = normalize::event_definition(event)?;
+                *event = normalize::event_definition(*event)?;
                 event.params = params;
                 Ok(Self::Event(event))
             }
