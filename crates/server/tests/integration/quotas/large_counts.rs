@@ -44,7 +44,8 @@ async fn overrides_are_shown_and_applied_as_they_were_put() {
                           "expires_at": "2100-01-01T00:00:00.000Z"});
         let put = ok(node.put("/v1/overrides/rate:k", body.clone()).await);
         assert_eq!(put["override"], body);
-        assert_eq!(get(&node, "overrides").await["items"][0], put);
+        let listed = json!({"id": put["id"], "override": body});
+        assert_eq!(get(&node, "overrides").await["items"][0], listed);
         let window = get(&node, "windows/rate:k").await;
         assert_eq!(
             (&window["max"], &window["override"]),

@@ -56,7 +56,8 @@ async fn assignments_and_overrides_warn_below_what_was_used() {
         .put("/v1/quotas/org/tenants/a", json!({"plan": "gold"}))
         .await;
     assert_eq!(codes(&assigned.json()["warnings"]), ["below_usage"]);
-    for (count, expected) in [(200, &["below_usage"][..]), (0, &[]), (400, &[])] {
+    let replaces = ["replaces_override"];
+    for (count, expected) in [(200, ["below_usage"]), (0, replaces), (400, replaces)] {
         let overridden = node
             .post("/v1/quotas/org/overrides", json!({"rates": dollars(count)}))
             .await;
