@@ -29,7 +29,7 @@ def test_tutorial_event(terminal):
     worker = terminal.start(f"exec {work}")
     terminal.run(limit + submit)
     wait_for_success("stock-3")
-    assert without_numbers(terminal.run(why)) == without_numbers(explanation)
+    assert stable_words(terminal.run(why)) == stable_words(explanation)
     assert terminal.query("usage vendor")["total"]["peak_running"] == 1
 
     assert "stock-3" in terminal.run(raise_limit)
@@ -38,9 +38,9 @@ def test_tutorial_event(terminal):
     assert finish(worker) == echoed + "[stock-4] fetched the stock\n"
 
 
-def without_numbers(text):
-    """Times differ between runs, and so do the widths of their columns."""
-    return re.sub(r"\d+", "0", text).split()
+def stable_words(text):
+    """Leaves out the times, and the worker's name and capacity, which differ between runs."""
+    return re.sub(r"\d{4}-\S+Z|needs capacity .*", "", text).split()
 
 
 def test_tutorial_quotas(terminal):
