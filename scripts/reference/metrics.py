@@ -51,9 +51,11 @@ def parse(scrape: str) -> dict[str, Metric]:
 
 
 def create_samples(cluster: Cluster) -> None:
-    """Uses up a budget, fails a job, and hides the pools from anonymous scrapes."""
+    """Uses up a budget, ends two jobs, and hides pools from anonymous scrapes."""
     cluster.run("quota set budget --max 1 --rate 1/month")
     cluster.run(f"exec --quota budget -- {shutil.which('false')}", exit_code=1)
+    cluster.run("event set nightly")
+    cluster.run(f"exec --event nightly -- {shutil.which('true')}")
     cluster.run("key create team --isolated --quota budget")
 
 
