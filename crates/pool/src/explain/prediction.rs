@@ -213,8 +213,7 @@ impl<'a> Predictor<'a> {
             !self.waiters.queue_deadlines().is_empty() && in_queue > usize::from(is_queued);
         has_neighbours
             || may_move_up
-            // The event's jobs in other pools may take its slots.
-            || self.gates.event_max(job).is_some()
+            || self.event_is_contested(subject)
             || self.contention().relatives_have_waiters(job.pool)
             || self.contention().is_paced(job, subject.at)
             || self.contention().may_pass_over(job)
@@ -225,6 +224,15 @@ impl<'a> Predictor<'a> {
                 .is_some()
             || self.contention().may_meet_reservation(job)
             || head.is_some_and(|head| head.status == Status::Due)
+    }
+
+    /// Whether jobs outside the job's queue may take the slots of its event (S182).
+    fn event_is_contested(self, subject: &Subject<'_>) -> bool {
+        let job = &subject.job;
+        let mut queues =
+            (job.interned.event.iter()).flat_map(|event| self.waiters.queues_of_event(event));
+        self.gates.event_max(job).is_some()
+            && (queues.any(|queue| *queue != job.queue) || self.others_fall_due(subject))
     }
 
     /// Predicts admission at `due`, assuming an unchanged queue (S16). Returns `None` if the job

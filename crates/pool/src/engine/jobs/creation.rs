@@ -136,6 +136,10 @@ impl Pool {
             let mut arrival = gates.with_costs_max(arrival, submission.attributes);
             arrival.may_wait = timeout_s != Some(0);
             let arrival = self.resolver().with_replaced_place(arrival, submission);
+            if arrival.is_requeued {
+                // Otherwise `skip` could abort it as soon as the old job is cancelled, and lose both.
+                self.jobs.exempt_from_skip(number);
+            }
             self.admit(&arrival, context);
         } else {
             self.jobs

@@ -11,6 +11,13 @@ use crate::model::resource::Resource;
 use crate::parts::waiters::{Scheduler, Waiters};
 
 impl Waiters {
+    /// The queues that have jobs of an event.
+    pub(crate) fn queues_of_event(&self, event: &Arc<str>) -> impl Iterator<Item = &QueueKey> {
+        let from = (Arc::clone(event), QueueKey::without_tenant(ScopeNumber(0)));
+        let queues = self.event_queues.range(from..);
+        queues.map_while(move |((of, queue), _)| (of == event).then_some(queue))
+    }
+
     /// Call this when a job of an event enters or leaves a queue, which then has `len` jobs.
     pub(super) fn index_event_queue(
         &mut self,
@@ -36,10 +43,7 @@ impl Waiters {
 impl Scheduler<'_> {
     /// Makes an event's heads due, because they now need other resources or another scheduler.
     pub(crate) fn reindex_event(&mut self, event: &Arc<str>) {
-        let from = (Arc::clone(event), QueueKey::without_tenant(ScopeNumber(0)));
-        let queues = self.waiters.event_queues.range(from..);
-        let queues = queues.map_while(|((of, queue), _)| (of == event).then(|| queue.clone()));
-        for queue in Vec::from_iter(queues) {
+        for queue in Vec::from_iter(self.waiters.queues_of_event(event).cloned()) {
             if self.waiters.tables.queues.get(&queue).is_some() {
                 self.reindex_as_due(&queue);
             }

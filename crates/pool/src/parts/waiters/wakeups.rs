@@ -7,6 +7,7 @@ use crate::model::change::Change;
 use crate::model::job::{ScopeNumber, ServerNumber};
 use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
+use crate::model::time::Instant;
 use crate::model::window::Opening;
 use crate::parts::waiters::managed::index::Contended;
 use crate::parts::waiters::plain::WakeSource;
@@ -48,7 +49,10 @@ impl Scheduler<'_> {
 
     fn reopen(&mut self, scope: ScopeNumber) {
         // Heads do not hold the gate of a tenant's backoff, so rechecking holders would miss them.
-        if self.windows.is_whole_tenant(scope) {
+        // Of a backoff and a pause, only the one that ends last wakes them.
+        let stays_closed =
+            || self.header.features().has_lanes() && self.gates().is_suspended(Gate::Rate(scope));
+        if self.windows.is_whole_tenant(scope) && !stays_closed() {
             self.wake_rate_waiters(scope);
         }
         self.refresh_rate(scope);
@@ -97,7 +101,8 @@ impl Scheduler<'_> {
         // A tenant's backoff has no holder whose timer would wake its heads, so it needs its own.
         let resumes_at = self
             .windows
-            .backoff_of(number, self.header.now())
+            .suspended_until(number, self.header.now())
+            .filter(|until| *until != Instant::FOREVER)
             .filter(|_| {
                 self.windows.is_whole_tenant(number) && self.waiters.has_rate_waiters(number)
             });

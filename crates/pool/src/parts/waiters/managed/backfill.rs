@@ -195,7 +195,8 @@ impl<'a> WaitersView<'a> {
         let now = self.now();
         let slowed = self.gates.slowed_until(scope, priority, now);
         let Size::Units(cost) = size else {
-            return self.gates.windows.suspended_until(scope, now).max(slowed);
+            let until = self.gates.windows.suspended_until(scope, now).max(slowed);
+            return until.filter(|until| *until != Instant::FOREVER);
         };
         let paced = self.gates.paced_need(job, scope, now).and_then(|mut need| {
             need.cost = cost;
