@@ -130,7 +130,7 @@ fn account_in(job: &Job<'_>, pool: &Scope) -> (Ledger, Tenant) {
         None if own == *pool => Tenant::Unnamed,
         None => Tenant::Descendant(own),
     };
-    ((pool.clone(), job.plan.priority), tenant)
+    ((pool.clone(), job.priority), tenant)
 }
 
 /// The time that the slowest rate needs to supply a cost, given for each window and rate.
@@ -375,7 +375,7 @@ impl Model {
     /// The facts that put a head in front of a holder (S136, S144).
     pub(crate) fn move_before(&self, job: &Job<'_>, holder: Head) -> Vec<Fact> {
         let mut moved = self.placement(job, self.turn(job), None);
-        let (_, place, tag, _) = holder.rank;
+        let (_, place, tag, ..) = holder.rank;
         let pool = self.account_pool(&self.job(holder.job), None);
         if moved.ledger.0 != pool {
             moved.place = place_before(place);
@@ -415,7 +415,7 @@ impl Model {
                 .chain(self.host_of(job));
             accounts.extend(pools.map(|pool| account_in(job, &pool)));
             let levels = job.levels.iter().filter(|_| spans_children);
-            clocks.extend(levels.map(|level| (pool_id(level.quota), job.plan.priority)));
+            clocks.extend(levels.map(|level| (pool_id(level.quota), job.priority)));
         }
         clocks.extend(accounts.iter().map(|it| it.0.clone()));
         (accounts, clocks)

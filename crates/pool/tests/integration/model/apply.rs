@@ -1,6 +1,7 @@
 //! Applies an entry to the model: advances time (S36), then runs each command and the scheduler.
 
 use super::commands::Response;
+use super::coverage::Case;
 use super::history::{Fact, Job, Model, Number, Phase};
 use super::job_spec;
 use fermata_pool::command::{Claim, Command, Entry};
@@ -43,6 +44,7 @@ impl Model {
             at,
             boundaries,
         });
+        self.expire_pauses();
         self.evict_finished();
         self.expire_servers();
         for scope in self.scopes() {
@@ -157,6 +159,9 @@ impl Model {
     }
 
     pub(crate) fn requeue(&mut self, number: Number, timeout: bool) {
+        if self.job(number).is_replaced {
+            return self.end(number, Err(Reason::Cancelled));
+        }
         self.refund(number);
         self.push(Fact::Requeued {
             job: number,
@@ -185,10 +190,12 @@ impl Model {
                     | Reason::TimeLimit)
         );
         let due = retried_at(&job, self.now()).filter(|_| retries);
+        let is_last = job.is_last_attempt;
+        self.reach_if(is_last && due.is_some(), Case::RetryPrevented);
         if starting {
             self.refund(number);
         }
-        match due {
+        match due.filter(|_| !is_last) {
             Some(due) => {
                 self.remember_server(number);
                 self.push(Fact::Retried { job: number, due });

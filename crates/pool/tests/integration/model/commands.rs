@@ -24,7 +24,7 @@ pub(crate) enum Response {
 }
 
 /// The affected job, and whether the command was a duplicate.
-type JobResult = Result<(Number, bool), &'static str>;
+pub(crate) type JobResult = Result<(Number, bool), &'static str>;
 
 impl Model {
     pub(crate) fn command(&mut self, command: &Command) -> Response {
@@ -62,7 +62,7 @@ impl Model {
                         drops_inherited_rates: attributes.contains(&Attribute::NoInheritedRates),
                     };
                     let mut rest = attributes.clone();
-                    rest.retain(|it| matches!(it, Attribute::Confirm | Attribute::QueueTimeout(_)));
+                    rest.retain(is_planned);
                     self.launch(launch, &options, &rest)
                 }
                 Command::PutEvent { event, .. } => {
@@ -72,7 +72,12 @@ impl Model {
                     return self.command(&with_options(command, attributes));
                 }
                 Command::UseQuota(request) => return self.use_command(request, attributes),
-                Command::PutServer { server, .. } => return self.register(&server.id, command),
+                Command::PutServer { server, .. }
+                    if attributes.contains(&Attribute::SelfRegistered) =>
+                {
+                    return self.register(&server.id, command, attributes);
+                }
+                Command::PutServer { .. } => return self.non_job_command(command, attributes),
                 Command::Completed {
                     job,
                     attempt,
@@ -92,6 +97,7 @@ impl Model {
             },
             Command::UseQuota(request) => return self.use_command(request, &[]),
             Command::Cancel { job } => self.cancel(job),
+            Command::Promote { job, priority } => self.promote(job, *priority),
             Command::AttemptMissing { job, attempt, from } => {
                 self.attempt_missing(job, *attempt, from)
             }
@@ -100,7 +106,7 @@ impl Model {
             }
             Command::LeaseExpired { job } => self.lease_expired(job),
             Command::CallerSeen { job } => self.caller_seen(job),
-            _ => return self.non_job_command(command),
+            _ => return self.non_job_command(command, &[]),
         };
         self.respond(result)
     }
@@ -127,8 +133,11 @@ impl Model {
         }
     }
 
-    fn known(&self, id: &str) -> Result<Job<'_>, &'static str> {
-        self.job_named(id).ok_or("unknown_job")
+    /// The job with this ID, or the one that its launch joined.
+    pub(crate) fn known(&self, id: &str) -> Result<Job<'_>, &'static str> {
+        let job = self.job_named(id);
+        let job = job.map(|job| job.joined.map_or(job, |joined| self.job(joined)));
+        job.filter(|job| !job.evicted).ok_or("unknown_job")
     }
 
     fn launch(
@@ -140,10 +149,10 @@ impl Model {
         if let Some(job) = self.holder_of(&launch.id) {
             let same = job.request == launch
                 && job.plan.options == *options
-                && job.plan.attributes == attributes
+                && job_data(&job.plan.attributes).eq(job_data(attributes))
                 && !job.is_take();
             return if same {
-                Ok((job.number, true))
+                Ok((job.joined.unwrap_or(job.number), true))
             } else {
                 Err("id_conflict")
             };
@@ -154,11 +163,22 @@ impl Model {
         if !is_valid(launch) {
             return Err("invalid_request");
         }
+        let plan = self.plan(launch, options).map(|plan| Plan {
+            attributes: attributes.to_vec(),
+            ..plan
+        });
+        if find_attribute!(attributes, DedupKey).is_some()
+            && !attributes.contains(&Attribute::Replace)
+            && let plan = plan.clone()?
+            && let Some(joined) = self.job_to_join(&plan)
+        {
+            self.join(launch, plan, joined);
+            return Ok((joined, false));
+        }
         if self.unfinished().len() >= self.settings().unfinished_max as usize {
             return Err("cluster_full");
         }
-        let mut plan = self.plan(launch, options)?;
-        plan.attributes = attributes.to_vec();
+        let mut plan = plan?;
         let timeout_s = find_attribute!(attributes, QueueTimeout).copied();
         plan.queue_timeout_s = timeout_s.or(plan.queue_timeout_s);
         if plan.confirms() && plan.executor != Executor::Caller {
@@ -189,12 +209,16 @@ impl Model {
             self.resolve_limits(number);
         }
         match launch.delay_s.unwrap_or(0) {
-            0 => self.consider_new(number),
+            0 => {
+                self.inherit_place(number);
+                self.consider_new(number);
+            }
             delay_s => {
                 let due = self.now().plus_s(delay_s);
                 self.push(Fact::Delayed { job: number, due });
             }
         }
+        self.replace_duplicates(number);
         Ok((number, false))
     }
 
@@ -210,6 +234,7 @@ impl Model {
         if self.has_format(6) {
             job.migration = Migration::Done;
         }
+        self.controls().mark(&mut job);
         job.govern(&self.facts, &self.quotas(), self.has_format(5));
         job
     }
@@ -416,6 +441,17 @@ impl Model {
         self.push(Fact::CallerSeen(number));
         Ok((number, false))
     }
+}
+
+/// Whether a launch's plan keeps the attribute. The others become its options.
+fn is_planned(attribute: &Attribute) -> bool {
+    use Attribute::{Confirm, DedupKey, QueueTimeout, Replace};
+    matches!(attribute, Confirm | QueueTimeout(_) | DedupKey(_) | Replace)
+}
+
+/// The attributes in which a repeated launch must not differ.
+fn job_data(attributes: &[Attribute]) -> impl Iterator<Item = &Attribute> {
+    attributes.iter().filter(|it| **it != Attribute::Replace)
 }
 
 fn is_valid(launch: &Launch) -> bool {

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use fermata_pool::command::Override;
 use fermata_pool::command::{Claim, Command};
-use fermata_pool::job::{Note, ScopeNumber};
+use fermata_pool::job::{EventResult, Note, ScopeNumber};
 use fermata_pool::named_quota::Quota;
 use fermata_pool::outcome::{Move, NotLeader, Outcome, Reason};
 use fermata_pool::query::{JobResult, JobSelector};
@@ -81,6 +81,7 @@ pub(crate) fn states(model: &Model, pool: &Pool) -> Check {
     windows(model, pool)?;
     quotas(model, pool)?;
     servers(model, pool)?;
+    events(model, pool)?;
     leases(model, pool)?;
     stats(model, pool)?;
     next_deadline(model, pool)?;
@@ -100,7 +101,9 @@ fn next_deadline(model: &Model, pool: &Pool) -> Check {
 /// The indexes find the same jobs as a scan (S99).
 fn filters(model: &Model, pool: &Pool) -> Check {
     let jobs = model.jobs();
-    let listed = jobs.iter().filter(|job| !job.evicted && !job.is_take());
+    let listed = jobs
+        .iter()
+        .filter(|job| !job.evicted && !job.is_take() && job.joined.is_none());
     let listed = Vec::from_iter(listed.map(|job| (job, model.result_of(job))));
     let Some((last, _)) = listed.iter().rfind(|(_, result)| result.is_some()) else {
         return Ok(());
@@ -137,7 +140,7 @@ fn jobs(model: &Model, pool: &Pool) -> Check {
         counts,
         (unfinished, now.finished),
     )?;
-    for job in kept {
+    for job in kept.into_iter().filter(|job| job.joined.is_none()) {
         let id = job.id();
         let standing = Some(model.standing(job.number));
         same(format!("standing of {id}"), standing, pool.standing(id))?;
@@ -161,6 +164,7 @@ fn jobs(model: &Model, pool: &Pool) -> Check {
         )?;
         same(format!("retries of {id}"), job.retries, view.job.retries)?;
         if !job.is_final() && !job.is_take() {
+            same(format!("priority of {id}"), job.priority, view.job.priority)?;
             same(format!("timeouts of {id}"), job.timeouts, view.job.timeouts)?;
             same(
                 format!("limits of {id}"),
@@ -237,7 +241,8 @@ fn queues(model: &Model, pool: &Pool) -> Check {
                 pool_scope::Gate::ParentTenantSlot(number) => pool
                     .scope_name(number)
                     .map(|name| Gate::TenantSlot(name.into())),
-                pool_scope::Gate::Due | pool_scope::Gate::Event => None,
+                pool_scope::Gate::Due => None,
+                pool_scope::Gate::Event => Some(Gate::Event),
                 pool_scope::Gate::TenantSlot => Some(Gate::TenantSlot(name.clone())),
                 pool_scope::Gate::Slot => Some(Gate::Slot(name.clone())),
                 pool_scope::Gate::Server => Some(Gate::Server),
@@ -411,6 +416,8 @@ fn servers(model: &Model, pool: &Pool) -> Check {
         same(format!("{id} online"), server.online, view.online)?;
         same(format!("{id} draining"), server.draining, view.draining)?;
         same(format!("{id} heard"), server.lease.heard_at, view.heard_at)?;
+        let filter = pool.server_events(id);
+        same(format!("{id} filter"), model.filter_of(id), filter)?;
         let expires_at = model.server_expires_at(id);
         same(
             format!("{id} expiry"),
@@ -419,6 +426,34 @@ fn servers(model: &Model, pool: &Pool) -> Check {
         )?;
         let seen_under = server.lease.seen_under as u64;
         same(format!("{id} seen"), seen_under, view.seen_under)?;
+    }
+    Ok(())
+}
+
+/// Compares the pauses, and the gate and results of each event.
+fn events(model: &Model, pool: &Pool) -> Check {
+    fn shown(it: &EventResult) -> super::events::EventResult<'_> {
+        (&*it.job, it.result, it.started_at, it.ended_at, it.retries)
+    }
+    let pauses = model.pauses().into_iter();
+    let found = pool.pauses_after("", Instant::EPOCH);
+    same(
+        "pauses",
+        Vec::from_iter(pauses.map(|(id, it)| (id, it.since, it.until, &it.note))),
+        Vec::from_iter(found.map(|(id, it)| (id, it.since, it.until, &it.note))),
+    )?;
+    for id in model.event_ids() {
+        same(
+            format!("max and running jobs of {id}"),
+            (model.event_max(id), model.running_of_event(id)),
+            (pool.event_max(id), pool.event_running(id)),
+        )?;
+        let found = pool.event_results(id).map(|results| {
+            let recent = Vec::from_iter(results.recent.iter().map(shown));
+            (recent, results.last_success.as_ref().map(shown))
+        });
+        let found = found.unwrap_or_default();
+        same(format!("results of {id}"), model.results_of(id), found)?;
     }
     Ok(())
 }
@@ -468,7 +503,8 @@ fn stats(model: &Model, pool: &Pool) -> Check {
     let counted = [
         (
             "launched",
-            count(&|it| matches!(it, Fact::Launched { plan, .. } if plan.take.is_none())),
+            count(&|it| matches!(it, Fact::Launched { plan, .. } if plan.take.is_none()))
+                - count(&|it| matches!(it, Fact::Joined { .. })),
             stats.launched,
         ),
         (

@@ -1,10 +1,9 @@
-//! Counts the rare cases of fair scheduling, so that a generator cannot stop reaching them unnoticed.
+//! Counts the rare cases of fair scheduling and of events, so that a generator cannot stop reaching them unnoticed.
 
-use super::history::{Fact, Gate, Model, Wait};
+use super::history::{Fact, Gate, Job, Model, Wait};
+use super::job_spec;
+use super::named_quotas::is_tenant_backoff;
 use fermata_pool::limits::Style;
-
-/// How often each case must occur.
-const OCCURRENCES_MIN: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Case {
@@ -30,9 +29,34 @@ pub(crate) enum Case {
     Settlement,
     /// A queued job waits at a rate in `skip` mode (S96).
     SkipDuringBackoff,
+    /// A head waits because of a `max` or a pause (S182, S183).
+    WaitAtEventMax,
+    WaitAtEventPause,
+    WaitAtPoolPause,
+    WaitAtBucketPause,
+    WaitAtTenantPause,
+    WaitAtParentPause,
+    SecondPause,
+    Resumed,
+    PauseExpired,
+    StartOnDedicatedServer,
+    PromotedInPool,
+    PromotedInQuota,
+    /// A job goes ahead of another lane's head (S187).
+    PromotedPastLane,
+    PromotedWhileDelayed,
+    ReplacedWhileWaiting,
+    ReplacedWhileRunning,
+    Joined,
+    JoinKeptBackoff,
+    RetryDeclined,
+    /// A replaced job, or one that declined, fails with retries left (S186, S188).
+    RetryPrevented,
+    /// Jobs of several events are queued at the rise to format 6.
+    EventsMigrated,
 }
 
-const CASES: [Case; 18] = [
+pub(crate) const FAIR_CASES: [Case; 18] = [
     Case::LaterRateAwaited,
     Case::Backfill(Style::Fixed),
     Case::Backfill(Style::Sliding),
@@ -53,6 +77,30 @@ const CASES: [Case; 18] = [
     Case::SkipDuringBackoff,
 ];
 
+pub(crate) const EVENT_CASES: [Case; 21] = [
+    Case::WaitAtEventMax,
+    Case::WaitAtEventPause,
+    Case::WaitAtPoolPause,
+    Case::WaitAtBucketPause,
+    Case::WaitAtTenantPause,
+    Case::WaitAtParentPause,
+    Case::SecondPause,
+    Case::Resumed,
+    Case::PauseExpired,
+    Case::StartOnDedicatedServer,
+    Case::PromotedInPool,
+    Case::PromotedInQuota,
+    Case::PromotedPastLane,
+    Case::PromotedWhileDelayed,
+    Case::ReplacedWhileWaiting,
+    Case::ReplacedWhileRunning,
+    Case::Joined,
+    Case::JoinKeptBackoff,
+    Case::RetryDeclined,
+    Case::RetryPrevented,
+    Case::EventsMigrated,
+];
+
 fn cases_of(wait: &Wait) -> impl Iterator<Item = Case> {
     let kept = wait.kept.iter().map(|gate| match gate {
         Gate::Rate(_) => Case::KeptRate,
@@ -60,12 +108,27 @@ fn cases_of(wait: &Wait) -> impl Iterator<Item = Case> {
     });
     kept.chain(wait.reservation.as_ref().map(|_| match wait.gate {
         Gate::Rate(_) => Case::KeptServerAtRate,
-        Gate::Slot(_) | Gate::TenantSlot(_) => Case::KeptServerAtSlot,
+        Gate::Event | Gate::Slot(_) | Gate::TenantSlot(_) => Case::KeptServerAtSlot,
         Gate::Server => Case::HeavyReservation,
     }))
 }
 
 impl Model {
+    /// The `max` or pause that a head waits for at this gate.
+    pub(crate) fn case_of_wait(&self, job: &Job<'_>, gate: &Gate) -> Option<Case> {
+        Some(match gate {
+            Gate::Event if self.event_is_paused(job) => Case::WaitAtEventPause,
+            Gate::Event => Case::WaitAtEventMax,
+            Gate::Rate(scope) if self.pause(scope).is_some() => match scope {
+                _ if is_tenant_backoff(gate) => Case::WaitAtTenantPause,
+                scope if scope.starts_with("rate:") => Case::WaitAtBucketPause,
+                scope if *scope == job_spec::pool_of(job) => Case::WaitAtPoolPause,
+                _ => Case::WaitAtParentPause,
+            },
+            _ => return None,
+        })
+    }
+
     pub(crate) fn reach_if(&mut self, has_occurred: bool, case: Case) {
         self.facts
             .extend(has_occurred.then_some(Fact::Reached(case)));
@@ -82,19 +145,21 @@ impl Coverage {
             match fact {
                 Fact::Reached(case) => self.0.push(*case),
                 Fact::Blocked(_, wait) => self.0.extend(cases_of(wait)),
+                Fact::Joined { .. } => self.0.push(Case::Joined),
+                Fact::RetryDeclined(_) => self.0.push(Case::RetryDeclined),
                 _ => {}
             }
         }
     }
 
-    pub(crate) fn counts(&self) -> Vec<(Case, usize)> {
+    pub(crate) fn counts(&self, cases: &[Case]) -> Vec<(Case, usize)> {
         let count = |case| (case, self.0.iter().filter(|it| **it == case).count());
-        CASES.map(count).into()
+        cases.iter().copied().map(count).collect()
     }
 
-    pub(crate) fn assert_complete(&self) {
-        let mut rare = self.counts();
-        rare.retain(|it| it.1 < OCCURRENCES_MIN);
+    pub(crate) fn assert_complete(&self, cases: &[Case], occurrences_min: usize) {
+        let mut rare = self.counts(cases);
+        rare.retain(|it| it.1 < occurrences_min);
         assert!(rare.is_empty(), "the scenarios hardly reach {rare:?}");
     }
 }

@@ -4,6 +4,7 @@ use super::commands::Response;
 use super::history::{Fact, Model, Phase};
 use super::job_spec;
 use super::named_quotas::limit_lists;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Holder, Override};
 use fermata_pool::outcome::Reason;
 
@@ -16,7 +17,11 @@ impl Model {
     }
 
     /// Executes a command and runs the scheduler.
-    pub(crate) fn non_job_command(&mut self, command: &Command) -> Response {
+    pub(crate) fn non_job_command(
+        &mut self,
+        command: &Command,
+        attributes: &[Attribute],
+    ) -> Response {
         let response = match command {
             Command::PutEvent { event, if_revision } => {
                 let category = event.category.as_deref();
@@ -104,17 +109,22 @@ impl Model {
             Command::PutOverride { .. } | Command::DeleteOverride { .. } | Command::ResetStats => {
                 self.acknowledge(command)
             }
-            Command::RaiseFormat { .. } => {
-                self.configure(command);
-                // Ancestors get their clocks on format 5 (S144).
-                self.update_accounts(&[], None);
-                self.migrate_to_lanes();
-                Response::Done
-            }
+            Command::RaiseFormat { .. } => self.raise_format(command),
             other => self.presence_command(other),
         };
+        if !matches!(response, Response::Refused(_)) {
+            self.store_controls(command, attributes);
+        }
         self.schedule();
         response
+    }
+
+    fn raise_format(&mut self, command: &Command) -> Response {
+        self.configure(command);
+        // Ancestors get their clocks on format 5 (S144).
+        self.update_accounts(&[], None);
+        self.migrate_to_lanes();
+        Response::Done
     }
 
     /// Commands that change whether a server takes jobs.

@@ -262,11 +262,11 @@ impl Model {
                 .flat_map(|level| level.gates())
                 .any(|gate| match gate {
                     Gate::Rate(scope) => {
-                        (self.backoff(&scope).is_some() || self.override_count(&scope) == Some(0))
+                        (self.is_suspended(&scope) || self.override_count(&scope) == Some(0))
                             && !self.is_open(job, &Gate::Rate(scope))
                     }
                     Gate::Slot(pool) => self.effective_amount(job, &pool) == Some(0),
-                    Gate::TenantSlot(_) | Gate::Server => false,
+                    Gate::Event | Gate::TenantSlot(_) | Gate::Server => false,
                 })
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct Blocked {
 impl Blocked {
     pub(crate) fn reason(&self) -> Reason {
         match self.gate {
-            Gate::TenantSlot(_) | Gate::Slot(_) => Reason::ConcurrencyLimited,
+            Gate::Event | Gate::TenantSlot(_) | Gate::Slot(_) => Reason::ConcurrencyLimited,
             Gate::Rate(_) => Reason::RateLimited,
             Gate::Server => Reason::NoServer,
         }
@@ -42,6 +42,7 @@ pub(crate) fn blocked_at(job: &Job<'_>, gate: Gate) -> Blocked {
         && (gate == Gate::Rate(job_spec::pool_of(job)) || is_tenant_backoff(&gate));
     let is_slot = matches!(gate, Gate::Slot(_) | Gate::TenantSlot(_));
     let mode = match rate {
+        None if gate == Gate::Event => Some(Mode::Wait),
         None if is_slot => slot_mode(job).filter(|_| job.migration == Migration::Done),
         None if is_backoff => job_spec::pool_mode(job.limits.expect("resolved")),
         rate => rate.and_then(|(_, _, mode)| mode),
@@ -55,7 +56,8 @@ pub(crate) fn gates_of(job: &Job<'_>) -> Vec<Gate> {
     let rates = job_spec::rates(job).into_iter().map(|(scope, ..)| scope);
 
     let (of_tenant, others): (Vec<Scope>, _) = rates.partition(|it| is_tenant_window(it));
-    let mut gates = Vec::from_iter(
+    let mut gates = Vec::from_iter(job.has_event_gate.then_some(Gate::Event));
+    gates.extend(
         job.levels
             .iter()
             .map(|level| Gate::TenantSlot(pool_id(level.quota))),
@@ -91,7 +93,7 @@ pub(crate) fn wakes(fact: &Fact, gate: &Gate) -> bool {
     };
     changed.is_some_and(|scope| match gate {
         Gate::Rate(own) | Gate::Slot(own) => **own == *scope,
-        Gate::TenantSlot(_) | Gate::Server => false,
+        Gate::Event | Gate::TenantSlot(_) | Gate::Server => false,
     })
 }
 
@@ -260,6 +262,7 @@ impl Model {
     /// Whether a gate is open for the job, apart from any hold.
     pub(crate) fn is_open(&self, job: &Job<'_>, gate: &Gate) -> bool {
         match gate {
+            Gate::Event => self.event_admits(job, 1),
             Gate::TenantSlot(pool) => self.tenant_slot_is_open(job, pool),
             Gate::Slot(pool) => self.slot_is_open(job, pool),
             Gate::Server => self.has_server(job),
@@ -319,9 +322,8 @@ impl Model {
             }
             Some(blocked) => {
                 let skips = blocked.mode == Some(Mode::Skip) && !self.job(number).was_requeued;
-                // A backoff aborts no queued job (S96).
-                let backs_off =
-                    matches!(&blocked.gate, Gate::Rate(it) if self.backoff(it).is_some());
+                // A backoff or pause aborts no queued job (S96).
+                let backs_off = matches!(&blocked.gate, Gate::Rate(it) if self.is_suspended(it));
                 let is_spared = match &blocked.gate {
                     Gate::Rate(_) => backs_off && self.is_fair(),
                     gate => !skips || self.waits_for_slot_anyway(&self.job(number), gate),
@@ -407,6 +409,7 @@ impl Model {
         let own_max = own_max.map(u64::from);
         let waits = own_max.is_some()
             || job_spec::quota_name(limits).is_some()
+            || self.is_paused(job)
             || blocked().mode == Some(Mode::Wait)
             || self.has_format(6) && blocked().gate == Gate::Server && waits_for_server(job);
         let levels = self.queue_levels(job);
@@ -444,6 +447,8 @@ impl Model {
         let is_reserved = server
             .as_ref()
             .is_some_and(|it| self.reserver(it).is_some());
+        let is_dedicated = server.iter().any(|it| !self.filter_of(it).is_empty());
+        self.reach_if(is_dedicated, Case::StartOnDedicatedServer);
         self.reach_if(is_reserved, Case::StartOnReservedServer);
         self.facts.extend(facts);
         if is_take {
@@ -491,6 +496,7 @@ impl Model {
                 instants.push(at);
             }
         }
+        instants.extend(self.pauses().iter().filter_map(|(_, pause)| pause.until));
         instants.extend(self.server_expiries().into_iter().map(|(_, at)| at));
         let first = instants.into_iter().min();
         match self.is_fair() {

@@ -17,11 +17,13 @@ use fermata_pool::time::{Boundaries, Instant};
 
 use super::accounts::{Booking, Ledger, Placement};
 use super::coverage::Case;
+use super::events::{Controls, Pause};
 use super::families::Level;
 use super::job_spec;
 use super::lanes::{Flow, FlowState, Migration};
 use super::reservations::Reservation;
 use super::turns::{Place, Queue};
+use super::waiting_jobs::Promotion;
 use super::windows::Window;
 
 /// A job's place in launch order.
@@ -32,6 +34,7 @@ pub(crate) type Scope = Rc<str>;
 /// The gate that blocks the head of a queue (S20).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Gate {
+    Event,
     TenantSlot(Scope),
     Slot(Scope),
     Rate(Scope),
@@ -62,7 +65,7 @@ pub(crate) struct Plan {
     pub(crate) workflow: bool,
     pub(crate) lease_s: u32,
     pub(crate) options: LaunchOptions,
-    /// The launch's `Confirm` and `QueueTimeout`, or the take's `Lease`.
+    /// The launch's `Confirm`, `QueueTimeout`, `DedupKey` and `Replace`, or the take's `Lease`.
     pub(crate) attributes: Vec<Attribute>,
     pub(crate) queue_timeout_s: Option<u64>,
     /// The request, if this is a take or a charge (S86).
@@ -72,6 +75,10 @@ pub(crate) struct Plan {
 impl Plan {
     pub(crate) fn confirms(&self) -> bool {
         self.attributes.contains(&Attribute::Confirm)
+    }
+
+    pub(crate) fn replaces(&self) -> bool {
+        self.attributes.contains(&Attribute::Replace)
     }
 }
 
@@ -153,9 +160,9 @@ pub(crate) enum Fact {
     Flow(Flow, Option<FlowState>),
     /// A job that was queued at the rise to format 6 made progress toward its lane (S173).
     Migrated(Number, Migration),
-    /// A job's mode does not abort it, as if it had been requeued (S173).
+    /// A job's mode does not abort it, as if it had been requeued (S101, S173, S186, S187).
     Exempted(Number),
-    /// From here on, a head may be managed because of its lane or weight (S169).
+    /// From here on, a head may be managed because of its lane, weight, event or promotion (S169).
     LanesCompete,
     /// A backoff's end changed, or it was cleared (S66).
     Backoff(Scope, Option<Instant>),
@@ -235,6 +242,23 @@ pub(crate) enum Fact {
     TimedOut(Number),
     /// A window was removed.
     Reset(Scope),
+    /// An event's `max` changed (S182).
+    EventMax(Box<str>, Option<u32>),
+    /// A pause began, changed or ended (S183).
+    Pause(Scope, Option<Pause>),
+    /// A server's event filter changed (S184).
+    Filter(Box<str>, Vec<Box<str>>),
+    /// A launch joined a job, and left a finished row (S101).
+    Joined {
+        row: Number,
+        joined: Number,
+    },
+    Replaced(Number),
+    /// A job left its queue, to enter it again with another sort key.
+    Dequeued(Number),
+    /// A join or a promotion gave a job this priority and place (S101, S187).
+    Reordered(Number, i8, Option<Promotion>),
+    RetryDeclined(Number),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -253,6 +277,17 @@ pub(crate) struct Job<'a> {
     pub(crate) request: &'a Launch,
     pub(crate) plan: &'a Plan,
     pub(crate) limits: Option<&'a [Limit]>,
+    pub(crate) priority: i8,
+    pub(crate) promotion: Option<Promotion>,
+    /// Whether its event has a `max` or a pause.
+    pub(crate) has_event_gate: bool,
+    /// Whether a server's filter lists its event.
+    pub(crate) has_dedicated: bool,
+    /// The job that it stands for, if it is only the row of a launch that joined one.
+    pub(crate) joined: Option<Number>,
+    pub(crate) is_replaced: bool,
+    /// Whether it was replaced, or has declined its retry (S186, S188).
+    pub(crate) is_last_attempt: bool,
     /// The quota that governs the job at present (S80).
     pub(crate) quota: Option<&'a Quota>,
     /// That quota, and then its ancestors (S131).
@@ -319,6 +354,13 @@ impl<'a> Job<'a> {
             request,
             plan,
             limits: None,
+            priority: plan.priority,
+            promotion: None,
+            has_event_gate: false,
+            has_dedicated: false,
+            joined: None,
+            is_replaced: false,
+            is_last_attempt: false,
             quota: None,
             levels: Vec::new(),
             has_relatives: false,
@@ -390,8 +432,24 @@ impl<'a> Job<'a> {
     }
 
     /// The sort key in the queue (S19).
-    pub(crate) fn order(&self) -> (i16, Number) {
-        (-i16::from(self.plan.priority), self.number)
+    pub(crate) fn order(&self) -> (i16, i16, Number) {
+        let level = self.level_of_promotion();
+        (-i16::from(self.priority), -level, self.number)
+    }
+
+    pub(crate) fn level_of_promotion(&self) -> i16 {
+        self.promotion.map_or(0, |promotion| promotion.level)
+    }
+
+    /// How many jobs there were once it was launched, or fewer if it was promoted (S187).
+    pub(crate) fn age(&self) -> usize {
+        usize::try_from(self.signed_age()).unwrap_or(0)
+    }
+
+    /// Promotions among the first jobs take it below 0, where it only breaks ties.
+    pub(crate) fn signed_age(&self) -> isize {
+        let own = self.number.cast_signed() + 1;
+        self.promotion.map_or(own, |it| it.age)
     }
 }
 
@@ -477,6 +535,7 @@ impl Model {
         let mut jobs: Vec<Job<'_>> = Vec::new();
         let mut quotas: Vec<&Quota> = Vec::new();
         let (mut now, mut takeovers, mut format) = (Instant::EPOCH, 0, 0);
+        let mut controls = Controls::default();
         for fact in &self.facts {
             match fact {
                 Fact::Entry { at, .. } => now = *at,
@@ -517,7 +576,6 @@ impl Model {
                 Fact::Queued(job) => {
                     (jobs[*job].phase, jobs[*job].in_queue) = (Phase::Queued, true);
                 }
-                Fact::RequeuedByThrottle(job) => jobs[*job].throttles += 1,
                 Fact::Started(start) => {
                     let job = &mut jobs[start.job];
                     (job.phase, job.in_queue) = (Phase::Starting, false);
@@ -538,7 +596,6 @@ impl Model {
                     job.was_requeued = true;
                     job.timeouts += u32::from(*timeout);
                 }
-                Fact::StopRequested { job, reason } => jobs[*job].stop = Some(*reason),
                 Fact::Retried { job, due } => {
                     let job = &mut jobs[*job];
                     (job.phase, job.in_queue) = (Phase::Delayed(*due), false);
@@ -552,13 +609,13 @@ impl Model {
                     (jobs[*job].phase, jobs[*job].in_queue) = (Phase::Ended(*result), false);
                     jobs[*job].ended_at = now;
                 }
-                Fact::Renamed(job, id) => jobs[*job].renamed = Some(id),
-                Fact::Evicted(job) => jobs[*job].evicted = true,
-                _ => {}
+                Fact::EventMax(..) | Fact::Pause(..) | Fact::Filter(..) => controls.note(fact),
+                other => note_change(&mut jobs, other, now),
             }
         }
-        if !quotas.is_empty() {
-            for job in &mut jobs {
+        for job in &mut jobs {
+            controls.mark(job);
+            if !quotas.is_empty() {
                 job.govern(&self.facts, &quotas, format >= 5);
             }
         }
@@ -739,6 +796,27 @@ impl Model {
         let mut servers = self.servers();
         servers.retain(|server| *server.definition.id == *id);
         servers.pop()
+    }
+}
+
+/// Applies a fact that only sets some fields of a job.
+fn note_change<'a>(jobs: &mut [Job<'a>], fact: &'a Fact, now: Instant) {
+    match fact {
+        Fact::RequeuedByThrottle(job) => jobs[*job].throttles += 1,
+        Fact::StopRequested { job, reason } => jobs[*job].stop = Some(*reason),
+        Fact::Renamed(job, id) => jobs[*job].renamed = Some(id),
+        Fact::Evicted(job) => jobs[*job].evicted = true,
+        Fact::Joined { row, joined } => {
+            let row = &mut jobs[*row];
+            (row.joined, row.phase, row.ended_at) = (Some(*joined), Phase::Ended(Ok(0)), now);
+        }
+        Fact::Replaced(job) => (jobs[*job].is_replaced, jobs[*job].is_last_attempt) = (true, true),
+        Fact::RetryDeclined(job) => jobs[*job].is_last_attempt = true,
+        Fact::Dequeued(job) => jobs[*job].in_queue = false,
+        Fact::Reordered(job, priority, promotion) => {
+            (jobs[*job].priority, jobs[*job].promotion) = (*priority, *promotion);
+        }
+        _ => {}
     }
 }
 

@@ -38,8 +38,17 @@ impl Model {
 
     /// Whether another job needs the gate that the first one holds.
     fn shares(&self, holder: &Job<'_>, gate: &Gate, other: &Job<'_>) -> bool {
-        let servers = |job: &Job<'_>| (job.plan.executor, job.plan.targets.clone(), job.weight());
+        let servers = |job: &Job<'_>| {
+            let event = job.plan.event.clone().filter(|_| job.has_dedicated);
+            (
+                job.plan.executor,
+                job.plan.targets.clone(),
+                job.weight(),
+                event,
+            )
+        };
         match gate {
+            Gate::Event => holder.plan.event == other.plan.event,
             Gate::Server => match (self.workers_of(holder), self.workers_of(other)) {
                 (None, None) => servers(holder) == servers(other),
                 (ours, theirs) => ours == theirs,
@@ -150,6 +159,7 @@ impl Model {
                 matches!(self.waits_for(holder.number), Some(Gate::Rate(_)))
                     && max.is_none_or(|max| self.slots_of_tenant(holder, pool) + 1 < max)
             }
+            Gate::Event => self.event_admits(holder, 2),
             Gate::Server => false,
         }
     }
@@ -227,6 +237,8 @@ impl Model {
                 .as_ref()
                 .and_then(|it| self.reserver(&it.server)),
         );
+        let case = self.case_of_wait(&job, &wait.gate);
+        self.facts.extend(case.map(Fact::Reached));
         self.reach_if(wait.gate != first, Case::LaterRateAwaited);
         self.facts.extend(displaced.into_iter().map(Fact::Due));
         self.push(Fact::Blocked(number, wait));
@@ -284,12 +296,12 @@ impl Model {
         kept.retain(|gate| {
             let is_allowed = match awaited {
                 Gate::Rate(scope) => {
-                    self.backoff(scope).is_none() && self.opening_for(job, scope) != Opening::Never
+                    !self.is_suspended(scope) && self.opening_for(job, scope) != Opening::Never
                 }
                 Gate::Slot(pool) => {
                     let is_older = |kept| self.creation_of(kept) < self.creation_of(pool);
                     self.effective_amount(job, pool) != Some(0)
-                        && (*gate == Gate::Server
+                        && (matches!(gate, Gate::Server | Gate::Event)
                             || matches!(gate, Gate::Slot(kept) if is_older(kept)))
                 }
                 Gate::TenantSlot(pool) => {
@@ -297,6 +309,7 @@ impl Model {
                         && tenant_max(pool) > Some(0)
                         && self.effective_amount(job, &job_spec::pool_of(job)) != Some(0)
                 }
+                Gate::Event => *gate == Gate::Server && !self.event_is_paused(job),
                 Gate::Server => false,
             };
             waits_again
@@ -328,8 +341,9 @@ impl Model {
             |own: &Gate| cleared.contains(own) || has_had_slot && !is_tenant_backoff(own);
         let has_closed =
             |own: &Gate| is_tenant_gate(own) && !is_spared(own) && !self.is_open(job, own);
-        let backs_off = matches!(&wait.gate, Gate::Rate(scope) if self.backoff(scope).is_some());
+        let backs_off = matches!(&wait.gate, Gate::Rate(scope) if self.is_suspended(scope));
         let is_harmless = obstructs_nobody(job, wait)
+            || wait.gate == Gate::Event
             || wait.gate == Gate::Server && self.has_no_usable_server(job);
         !is_tenant_gate(&wait.gate) && !is_harmless && gates_of(job).iter().any(has_closed)
             || backs_off && (!wait.kept.is_empty() || wait.reservation.is_some())
@@ -361,7 +375,7 @@ impl Model {
                     Gate::TenantSlot(_) => has_opened && self.has_format(6),
                     Gate::Rate(_) if is_tenant_backoff(&gate) => false,
                     Gate::Server => has_opened || self.reservation_is_stale(&job, wait),
-                    Gate::Slot(_) | Gate::Rate(_) => has_opened,
+                    Gate::Event | Gate::Slot(_) | Gate::Rate(_) => has_opened,
                 };
             let shared = has_opened.then(|| self.sharing(head, &gate)).flatten();
             self.facts.extend(shared.into_iter().flatten());

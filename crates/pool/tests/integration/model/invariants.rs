@@ -226,10 +226,14 @@ fn no_overtaking(before: &Model, start: &Start) -> Check {
 fn gates_were_open(before: &Model, start: &Start) -> Check {
     let job = before.job(start.job);
     let is_full = |gate: &Gate| {
-        matches!(gate, Gate::Slot(_) | Gate::TenantSlot(_)) && !before.is_open(&job, gate)
+        matches!(gate, Gate::Event | Gate::Slot(_) | Gate::TenantSlot(_))
+            && !before.is_open(&job, gate)
     };
     if gates_of(&job).iter().any(is_full) {
         return Err(format!("{} exceeds its concurrency limit", job.id()));
+    }
+    if before.is_paused(&job) || job.is_last_attempt {
+        return Err(format!("{} starts in a pause, or once too often", job.id()));
     }
     let rates = job_spec::rates(&job).into_iter().map(|(scope, ..)| scope);
     let blocked = rates.chain([job_spec::pool_of(&job)]).find(|scope| {

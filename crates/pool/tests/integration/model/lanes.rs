@@ -9,6 +9,7 @@ use fermata_pool::command::Executor;
 use fermata_pool::limits::{LimitKind, Mode};
 
 use super::accounts::{Ledger, Placement};
+use super::coverage::Case;
 use super::gates::gates_of;
 use super::history::{Fact, Gate, Job, Model, Number, Scope, Wait};
 use super::job_spec;
@@ -27,10 +28,18 @@ pub(crate) type Position = (Place, i64, Scope);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FlowState {
-    last_start: Number,
+    /// The age of the job that started last.
+    last_start: usize,
     turn: Option<Place>,
     /// Unset until a head has given way since the last start.
     position: Option<Position>,
+}
+
+impl FlowState {
+    /// Whether a head must give way after the last start. A promoted one is never too old for that.
+    fn concerns(&self, head: &Job<'_>) -> bool {
+        head.promotion.is_some() || self.last_start < head.age()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,12 +68,7 @@ pub(crate) fn lane_of(job: &Job<'_>) -> Option<Lane> {
 
 pub(crate) fn flow_of(job: &Job<'_>) -> Flow {
     let tenant = job.plan.options.tenant.clone();
-    (
-        job_spec::pool_of(job),
-        tenant,
-        job.is_take(),
-        job.plan.priority,
-    )
+    (job_spec::pool_of(job), tenant, job.is_take(), job.priority)
 }
 
 /// Whether two queues are different ones of the same pool, tenant and class.
@@ -184,6 +188,8 @@ impl Model {
             (is_take, self.creation_of(&pool), pool, tenant, job.order())
         });
         let mut facts = vec![Fact::LanesCompete];
+        let events = BTreeSet::from_iter(pending.iter().filter_map(|job| job.plan.event.as_ref()));
+        facts.extend((events.len() > 1).then_some(Fact::Reached(Case::EventsMigrated)));
         for queue in pending.chunk_by(|one, other| queue_of(one) == queue_of(other)) {
             let is_split = !queues_by_snapshot(queue[0]);
             let split = || queue.iter().filter(|_| is_split);
@@ -272,7 +278,7 @@ impl Model {
     pub(crate) fn can_compete(&self, job: &Job<'_>) -> bool {
         let is_open = |gate: &Gate| match gate {
             Gate::Rate(scope) if scope.starts_with("rate:") => self.is_open(job, gate),
-            Gate::Server => self.has_server(job),
+            Gate::Event | Gate::Server => self.is_open(job, gate),
             _ => true,
         };
         lane_of(job).is_none() || gates_of(job).iter().all(is_open) && !self.is_passed_over(job)
@@ -308,10 +314,11 @@ impl Model {
             || has_work && !other_lanes(&self.lanes(), &queue_of(started)).is_empty()
     }
 
-    pub(crate) fn record_start(&mut self, last_start: Number, turn: Option<Place>) {
-        let flow = flow_of(&self.job(last_start));
+    pub(crate) fn record_start(&mut self, started: Number, turn: Option<Place>) {
+        let job = self.job(started);
+        let flow = flow_of(&job);
         let state = FlowState {
-            last_start,
+            last_start: job.age(),
             turn: turn.or(self.flow(&flow).and_then(|old| old.turn)),
             position: None,
         };
@@ -322,7 +329,7 @@ impl Model {
     pub(crate) fn exemption_from_flow(&self, number: Number) -> Option<Fact> {
         let flow = flow_of(&self.job(number));
         let mut state = self.flow(&flow)?.clone();
-        state.last_start = state.last_start.max(number);
+        state.last_start = state.last_start.max(self.job(number).age());
         Some(Fact::Flow(flow, Some(state)))
     }
 
@@ -337,7 +344,7 @@ impl Model {
             let flow = flow_of(head);
             (&flow.0, &flow.1, flow.3) == (&pool, &tenant, priority) && lane_of(head).is_some()
         }));
-        heads.sort_by_key(|(head, _)| head.number);
+        heads.sort_by_key(|(head, _)| (head.signed_age(), head.number));
         heads
     }
 
@@ -386,7 +393,7 @@ impl Model {
         starting: Option<Number>,
     ) -> Option<(Place, i64)> {
         let mut older = self.siblings(job, ledger);
-        older.retain(|(head, _)| head.number < job.number);
+        older.retain(|(head, _)| head.age() < job.age());
         let before = starting
             .filter(|_| !older.is_empty())
             .map(|it| self.before_start(it));
@@ -416,7 +423,7 @@ impl Model {
         let former = self.former_heads(job, deposed);
         let is_successor = former.iter().any(|head| head.order() < job.order());
         let mut siblings = self.siblings(job, ledger).into_iter();
-        let (_, younger) = siblings.find(|(head, _)| head.number > job.number)?;
+        let (_, younger) = siblings.find(|(head, _)| head.age() > job.age())?;
         (!is_successor).then_some((younger.place, younger.tag))
     }
 
@@ -424,14 +431,14 @@ impl Model {
     pub(crate) fn defer_to_flow(&mut self, head: Head) -> bool {
         let job = self.job(head.job);
         let (flow, queue) = (flow_of(&job), queue_of(&job));
-        let state = self.flow(&flow).filter(|it| it.last_start < head.job);
+        let state = self.flow(&flow).filter(|it| it.concerns(&job));
         let Some(mut state) = state
             .filter(|_| head.is_managed && queue.3.is_some())
             .cloned()
         else {
             return false;
         };
-        let turn = state.turn.unwrap_or((head.job + 1, 0));
+        let turn = state.turn.unwrap_or((job.age(), 0));
         let position = state.position.get_or_insert_with(|| match job.quota {
             None => (turn, 0, flow.0.clone()),
             Some(_) => {
@@ -457,32 +464,40 @@ impl Model {
     pub(crate) fn first_offer(&self) -> Option<Rank> {
         let (jobs, mut waits) = (self.jobs(), self.waits());
         waits.retain(|(head, wait)| awaits_offer(&jobs[head.job], &wait.gate));
-        let names = |job: &Job<'_>| match &job.plan.targets[..] {
-            [] => vec![None],
-            targets => Vec::from_iter(targets.iter().cloned().map(Some)),
+        let names = |job: &Job<'_>| {
+            let targets = match &job.plan.targets[..] {
+                [] => vec![None],
+                targets => Vec::from_iter(targets.iter().cloned().map(Some)),
+            };
+            // The servers that are dedicated to its event count as other targets (S184).
+            let event = job.plan.event.clone().filter(|_| job.has_dedicated);
+            let dedicated = targets.iter().map(|name| (event.clone(), name.clone()));
+            Vec::from_iter(dedicated.chain(targets.iter().map(|name| (None, name.clone()))))
         };
         let is_offered = |head: &Head| {
             let job = &jobs[head.job];
             let servers = self.unreserved(job);
             names(job).iter().any(|name| {
                 let has_room = servers.iter().any(|server| {
-                    name.as_ref()
-                        .is_none_or(|it| **it == *server.id || server.groups.contains(it))
+                    let (event, target) = (&name.0, name.1.as_ref());
+                    event.is_none() == self.filter_of(&server.id).is_empty()
+                        && target.is_none_or(|it| **it == *server.id || server.groups.contains(it))
                 });
                 let mut older = waits
                     .iter()
                     .map(|it| &jobs[it.0.job])
-                    .filter(|it| it.number < job.number);
+                    .filter(|it| (it.signed_age(), it.number) < (job.signed_age(), job.number));
                 has_room && !older.any(|it| flow_of(it) == flow_of(job) && names(it).contains(name))
             })
         };
         let rank = |head: Head| {
             let state = self
                 .flow(&flow_of(&jobs[head.job]))
-                .filter(|it| it.last_start < head.job);
+                .filter(|it| it.concerns(&jobs[head.job]));
             let position = state.and_then(|state| state.position.as_ref());
             position.map_or(head.rank, |it| {
-                head.rank.max((head.rank.0, it.0, it.1, head.job))
+                head.rank
+                    .max((head.rank.0, it.0, it.1, head.rank.3, head.job))
             })
         };
         waits

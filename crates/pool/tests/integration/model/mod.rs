@@ -6,13 +6,15 @@
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
 //! [`turns`], [`lanes`], [`holds`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
-//! [`families`], [`sharing`], [`overrides`], [`apply`], [`retention`], [`commands`] and [`definitions`]. [`scenarios`], [`contention`], [`quota_scenarios`],
+//! [`families`], [`sharing`], [`overrides`], [`events`], [`waiting_jobs`], [`apply`], [`retention`], [`commands`]
+//! and [`definitions`]. [`event_scenarios`], [`scenarios`], [`contention`], [`quota_scenarios`],
 //! [`named_quota_scenarios`], [`family_scenarios`], [`override_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
 //! [`proposer`] turns them into entries, and [`run`] applies those. [`compare`], [`invariants`] and
 //! [`predictions`] check the results, and [`coverage`] checks that rare cases occurred.
 //!
 //! Generated scenarios start on format 1 or 2, and [`Upgrade`] takes most of those that reach
-//! format 2 on to the newest format. Those with families start on format 4 or the newest.
+//! format 2 on to the newest format. Those with families start on format 4 or the newest,
+//! and those with event controls on format 5 or the newest.
 //!
 //! `FERMATA_MODEL_CASES` sets the number of scenarios and `FERMATA_MODEL_SEED` their seed. A
 //! failure is shrunk and prints how to reproduce it.
@@ -24,6 +26,8 @@ mod compare;
 mod contention;
 mod coverage;
 mod definitions;
+mod event_scenarios;
+mod events;
 mod fair_openings;
 mod fair_scenarios;
 mod families;
@@ -53,10 +57,11 @@ mod scenarios;
 mod sharing;
 mod strategies;
 mod turns;
+mod waiting_jobs;
 mod windows;
 mod workers;
 
-use coverage::Coverage;
+use coverage::{Coverage, EVENT_CASES, FAIR_CASES};
 use fermata_pool::command::Command;
 use fermata_pool::format::{FORMAT_LATEST, TIME_CHANGES};
 use fermata_pool::limits::Style;
@@ -83,6 +88,8 @@ const NAMED_QUOTA_SCENARIOS: u64 = 120;
 const FAIR_SCENARIOS: u64 = 40;
 /// Default number of scenarios with parents and plans.
 const FAMILY_SCENARIOS: u64 = 40;
+/// Default number of scenarios with event controls, promotions and replacements.
+const EVENT_SCENARIOS: u64 = 32;
 /// Default number of scenarios with jobs that keep failing.
 const RETRY_SCENARIOS: u64 = 60;
 /// How often the predictions for all waiting jobs are checked.
@@ -198,7 +205,7 @@ fn run_scenarios(
 ) -> Coverage {
     let check_interval = match test {
         "random_mixed_gates" => MIXED_GATE_ENTRIES_PER_PREDICTION,
-        "random_named_quotas" | "random_fair_scheduling" | "random_families" => {
+        "random_named_quotas" | "random_fair_scheduling" | "random_families" | "random_events" => {
             NAMED_QUOTA_ENTRIES_PER_PREDICTION
         }
         _ => ENTRIES_PER_PREDICTION,
@@ -222,6 +229,8 @@ fn run_scenarios(
             .insert(0, Command::RaiseFormat { to: format });
         let upgrade = match test {
             "fixed_seed_upgrades" => Upgrade::Midway(3),
+            "random_events" if passed.get() % 4 == 3 => Upgrade::InTwoSteps,
+            "random_events" => Upgrade::AtOnce,
             "random_families" => FAMILY_UPGRADES[passed.get() % FAMILY_UPGRADES.len()],
             _ => UPGRADES[passed.get() % UPGRADES.len()],
         };
@@ -361,7 +370,8 @@ fn random_named_quotas_match_the_model() {
 #[test]
 fn fixed_seed_fair_scheduling_matches_the_model() {
     let scenarios = fair_scenarios::scenario();
-    run_scenarios("random_fair_scheduling", &scenarios, 4, FAIR_SCENARIOS).assert_complete();
+    run_scenarios("random_fair_scheduling", &scenarios, 4, FAIR_SCENARIOS)
+        .assert_complete(&FAIR_CASES, 3);
 }
 
 #[test]
@@ -369,7 +379,7 @@ fn random_fair_scheduling_matches_the_model() {
     let (seed, count) = seed_and_count(FAIR_SCENARIOS);
     let scenarios = fair_scenarios::scenario();
     let coverage = run_scenarios("random_fair_scheduling", &scenarios, seed, count);
-    println!("{:?}", coverage.counts());
+    println!("{:?}", coverage.counts(&FAIR_CASES));
 }
 
 #[test]
@@ -391,6 +401,19 @@ fn random_families_match_the_model() {
         seed,
         count,
     );
+}
+
+#[test]
+fn fixed_seed_events_match_the_model() {
+    let scenarios = event_scenarios::scenario();
+    run_scenarios("random_events", &scenarios, 1, EVENT_SCENARIOS).assert_complete(&EVENT_CASES, 1);
+}
+
+#[test]
+fn random_events_match_the_model() {
+    let (seed, count) = seed_and_count(EVENT_SCENARIOS);
+    let coverage = run_scenarios("random_events", &event_scenarios::scenario(), seed, count);
+    println!("{:?}", coverage.counts(&EVENT_CASES));
 }
 
 #[test]

@@ -111,7 +111,7 @@ pub(crate) fn governed_rates<'a>(job: &Job<'a>) -> Vec<(Scope, &'a QuotaRate)> {
 
 /// What the job must leave unused of a pool's slots or queue, or of a window (S85).
 pub(crate) fn reserve_at(job: &Job<'_>, scope: &str, size: u64) -> u64 {
-    if job.plan.priority >= 0 || size == 0 {
+    if job.priority >= 0 || size == 0 {
         return 0;
     }
     job.depth_of(&Gate::Rate(scope.into())).map_or(0, |depth| {

@@ -82,7 +82,7 @@ impl Model {
         Fact::Overridden(scope.into(), Box::new(overrides))
     }
 
-    fn change_overrides(&mut self, scope: &str, change: impl FnOnce(&mut Overrides)) {
+    pub(crate) fn change_overrides(&mut self, scope: &str, change: impl FnOnce(&mut Overrides)) {
         self.push(self.changed_overrides(scope, change));
     }
 

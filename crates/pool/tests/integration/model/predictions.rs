@@ -11,6 +11,7 @@ use super::job_spec;
 use super::run::restore_copy;
 use super::windows::Opening;
 use fermata_pool::Pool;
+use fermata_pool::attribute::find_attribute;
 use fermata_pool::command::{Command, Entry, Launch, Submission};
 use fermata_pool::format::ATTRIBUTES;
 use fermata_pool::job::Note;
@@ -463,7 +464,14 @@ pub(crate) fn dry_run(pool: &Pool, entry: &Entry) -> Option<Vec<Result<JobStatus
     let mut rehearsal = rehearsal.expect("a small batch");
     let mut predicted = Vec::new();
     for launch in &launches {
-        predicted.push(rehearsal.predict(launch).map(|why| why.standing));
+        let standing = rehearsal.predict(launch).map(|why| why.standing);
+        // The prediction precedes the joined job's expediting and the replaced job's cancellation,
+        // after which a waiting job may start (S101, S186).
+        let waits = matches!(standing, Ok(JobStatus::Queued | JobStatus::Delayed));
+        if waits && find_attribute!(launch.attributes, DedupKey).is_some() {
+            break;
+        }
+        predicted.push(standing);
         rehearsal.submit(launch);
     }
     Some(predicted)

@@ -187,6 +187,9 @@ fn command(operation: &Operation, model: &Model, next: usize, at: Instant) -> Op
             let plain = |operation: &Operation| command(operation, model, next, at);
             operation.command(model, at.max(model.now()), plain)?
         }
+        Operation::Events(operation) => {
+            operation.command(model, next, |plain| command(plain, model, next, at))?
+        }
         Operation::Launch(_, _) if next >= JOBS_MAX => return None,
         Operation::Launch(launch, parent) => {
             let mut launch = launch.clone();

@@ -37,6 +37,8 @@ impl Model {
                 self.configure(command);
                 Response::Done
             }
+            Command::Pause { scope, for_s, note } => self.start_pause(scope, *for_s, note),
+            Command::Resume { scope } => self.resume(scope),
             Command::Take(take) => self.take(take),
             other => self.named_quota_command(other),
         }
@@ -48,7 +50,7 @@ impl Model {
         put: &Command,
         attributes: &[Attribute],
     ) -> Response {
-        let response = self.non_job_command(put);
+        let response = self.non_job_command(put, attributes);
         if matches!(response, Response::Stored(_)) {
             if attributes.contains(&Attribute::NoInheritedRates) {
                 self.push(Fact::DropsRates(id.into()));
@@ -160,6 +162,9 @@ impl Model {
         attributes: &[Attribute],
     ) {
         let is_interrupted = attributes.contains(&Attribute::Interrupted);
+        if attributes.contains(&Attribute::NoRetry) {
+            self.facts.push(Fact::RetryDeclined(number));
+        }
         self.settle_account(number, &report.costs);
         for (scope, settings, _) in job_spec::rates(&self.job(number)) {
             if let Some(actual) = job_spec::amount_for(&self.job(number), &report.costs, &scope) {
@@ -171,7 +176,7 @@ impl Model {
             return self.end_attempt(number, code, is_interrupted);
         };
         let job = self.job(number);
-        let returns = job.stop.is_none() && job.throttles < 10;
+        let returns = job.stop.is_none() && !job.is_last_attempt && job.throttles < 10;
         let pool = job_spec::pool_of(&job);
         let mut scopes: Vec<Scope> = job_spec::rates(&job).into_iter().map(|it| it.0).collect();
         match throttle.window.as_deref().map(Scope::from) {

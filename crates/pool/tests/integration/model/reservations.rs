@@ -22,7 +22,7 @@ impl Model {
         };
         let mut servers = self.servers();
         servers.retain(|it| it.online && !it.draining && it.definition.enabled);
-        servers.retain(|it| job.targets(it.definition));
+        servers.retain(|it| self.may_run(job, it.definition));
         let definitions = servers.iter().map(|it| it.definition);
         definitions.map(|it| (it, load(&it.id))).collect()
     }

@@ -3,6 +3,7 @@
 //! Steps refer to jobs by position and to times by upcoming deadlines, so a scenario stays
 //! meaningful while it is shrunk.
 
+use super::event_scenarios::EventOperation;
 use super::named_quota_scenarios::QuotaOperation;
 use super::quota_scenarios::Additions;
 use super::strategies::{
@@ -94,6 +95,8 @@ pub(crate) enum Operation {
     WithQuotas(Box<Operation>, Additions),
     /// An operation of format 3 on named quotas.
     Named(QuotaOperation),
+    /// An operation of format 6 on events or waiting jobs.
+    Events(EventOperation),
     /// An override with a relative expiry in milliseconds.
     Override {
         scope: Box<str>,

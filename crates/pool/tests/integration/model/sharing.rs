@@ -25,7 +25,7 @@ impl Model {
         )
     }
 
-    /// Whether a scope has had a backoff since the previous entry.
+    /// Whether a scope has had a backoff or the end of a pause since the previous entry.
     fn had_backoff(&self, scope: &str) -> bool {
         let (mut current, mut until, mut had) = (None, None, false);
         for fact in &self.facts {
@@ -38,6 +38,7 @@ impl Model {
                     until = *end;
                     had |= end.is_some();
                 }
+                Fact::Pause(of, _) if **of == *scope => had = true,
                 _ => {}
             }
         }
@@ -131,7 +132,7 @@ impl Model {
         };
         let competes = |other: &&Job<'_>| {
             let is_relative = spans_children && other.is_under(pool);
-            other.plan.priority == job.plan.priority
+            other.priority == job.priority
                 && !other.is_take()
                 && self.can_compete(other)
                 && self.waits_for(other.number).is_none()

@@ -15,16 +15,16 @@ pub(crate) type Queue = (Scope, Option<Arc<str>>, bool, Option<Lane>);
 /// itself.
 pub(crate) type Place = (usize, usize);
 
-/// Priority, place, tag (S95) and launch order.
-pub(crate) type Rank = (i16, Place, i64, Number);
+/// Priority, place, tag (S95), age (S187) and launch order.
+pub(crate) type Rank = (i16, Place, i64, isize, Number);
 
 /// A queue's turn at a priority.
 type Turn = (Queue, i8, Place);
 
 fn turn_of(turns: &[Turn], job: &Job<'_>) -> Place {
-    let (queue, priority) = (queue_of(job), job.plan.priority);
+    let (queue, priority) = (queue_of(job), job.priority);
     let turn = turns.iter().find(|it| it.1 == priority && it.0 == queue);
-    turn.map_or((job.number + 1, 0), |it| it.2)
+    turn.map_or((job.age(), 0), |it| it.2)
 }
 
 /// Whether the job shares its queue with jobs of other pools.
@@ -67,13 +67,16 @@ fn takes_turns(jobs: &[Job<'_>], job: &Job<'_>) -> bool {
 /// The first job of a queue at this priority.
 fn first_at<'a>(jobs: &'a [Job<'a>], queue: &Queue, priority: i8) -> Option<&'a Job<'a>> {
     let mut waiting = jobs.iter().filter(|job| job.is_waiting());
-    waiting.find(|job| job.plan.priority == priority && queue_of(job) == *queue)
+    waiting.find(|job| job.priority == priority && queue_of(job) == *queue)
 }
 
 fn is_managed(jobs: &[Job<'_>], job: &Job<'_>) -> bool {
     let is_heavy = job.plan.executor == Executor::Server && job.weight() > 1;
     !job.plan.options.costs.is_empty()
         || job.quota.is_some()
+        || job.has_event_gate
+        || job.has_dedicated
+        || job.promotion.is_some()
         || tenants_wait_in(jobs, &job_spec::pool_of(job))
         || lane_of(job).is_some() && (is_heavy || has_several_lanes(jobs, job))
 }
@@ -112,6 +115,7 @@ impl Model {
         let moves_jobs = matches!(
             fact,
             Fact::Queued(_)
+                | Fact::Dequeued(_)
                 | Fact::Requeued { .. }
                 | Fact::Started(_)
                 | Fact::Retried { .. }
@@ -188,7 +192,7 @@ impl Model {
         let head = self
             .head_of_queue(jobs, queue)
             .filter(|_| queue.3.is_some());
-        head.is_some_and(|head| head.plan.priority == *priority && head.number >= *launched)
+        head.is_some_and(|head| head.priority == *priority && head.age() > *launched)
     }
 
     fn head_of_queue<'a>(&self, jobs: &'a [Job<'a>], queue: &Queue) -> Option<&'a Job<'a>> {
@@ -207,7 +211,13 @@ impl Model {
         match job.quota {
             Some(_) => {
                 let placement = self.placement_in_flow(job, self.turn(job), None, &[]);
-                (job.order().0, placement.place, placement.tag, job.number)
+                (
+                    job.order().0,
+                    placement.place,
+                    placement.tag,
+                    job.signed_age(),
+                    job.number,
+                )
             }
             None => self.rank_at(self.turn(job), job),
         }
@@ -218,7 +228,7 @@ impl Model {
             Some(_) => self.place_and_tag(job, turn),
             None => (turn, 0),
         };
-        (job.order().0, place, tag, job.number)
+        (job.order().0, place, tag, job.signed_age(), job.number)
     }
 
     fn turns(&self) -> Vec<Turn> {
@@ -281,9 +291,9 @@ impl Model {
                 scope.starts_with("rate:") && uses(started, scope) && uses(other, scope)
             }
             (Gate::Server, Some(server)) => {
-                other.plan.executor == Executor::Server && other.targets(server.definition)
+                other.plan.executor == Executor::Server && self.may_run(other, server.definition)
             }
-            (Gate::TenantSlot(_) | Gate::Slot(_) | Gate::Server, _) => false,
+            (Gate::Event | Gate::TenantSlot(_) | Gate::Slot(_) | Gate::Server, _) => false,
         };
         contended.filter(is_shared).collect()
     }
@@ -292,12 +302,12 @@ impl Model {
     pub(crate) fn take_turn(&mut self, first: Head) {
         let jobs = self.jobs();
         let started = &jobs[first.job];
-        let (own, priority) = (queue_of(started), started.plan.priority);
+        let (own, priority) = (queue_of(started), started.priority);
         let mut queues = Vec::new();
         for head in self.heads() {
             let other = &jobs[head.job];
             let queue = queue_of(other);
-            if own.1.is_none() || queue.1 != own.1 || other.plan.priority != priority {
+            if own.1.is_none() || queue.1 != own.1 || other.priority != priority {
                 continue;
             }
             let is_same_flow = queue.3.is_some() && flow_of(other) == flow_of(started);

@@ -512,13 +512,14 @@ impl Model {
         self.facts.iter().filter(opened).count()
     }
 
-    /// Every pool or bucket in which a window was ever opened, or an override or backoff set.
+    /// Every pool or bucket in which a window was ever opened, or an override, backoff or pause set.
     pub(crate) fn scopes(&self) -> Vec<Scope> {
         let mut scopes: Vec<Scope> = Vec::new();
         for fact in &self.facts {
             match fact {
                 Fact::Opened { scope, .. }
                 | Fact::Rewritten(scope, Some(_))
+                | Fact::Pause(scope, _)
                 | Fact::Backoff(scope, _) => scopes.push(scope.clone()),
                 other => {
                     scopes.extend(override_change(other).map(|(scope, _)| Scope::from(scope)));
@@ -574,19 +575,23 @@ impl Model {
             return Opening::Never;
         }
         let opening = self.window(scope).map(|window| window.opening(cost));
-        match (opening.unwrap_or(Opening::Open), self.backoff(scope)) {
-            (Opening::Open, Some(until)) => Opening::At(until),
-            (Opening::At(at), Some(until)) => Opening::At(at.max(until)),
-            (opening, _) => opening,
-        }
+        opening.unwrap_or(Opening::Open).max(self.resumption(scope))
     }
 
-    /// When the job's pool or bucket next admits it. Without a rate, only a backoff matters (S66).
+    /// When the scope has neither a backoff nor a pause.
+    fn resumption(&self, scope: &str) -> Opening {
+        let pause = self.pause(scope);
+        let paused = pause.map(|pause| pause.until.map_or(Opening::Never, Opening::At));
+        let backoff = self.backoff(scope).map(Opening::At);
+        paused.max(backoff).unwrap_or(Opening::Open)
+    }
+
+    /// When the job's pool or bucket next admits it. Without a rate, only a backoff or pause matters (S66).
     pub(crate) fn opening_for(&self, job: &Job<'_>, scope: &str) -> Opening {
         match self.demand(job, scope) {
             Some((needed, Some(capacity))) if capacity < needed.max(1) => Opening::Never,
             Some((needed, _)) => self.opening(scope, needed),
-            None => self.backoff(scope).map_or(Opening::Open, Opening::At),
+            None => self.resumption(scope),
         }
     }
 }

@@ -19,7 +19,11 @@ impl Model {
             return self.end(number, Ok(code));
         }
         let is_own = |fact: &&Fact| matches!(fact, Fact::Interrupted(job) if *job == number);
-        if self.job(number).stop.is_some() || self.facts.iter().filter(is_own).count() == 10 {
+        let job = self.job(number);
+        if job.stop.is_some()
+            || job.is_last_attempt
+            || self.facts.iter().filter(is_own).count() == 10
+        {
             return self.end(number, Ok(if code == 0 { 75 } else { code }));
         }
         self.push(Fact::Interrupted(number));
@@ -63,9 +67,14 @@ impl Model {
     }
 
     /// Stores a server's definition for its own worker (S77).
-    pub(crate) fn register(&mut self, id: &str, put: &Command) -> Response {
+    pub(crate) fn register(
+        &mut self,
+        id: &str,
+        put: &Command,
+        attributes: &[Attribute],
+    ) -> Response {
         let may_expire = self.server(id).is_none() || self.is_self_registered(id);
-        let response = self.non_job_command(put);
+        let response = self.non_job_command(put, attributes);
         if matches!(response, Response::Stored(_)) {
             self.push(Fact::SelfRegistered(id.into(), may_expire));
         }
@@ -125,10 +134,12 @@ impl Model {
     pub(crate) fn expire_servers(&mut self) {
         for (server, at) in self.server_expiries() {
             if at <= self.now() {
-                self.configure(&Command::DeleteServer {
+                let delete = Command::DeleteServer {
                     server,
                     if_revision: None,
-                });
+                };
+                self.configure(&delete);
+                self.store_controls(&delete, &[]);
             }
         }
     }
