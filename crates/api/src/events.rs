@@ -94,10 +94,13 @@ pub struct EventDefinition {
         deserialize_with = "integer::optional::<_, _, 1, { bounds::EVENT_JOBS_MAX }>"
     )]
     pub max: Option<u64>,
-    /// Its jobs in `starting` and `active`. This and the next three fields are returned only with
+    /// Its jobs in `starting` and `active`. This and the next four fields are returned only with
     /// `status=true`, and are ignored in a `PUT`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<u64>,
+    /// Its jobs in `queued`, in up to 1,000 lanes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queued: Option<u64>,
     /// Its pause (S183).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause: Option<PauseView>,
@@ -128,6 +131,7 @@ impl EventDefinition {
     pub fn without_status(self) -> Self {
         Self {
             running: None,
+            queued: None,
             pause: None,
             last_result: None,
             last_success: None,
@@ -142,7 +146,7 @@ impl EventDefinition {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct EventQuery {
-    /// Adds `running`, `pause`, `last_result` and `last_success`.
+    /// Adds `running`, `queued`, `pause`, `last_result` and `last_success`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<bool>,
     /// The read consistency. Applies to reads only.
@@ -174,7 +178,7 @@ pub struct EventsQuery {
     /// Makes a follower redirect to the leader with 307 instead of forwarding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect: Option<bool>,
-    /// Adds `running`, `pause`, `last_result` and `last_success`.
+    /// Adds `running`, `queued`, `pause`, `last_result` and `last_success`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<bool>,
 }

@@ -57,6 +57,9 @@ pub struct PauseView {
     /// When it ends. Absent if it lasts until it is resumed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
+    /// Only in the response to a `PUT`: what the pause may not do as intended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The response to `DELETE /v1/pauses/{id}`.

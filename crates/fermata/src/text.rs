@@ -69,7 +69,10 @@ pub(crate) fn job_status(job: &Job) -> String {
     match (job.state, job.code, job.reason) {
         (JobState::Complete, Some(code), _) => format!("exited with code {code}"),
         (JobState::Aborted, _, Some(reason)) => {
-            format!("was aborted: {}", json_name(&reason))
+            // The error repeats the reason, and then names a pause or an event's `max`.
+            let reason = json_name(&reason);
+            let error = job.error.as_deref().filter(|it| it.starts_with(&reason));
+            format!("was aborted: {}", printable(error.unwrap_or(&reason)))
         }
         (state, _, _) => format!("is {}", json_name(&state)),
     }

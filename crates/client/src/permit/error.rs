@@ -70,6 +70,9 @@ pub(crate) fn waits_for(it_waits: &str, why: Option<&Explanation>) -> String {
         return String::new();
     };
     let pool = why.pool.as_deref().unwrap_or("its pool");
+    if let Some(cause) = why.cause.as_ref().filter(|it| it.code == "pause") {
+        return format!(": {it_waits} because {}", cause.message);
+    }
     let gate = why.gates.iter().find(|gate| !gate.open);
     let gate = gate.map(|gate| match &gate.what {
         GateDetail::Slot {
@@ -85,6 +88,8 @@ pub(crate) fn waits_for(it_waits: &str, why: Option<&Explanation>) -> String {
             } else {
                 ""
             };
+            let event = gate.event.as_ref().map(|it| format!("event {it}"));
+            let pool = event.as_deref().unwrap_or(pool);
             format!("for a slot{whose} in {pool} ({running}{amount} running){overridden}")
         }
         // Only a backoff gives a rate gate to a job without a rate.

@@ -10,7 +10,10 @@ use super::impact::unless_refused;
 use crate::config::time::after_s;
 use crate::output::flow;
 use crate::output::pauses::{REASON_PAUSE, sentence};
+use crate::output::printer::{Format, Printer};
 use crate::text::printable;
+
+const TENANTS_SHOWN_MAX: usize = 10;
 
 /// What stops the work of a quota's name or an ID. The change has succeeded, so a failed lookup is
 /// ignored.
@@ -79,4 +82,22 @@ pub(super) fn added_to(mut response: serde_json::Value, holds: &[Reason]) -> ser
         response["still_holds"] = serde_json::json!(holds);
     }
     response
+}
+
+/// The lines below a table of quotas or pools, whose rows do not show the pauses of tenants.
+pub(super) async fn paused_tenants(
+    client: &Client,
+    printer: Printer,
+) -> Result<String, ClientError> {
+    if printer.format != Format::Text {
+        return Ok(String::new());
+    }
+    let mut all = all_pauses(client).await?;
+    all.retain(|it| it.tenant.is_some());
+    let shown = all.iter().take(TENANTS_SHOWN_MAX);
+    let mut text = String::from_iter(shown.map(|it| sentence(it) + "\n"));
+    if all.len() > TENANTS_SHOWN_MAX {
+        text += &format!("and {} more\n", all.len() - TENANTS_SHOWN_MAX);
+    }
+    Ok(text)
 }

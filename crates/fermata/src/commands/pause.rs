@@ -72,9 +72,8 @@ pub(crate) fn pause(args: &PauseArgs, printer: Printer) -> Result<(), CommandErr
     (request.for_s, request.note) = (args.for_s, args.note.clone());
     request.tenant.clone_from(tenant);
     let pause = block_on(async { Ok(client.pause(id, &request).await?) })?;
-    if args.for_s.is_some() && pause.until.is_none() {
-        let message = "an earlier pause has no end, and --for does not shorten it";
-        warn(printer.format, message);
+    for warning in &pause.warnings {
+        warn(printer.format, warning);
     }
     printer.show(&pause, |_| pauses::sentence(&pause) + "\n")
 }

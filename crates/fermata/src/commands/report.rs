@@ -24,7 +24,7 @@ After a throttle, the job's quota or windows back off and the job is requeued wi
 whatever its exit code. This happens at most 10 times per job.
 
 After --no-retry, the command's exit code is the job's result. A throttle still starts its backoff,
-but the job is not requeued.
+but the job ends with code 75 instead of being requeued.
 
 A command can also write the file itself:
   {\"cost\": {\"tokens\": 900}, \"throttled\": {\"retry_after_s\": 0.35}}

@@ -50,6 +50,8 @@ pub(crate) fn status_lines(
 
 pub(crate) fn reason(reason: &Reason, now: Timestamp) -> String {
     let verb = match reason.code.as_str() {
+        // Its message has the end already.
+        "pause" => return reason.message.clone(),
         "running_out" => "runs out",
         "spent" | "used_up" => "resets",
         _ => "ends",

@@ -69,6 +69,15 @@ fn pause_of_an_event_or_tenant_holds_no_other_jobs() {
     ok(&cluster, "job submit invoices --wait end", "code 0");
     ok(&cluster, "job why s", "not before `fermata resume`");
     ok(&cluster, "quota show vendor", "paused until 2");
+    for list in ["quota list", "pool list"] {
+        ok(&cluster, list, of_tenant);
+    }
+    assert_eq!(cluster.json(&words("event show stock"))["queued"], 1);
+    cluster
+        .run_line("exec --event stock --wait 1s -- true")
+        .assert_exit(75, "event \"stock\" is paused");
+    let shorter = cluster.json(&words("pause vendor --tenant acme --for 1m"));
+    assert!(shorter["warnings"].to_string().contains("lasts longer"));
 
     ok(&cluster, "pause vendor --note all", "");
     let resumed = cluster.json(&words("resume vendor --tenant acme"));
@@ -88,6 +97,8 @@ fn mistyped_target_pauses_nothing() {
     cluster
         .run_line("pause event:stock --tenant acme")
         .assert_exit(2, "--tenant");
+    let unused = cluster.json(&words("pause cap:vednor"));
+    assert!(unused["warnings"].to_string().contains("spelling"));
     assert!(!ok(&cluster, "event list", "").stdout.contains("paused"));
 }
 

@@ -326,8 +326,14 @@ impl<'a> Estimator<'a> {
         );
         let earlier = self.waiters.managed().heads_in(job.pool).take(SCANNED_MAX);
         let mut earlier = earlier.take_while(|other| other.rank < rank);
-        let first =
-            earlier.find(|other| other.job.queue != job.queue && view.may_compete(&other.job));
+        let is_tenant_suspended = |other: &Applicant| {
+            let gate = self.stalls().gate_of_head(other);
+            matches!(gate, Gate::Rate(scope) if self.gates.windows.is_whole_tenant(scope))
+        };
+        let first = earlier.find(|other| {
+            let other = &other.job;
+            other.queue != job.queue && view.may_compete(other) && !is_tenant_suspended(other)
+        });
         let lacks_server = view
             .first_lacking_server(head)
             .or_else(|| (self.stalls().gate_of_head(head) == Gate::Server).then_some(head.order));

@@ -8,7 +8,7 @@ use core::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, SpecNumber};
-use crate::model::queue_order::{job_of, order, priority_of};
+use crate::model::queue_order::{Age, job_of, order, priority_of};
 use crate::model::scope::Gate;
 
 /// Identifies a queue.
@@ -207,8 +207,7 @@ pub(crate) struct Rank {
     pub(crate) place: Place,
     /// The virtual finish time; 0 outside quotas.
     pub(crate) tag: u64,
-    /// The job's number, or a lower one if it was promoted.
-    pub(crate) age: JobNumber,
+    pub(crate) age: Age,
     pub(crate) job: JobNumber,
 }
 
@@ -298,7 +297,7 @@ impl Rank {
     }
 
     pub(crate) fn tagged(Tagged { place, tag }: Tagged, job: JobNumber) -> Rank {
-        let age = job;
+        let age = Age::of(job);
         Rank {
             place,
             tag,
@@ -315,7 +314,7 @@ impl Rank {
     /// Whether the head keeps its rank after a start of its flow. A promoted one is first in its flow
     /// anyway, and must not use its age against other tenants.
     pub(crate) fn is_older_than(self, last_start: JobNumber) -> bool {
-        self.age == self.job && self.job <= last_start
+        self.age == Age::of(self.job) && self.job <= last_start
     }
 
     pub(crate) fn position(self) -> Tagged {
@@ -339,7 +338,9 @@ impl Rank {
 
     /// Jobs without a turn precede this rank if their queue order is below the result.
     pub(crate) fn order_bound(self) -> u64 {
-        self.place.position + u64::from(self.place.sequence > 0)
+        // The place of a promoted job may be that of an older one, which goes first.
+        let is_own = self.place.sequence == 0 && job_of(self.place.position) == self.job;
+        self.place.position + u64::from(!is_own)
     }
 }
 

@@ -20,22 +20,40 @@ const PRIORITY_SHIFT: u32 = 56;
 /// Beyond this many promoted jobs in one lane, the older one goes first.
 const LEVEL_MAX: u8 = 127;
 
+/// The launch number with which a job competes with other lanes. A promotion lowers it, which among a
+/// cluster's first jobs takes it below 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Age(i64);
+
+impl Age {
+    pub(crate) const MIN: Age = Age(i64::MIN);
+
+    /// The age of a job that was not promoted.
+    pub(crate) fn of(job: JobNumber) -> Age {
+        Age(job.0.cast_signed())
+    }
+
+    /// Its place in launch order. Ages below 0 share the first place, where the lower age wins.
+    pub(crate) fn number(self) -> JobNumber {
+        JobNumber(self.0.max(0).cast_unsigned())
+    }
+}
+
 /// The place of a promoted job. Stored since format 6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Promotion {
     /// From 1. In its lane, a higher level goes first.
     level: u8,
-    /// Among other lanes, it competes as if it had this number.
-    pub(crate) age: JobNumber,
+    pub(crate) age: Age,
 }
 
 impl Promotion {
     /// A place in front of the order `first` in its lane, and of the head with this age.
-    pub(crate) fn ahead_of(first: u64, age: JobNumber) -> Promotion {
+    pub(crate) fn ahead_of(first: u64, age: Age) -> Promotion {
         Promotion {
             level: (level_of(first) + 1).min(LEVEL_MAX),
-            age: JobNumber(age.0.saturating_sub(1)),
+            age: Age(age.0 - 1),
         }
     }
 
@@ -97,7 +115,8 @@ mod tests {
         for priority in [-100, 0, 100] {
             let mut first = order(priority, JobNumber(1));
             for number in (2..).take(LEVEL_MAX.into()).map(JobNumber) {
-                let promoted = Promotion::ahead_of(first, number).apply(order(priority, number));
+                let promotion = Promotion::ahead_of(first, Age::of(number));
+                let promoted = promotion.apply(order(priority, number));
                 assert!((first_order(priority)..first).contains(&promoted));
                 assert_eq!(
                     (priority_of(promoted), job_of(promoted)),

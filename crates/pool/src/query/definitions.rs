@@ -125,6 +125,13 @@ impl Pool {
         self.fleet.admin_groups(server)
     }
 
+    /// Whether only workers have stored this server.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_self_registered(&self, server: &str) -> bool {
+        self.fleet.is_self_registered(server)
+    }
+
     /// When a server will be deleted unless its worker returns (S77).
     #[must_use]
     pub fn server_expires_at(&self, server: &str) -> Option<Instant> {

@@ -4,8 +4,38 @@ use alloc::boxed::Box;
 
 use crate::engine::Pool;
 use crate::model::event_results::EventResults;
+use crate::model::job::JobNumber;
+
+/// How many lanes a job's position counts besides its own.
+const LANES_COUNTED_MAX: usize = 16;
 
 impl Pool {
+    /// The number of an event's queued jobs. Only its first 1,000 queues count.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn event_queued(&self, event: &str) -> u64 {
+        self.waiters.queued_of_event(&event.into())
+    }
+
+    /// How many jobs of other events go before a queued job in its pool, and the first of them. They are
+    /// its tenant's, and wait for nothing that is not the pool's.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ahead_in_other_events(&self, number: JobNumber) -> Option<(u64, &str)> {
+        let (job, view) = (self.gates().applicant(number)?, self.waiters_view());
+        let (earlier, tenant) = (0..job.seniority(), job.queue.tenant.as_ref());
+        let heads = self.waiters.managed().lane_heads(job.pool, tenant, earlier);
+        let mut heads = heads
+            .take(LANES_COUNTED_MAX)
+            .map(|head| &head.job)
+            .filter(|head| head.interned.event != job.interned.event && view.may_compete(head))
+            .peekable();
+        let first = self.jobs.get(heads.peek()?.number())?;
+        let lanes = heads.filter_map(|head| self.waiters.jobs_in(&head.queue));
+        let count = lanes.map(|jobs| jobs.rank(job.seniority()) as u64).sum();
+        Some((count, &first.id))
+    }
+
     /// How many jobs of an event may run at once.
     #[doc(hidden)]
     #[must_use]

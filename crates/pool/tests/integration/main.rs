@@ -7,6 +7,7 @@ mod boundary_values;
 mod cases;
 mod complexity;
 mod estimates;
+mod events;
 mod failed_jobs;
 mod fairness;
 mod families;

@@ -195,7 +195,7 @@ fn summary(action: Action, values: &AuditValues, words: Words) -> Option<String>
         (Action::AssignPlan, Some(_)) => assignment_summary(values)?,
         (Action::CreditQuota, _) => credit_summary("credited", values, AFTER, words),
         (Action::ClearCredits, _) => credit_summary("withdrew", values, BEFORE, words),
-        (Action::BackOff, Some((_, Value::Instant(until)))) => format!("paused until {until}"),
+        (Action::BackOff, Some((_, Value::Instant(until)))) => format!("backs off until {until}"),
         (Action::SetTime, Some((Value::Instant(old), Value::Instant(new)))) => {
             format!("cluster time from {old} to {new}")
         }

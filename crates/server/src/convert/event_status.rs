@@ -24,6 +24,7 @@ pub(crate) fn add_status(
     shown: &mut EventDefinition,
 ) {
     shown.running = Some(pool.event_running(id).into());
+    shown.queued = Some(pool.event_queued(id));
     shown.pause = pauses::of_scope(pool, &ScopeId::Event(id).name(), visibility, at);
     if let Some(stored) = visible_results(pool, id, visibility) {
         shown.last_result = stored.recent.last().map(result);
@@ -85,7 +86,7 @@ pub(super) fn gate(pool: &Pool, event: &str, at: Instant) -> Option<GateStatus> 
 }
 
 /// The reason for an event that is at its `max`.
-pub(crate) fn max_reason(pool: &Pool, event: &str) -> Option<Reason> {
+pub(super) fn max_reason(pool: &Pool, event: &str) -> Option<Reason> {
     let max = pool.event_max(event)?;
     (pool.event_running(event) >= max).then(|| {
         let mut shown = Reason::default();

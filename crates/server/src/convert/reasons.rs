@@ -19,6 +19,8 @@ use super::visibility::Visibility;
 use super::window_labels::WindowLabel;
 use super::{event_status, names, pauses};
 
+const SERVERS_SEARCHED_MAX: usize = 64;
+
 /// The reason's code, state, severity and released status.
 fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity, PoolStatus) {
     use PoolStatus::{
@@ -117,8 +119,24 @@ pub(crate) fn convert(
         if !shown.targets.is_empty() || reason.holds_up_others {
             shown.message = lacks_worker(reason, &job.job.id, &shown.targets);
         }
+        if let (Cause::Stalled(Stall::NoServer), Some(event)) = (&reason.cause, &job.terms.event)
+            && visibility.is_all()
+            && let Some(server) = dedicated_to_others(pool, event)
+        {
+            shown.message += &format!("; server {server:?} runs only other events than {event:?}");
+        }
     }
     (status, shown)
+}
+
+/// An online server whose filter excludes an event. A user who sees it idle would expect it to run the job.
+fn dedicated_to_others<'a>(pool: &'a Pool, event: &str) -> Option<&'a str> {
+    let servers = pool.servers("").take(SERVERS_SEARCHED_MAX);
+    let mut online = servers.filter(|it| it.online).map(|it| &*it.definition.id);
+    online.find(|id| {
+        let events = pool.server_events(id);
+        !events.is_empty() && events.iter().all(|it| **it != *event)
+    })
 }
 
 /// The pause that a reason stands for, and its scope. An override of 0 has the same cause, and no pause.

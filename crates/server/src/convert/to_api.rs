@@ -81,7 +81,10 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
             .collect();
         super::rejections::explain_skip(view, &mut shown);
         // Computing a queue position walks a tree, so lists omit it.
-        shown.position = pool.position_of(view);
+        shown.position = pool.position_of(view).map(|in_lane| {
+            let others = pool.ahead_in_other_events(view.number);
+            in_lane + others.map_or(0, |(count, _)| count)
+        });
     }
     match &job.state {
         State::Delayed { due } => shown.due_at = Some(time(*due)),

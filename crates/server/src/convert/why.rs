@@ -52,7 +52,14 @@ pub(crate) fn of_job(
             .position
             .and_then(|_| pool.job_outlook(&view.job.id, at, calendar)),
     };
-    explain(pool, &subject, why, at, calendar)
+    let mut shown = explain(pool, &subject, why, at, calendar);
+    if let Some(position) = &mut shown.position
+        && let Some((count, first)) = pool.ahead_in_other_events(view.number)
+    {
+        *position += count;
+        shown.behind.get_or_insert_with(|| first.to_owned());
+    }
+    shown
 }
 
 pub(crate) fn of_dry_run(

@@ -163,7 +163,9 @@ async fn server_with_a_filter_gets_only_those_events() {
             .await;
     }
     assert_eq!(job(&node, "stock").await["server"], "s1");
-    assert_eq!(job(&node, "invoices").await["state"], "queued");
+    let why = node.get("/v1/jobs/invoices/why").await.json();
+    let cause = why["cause"]["message"].to_string();
+    assert!(cause.contains("runs only other events"), "{why}");
     node.call(200, "PUT /v1/servers/s1", json!({"events": []}))
         .await;
     assert_eq!(job(&node, "invoices").await["server"], "s1");

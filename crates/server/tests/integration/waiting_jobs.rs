@@ -214,3 +214,43 @@ async fn exit_codes_separate_failure_groups() {
     }
     assert_ne!(groups[0], groups[1]);
 }
+
+#[tokio::test]
+async fn replaced_job_is_not_rerun() {
+    let node = busy().await;
+    submit(&node, "old", deploy(1, false)).await;
+    submit(&node, "new", deploy(2, true)).await;
+    let problem = node.call(400, "POST /v1/jobs/old/retry", json!({})).await;
+    assert!(problem["detail"].to_string().contains("replaced"));
+    let request = format!("POST {}", fermata_api::routes::RETRY);
+    let progress = node
+        .call(200, &request, json!({"result": "cancelled"}))
+        .await;
+    assert_eq!([&progress["retried"], &progress["not_retryable"]], [0, 1]);
+}
+
+#[tokio::test]
+async fn position_counts_the_other_events_of_a_quota() {
+    let node = crate::harness::single_node().await;
+    node.call(200, "PUT /v1/quotas/vendor", json!({"max": 1}))
+        .await;
+    node.call(200, "PUT /v1/pauses/vendor", json!({})).await;
+    for event in ["a", "b"] {
+        let request = format!("PUT /v1/events/{event}");
+        node.call(200, &request, json!({"quota": "vendor"})).await;
+    }
+    let ids = ["a1", "b1", "b2", "a2"];
+    for id in ids {
+        submit(&node, id, json!({"event": id[..1], "executor": "caller"})).await;
+    }
+    for (ahead, id) in ids.into_iter().enumerate() {
+        let why = node.get(&format!("/v1/jobs/{id}/why")).await.json();
+        assert_eq!(
+            [&job(&node, id).await["position"], &why["position"]],
+            [ahead; 2]
+        );
+    }
+    node.call(200, "POST /v1/jobs/a2/promote", json!({})).await;
+    assert_eq!(job(&node, "a2").await["position"], 0);
+    assert_eq!(job(&node, "b2").await["position"], 3);
+}

@@ -8,6 +8,7 @@ mod admin;
 mod batches;
 mod billing;
 mod client;
+pub(crate) mod events;
 pub(crate) mod family;
 mod inline;
 pub(crate) mod lanes;
@@ -41,6 +42,7 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(inline::hold(client("holder")));
     clients.spawn(lanes::run(client("lanes")));
     clients.spawn(workers::run(client("workers")));
+    clients.spawn(events::run(client("events")));
 
     let operator = client("operator");
     operator.wait_for_format(QUOTA_OPTIONS).await?;

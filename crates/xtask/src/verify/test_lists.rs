@@ -81,6 +81,7 @@ const SLOW: &[&str] = &[
     "crates/pool/integration boundary_values::",
     "crates/pool/integration complexity::",
     "crates/pool/integration estimates::drains::",
+    "crates/pool/integration events::laws::",
     "crates/pool/integration fairness::",
     "crates/pool/integration families::laws::",
     "crates/pool/integration families::ledger::",

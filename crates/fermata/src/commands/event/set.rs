@@ -161,7 +161,11 @@ fn merge(
         && old.is_none_or(|old| old.quota.is_some())
         && event.category.is_none()
         && queue(&event).is_none();
-    let default_queue = needs_queue.then_some(Clearable(Some(QUEUE_DEFAULT)));
+    let gains_quota = event.quota.is_some() && old.is_some_and(|old| old.quota.is_none());
+    let default_queue = match queue(&event) {
+        Some(QUEUE_DEFAULT) if gains_quota => Some(Clearable(None)),
+        _ => needs_queue.then_some(Clearable(Some(QUEUE_DEFAULT))),
+    };
     if let Some(Clearable(amount)) = args.queue.or(default_queue) {
         let new = amount.map(|it| QueueLimit::new(it).into());
         replace(&mut event.limits, |it| matches!(it, Limit::Queue(_)), new);

@@ -31,6 +31,7 @@ pub(super) async fn list(
             "ENABLED",
             "STATUS",
             "RUNNING",
+            "QUEUED",
             "LAST RESULT",
             "LAST SUCCESS",
             "LIMITS",
@@ -68,7 +69,7 @@ async fn scopes_for_text(client: &Client, printer: Printer) -> Result<Scopes, Cl
     }
 }
 
-fn row(event: &EventDefinition, scopes: &Scopes) -> [Cell; 10] {
+fn row(event: &EventDefinition, scopes: &Scopes) -> [Cell; 11] {
     let quota = scopes.quota(event.quota.as_deref(), &event.limits);
     let max = event.max.map(|max| format!("max {max}"));
     let limits = Vec::from_iter(max.into_iter().chain(summary(quota, &event.limits)));
@@ -82,6 +83,7 @@ fn row(event: &EventDefinition, scopes: &Scopes) -> [Cell; 10] {
         enabled(event.enabled),
         is_paused.then(pauses::paused).unwrap_or_default(),
         running(event).unwrap_or_default(),
+        maybe(event.queued),
         last_result.unwrap_or_default(),
         maybe(event.last_success.as_ref().map(|it| it.ended_at)),
         cell(limits.join("; ")),
@@ -209,6 +211,7 @@ fn status_lines(event: &EventDefinition, scopes: &Scopes) -> Vec<Line> {
     };
     lines.extend([
         ("running", running(event)),
+        ("queued", event.queued.map(cell)),
         ("last result", last_result),
         ("last success", last_success),
     ]);

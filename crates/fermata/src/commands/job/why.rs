@@ -192,7 +192,7 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
         GateDetail::Server { weight, servers } => {
             let rooms: Vec<_> = servers.iter().map(room).collect();
             let details = if rooms.is_empty() {
-                "no server matches the job's targets".to_owned()
+                "no server matches the job's targets and takes its event".to_owned()
             } else if gate.oversized {
                 format!("needs capacity {weight}, more than any matching server has in total")
             } else {

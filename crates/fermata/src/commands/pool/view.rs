@@ -14,6 +14,7 @@ use fermata_ids::amount::plural;
 use fermata_ids::amount::with_unit;
 
 use super::{PoolOrder, TenantOrder};
+use crate::commands::holds;
 use crate::commands::impact::unless_refused;
 use crate::commands::names::pool_or_bucket;
 use crate::commands::pagination::{ListArgs, quoted, show_page};
@@ -55,6 +56,7 @@ pub(super) async fn show_list(
     if printer.format == Format::Text {
         use_blocking_windows(client, &mut page.items).await?;
     }
+    let paused = holds::paused_tenants(client, printer).await?;
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
         let heading = [
@@ -71,7 +73,7 @@ pub(super) async fn show_list(
             "DRAINS IN",
             "WAITS FOR",
         ];
-        table(printer, heading, &rows)
+        table(printer, heading, &rows) + &paused
     })
 }
 

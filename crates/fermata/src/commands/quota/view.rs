@@ -16,6 +16,7 @@ use serde::Serialize;
 use super::changes::options;
 use super::limits::limit_table;
 use super::overrides::Overrides;
+use crate::commands::holds;
 use crate::commands::pagination::{ListArgs, show_next_cursor, show_page};
 use crate::config::quota_rate::format_rate;
 use crate::config::time::after_s;
@@ -49,6 +50,7 @@ pub(super) async fn list(
         let name = quota.name.as_deref().unwrap_or_default();
         rows.push(row((depth, quota), overrides.describe(client, name).await?));
     }
+    let paused = holds::paused_tenants(client, printer).await?;
     show_page(printer, &page, |printer| {
         let heading = [
             "QUOTA",
@@ -60,7 +62,7 @@ pub(super) async fn list(
             "TENANT RATES",
             "OVERRIDES",
         ];
-        table(printer, heading, &rows)
+        table(printer, heading, &rows) + &paused
     })
 }
 

@@ -20,6 +20,12 @@ impl Fleet {
             .get(&self.capacity.number(server)?)?
     }
 
+    /// Whether only workers have stored this server, so that it can expire.
+    pub(crate) fn is_self_registered(&self, server: &str) -> bool {
+        let number = self.capacity.number(server);
+        number.is_some_and(|number| self.tables.server_expiries.get(&number).is_some())
+    }
+
     /// Stops a server's expiry for good.
     pub(crate) fn pin_server(&mut self, number: ServerNumber) {
         if let Some(Some(at)) = self.tables.server_expiries.remove(&number) {

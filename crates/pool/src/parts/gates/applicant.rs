@@ -9,7 +9,7 @@ use crate::model::job::{Job, JobNumber, ScopeNumber, SpecNumber};
 use crate::model::named_quota::QuotaRate;
 use crate::model::nesting::Slot;
 use crate::model::queue::{FlowKey, QueueKey, QueueOwner, Rank, Tagged, Turn};
-use crate::model::queue_order::{job_of, order, priority_of};
+use crate::model::queue_order::{Age, job_of, order, priority_of};
 use crate::model::quota::{Cost, LaunchOptions};
 use crate::parts::gates::Gates;
 use crate::schema::header::StoredQuota;
@@ -27,7 +27,7 @@ pub(crate) struct Applicant {
     /// The job's sort key in its queue.
     pub(crate) order: u64,
     /// The number with which it competes with other lanes: its own, or a lower one if it was promoted.
-    pub(crate) age: JobNumber,
+    pub(crate) age: Age,
     /// Whether the job was requeued or retried, which exempts it from queue limits and `skip` (S15).
     pub(crate) is_requeued: bool,
     /// The quota of the job's pool, whose limits replace the job's own concurrency and rate (S80).
@@ -63,7 +63,7 @@ impl Applicant {
 
     /// The order with which it competes with other lanes.
     pub(crate) fn seniority(&self) -> u64 {
-        order(self.priority(), self.age)
+        order(self.priority(), self.age.number())
     }
 
     /// Its rank as a head at this position.
@@ -181,7 +181,7 @@ impl Gates<'_> {
             options,
             queue: QueueKey { owner, tenant },
             order,
-            age: job_of(order),
+            age: Age::of(job_of(order)),
             is_requeued: false,
             quota: self.definitions.quota_at(pool).cloned(),
             may_wait: true,

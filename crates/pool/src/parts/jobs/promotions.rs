@@ -1,7 +1,7 @@
 //! The places of promoted jobs (S187).
 
 use crate::model::job::{Job, JobNumber};
-use crate::model::queue_order::{Promotion, order_of};
+use crate::model::queue_order::{Age, Promotion, order_of};
 use crate::parts::jobs::Jobs;
 
 impl Jobs {
@@ -16,9 +16,8 @@ impl Jobs {
         self.promotion(number).map_or(order, |it| it.apply(order))
     }
 
-    /// The number with which the job competes with other lanes.
-    pub(crate) fn age_of(&self, number: JobNumber) -> JobNumber {
-        self.promotion(number).map_or(number, |it| it.age)
+    pub(crate) fn age_of(&self, number: JobNumber) -> Age {
+        self.promotion(number).map_or(Age::of(number), |it| it.age)
     }
 
     /// The job must not be in a queue, since this changes its sort key.

@@ -10,7 +10,20 @@ use crate::model::queue::QueueKey;
 use crate::model::resource::Resource;
 use crate::parts::waiters::{Scheduler, Waiters};
 
+/// Bounds the time of a read.
+const QUEUES_COUNTED_MAX: usize = 1_000;
+
 impl Waiters {
+    pub(crate) fn queued_of_event(&self, event: &Arc<str>) -> u64 {
+        let count = |queue: &QueueKey| match queue.owner.predates_lanes() {
+            true => (self.event_queues.get(&(Arc::clone(event), queue.clone())))
+                .map_or(0, |count| *count),
+            false => self.jobs_in(queue).map_or(0, |jobs| jobs.len() as u64),
+        };
+        let queues = self.queues_of_event(event).take(QUEUES_COUNTED_MAX);
+        queues.map(count).sum()
+    }
+
     /// The queues that have jobs of an event.
     pub(crate) fn queues_of_event(&self, event: &Arc<str>) -> impl Iterator<Item = &QueueKey> {
         let from = (Arc::clone(event), QueueKey::without_tenant(ScopeNumber(0)));

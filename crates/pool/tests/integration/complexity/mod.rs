@@ -4,6 +4,7 @@ mod backfill;
 mod backlog;
 mod edits;
 mod estimates;
+mod events;
 mod filters;
 mod lane_workload;
 mod lanes;

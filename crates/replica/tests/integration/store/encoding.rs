@@ -196,6 +196,9 @@ fn ordinal(command: &Command) -> usize {
         Command::CountDenials(_) => 59,
         Command::TakeBatch(_) => 60,
         Command::PermitBatch(_) => 61,
+        Command::Pause { .. } => 62,
+        Command::Resume { .. } => 63,
+        Command::Promote { .. } => 64,
     }
 }
 

@@ -2,7 +2,9 @@
 
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Executor, Launch};
+use fermata_pool::command::{
+    Claim, Command, Entry, Event, Executor, Holder, Launch, ServerDefinition,
+};
 use fermata_pool::job::Note;
 use fermata_pool::limits::{Limit, LimitKind, Mode, RateLimit};
 use fermata_pool::refund::RefundCause;
@@ -148,4 +150,104 @@ fn refunds_reached_limits_and_leader_changes_are_restored() {
     assert!(matches!(note("starting", 1), Note::Refunded { .. }));
     assert!(matches!(note("skipped", 0), Note::LimitReached(_)));
     assert!(matches!(note("no-slot", 0), Note::LimitReached(_)));
+}
+
+/// A worker that is dedicated to the event `e`, which has the quota `q` and a `max` of 1.
+fn dedicated_event() -> Vec<Command> {
+    let event = Box::new(Event {
+        id: "e".into(),
+        enabled: true,
+        limits: vec![Limit::quota("q")],
+        ..Event::default()
+    });
+    let server = ServerDefinition {
+        id: "s".into(),
+        enabled: true,
+        ..ServerDefinition::default()
+    };
+    let if_revision = None;
+    vec![
+        Command::PutEvent { event, if_revision }.with(vec![Attribute::Max(1)]),
+        Command::PutServer {
+            server,
+            if_revision,
+        }
+        .with(vec![Attribute::Events(vec!["e".into()])]),
+        Command::ServerSeen(Holder {
+            server: "s".into(),
+            incarnation: "1".into(),
+        }),
+    ]
+}
+
+#[test]
+fn pauses_filters_results_and_promotions_are_restored() {
+    let launch = |id: &str, key: &str| {
+        let launch = Launch {
+            id: id.into(),
+            event: Some("e".into()),
+            ..Launch::default()
+        };
+        let attributes = vec![Attribute::DedupKey(key.into()), Attribute::Replace];
+        Command::Launch(Box::new(launch)).with(attributes)
+    };
+    let pause = |scope: &str| Command::Pause {
+        scope: scope.into(),
+        for_s: Some(60),
+        note: "incident".into(),
+    };
+    let (job, attempt) = (Box::<str>::from("failed"), 1);
+    let mut commands = dedicated_event();
+    commands.extend([
+        launch("failed", "a"),
+        launch("replaced", "b"),
+        launch("second", "b"),
+        launch("promoted", "c"),
+        Command::Promote {
+            job: "promoted".into(),
+            priority: Some(0),
+        },
+        pause("event:e"),
+        pause("cap:q"),
+        Command::Resume {
+            scope: "cap:q".into(),
+        },
+        Command::Started {
+            job: job.clone(),
+            attempt,
+            from: None,
+        },
+        Command::Completed {
+            job,
+            attempt,
+            code: 1,
+            description: "".into(),
+            from: None,
+        }
+        .with(vec![Attribute::NoRetry]),
+    ]);
+    let mut pool = pool_after(6, []);
+    let entry = Entry {
+        claim: Claim(1),
+        stamp: pool.stamp(),
+        commands,
+    };
+    let bytes = fixture_of(6, "entry-events", &encode_entry(&entry).unwrap());
+    pool.apply(2, &decode_entry(&bytes).unwrap());
+
+    let pool = restored_fixture(6, "snapshot-events", pool);
+    assert_eq!(
+        &*pool.pause("event:e", entry.stamp.at).unwrap().note,
+        "incident"
+    );
+    assert_eq!(pool.pause("cap:q", entry.stamp.at), None);
+    assert_eq!(
+        (pool.event_max("e"), pool.server_events("s")),
+        (Some(1), &["e".into()][..])
+    );
+    assert_eq!(&*pool.event_results("e").unwrap().recent[0].job, "failed");
+    assert_eq!(
+        ["promoted", "second"].map(|job| pool.position(job)),
+        [Some(0), Some(1)]
+    );
 }

@@ -480,6 +480,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/events/{id}/results": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get the last results of an event
+         * @description Role: viewer.
+         */
+        get: operations["get_event_results"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/failures": {
         parameters: {
             query?: never;
@@ -618,6 +638,26 @@ export interface paths {
          * @description Role: submitter or worker.
          */
         post: operations["renew_job"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/jobs/{id}/promote": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Move a waiting job to the front
+         * @description Role: submitter.
+         */
+        post: operations["promote_job"];
         delete?: never;
         options?: never;
         head?: never;
@@ -771,6 +811,50 @@ export interface paths {
          * @description Role: admin.
          */
         delete: operations["delete_override"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/pauses": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List pauses
+         * @description Role: viewer.
+         */
+        get: operations["list_pauses"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/pauses/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Pause a quota, tenant, event or pool
+         * @description Role: admin.
+         */
+        put: operations["pause"];
+        post?: never;
+        /**
+         * Resume a quota, tenant, event or pool
+         * @description Role: admin.
+         */
+        delete: operations["resume"];
         options?: never;
         head?: never;
         patch?: never;
@@ -1676,7 +1760,8 @@ export interface components {
             /**
              * @description The precise action if `AuditAction` has no value for it: `create_key`, `revoke_key`,
              *     `back_off`, `clear_backoff`, `put_quota`, `delete_quota`, `assign_plan`, `credit_quota`,
-             *     `clear_credits`, `set_time`, `retry_jobs`, `dismiss_jobs` or `cancel_jobs`.
+             *     `clear_credits`, `set_time`, `retry_jobs`, `dismiss_jobs`, `cancel_jobs`, `pause`, `resume`,
+             *     `promote_job` or `replace_job`.
              */
             operation?: string | null;
             /** @description The quota that it concerns. */
@@ -1950,6 +2035,8 @@ export interface components {
             /** @description A description of the result, at most 4096 bytes. */
             description?: string | null;
             refused?: components["schemas"]["VendorRefusal"] | null;
+            /** @description False ends the job with this attempt: it is neither retried nor requeued (S188). */
+            retry?: boolean | null;
             throttled?: components["schemas"]["Throttled"] | null;
             /**
              * @description Identifies work that goes on at the vendor. Its estimate and `cost_max` stay charged until a charge
@@ -1985,6 +2072,8 @@ export interface components {
              *     0 (S75).
              */
             requeue?: boolean;
+            /** @description False ends the job with this attempt: it is neither retried nor requeued (S188). */
+            retry?: boolean | null;
             throttled?: components["schemas"]["Throttled"] | null;
         };
         /** @description The status of a pool, bucket, quota or tenant, as the CLI and the dashboard show it. */
@@ -2103,8 +2192,8 @@ export interface components {
         EditWarning: {
             /**
              * @description `below_usage`, `tiny_amount`, `similar_unit`, `plan_drops_limit`, `unprotected_budget`, `overridden`,
-             *     `override_ends`, `leaves_parent`, `parent_queue`, `oversized_job`, `calendar`, `still_held`, `targets` or
-             *     `unknown_name`. More may follow.
+             *     `override_ends`, `leaves_parent`, `parent_queue`, `oversized_job`, `calendar`, `still_held`, `targets`,
+             *     `unknown_name` or `replaces_override`. More may follow.
              */
             code: string;
             /** @description For humans. The wording may change. */
@@ -2130,12 +2219,20 @@ export interface components {
              *     to true, which responses omit.
              */
             inherit_rates?: boolean | null;
+            last_result?: components["schemas"]["EventResult"] | null;
+            last_success?: components["schemas"]["EventResult"] | null;
             /** @description Its limits, at most 16. */
             limits?: components["schemas"]["Limit"][];
+            /**
+             * Format: int64
+             * @description Maximum starting and active jobs in all pools, on top of every other limit (S182).
+             */
+            max?: number | null;
             /** @description The nodes of a workflow, at most 256. */
             nodes?: components["schemas"]["Node"][];
             on_start?: components["schemas"]["StartAction"] | null;
             params?: components["schemas"]["Params"] | null;
+            pause?: components["schemas"]["PauseView"] | null;
             /** @description The default priority of its jobs (S19). */
             priority?: components["schemas"]["Priority"];
             /**
@@ -2152,23 +2249,52 @@ export interface components {
              * @description The current revision. In a `PUT`, the expected revision.
              */
             revision?: number | null;
+            /**
+             * Format: int64
+             * @description Its jobs in `starting` and `active`. This and the next three fields are returned only with
+             *     `status=true`, and are ignored in a `PUT`.
+             */
+            running?: number | null;
             /** @description Servers and groups that may run its jobs, at most 32. Empty means any (S18). */
             targets?: string[];
             /** @description A display name. */
             title?: string | null;
             /** @description An event or a workflow. */
             type?: components["schemas"]["EventType"];
-            max?: number | null;
-            running?: number | null;
-            pause?: components["schemas"]["PauseView"] | null;
-            last_result?: components["schemas"]["EventResult"] | null;
-            last_success?: components["schemas"]["EventResult"] | null;
+            /** @description In the response to a `PUT`: its likely mistakes. Ignored in a request. */
             warnings?: string[];
         };
         EventPage: {
             /** @description The next page's cursor, if there is one. */
             after?: string;
             items: components["schemas"]["Event"][];
+        };
+        /** @description How a job of an event ended. It is kept after the job itself has expired (S185). */
+        EventResult: {
+            /**
+             * Format: int32
+             * @description The exit code of a `complete` job; 0 is success.
+             */
+            code?: number | null;
+            /** @description When it ended. */
+            ended_at: components["schemas"]["Timestamp"];
+            /** @description The job's id. */
+            job: string;
+            reason?: components["schemas"]["AbortReason"] | null;
+            /**
+             * Format: int32
+             * @description The retries that it used.
+             */
+            retries?: number;
+            started_at?: components["schemas"]["Timestamp"] | null;
+            /** @description `complete` or `aborted`. */
+            state: components["schemas"]["JobState"];
+        };
+        /** @description The response to `GET /v1/events/{id}/results`. */
+        EventResults: {
+            /** @description The last 20 results, newest first. */
+            items: components["schemas"]["EventResult"][];
+            last_success?: components["schemas"]["EventResult"] | null;
         };
         /**
          * @description What a definition describes.
@@ -2310,6 +2436,8 @@ export interface components {
              * @description The units that the job needs; absent if 1 (S62).
              */
             cost?: number | null;
+            /** @description The event, if this slot gate is the event's own: its `max` and its pause (S182). That gate comes first. */
+            event?: string | null;
             /** @description The gate in words, if it belongs to a quota. */
             name?: string | null;
             /** @description Whether it would let the job through now. */
@@ -2322,6 +2450,7 @@ export interface components {
              */
             oversized?: boolean;
             paced_until?: components["schemas"]["Timestamp"] | null;
+            pause?: components["schemas"]["PauseView"] | null;
             period?: components["schemas"]["Period"] | null;
             /**
              * Format: int64
@@ -2339,8 +2468,6 @@ export interface components {
              *     is blocked by its first closed gate, which may be another one that has closed since.
              */
             waited_for: boolean;
-            event?: string | null;
-            pause?: components["schemas"]["PauseView"] | null;
         }) | ({
             /**
              * @description For a bucket: the heads of other pools with a queued job that precedes this one or may
@@ -2368,6 +2495,8 @@ export interface components {
              * @description The units that the job needs; absent if 1 (S62).
              */
             cost?: number | null;
+            /** @description The event, if this slot gate is the event's own: its `max` and its pause (S182). That gate comes first. */
+            event?: string | null;
             /** @description The gate in words, if it belongs to a quota. */
             name?: string | null;
             /** @description Whether it would let the job through now. */
@@ -2380,6 +2509,7 @@ export interface components {
              */
             oversized?: boolean;
             paced_until?: components["schemas"]["Timestamp"] | null;
+            pause?: components["schemas"]["PauseView"] | null;
             period?: components["schemas"]["Period"] | null;
             /**
              * Format: int64
@@ -2397,8 +2527,6 @@ export interface components {
              *     is blocked by its first closed gate, which may be another one that has closed since.
              */
             waited_for: boolean;
-            event?: string | null;
-            pause?: components["schemas"]["PauseView"] | null;
         }) | ({
             /** @enum {string} */
             gate: "server";
@@ -2418,6 +2546,8 @@ export interface components {
              * @description The units that the job needs; absent if 1 (S62).
              */
             cost?: number | null;
+            /** @description The event, if this slot gate is the event's own: its `max` and its pause (S182). That gate comes first. */
+            event?: string | null;
             /** @description The gate in words, if it belongs to a quota. */
             name?: string | null;
             /** @description Whether it would let the job through now. */
@@ -2430,6 +2560,7 @@ export interface components {
              */
             oversized?: boolean;
             paced_until?: components["schemas"]["Timestamp"] | null;
+            pause?: components["schemas"]["PauseView"] | null;
             period?: components["schemas"]["Period"] | null;
             /**
              * Format: int64
@@ -2447,8 +2578,6 @@ export interface components {
              *     is blocked by its first closed gate, which may be another one that has closed since.
              */
             waited_for: boolean;
-            event?: string | null;
-            pause?: components["schemas"]["PauseView"] | null;
         });
         /**
          * @description Renews the caller's lease: `POST /v1/jobs/{id}/heartbeat` (S46).
@@ -2656,6 +2785,8 @@ export interface components {
             start_index?: components["schemas"]["LogPlace"] | null;
             /** @description The state. */
             state: components["schemas"]["JobState"];
+            /** @description In the response to a launch that joined this job: how the job differs from the launch. */
+            warnings?: string[];
         };
         /** @description A job in a response. */
         JobView: {
@@ -2748,6 +2879,8 @@ export interface components {
             /** @description The quota that it names, or that governs its pool (S79, S80). */
             quota?: string | null;
             reason?: components["schemas"]["AbortReason"] | null;
+            /** @description The job whose launch replaced it (S186). */
+            replaced_by?: string | null;
             result?: components["schemas"]["JobResult"] | null;
             /** @description Its rerun, which may no longer be retained (S100). */
             retried_as?: string | null;
@@ -2768,9 +2901,9 @@ export interface components {
              * @description How often the job was requeued because it was throttled; absent if never (S67).
              */
             throttles?: number;
-            workflow?: components["schemas"]["WorkflowNode"] | null;
-            replaced_by?: string | null;
+            /** @description In the response to a launch that joined this job: how the job differs from the launch. */
             warnings?: string[];
+            workflow?: components["schemas"]["WorkflowNode"] | null;
         };
         JobViewPage: {
             /** @description The next page's cursor, if there is one. */
@@ -2936,6 +3069,11 @@ export interface components {
             queue_timeout_s?: number | null;
             /** @description The quota under which the job runs. Defaults to that of its event or node (S79). */
             quota?: string | null;
+            /**
+             * @description Cancels the waiting jobs with the same `dedup_key`, event, owner and tenant instead of joining one.
+             *     Running ones continue, but are not retried. If the launch is refused, they all stay (S186).
+             */
+            replace?: boolean;
             /**
              * @description Servers and groups that replace the event's targets (S18); at most 32. Not
              *     allowed if the caller executes the job.
@@ -3174,6 +3312,8 @@ export interface components {
             id: string;
             /** @description The state when the request was applied. */
             state: components["schemas"]["JobState"];
+            /** @description In the response to a launch that joined this job: how the job differs from the launch. */
+            warnings?: string[];
         };
         /** @description The result of one batch item, with a `MinimalJob`. */
         MinimalResult: {
@@ -3338,6 +3478,15 @@ export interface components {
              */
             window_s?: number | null;
         };
+        /** @description The response to `PUT /v1/overrides/{id}`. */
+        OverrideChange: {
+            /** @description The pool's id, or `rate:KEY`. */
+            id: string;
+            /** @description The override. */
+            override: components["schemas"]["Override"];
+            /** @description Its likely mistakes, such as replacing another override. */
+            warnings?: components["schemas"]["EditWarning"][];
+        };
         /** @description An override and its target: an item of `GET /v1/overrides`. */
         OverrideView: {
             /** @description The pool's id, or `rate:KEY`. */
@@ -3352,6 +3501,41 @@ export interface components {
         };
         /** @description Any JSON value. The job receives it unchanged. */
         Params: unknown;
+        /** @description The optional body of `PUT /v1/pauses/{id}`. */
+        PauseRequest: {
+            /**
+             * Format: int64
+             * @description Seconds after which the pause ends; by default it has no end. A pause that ends later stays in effect.
+             */
+            for_s?: number | null;
+            /** @description The operator's reason. It replaces the note of an earlier pause. */
+            note?: string | null;
+            /** @description Pauses only this tenant of a quota. */
+            tenant?: string | null;
+        };
+        /** @description A pause in effect. */
+        PauseView: {
+            /** @description The API key that set it, or `anonymous@ADDRESS`. */
+            author?: string | null;
+            /** @description The event, if it stops all jobs of one. */
+            event?: string | null;
+            /** @description The scope ID. */
+            id: string;
+            /** @description The operator's reason. */
+            note?: string | null;
+            /** @description The quota that it concerns. */
+            quota?: string | null;
+            /** @description When it began. */
+            since: components["schemas"]["Timestamp"];
+            /** @description The tenant, if it concerns only one. */
+            tenant?: string | null;
+            until?: components["schemas"]["Timestamp"] | null;
+        };
+        PauseViewPage: {
+            /** @description The next page's cursor, if there is one. */
+            after?: string;
+            items: components["schemas"]["PauseView"][];
+        };
         /** @description The round trip from the responding node to a peer. */
         PeerRoundTrip: {
             /**
@@ -3517,6 +3701,7 @@ export interface components {
             more_events?: boolean;
             next_start_at?: components["schemas"]["Timestamp"] | null;
             override?: components["schemas"]["Override"] | null;
+            pause?: components["schemas"]["PauseView"] | null;
             period?: components["schemas"]["Period"] | null;
             /** @description The quota that governs the pool. `limits.rate` and `window` are then its first rate (S80). */
             quota?: string | null;
@@ -3590,6 +3775,10 @@ export interface components {
             status: number;
             title: string;
             type: string;
+        };
+        /** @description The optional body of `POST /v1/jobs/{id}/promote` (S187). */
+        PromoteOptions: {
+            priority?: components["schemas"]["Priority"] | null;
         };
         /** @description The `queue` limit (S4). */
         QueueLimit: {
@@ -3823,6 +4012,7 @@ export interface components {
             limits?: components["schemas"]["LimitUsage"][];
             /** @description A queued job that exceeds one of the rates, and which others pass (S138). */
             oversized_job?: string | null;
+            pause?: components["schemas"]["PauseView"] | null;
             /**
              * Format: int64
              * @description Waiting jobs and takes.
@@ -3859,7 +4049,6 @@ export interface components {
             unsettled_usage?: number;
             /** @description In the response to a `PUT`: its likely mistakes. */
             warnings?: components["schemas"]["EditWarning"][];
-            pause?: components["schemas"]["PauseView"] | null;
         };
         /** @description Another count for a rate of a quota. */
         RateCount: {
@@ -4038,7 +4227,7 @@ export interface components {
         Reason: {
             at?: components["schemas"]["Timestamp"] | null;
             /**
-             * @description `override`, `backoff`, `oversized`, `no_server`, `spent`, `running_out`, `used_up`, `rate`, `slots`,
+             * @description `pause`, `event_max`, `override`, `backoff`, `oversized`, `no_server`, `spent`, `running_out`, `used_up`, `rate`, `slots`,
              *     `too_costly`, `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory` or `mixed_limits`. More may follow.
              */
             code: string;
@@ -4078,6 +4267,15 @@ export interface components {
         Responses: {
             /** @description One response for each request, in the same order. */
             responses: components["schemas"]["ItemResponse"][];
+        };
+        /** @description The response to `DELETE /v1/pauses/{id}`. */
+        ResumeView: {
+            /** @description What the request ended: `pause`, `backoff` or `override`. More may follow. */
+            ended?: string[];
+            /** @description The scope ID. */
+            id: string;
+            /** @description What still holds its work, such as the pause of a parent or a spent budget. */
+            still?: components["schemas"]["Reason"][];
         };
         /** @description The body of `GET` and `PUT /v1/settings/retention` (S98). */
         Retention: {
@@ -4222,13 +4420,18 @@ export interface components {
         };
         /**
          * @description The body of `PUT /v1/servers/{id}`. It replaces the whole definition; absent fields take their
-         *     defaults.
+         *     defaults, except for `events`.
          *
          *     `revision` makes the write conditional, like `If-Match`.
          */
         ServerBody: {
             /** @description Whether it takes new jobs. */
             enabled?: boolean;
+            /**
+             * @description It gets only the jobs of these events, at most 32 (S184). An empty list removes the filter. Without
+             *     this field the stored filter stays, unless a worker registers a server that no operator has edited.
+             */
+            events?: string[] | null;
             /** @description The groups that targets can refer to, at most 16. */
             groups?: string[];
             /**
@@ -4272,6 +4475,8 @@ export interface components {
             draining?: boolean;
             /** @description Whether it takes new jobs. */
             enabled: boolean;
+            /** @description It gets only the jobs of these events; absent if it has no filter (S184). */
+            events?: string[];
             /** @description The groups. */
             groups: string[];
             /** @description The id. */
@@ -4304,7 +4509,6 @@ export interface components {
              * @description The total weight of these jobs.
              */
             weight: number;
-            events?: string[];
         };
         ServerViewPage: {
             /** @description The next page's cursor, if there is one. */
@@ -4668,6 +4872,7 @@ export interface components {
             limits?: components["schemas"]["LimitUsage"][];
             /** @description In the response to an assignment: the overrides that apply instead of its plan's counts. */
             overrides?: components["schemas"]["LimitOverride"][];
+            pause?: components["schemas"]["PauseView"] | null;
             /** @description Its plan. */
             plan?: string | null;
             /** @description The quota that has its `plan`, which in that response may be an ancestor. */
@@ -4696,7 +4901,6 @@ export interface components {
             tenant: string;
             /** @description In the response to an assignment: why it may not have the expected effect. */
             warnings?: components["schemas"]["EditWarning"][];
-            pause?: components["schemas"]["PauseView"] | null;
         };
         TenantUsagePage: {
             /** @description The next page's cursor, if there is one. */
@@ -4707,6 +4911,7 @@ export interface components {
         TenantView: {
             /** @description The head of its queue. */
             head: string;
+            pause?: components["schemas"]["PauseView"] | null;
             /** @description The tenant. */
             tenant: string;
             /**
@@ -4717,7 +4922,6 @@ export interface components {
             waits_for?: components["schemas"]["Gate"] | null;
             /** @description Whether that gate is the tenant's own `max`, which `waits_for` shows as `slot` (S84). */
             waits_for_tenant_slot?: boolean;
-            pause?: components["schemas"]["PauseView"] | null;
         };
         TenantViewPage: {
             /** @description The next page's cursor, if there is one. */
@@ -5162,34 +5366,6 @@ export interface components {
             job: string;
             /** @description The node, by its id in the parent's snapshot of the workflow. */
             node: string;
-        };
-        PauseView: {
-            id: string;
-            quota?: string | null;
-            tenant?: string | null;
-            event?: string | null;
-            note?: string | null;
-            author?: string | null;
-            since: components["schemas"]["Timestamp"];
-            until?: components["schemas"]["Timestamp"] | null;
-        };
-        ResumeView: {
-            id: string;
-            ended?: string[];
-            still?: components["schemas"]["Reason"][];
-        };
-        EventResult: {
-            job: string;
-            state: components["schemas"]["JobState"];
-            code?: number | null;
-            reason?: components["schemas"]["AbortReason"] | null;
-            started_at?: components["schemas"]["Timestamp"] | null;
-            ended_at: components["schemas"]["Timestamp"];
-            retries?: number;
-        };
-        EventResults: {
-            items: components["schemas"]["EventResult"][];
-            last_success?: components["schemas"]["EventResult"] | null;
         };
     };
     responses: {
@@ -6326,6 +6502,8 @@ export interface operations {
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
+                /** @description Adds `running`, `pause`, `last_result` and `last_success`. */
+                status?: boolean;
             };
             header?: never;
             path?: never;
@@ -6360,6 +6538,8 @@ export interface operations {
                 consistency?: components["schemas"]["Consistency"];
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
+                /** @description Adds `running`, `pause`, `last_result` and `last_success`. */
+                status?: boolean;
             };
             header?: never;
             path: {
@@ -6396,6 +6576,8 @@ export interface operations {
             query?: {
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
+                /** @description Adds `running`, `pause`, `last_result` and `last_success`. */
+                status?: boolean;
             };
             header?: {
                 /** @description The expected revision in quotes, as in `ETag`; a list of them; or `*`. */
@@ -6492,6 +6674,44 @@ export interface operations {
             412: components["responses"]["Status412"];
             413: components["responses"]["Status413"];
             415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    get_event_results: {
+        parameters: {
+            query?: {
+                /** @description The read consistency. Applies to reads only. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example sync */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["EventResults"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
             503: components["responses"]["Status503"];
@@ -6931,6 +7151,52 @@ export interface operations {
             503: components["responses"]["Status503"];
         };
     };
+    promote_job: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example sync */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                /**
+                 * @example {
+                 *       "priority": 10
+                 *     }
+                 */
+                "application/json": components["schemas"]["PromoteOptions"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JobView"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
     retry_job: {
         parameters: {
             query?: {
@@ -7288,7 +7554,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["OverrideView"];
+                    "application/json": components["schemas"]["OverrideChange"];
                 };
             };
             307: components["responses"]["Status307"];
@@ -7325,6 +7591,130 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    list_pauses: {
+        parameters: {
+            query?: {
+                /** @description Pagination cursor from the previous page. */
+                after?: string;
+                /** @description The read consistency. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description The page size, 1 to 1000. */
+                limit?: number;
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PauseViewPage"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    pause: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example salesforce */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                /**
+                 * @example {
+                 *       "note": "vendor outage"
+                 *     }
+                 */
+                "application/json": components["schemas"]["PauseRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PauseView"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    resume: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+                /** @description Clears this tenant's instead of the quota's own. */
+                tenant?: string;
+            };
+            header?: never;
+            path: {
+                /** @example salesforce */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ResumeView"];
+                };
             };
             307: components["responses"]["Status307"];
             400: components["responses"]["Status400"];

@@ -15,6 +15,7 @@ use fermata_pool::Pool;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::format::FAILED_JOBS;
 use fermata_pool::job::JobNumber;
+use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::query::{JobSelector, JobView};
 use fermata_pool::rerun::BulkKind;
@@ -37,6 +38,12 @@ use crate::state::{AppState, unexpected};
 const PARAMS_BYTES_MAX: usize = 2 << 20;
 
 fn rerun(pool: &Pool, view: &JobView<'_>) -> Result<NewJob, Refusal> {
+    // Its rerun would follow the newer job, and could deploy an old version.
+    if find_attribute!(pool.job_attributes(view.number), ReplacedBy).is_some() {
+        let allowed = "a job that no later submission replaced";
+        let fault = InvalidField::new("retry_of", "a replaced job", allowed);
+        return Err(Refusal::Invalid(fault));
+    }
     NewJob::rerun(pool, view.number, &job_id::choose(None, None, 0))
 }
 

@@ -8,7 +8,7 @@ use fermata_pool::named_quota::pool_of;
 use fermata_pool::time::Instant;
 
 use crate::convert::visibility::Visibility;
-use crate::convert::{event_status, pauses, reasons};
+use crate::convert::{pauses, reasons};
 
 /// How many pauses are searched for those of a scope's tenants, events and children.
 const PAUSES_SEARCHED_MAX: usize = 1_000;
@@ -35,7 +35,7 @@ pub(super) fn others(pool: &Pool, id: &str, at: Instant) -> Vec<Reason> {
         let used = pool.scopes_of_event(stored.definition).into_iter();
         scopes.extend(used.map(|(id, _)| id));
     }
-    let mut found = Vec::from_iter(event.and_then(|it| event_status::max_reason(pool, it)));
+    let mut found = Vec::new();
     for scope in &scopes {
         let all = pool.reasons(scope, tenant, at).into_iter();
         let holding = all.filter(|it| matches!(it.cause, Cause::Stalled(_) | Cause::Spent(..)));

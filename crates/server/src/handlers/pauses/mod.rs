@@ -12,6 +12,8 @@ use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::quota_controls::ClearQuery;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
+use fermata_pool::id::ScopeId;
+use fermata_pool::time::Instant;
 use http::StatusCode;
 
 use self::target::Intent;
@@ -34,6 +36,8 @@ pub(crate) async fn pause(
     // A new leader may not have applied the definition yet.
     app.confirm(deadline).await?;
     let id = target::resolve(&app, &name, body.tenant.as_deref(), Intent::Pause)?;
+    let at = app.replica.now();
+    let warnings = app.replica.read(|pool| warnings(pool, &id, body.for_s, at));
     let command = Command::Pause {
         scope: id.as_str().into(),
         for_s: body.for_s,
@@ -41,11 +45,27 @@ pub(crate) async fn pause(
     };
     app.propose_by(actor, deadline, command).await?;
     let read = |pool: &Pool| pauses::of_scope(pool, &id, &Visibility::ALL, pool.stamp().at);
-    let view = app.replica.read(read).ok_or_else(|| {
+    let mut view = app.replica.read(read).ok_or_else(|| {
         let detail = format!("{id} was paused, but that pause has already ended or been resumed");
         ProblemDetails::new(ErrorCode::RevisionConflict, detail)
     })?;
+    view.warnings = warnings;
     Ok(json(StatusCode::OK, &view))
+}
+
+fn warnings(pool: &Pool, id: &str, for_s: Option<u64>, at: Instant) -> Vec<String> {
+    // The ID is accepted, because the key of an inline limit is unknown while it is idle.
+    let is_unknown = matches!(
+        ScopeId::parse(id),
+        Some(scope @ (ScopeId::Capacity(_) | ScopeId::Rate(_))) if !target::exists(pool, scope, at)
+    );
+    let unknown = format!("no quota, event or job uses {id} now; check its spelling");
+    let earlier = for_s.zip(pool.pause(id, at));
+    let is_longer =
+        earlier.is_some_and(|(for_s, it)| it.until.is_none_or(|end| end > at.plus_s(for_s)));
+    let longer = "an earlier pause lasts longer, and this one does not shorten it".to_owned();
+    let all = [is_unknown.then_some(unknown), is_longer.then_some(longer)];
+    all.into_iter().flatten().collect()
 }
 
 pub(crate) async fn resume(

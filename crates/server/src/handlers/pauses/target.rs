@@ -102,7 +102,7 @@ fn of_name(pool: &Pool, name: &str, intent: Intent, at: Instant) -> Result<Strin
     }
 }
 
-fn exists(pool: &Pool, scope: ScopeId<'_>, at: Instant) -> bool {
+pub(super) fn exists(pool: &Pool, scope: ScopeId<'_>, at: Instant) -> bool {
     let names_key = |limit: &Limit| match (&limit.kind, scope) {
         (LimitKind::Job(job), ScopeId::Capacity(key)) => job.cap_key.as_deref() == Some(key),
         (LimitKind::Rate(rate), ScopeId::Rate(key)) => *rate.key == *key,

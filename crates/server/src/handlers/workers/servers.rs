@@ -88,8 +88,7 @@ fn event_filter(
     let is_admins = !stored.is_empty() && pool.admin_groups(id).is_some();
     match given {
         Some(given) if principal.is_admin() || !is_admins => given,
-        // Only a server that no operator has edited expires.
-        None if is_registration && pool.server_expires_at(id).is_some() => Vec::new(),
+        None if is_registration && pool.is_self_registered(id) => Vec::new(),
         _ => stored.to_vec(),
     }
 }

@@ -4,6 +4,7 @@
 //! nothing. It is also restored from its own snapshot far more often than a node, so an index that a
 //! restore rebuilds wrongly makes its digest differ from theirs.
 
+mod events;
 mod readings;
 mod situations;
 mod slots;
@@ -98,6 +99,7 @@ impl Replay {
         self.add_commands(&entry, &step.applied);
         self.situations.add(&step, &self.pool);
         slots::check(&step, &self.pool)?;
+        events::check(&step, &self.pool)?;
         spending::check(&step)?;
         if index.is_multiple_of(CHECK_ENTRIES) {
             for number in 0..=self.pool.last_job_number().0 {

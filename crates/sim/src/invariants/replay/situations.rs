@@ -9,12 +9,12 @@ use fermata_pool::outcome::{JobStatus, Reason};
 
 use super::readings::{Start, Step, lender_of};
 use crate::commands::family::{self, PARENT, TENANTS};
-use crate::commands::lanes;
+use crate::commands::{events, lanes};
 
 type Test = fn(&Step, &Pool) -> bool;
 
 /// Each situation's name, and whether an entry has it.
-const SITUATIONS: [(&str, Test); 11] = [
+const SITUATIONS: [(&str, Test); 12] = [
     ("full", |step, _| {
         let mut readings = step.after.values();
         readings.any(|it| it.queued > 0 && it.slots > 0 && it.max == Some(it.slots))
@@ -64,6 +64,12 @@ const SITUATIONS: [(&str, Test); 11] = [
         let scopes = TENANTS.map(|tenant| family::tenant_scope(family::CHAT, tenant));
         let mut scopes = scopes.iter();
         scopes.any(|scope| pool.backoff_until(scope, step.applied.at).is_some())
+    }),
+    ("event-paused", |step, pool| {
+        let mut moves = step.applied.moves.iter();
+        pool.pause(events::PAUSED, step.applied.at).is_some()
+            && moves
+                .any(|moved| moved.job.starts_with("events") && moved.standing == JobStatus::Queued)
     }),
     ("passed-stuck-lanes", |step, pool| {
         let mut moves = step.applied.moves.iter();

@@ -96,7 +96,7 @@ impl Scheduler<'_> {
         self.stop_following(&job.queue, job.number());
         let flows = &mut self.waiters.tables.flows;
         flows.change(&job.flow(), |state| {
-            state.last_start = state.last_start.max(job.age);
+            state.last_start = state.last_start.max(job.age.number());
         });
     }
 
@@ -126,7 +126,7 @@ impl Waiters {
             .copied()
             .unwrap_or_default();
         let state = FlowState {
-            last_start: job.age,
+            last_start: job.age.number(),
             turn: turn.or(old.turn),
             is_current: false,
             ..old
@@ -228,7 +228,7 @@ impl<'a> WaitersView<'a> {
     /// The last position among the older heads of a quota's flow that can compete. A cheaper job must not
     /// rank before them.
     pub(super) fn position_ahead(self, job: &Applicant, clock: ScopeNumber) -> Option<Tagged> {
-        let siblings = self.siblings(job, job.age);
+        let siblings = self.siblings(job, job.age.number());
         let siblings = siblings.filter(|it| it.is_sibling_of(job, clock));
         siblings.fold(None, |last, older| {
             let position = Some(self.waiters.managed.lines.rank(older.rank).position());

@@ -39,7 +39,7 @@ impl Scheduler<'_> {
         if key.owner.is_lane() {
             // A job launched after the lane's last turn ranks by its own age, not by that earlier turn.
             turns.retain(|(at, turn)| {
-                *at != priority_of(first) || self.jobs.age_of(job_of(first)) <= turn.after
+                *at != priority_of(first) || self.jobs.age_of(job_of(first)).number() <= turn.after
             });
         }
         let queue = ManagedQueue {

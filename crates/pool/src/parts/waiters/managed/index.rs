@@ -9,6 +9,7 @@ use crate::collections::merge::merge;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber};
 use crate::model::queue::{Place, Rank, Tagged};
+use crate::model::queue_order::Age;
 use crate::model::resource::Resource;
 use crate::model::scope::Gate;
 use crate::model::server::{Server, job_targets};
@@ -79,6 +80,7 @@ impl ManagedHead {
                 job.pool,
                 job.queue.tenant.clone(),
                 job.seniority(),
+                job.age,
                 job.number(),
             )
         };
@@ -94,8 +96,8 @@ impl ManagedHead {
     }
 }
 
-/// A pool, a tenant, and the seniority and number of a job.
-type LaneHeadKey = (ScopeNumber, Option<Arc<str>>, u64, JobNumber);
+/// A pool, a tenant, and the seniority, age and number of a job.
+type LaneHeadKey = (ScopeNumber, Option<Arc<str>>, u64, Age, JobNumber);
 
 #[derive(Debug, Default)]
 pub(crate) struct ManagedHeads {
@@ -303,7 +305,15 @@ impl ManagedHeads {
         pool: ScopeNumber,
         tenant: &Arc<str>,
     ) -> impl Iterator<Item = JobNumber> {
-        let at = |order| (pool, Some(Arc::clone(tenant)), order, JobNumber(0));
+        let at = |order| {
+            (
+                pool,
+                Some(Arc::clone(tenant)),
+                order,
+                Age::MIN,
+                JobNumber(0),
+            )
+        };
         let heads = self.obstructing.range(at(0)..at(u64::MAX));
         heads.map(|(.., job)| *job)
     }
@@ -315,7 +325,7 @@ impl ManagedHeads {
         tenant: Option<&Arc<str>>,
         orders: Range<u64>,
     ) -> impl DoubleEndedIterator<Item = &ManagedHead> + use<'_> {
-        let at = |order| (pool, tenant.cloned(), order, JobNumber(0));
+        let at = |order| (pool, tenant.cloned(), order, Age::MIN, JobNumber(0));
         let heads = self.by_age.range(at(orders.start)..at(orders.end));
         heads.filter_map(|(.., job)| self.get(*job))
     }

@@ -10,6 +10,7 @@ use core::slice;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::JobNumber;
 use crate::model::queue::{FlowKey, Rank};
+use crate::model::queue_order::Age;
 use crate::model::scope::Gate;
 use crate::parts::waiters::Scheduler;
 
@@ -20,7 +21,7 @@ const COMPARED_MAX: usize = 64;
 #[derive(Debug, Default)]
 struct Target {
     /// By flow, age and number.
-    holders: SortedMap<(FlowKey, JobNumber, JobNumber), Rank>,
+    holders: SortedMap<(FlowKey, Age, JobNumber), Rank>,
     /// The oldest holder of each flow.
     oldest: SortedSet<Rank>,
 }
@@ -35,9 +36,7 @@ pub(crate) struct ServerOffers {
 
 impl Target {
     fn oldest_of(&self, flow: &FlowKey) -> Option<Rank> {
-        let mut holders = self
-            .holders
-            .range((flow.clone(), JobNumber(0), JobNumber(0))..);
+        let mut holders = self.holders.range((flow.clone(), Age::MIN, JobNumber(0))..);
         let ((of, ..), rank) = holders.next()?;
         (of == flow).then_some(*rank)
     }

@@ -1,0 +1,60 @@
+//! Checks by counting steps that the commands on events and single jobs do not visit the backlog.
+
+use crate::events::{launch, promote, put_event, vendor, worker};
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Command;
+use fermata_pool::limits::Limit;
+use fermata_pool::steps;
+
+const RATIO_MAX: f64 = 2.5;
+
+fn keyed(id: &str, key: usize) -> Command {
+    let key = Attribute::DedupKey(key.to_string().into());
+    launch(id).with(vec![key, Attribute::Replace])
+}
+
+/// The steps of each operation while this many jobs of `a` wait in front of one of `b`.
+fn steps_with_backlog(jobs: usize) -> [(&'static str, u64); 6] {
+    let mut cluster = vendor(2);
+    for first in (0..jobs).step_by(100) {
+        let launches = (first..first + 100).map(|number| keyed(&format!("a{number}"), number));
+        cluster.apply_all(launches.collect());
+    }
+    cluster.apply(launch("b0"));
+    let (scope, note) = (Box::<str>::from("event:a"), "".into());
+    let pause = Command::Pause {
+        scope: scope.clone(),
+        for_s: None,
+        note,
+    };
+    let operations = [
+        ("promote", vec![promote(&format!("a{}", jobs / 2), None)]),
+        ("replace", vec![keyed("a-new", jobs / 3)]),
+        ("join", worker("for-b", &["b"])),
+        ("pause", vec![pause]),
+        ("resume", vec![Command::Resume { scope }]),
+        (
+            "max",
+            vec![put_event("a", vec![Limit::quota("vendor")], Some(1))],
+        ),
+    ];
+    let taken = operations.map(|(name, commands)| {
+        let before = steps::taken();
+        cluster.apply_all(commands);
+        (name, steps::taken() - before)
+    });
+    assert_eq!(cluster.starts, ["b0"]);
+    taken
+}
+
+#[test]
+fn cost_of_event_controls_is_independent_of_the_backlog() {
+    let name = "complexity::events::cost_of_event_controls_is_independent_of_the_backlog";
+    super::in_own_process(name, || {
+        let [few, many] = [100, 20_000].map(steps_with_backlog);
+        for ((name, few), (_, many)) in few.into_iter().zip(many) {
+            println!("{name}: {few} steps, {many}");
+            assert!(few > 0 && many as f64 / few as f64 <= RATIO_MAX, "{name}");
+        }
+    });
+}

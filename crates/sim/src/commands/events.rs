@@ -1,0 +1,125 @@
+//! A dedicated worker, and an operator who pauses its event and replaces and promotes its jobs
+//! (S182–S188).
+
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Command, Event, Holder, Launch, ServerDefinition};
+use fermata_pool::format::EVENT_CONTROLS;
+use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
+use fermata_pool::outcome::JobStatus;
+
+use super::client::{Client, completed, started};
+use crate::protocol::Request;
+
+const SERVER: &str = "nightly";
+/// The worker runs only the first. They share a pool with more slots than their `max`.
+const EVENTS: [&str; 2] = ["stock", "invoices"];
+pub(crate) const PAUSED: &str = "event:stock";
+
+pub(super) async fn run(client: Client) {
+    if client.wait_for_format(EVENT_CONTROLS).await.is_err() {
+        return;
+    }
+    let worker = Holder {
+        server: SERVER.into(),
+        incarnation: "1".into(),
+    };
+    while client.continues() {
+        define(&client).await;
+        client.user.send(Request::Poll(worker.clone())).await;
+        let (scope, note) = (PAUSED.into(), "incident".into());
+        // A delayed request can bring the pause back, so it must end by itself.
+        let for_s = Some(client.draw(1..4));
+        client
+            .commit_audited(Command::Pause { scope, for_s, note })
+            .await;
+        submit(&client, EVENTS[1], "stuck").await;
+        let mut jobs = Vec::new();
+        for key in ["a", "b", "a", "c"] {
+            jobs.push(submit(&client, EVENTS[0], key).await);
+        }
+        let (job, priority) = (jobs[3].as_str().into(), client.pick(&[None, Some(5)]));
+        let promote = client.audited(Command::Promote { job, priority });
+        client.commit(promote).await;
+        let scope = PAUSED.into();
+        client.commit_audited(Command::Resume { scope }).await;
+        work(&client, &worker).await;
+        client.pause(1_000..4_000).await;
+    }
+}
+
+async fn define(client: &Client) {
+    let if_revision = None;
+    for id in EVENTS {
+        let slots = JobLimit {
+            cap_key: Some(SERVER.into()),
+            amount: 3,
+            ..JobLimit::default()
+        };
+        let kinds = [
+            LimitKind::Job(slots),
+            LimitKind::Queue(QueueLimit { amount: 100 }),
+        ];
+        let enabled = true;
+        let event = Box::new(Event {
+            id: id.into(),
+            enabled,
+            targets: vec![SERVER.into()],
+            limits: Vec::from(kinds.map(|kind| Limit { enabled, kind })),
+            ..Event::default()
+        });
+        let put = Command::PutEvent { event, if_revision };
+        client.commit(put.with(vec![Attribute::Max(1)])).await;
+    }
+    let server = ServerDefinition {
+        id: SERVER.into(),
+        enabled: true,
+        ..ServerDefinition::default()
+    };
+    let put = Command::PutServer {
+        server,
+        if_revision,
+    };
+    let filter = Attribute::Events(vec![EVENTS[0].into()]);
+    client.commit(put.with(vec![filter])).await;
+}
+
+async fn submit(client: &Client, event: &str, key: &str) -> String {
+    let id = client.new_id();
+    let launch = Launch {
+        id: id.as_str().into(),
+        event: Some(event.into()),
+        ..Launch::default()
+    };
+    let attributes = vec![
+        Attribute::DedupKey(key.into()),
+        Attribute::Replace,
+        // Under an inline limit, a job without a worker would hold up its tenant's other jobs (S170).
+        Attribute::Tenant(event.into()),
+    ];
+    let command = Command::Launch(Box::new(launch)).with(attributes);
+    client.commit_audited(command).await;
+    id
+}
+
+/// Runs the jobs that the worker is given, until it gets no more.
+async fn work(client: &Client, worker: &Holder) {
+    while client.continues() {
+        client.user.send(Request::Poll(worker.clone())).await;
+        let next = client.read(|pool| {
+            let id = pool.held_by(SERVER).next()?.job.id.clone();
+            match pool.standing(&id)? {
+                JobStatus::Starting { attempt, .. } | JobStatus::Active { attempt, .. } => {
+                    Some((id, attempt))
+                }
+                _ => None,
+            }
+        });
+        let Some((job, attempt)) = next else {
+            return;
+        };
+        client.commit(started(&job, attempt, Some(worker))).await;
+        client.pause(30..200).await;
+        let failure = completed(&job, attempt, 1, Some(worker));
+        client.commit(failure.with(vec![Attribute::NoRetry])).await;
+    }
+}
