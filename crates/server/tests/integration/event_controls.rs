@@ -217,7 +217,10 @@ async fn older_format_rejects_the_new_controls() {
         ("PUT /v1/pauses/cap:x", json!({})),
         ("DELETE /v1/pauses/cap:x", json!({})),
         ("POST /v1/jobs/j/promote", json!({})),
-        ("POST /v1/jobs", json!({"dedup_key": "k", "replace": true})),
+        (
+            "POST /v1/jobs",
+            json!({"event": "e", "dedup_key": "k", "replace": true}),
+        ),
     ] {
         let problem = node.call(409, request, body).await;
         assert!(

@@ -22,7 +22,8 @@ async fn only_a_resume_lifts_a_pause() {
     let shorter = node
         .call(200, "PUT /v1/pauses/vendor", json!({"for_s": 60}))
         .await;
-    assert_eq!(shorter, pause);
+    assert_eq!(shorter.get("until"), None);
+    assert!(shorter["warnings"].to_string().contains("lasts longer"));
     assert_eq!(node.get("/v1/pauses").await.json()["items"], json!([pause]));
 
     submit(&node, "a", json!({"event": "stock"})).await;

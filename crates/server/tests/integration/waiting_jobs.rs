@@ -13,6 +13,23 @@ async fn busy() -> Node {
     node
 }
 
+/// Launches a job for a worker, since only these have dedup keys.
+async fn launch(node: &Node, id: &str, mut body: Value) -> Value {
+    body["id"] = json!(id);
+    node.call(201, "POST /v1/jobs", body).await
+}
+
+/// Runs a job with retries on a new server, which reports this completion.
+async fn run_on_worker(node: &Node, completed: Value) {
+    node.call(200, "PUT /v1/servers/s1", json!({})).await;
+    node.poll(json!({})).await;
+    launch(node, "worker", retried()).await;
+    let held = json!([{"job": "worker", "attempt": 1}]);
+    node.poll(json!({"holds": held, "started": held})).await;
+    node.poll(json!({"holds": held, "completed": [completed]}))
+        .await;
+}
+
 fn deploy(commit: u32, replace: bool) -> Value {
     let params = json!({"commit": commit, "branch": "main"});
     json!({"event": "stock", "dedup_key": "prod", "params": params, "replace": replace})
@@ -34,26 +51,26 @@ async fn audited(node: &Node, operation: &str) -> Vec<Value> {
 #[tokio::test]
 async fn join_keeps_the_backoff_of_a_retry() {
     let node = with_stock(None).await;
-    submit(&node, "a", retried()).await;
-    let due = finish(&node, "a", 1).await["due_at"].take();
-    let joined = submit(&node, "b", retried()).await;
+    run_on_worker(&node, json!({"job": "worker", "attempt": 1, "code": 1})).await;
+    let due = job(&node, "worker").await["due_at"].take();
+    let joined = launch(&node, "b", retried()).await;
     assert_eq!(
         json!([joined["id"], joined["state"], joined["due_at"]]),
-        json!(["a", "delayed", due])
+        json!(["worker", "delayed", due])
     );
 }
 
 #[tokio::test]
 async fn join_warns_about_other_params_or_another_tenant() {
     let node = busy().await;
-    submit(&node, "a", deploy(1, false)).await;
+    launch(&node, "a", deploy(1, false)).await;
     assert_eq!(
-        submit(&node, "b", deploy(1, false)).await.get("warnings"),
+        launch(&node, "b", deploy(1, false)).await.get("warnings"),
         None
     );
     let mut of_tenant = deploy(1, false);
     of_tenant["tenant"] = json!("acme");
-    let warnings = submit(&node, "c", of_tenant).await["warnings"].take();
+    let warnings = launch(&node, "c", of_tenant).await["warnings"].take();
     assert_eq!(warnings.as_array().unwrap().len(), 1);
     assert!(
         warnings[0]
@@ -63,18 +80,18 @@ async fn join_warns_about_other_params_or_another_tenant() {
         "{warnings}"
     );
 
-    let launch = deploy(2, false);
-    let batch = json!({"requests": [{"path": "/v1/jobs", "body": launch}]});
+    let other = deploy(2, false);
+    let batch = json!({"requests": [{"path": "/v1/jobs", "body": other}]});
     for (target, body, pointer) in [
-        ("/v1/jobs", launch.clone(), "/warnings/0"),
+        ("/v1/jobs", other.clone(), "/warnings/0"),
         (
             "/v1/jobs?wait=start&timeout_s=1",
-            launch.clone(),
+            other.clone(),
             "/warnings/0",
         ),
         (
             "/v1/jobs",
-            json!({"jobs": [launch]}),
+            json!({"jobs": [other]}),
             "/results/0/job/warnings/0",
         ),
         ("/v1/batch", batch, "/responses/0/body/warnings/0"),
@@ -98,10 +115,10 @@ async fn replace_cancels_the_waiting_job_of_its_own_tenant() {
     let node = busy().await;
     let mut of_tenant = deploy(0, true);
     of_tenant["tenant"] = json!("acme");
-    submit(&node, "other", of_tenant).await;
+    launch(&node, "other", of_tenant).await;
     // The third launch repeats the first.
     for (id, commit) in [("a", 1), ("b", 2), ("a", 1)] {
-        submit(&node, id, deploy(commit, true)).await;
+        launch(&node, id, deploy(commit, true)).await;
     }
     let old = job(&node, "a").await;
     assert_eq!(
@@ -114,7 +131,7 @@ async fn replace_cancels_the_waiting_job_of_its_own_tenant() {
     );
 
     let mut refused = deploy(3, true);
-    (refused["executor"], refused["queue_timeout_s"]) = (json!("caller"), json!(0));
+    refused["queue_timeout_s"] = json!(0);
     node.call(429, "POST /v1/jobs", refused).await;
     for id in ["b", "other"] {
         assert_eq!(job(&node, id).await["state"], "queued", "{id}");
@@ -176,21 +193,14 @@ async fn promoted_job_starts_next_within_the_limits() {
 #[tokio::test]
 async fn completion_declines_the_retry_on_each_route() {
     let node = with_stock(None).await;
-    submit(&node, "caller", retried()).await;
+    let launch = json!({"event": "stock", "limits": retried()["limits"]});
+    submit(&node, "caller", launch).await;
     let report = json!({"attempt": 1, "code": 1, "retry": false});
     node.call(200, "POST /v1/jobs/caller/completed", report)
         .await;
 
-    node.call(200, "PUT /v1/servers/s1", json!({})).await;
-    node.poll(json!({})).await;
-    let mut launch = retried();
-    launch["id"] = json!("worker");
-    node.call(201, "POST /v1/jobs", launch).await;
-    let held = json!([{"job": "worker", "attempt": 1}]);
-    node.poll(json!({"holds": held, "started": held})).await;
-    let completed = json!([{"job": "worker", "attempt": 1, "code": 1, "retry": false}]);
-    node.poll(json!({"holds": held, "completed": completed}))
-        .await;
+    let completed = json!({"job": "worker", "attempt": 1, "code": 1, "retry": false});
+    run_on_worker(&node, completed).await;
 
     for id in ["caller", "worker"] {
         let ended = job(&node, id).await;
@@ -218,8 +228,8 @@ async fn exit_codes_separate_failure_groups() {
 #[tokio::test]
 async fn replaced_job_is_not_rerun() {
     let node = busy().await;
-    submit(&node, "old", deploy(1, false)).await;
-    submit(&node, "new", deploy(2, true)).await;
+    launch(&node, "old", deploy(1, false)).await;
+    launch(&node, "new", deploy(2, true)).await;
     let problem = node.call(400, "POST /v1/jobs/old/retry", json!({})).await;
     assert!(problem["detail"].to_string().contains("replaced"));
     let request = format!("POST {}", fermata_api::routes::RETRY);

@@ -2240,6 +2240,11 @@ export interface components {
              * @description Seconds after which a job is aborted if it has not started; 0 means now or never (S88).
              */
             queue_timeout_s?: number | null;
+            /**
+             * Format: int64
+             * @description Its jobs in `queued`, in up to 1,000 lanes.
+             */
+            queued?: number | null;
             /** @description The quota under which its jobs run (S79). */
             quota?: string | null;
             /** @description When a job's limits are resolved (S8). */
@@ -2251,7 +2256,7 @@ export interface components {
             revision?: number | null;
             /**
              * Format: int64
-             * @description Its jobs in `starting` and `active`. This and the next three fields are returned only with
+             * @description Its jobs in `starting` and `active`. This and the next four fields are returned only with
              *     `status=true`, and are ignored in a `PUT`.
              */
             running?: number | null;
@@ -3530,6 +3535,8 @@ export interface components {
             /** @description The tenant, if it concerns only one. */
             tenant?: string | null;
             until?: components["schemas"]["Timestamp"] | null;
+            /** @description Only in the response to a `PUT`: what the pause may not do as intended. */
+            warnings?: string[];
         };
         PauseViewPage: {
             /** @description The next page's cursor, if there is one. */
@@ -6502,7 +6509,7 @@ export interface operations {
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
-                /** @description Adds `running`, `pause`, `last_result` and `last_success`. */
+                /** @description Adds `running`, `queued`, `pause`, `last_result` and `last_success`. */
                 status?: boolean;
             };
             header?: never;
@@ -6538,7 +6545,7 @@ export interface operations {
                 consistency?: components["schemas"]["Consistency"];
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
-                /** @description Adds `running`, `pause`, `last_result` and `last_success`. */
+                /** @description Adds `running`, `queued`, `pause`, `last_result` and `last_success`. */
                 status?: boolean;
             };
             header?: never;
@@ -6576,7 +6583,7 @@ export interface operations {
             query?: {
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
-                /** @description Adds `running`, `pause`, `last_result` and `last_success`. */
+                /** @description Adds `running`, `queued`, `pause`, `last_result` and `last_success`. */
                 status?: boolean;
             };
             header?: {
