@@ -48,8 +48,8 @@ fn state(nodes: &Nodes) -> [Value; 5] {
     .map(|command| {
         let mut page = nodes.json(0, &command.split(' ').collect::<Vec<_>>());
         let first = page["items"][0].as_object_mut().expect(command);
-        // These fields of the window depend on the time of the request.
-        first.retain(|name, _| name != "expires_in_ms" && name != "next_at");
+        // The window's fields depend on the time of the request, and the event's on the load.
+        first.retain(|name, _| !["expires_in_ms", "next_at", "queued"].contains(&name.as_str()));
         page
     })
 }
