@@ -27,6 +27,32 @@ use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
 use crate::model::trace::TraceContext;
 use crate::schema::tables::Tables;
 
+/// The commands that concern jobs, or that write their own audit records.
+macro_rules! dispatched_earlier {
+    () => {
+        Command::Launch(_)
+            | Command::UseQuota(_)
+            | Command::TakeBatch(_)
+            | Command::PermitBatch(_)
+            | Command::Promote { .. }
+            | Command::Pause { .. }
+            | Command::Resume { .. }
+            | Command::Dismiss(_)
+            | Command::AssignPlan(_)
+            | Command::AuditBulk(_)
+            | Command::OverrideQuota(_)
+            | Command::ClearQuotaOverride(_)
+            | Command::PutOverride { .. }
+            | Command::Started { .. }
+            | Command::Completed { .. }
+            | Command::Cancel { .. }
+            | Command::AttemptMissing { .. }
+            | Command::CallerSeen { .. }
+            | Command::LeaseExpired { .. }
+            | Command::StartActionFailed { .. }
+    };
+}
+
 impl Pool {
     /// Enables or disables [`Applied::checks`]. The setting is not replicated, and costs nothing
     /// while disabled.
@@ -380,28 +406,7 @@ impl Pool {
             Command::With { .. } | legacy_command!() => {
                 Err(nested("two lists of attributes", "one list"))
             }
-            Command::Launch(_)
-            | Command::UseQuota(_)
-            | Command::TakeBatch(_)
-            | Command::PermitBatch(_)
-            | Command::Promote { .. }
-            | Command::Pause { .. }
-            | Command::Resume { .. }
-            | Command::Dismiss(_)
-            | Command::AssignPlan(_)
-            | Command::AuditBulk(_)
-            | Command::OverrideQuota(_)
-            | Command::ClearQuotaOverride(_)
-            | Command::PutOverride { .. }
-            | Command::Started { .. }
-            | Command::Completed { .. }
-            | Command::Cancel { .. }
-            | Command::AttemptMissing { .. }
-            | Command::CallerSeen { .. }
-            | Command::LeaseExpired { .. }
-            | Command::StartActionFailed { .. } => {
-                unreachable!("the caller handles these commands")
-            }
+            dispatched_earlier!() => unreachable!("the caller handles these commands"),
         }
     }
 }

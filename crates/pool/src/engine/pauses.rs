@@ -22,7 +22,7 @@ impl Pool {
     ) -> Result<Outcome, Refusal> {
         check_pause(id, for_s, note).map_err(Refusal::Invalid)?;
         self.windows.check_pause_room(id)?;
-        let old = self.pause(id, self.now());
+        let old = self.gates().named_pause(id, self.now());
         let requested = Pause {
             since: self.now(),
             until: for_s.map(|for_s| self.now().plus_s(for_s)),

@@ -28,6 +28,7 @@ use super::takes::list::TakeList;
 use super::takes::quota::{QuotaRequest, SharedUse};
 use super::takes::rate::RateResult;
 use crate::convert::visibility::Visibility;
+use crate::idempotency::joins::Joiner;
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
@@ -35,7 +36,6 @@ use crate::protocol::response::{self, ApiError, json};
 use crate::state::AppState;
 use crate::state::budget::Share;
 use crate::state::rejections::Suggestions;
-use crate::warnings::joins::Joiner;
 
 /// A parsed request.
 pub(super) enum Operation {

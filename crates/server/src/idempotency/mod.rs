@@ -3,3 +3,4 @@
 mod canonical_json;
 pub(crate) mod fingerprint;
 pub(crate) mod job_id;
+pub(crate) mod joins;

@@ -15,7 +15,7 @@ const EVENT: &str = r#"{"limits": [
     {"type": "job", "amount": 5, "rate": 100, "window": 60, "cap_key": "salesforce"},
     {"type": "queue", "amount": 1000}]}"#;
 
-pub(super) fn routes() -> Vec<Route> {
+pub(super) fn event_routes() -> Vec<Route> {
     vec![
         get(routes::EVENTS, Viewer, events::list)
             .filtered()
@@ -53,6 +53,11 @@ pub(super) fn routes() -> Vec<Route> {
             .describe("delete_event", "Delete an event", |it| {
                 it.no_content().with_revision()
             }),
+    ]
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
         get(routes::CATEGORIES, Viewer, categories::list)
             .filtered()
             .preconditions()

@@ -48,6 +48,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         servers::routes(),
         named_quotas::routes(),
         rates::routes(),
+        definitions::event_routes(),
         definitions::routes(),
         pools::routes(),
         pauses::routes(),

@@ -3,7 +3,6 @@
 
 mod changes;
 pub(crate) mod events;
-pub(crate) mod joins;
 pub(crate) mod keys;
 pub(crate) mod limits;
 pub(crate) mod overrides;

@@ -240,13 +240,8 @@ impl<'a> Auditor<'a> {
         command: &'a Command,
         attributes: &'a [Attribute],
     ) -> Option<Audited<'a>> {
-        let category_of = |id| {
-            self.gates
-                .definitions
-                .category(id)
-                .map(|stored| &stored.category)
-        };
-
+        let definitions = self.gates.definitions;
+        let category_of = |id| definitions.category(id).map(|stored| &stored.category);
         Some(match command {
             Command::PutEvent { event, .. } => {
                 let old = self.audited_event(&event.id);

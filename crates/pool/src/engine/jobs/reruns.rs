@@ -127,7 +127,7 @@ impl Pool {
     ) -> Result<PendingOutcome, Refusal> {
         let key = find_attribute!(submission.attributes, Key).and_then(|id| self.access.key(id));
         let submitter = key.map(|it| &it.key).filter(|key| key.role != Role::Admin);
-        if submitter.is_some_and(|key| !self.owns_job(key, original)) {
+        if submitter.is_some_and(|key| !self.authorizer().owns_job(key, original)) {
             return Err(Refusal::UnknownJob);
         }
         let owner = self.jobs.owner(original).cloned();

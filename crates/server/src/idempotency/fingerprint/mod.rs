@@ -47,7 +47,7 @@ pub(crate) fn of_batch<'a>(items: impl Iterator<Item = &'a str>) -> u64 {
 }
 
 /// Whether two JSON texts have the same value, by the rules of a fingerprint.
-pub(crate) fn is_same_json(one: &[u8], other: &[u8]) -> bool {
+pub(super) fn is_same_json(one: &[u8], other: &[u8]) -> bool {
     let canonical = |json| {
         let mut text = String::new();
         canonical_json::write(&String::from_utf8_lossy(json), &mut text);

@@ -8,10 +8,10 @@ use fermata_pool::trace::TraceContext;
 use super::single::SingleLaunch;
 use crate::convert::submission::NewJob;
 use crate::handlers::operation::{Launched, Pending, Reply, Runner, Step};
+use crate::idempotency::joins::Joiner;
 use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
 use crate::state::unexpected;
-use crate::warnings::joins::Joiner;
 
 impl Runner<'_> {
     /// Proposes an authorized launch, with the attributes of its sender.

@@ -6,7 +6,7 @@ use fermata_pool::Pool;
 use fermata_pool::command::Submission;
 use fermata_pool::query::JobView;
 
-use crate::idempotency::fingerprint;
+use super::fingerprint;
 
 /// What a launch with a dedup key asked for.
 pub(crate) struct Joiner {
