@@ -147,9 +147,9 @@ pageTest("below format 6, Pause sets a backoff", {}, async (page, open) => {
 pageTest("a waiting job is promoted, and a replaced one links on", {}, async (page, open) => {
   await cluster.event("deploy", {}, { max: 1 });
   await cluster.launch("deploy", 1, { id: "running", ...HELD });
-  await cluster.launch("deploy", 1, { id: "first", ...HELD });
+  await cluster.launch("deploy", 1, { id: "first" });
   for (const id of ["old", "new"])
-    await cluster.launch("deploy", 1, { id, dedup_key: "prod", replace: true, ...HELD });
+    await cluster.launch("deploy", 1, { id, dedup_key: "prod", replace: true });
   await open("jobs/old");
   await see(page, "This job was replaced by");
   await hasTexts(button(page, "Promote"), []);
