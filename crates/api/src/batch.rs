@@ -164,6 +164,9 @@ pub struct JobSummary {
     /// Its rerun, which may no longer be retained (S100).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retried_as: Option<String>,
+    /// The job that replaced it (S186).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_by: Option<String>,
     /// In the response to a launch that joined this job: how the job differs from the launch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -186,6 +189,7 @@ impl From<Job> for JobSummary {
             ended_at: job.ended_at,
             retry_of: job.retry_of,
             retried_as: job.retried_as,
+            replaced_by: job.replaced_by,
             warnings: job.warnings,
         }
     }

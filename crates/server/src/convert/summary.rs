@@ -28,6 +28,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
     for attribute in pool.job_attributes(view.number) {
         match attribute {
             Attribute::RetryOf(link) => shown.retry_of = Some(pool.linked_id(link).into()),
+            Attribute::ReplacedBy(link) => shown.replaced_by = Some(pool.linked_id(link).into()),
             Attribute::RetriedAs(link) => shown.retried_as = Some(pool.linked_id(link).into()),
             _ => {}
         }
