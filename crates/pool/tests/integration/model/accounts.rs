@@ -123,7 +123,7 @@ impl Balances {
 }
 
 /// A job's account in one of its quotas.
-fn account_in(job: &Job<'_>, pool: &Scope) -> (Ledger, Tenant) {
+pub(crate) fn account_in(job: &Job<'_>, pool: &Scope) -> (Ledger, Tenant) {
     let own = job_spec::pool_of(job);
     let tenant = match &job.plan.options.tenant {
         Some(name) => Tenant::Named(name.clone()),
@@ -291,7 +291,7 @@ impl Model {
         if lane_of(job).is_none() || self.placements().iter().any(|it| it.job == job.number) {
             return own;
         }
-        if own.ledger.0 == job_spec::pool_of(job) && self.is_stalled(job, deposed) {
+        if self.is_stalled(job, &own.ledger.0, deposed) {
             own = self.placed(job, self.new_tag(job, &own.ledger.0, true), turn);
         }
         let ahead = self.position_ahead(job, &own.ledger, starting);
@@ -362,11 +362,7 @@ impl Model {
             (!is_charge).then(
                 || match self.placements().iter().find(|it| it.job == job.number) {
                     Some(placed) => placed.tag,
-                    None => {
-                        let is_stalled =
-                            pool == job_spec::pool_of(job) && self.is_stalled(job, &[]);
-                        self.new_tag(job, &pool, is_stalled).1
-                    }
+                    None => self.new_tag(job, &pool, self.is_stalled(job, &pool, &[])).1,
                 },
             );
         Some(self.added(job, &pool, tag, self.share_us(job, &pool, &[])))
@@ -487,7 +483,7 @@ impl Model {
         let cases = cases.into_iter().filter(|it| it.0);
         let mut facts: Vec<Fact> = cases.map(|it| Fact::Reached(it.1)).collect();
         let is_new = self.placements().iter().all(|it| it.job != job.number);
-        if is_new && ledger.0 == job_spec::pool_of(job) && self.is_stalled(job, deposed) {
+        if is_new && self.is_stalled(job, &ledger.0, deposed) {
             facts.push(Fact::Booked(
                 ledger.clone(),
                 Booking::Resumed(tenant.clone()),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use fermata_pool::command::Executor;
 use fermata_pool::limits::{LimitKind, Mode};
 
-use super::accounts::{Ledger, Placement};
+use super::accounts::{Ledger, Placement, account_in};
 use super::coverage::Case;
 use super::gates::gates_of;
 use super::history::{Fact, Gate, Job, Model, Number, Scope, Wait};
@@ -183,9 +183,17 @@ impl Model {
         if !self.has_format(6) || pending.is_empty() {
             return;
         }
-        pending.sort_by_key(|job| {
+        // A pool without a quota is as old as its first job.
+        let first_launch_in = |pool: &Scope| {
+            let is_in_pool =
+                |job: &Job<'_>| job.limits.is_some() && job_spec::pool_of(job) == *pool;
+            let mut facts = self.facts.iter();
+            facts.position(|it| matches!(it, Fact::Launched { job, .. } if is_in_pool(&jobs[*job])))
+        };
+        pending.sort_by_cached_key(|job| {
             let (pool, tenant, is_take, _) = queue_of(job);
-            (is_take, self.creation_of(&pool), pool, tenant, job.order())
+            let created = self.creation_of(&pool).or_else(|| first_launch_in(&pool));
+            (is_take, created, pool, tenant, job.order())
         });
         let mut facts = vec![Fact::LanesCompete];
         let events = BTreeSet::from_iter(pending.iter().filter_map(|job| job.plan.event.as_ref()));
@@ -359,7 +367,8 @@ impl Model {
             .collect()
     }
 
-    pub(crate) fn is_stalled(&self, job: &Job<'_>, deposed: &[Number]) -> bool {
+    /// Whether a job opens a lane while its account in this pool has only heads that cannot compete.
+    pub(crate) fn is_stalled(&self, job: &Job<'_>, pool: &Scope, deposed: &[Number]) -> bool {
         // A head that a new quota tags has opened its lane earlier.
         let is_edit = |fact: &Fact| matches!(fact, Fact::Configured(_));
         let is_move = |fact: &&Fact| {
@@ -373,8 +382,14 @@ impl Model {
         if lane_of(job).is_none() || is_edited || !self.former_heads(job, deposed).is_empty() {
             return false;
         }
-        let heads = self.tagged_heads(job);
-        !heads.is_empty() && !heads.iter().any(|(head, _)| self.can_compete(head))
+        let heads = self.placements().into_iter().filter_map(|it| {
+            let head = self.job(it.job);
+            let uses_pool = it.ledger.0 == *pool || flow_of(&head).0 == *pool;
+            let shares_account = uses_pool && account_in(&head, pool) == account_in(job, pool);
+            (shares_account && lane_of(&head).is_some()).then_some(head)
+        });
+        let heads = Vec::from_iter(heads);
+        !heads.is_empty() && !heads.iter().any(|head| self.can_compete(head))
     }
 
     fn siblings(&self, job: &Job<'_>, ledger: &Ledger) -> Vec<(Job<'_>, &Placement)> {

@@ -155,7 +155,7 @@ impl WaitersView<'_> {
         let tables = &self.waiters.tables;
         let balance = *tables.share_accounts.get(account)?;
         let clock = || tables.share_clocks.get(&(account.0, account.1));
-        (account.0 == job.pool && self.is_tenant_stalled(job))
+        self.is_account_stalled(job, account)
             .then(|| balance.max(clock().map_or(0, |clock| clock.now)))
     }
 

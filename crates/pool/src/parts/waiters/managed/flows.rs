@@ -18,6 +18,7 @@ use crate::model::command::Executor;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{FlowKey, FlowPosition, FlowState, QueueKey, Rank, Tagged, Turn};
 use crate::model::queue_order::{is_promoted, order};
+use crate::model::share::AccountKey;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::index::ManagedHead;
 use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
@@ -215,13 +216,27 @@ impl<'a> WaitersView<'a> {
         heads.rev().take(SIBLINGS_MAX)
     }
 
-    /// Whether the job opens a lane, and its tenant has heads of its priority of which none can compete.
-    pub(super) fn is_tenant_stalled(self, job: &Applicant) -> bool {
+    /// Whether the job opens a lane, and its account has heads in lanes of which none can compete.
+    pub(super) fn is_account_stalled(self, job: &Applicant, account: &AccountKey) -> bool {
         if !job.queue.owner.is_lane() || self.waiters.tables.queues.get(&job.queue).is_some() {
             return false;
         }
+        let (pool, priority, tenant) = account;
         let next_job = JobNumber(self.gates.header.last.job + 1);
-        let mut heads = self.siblings(job, next_job).peekable();
+        let orders = order(*priority, JobNumber(0))..order(*priority, next_job);
+        let managed = &self.waiters.managed;
+        let own = managed.lane_heads(*pool, tenant.as_ref(), orders);
+        let pins = (account.clone(), JobNumber(0))..(account.clone(), next_job);
+        let pins = self.waiters.account_pins.range(pins).rev();
+        let of_descendants = pins
+            .take(SIBLINGS_MAX)
+            .filter_map(|(_, job)| managed.get(*job))
+            .filter(|head| head.job.queue.owner.is_lane());
+        let mut heads = own
+            .rev()
+            .take(SIBLINGS_MAX)
+            .chain(of_descendants)
+            .peekable();
         heads.peek().is_some() && !heads.any(|head| self.may_compete(&head.job))
     }
 

@@ -25,7 +25,7 @@ fn size_of(need: &Need<'_>) -> Size {
 
 impl WaitersView<'_> {
     /// What a job needs of the gates that a head can hold, in gate order.
-    pub(super) fn resources_of(self, job: &Applicant) -> Vec<(Resource, Size)> {
+    pub(in crate::parts::waiters) fn resources_of(self, job: &Applicant) -> Vec<(Resource, Size)> {
         let cost = |window: &str| Size::Units(job.cost_of(window));
         let of_tenant = self.gates.tenant_needs_of(job);
         let mut needs = Vec::from_iter(
