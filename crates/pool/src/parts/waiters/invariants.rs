@@ -107,9 +107,14 @@ impl WaitersView<'_> {
     }
 
     fn check_is_blocked(self, head: &Applicant) -> Result<(), String> {
-        // A reservation of a later head wakes nobody when it is made.
-        let awaits_offer = self.waiters.managed.get(head.number());
-        let awaits_offer = awaits_offer.is_some_and(ManagedHead::awaits_offer)
+        // A reservation of a later head wakes nobody when it is made: neither a head that awaits an
+        // offer, nor those behind its hold.
+        let managed = &self.waiters.managed;
+        let servers = self.resources_of(head).into_iter();
+        let servers = servers.filter(|(resource, _)| resource.is_servers());
+        let holders = servers.filter_map(|(resource, _)| managed.lines.holder(&resource));
+        let awaits_offer = (holders.map(|holder| holder.job).chain([head.number()]))
+            .any(|job| managed.get(job).is_some_and(ManagedHead::awaits_offer))
             && self.gates.fleet.server_for(&head.interned).is_none();
         if self.waiters.has_leftover_heads()
             || self.check_gates(head, 0, self.now()).is_err()
