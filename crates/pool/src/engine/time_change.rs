@@ -78,6 +78,7 @@ macro_rules! unshifted_row {
             | Row::DormantQueue(..)
             | Row::Book(..)
             | Row::Segment(..)
+            | Row::Adoptions(..)
             | Row::Account(..)
             | Row::Resets(..)
             | Row::AttemptCharge(..)

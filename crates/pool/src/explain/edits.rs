@@ -91,7 +91,8 @@ impl<'a> EditPreview<'a> {
             // The cluster may not know this zone's weeks yet, and today is part of the current one.
             ((zone, _), _) => self.gates.definitions.day_at(zone, at),
         };
-        let budget = Budget::new(quota, tenant, rate, period.start)?;
+        let mut budget = Budget::new(quota, tenant, rate, period.start)?;
+        budget.plan = tenant.map_or("", |tenant| self.gates.definitions.plan_of(quota, tenant));
         Some((
             self.gates.ledger.count(budget),
             self.gates.ledger.credit(budget),

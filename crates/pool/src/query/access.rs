@@ -24,6 +24,24 @@ impl Pool {
         self.access.keys(after)
     }
 
+    /// Each different quota and default tenant of an isolated submitter, among a quota and its descendants.
+    #[doc(hidden)]
+    pub fn isolated_uses<'a>(
+        &'a self,
+        quota: &'a str,
+    ) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
+        let pool = self.definitions.pool_of_quota(quota).into_iter();
+        let names = pool.flat_map(|pool| self.query_view().quota_names_under(pool));
+        let names = [quota]
+            .into_iter()
+            .chain(names.filter(move |name| *name != quota));
+        names.flat_map(|name| {
+            self.access
+                .isolated_tenants(name)
+                .map(move |tenant| (name, tenant))
+        })
+    }
+
     /// The number of keys ever revoked.
     #[must_use]
     pub fn revocations(&self) -> u64 {

@@ -5,10 +5,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
+use crate::model::attribute::find_attribute;
 use crate::model::definitions::Override;
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
-use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
+use crate::model::named_quota::{Quota, QuotaRate, TenantLimits, UNIT_DEFAULT};
 use crate::model::time::Instant;
 use crate::parts::windows::OverriddenLimit;
 use crate::query::QueryView;
@@ -95,6 +96,38 @@ impl Pool {
             self.query_view().next_tenant(pool, &stored.quota, after)
         };
         core::iter::successors(next(&after.into()), next)
+    }
+
+    /// The tenants after this name that have a plan or a billing day in a quota.
+    #[doc(hidden)]
+    pub fn assigned_tenants(
+        &self,
+        name: &str,
+        after: &str,
+    ) -> impl Iterator<Item = Arc<str>> + use<'_> {
+        let pool = self.definitions.pool_of_quota(name);
+        let tenants = pool.map(|pool| self.definitions.assigned_after(pool, &after.into()));
+        tenants.into_iter().flatten().cloned()
+    }
+
+    /// The units of an unfinished job's `cost_max` that none of its quotas records, and that thus reserve nothing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ignored_costs_max(&self, job: &str) -> Vec<&str> {
+        let number = self.jobs.number_of_job(job);
+        let Some(job) = number.and_then(|number| self.gates().applicant(number)) else {
+            return Vec::new();
+        };
+        let costs = find_attribute!(self.jobs.attributes(job.number()), CostsMax).into_iter();
+        let units = costs.flat_map(|costs| costs.iter().map(|cost| &*cost.window));
+        units.filter(|unit| !job.records(unit)).collect()
+    }
+
+    /// Whether a quota or one of its ancestors records a unit (S149).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn records_unit(&self, quota: &str, unit: &str) -> bool {
+        unit == UNIT_DEFAULT || self.quota_lineage(quota).any(|quota| quota.has_unit(unit))
     }
 
     /// The overrides of a quota and of its tenants, by window ID.

@@ -20,6 +20,8 @@ use crate::query::quotas::RateUsage;
 /// The shortest time over which the spending rate is measured, so that one early start is not a
 /// trend.
 const PACE_US_MIN: i64 = 3_600 * SECOND_US;
+/// A budget gets a forecast once one part in this many is used. Before that, a single job can look like a trend.
+const EVIDENCE_DIVISOR: u64 = 4;
 
 /// Whether a tenant may be named. The others count as [`UsageHistory::other`].
 pub type TenantFilter<'a> = &'a dyn Fn(&str) -> bool;
@@ -301,6 +303,9 @@ impl QueryView<'_> {
         if usage.remaining == 0 {
             return (usage.limit > 0).then_some(now);
         }
+        if usage.used < usage.limit.div_ceil(EVIDENCE_DIVISOR) {
+            return None;
+        }
         let (start, used) =
             if let Some(tenant) = QuotaWindow::parse(&usage.window).and_then(|id| id.tenant) {
                 // The history has only the largest tenants, so this is the mean pace of the period.
@@ -316,8 +321,9 @@ impl QueryView<'_> {
                 let reader = self.usage.reader(&pool_of(quota), Step::Hour)?;
                 let start = Step::Hour.start_of(now).plus_us(-hours * 3_600 * SECOND_US);
                 let start = start.max(reader.recorded_since(now));
-                let used = u128::from(reader.units(&rate.unit, start..now.plus_us(1)));
-                (start, used)
+                // The history still has what a reset or the end of a period took out of the budget.
+                let used = reader.units(&rate.unit, start..now.plus_us(1));
+                (start, u128::from(used.min(usage.used)))
             };
         let elapsed_us = now.since_us(start).max(PACE_US_MIN).cast_unsigned();
         let left_us = (u128::from(usage.remaining) * u128::from(elapsed_us)).checked_div(used)?;

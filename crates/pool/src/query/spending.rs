@@ -7,10 +7,11 @@ use core::cmp::Reverse;
 use core::ops::Range;
 
 use crate::engine::Pool;
-use crate::model::ledger::{DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
+use crate::model::ledger::{Book, DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
 use crate::model::named_quota::{UNIT_DEFAULT, pool_of};
 use crate::model::series::Counts;
 use crate::model::time::Instant;
+use crate::parts::ledger::ReportEnd;
 use crate::query::QueryView;
 
 /// The spending of a quota or of one of its tenants.
@@ -61,7 +62,10 @@ impl Pool {
         spending
             .quotas
             .extend(names.map(|name| (name.into(), Counts::default())));
-        for reader in self.query_view().book_readers(quota) {
+        for reader in self
+            .query_view()
+            .book_readers(quota, ReportEnd::new(range.end, month_starts))
+        {
             if let Some(counts) = &reader.spent(tenant, &range) {
                 spending.total.merge(counts);
                 spending
@@ -73,11 +77,12 @@ impl Pool {
         }
         self.query_view()
             .attribute_migrated(quota, tenant, &range, &mut spending.quotas);
-        // A full ledger loses only the names of tenants.
+        // Unless it is out of columns, a full ledger loses only the names of tenants.
+        let counts_all_gaps = tenant.is_some() || self.ledger.may_lack_units(quota, &range);
         let gaps = self.ledger.gaps(quota, &range).map(|(gap, _)| *gap);
         spending
             .incomplete
-            .extend(gaps.filter(|gap| tenant.is_some() || *gap == Gap::Expired));
+            .extend(gaps.filter(|gap| counts_all_gaps || *gap == Gap::Expired));
         let oldest = now.plus_us(-MONTHS_KEPT_US);
         let is_too_old =
             range.start < oldest && !self.query_view().began_after(&pool_of(quota), oldest);
@@ -85,6 +90,26 @@ impl Pool {
             spending.incomplete.insert(Gap::Expired);
         }
         Spending { range, ..spending }
+    }
+
+    /// Those of `units` for which the ledger has no room, in a quota or one of its descendants (S148).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn units_without_room<'a>(
+        &self,
+        quota: &str,
+        units: &BTreeSet<&'a str>,
+    ) -> BTreeSet<&'a str> {
+        let unused = Book::default();
+        let books = self
+            .ledger
+            .members(quota)
+            .filter_map(|number| self.ledger.book(number));
+        let beyond = books.chain([&unused]).flat_map(|book| {
+            let new = units.iter().filter(|unit| book.unit_column(unit).is_none());
+            new.skip(book.free_columns())
+        });
+        beyond.copied().collect()
     }
 
     /// Whether a tenant has spending, queued work or a plan in a quota or its descendants.

@@ -13,7 +13,7 @@ use crate::model::id::ScopeId;
 use crate::model::ledger::{AccountKind, DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
 use crate::model::series::{Counts, Step, UNIT_UNNAMED};
 use crate::model::time::Instant;
-use crate::parts::ledger::BookReader;
+use crate::parts::ledger::{BookReader, ReportEnd};
 use crate::query::QueryView;
 
 /// The default number of tenants in a [`UsageHistory`].
@@ -35,6 +35,7 @@ pub struct UsageScan {
     history: UsageHistory,
     /// The part of the range that the ledger covers.
     whole_days: Range<Instant>,
+    end: ReportEnd,
     /// Whether the total is the sum of what the steps read, which keeps it equal to that of the rows.
     sums_total: bool,
     /// The books still to read, the last one from after this tenant.
@@ -113,6 +114,7 @@ impl Pool {
             resolution,
             history: UsageHistory::default(),
             whole_days: Range::default(),
+            end: ReportEnd::new(range.end, &options.month_starts),
             sums_total: false,
             books: Vec::new(),
             after: Arc::default(),
@@ -168,7 +170,7 @@ impl Pool {
         scan.history.incomplete.extend(gaps.map(|(gap, _)| *gap));
         if scan.sums_total {
             let others = total_of(
-                &self.query_view().book_readers(scan.quota()),
+                &self.query_view().book_readers(scan.quota(), scan.end),
                 &[AccountKind::Other],
                 &scan.whole_days,
             );
@@ -188,12 +190,13 @@ impl Pool {
         let Some(&book) = scan.books.last() else {
             return false;
         };
-        let (reader, mut read) = (self.ledger.reader(scan.quota(), book), 0);
+        let (reader, mut read) = (self.ledger.reader(scan.quota(), book, scan.end), 0);
         let accounts = self.ledger.tenants_after(book, &scan.after);
         for (name, cells) in accounts.take(ACCOUNTS_PER_STEP) {
             (scan.after, read) = (Arc::clone(name), read + 1);
-            let sum = |range| reader.as_ref()?.sum(cells, range);
-            let in_range = sum(&scan.whole_days);
+            let in_range = reader
+                .as_ref()
+                .and_then(|it| it.sum(cells, &scan.whole_days));
             if let Some(counts) = in_range.as_ref().filter(|_| scan.sums_total) {
                 scan.history.total.counts.merge(counts);
             }
@@ -203,7 +206,7 @@ impl Pool {
             let month = month_of(name);
             let own = month
                 .as_ref()
-                .and_then(|it| reader.as_ref()?.sum(cells, it));
+                .and_then(|it| reader.as_ref()?.sum_of_month(cells, it));
             if in_range.is_some() || own.is_some() {
                 let sums = tenants.entry(Arc::clone(name)).or_default();
                 in_range.inspect(|counts| sums.0.merge(counts));
@@ -223,7 +226,10 @@ impl Pool {
     /// Adds what the largest tenants used in each period.
     #[must_use]
     pub fn finish_usage(&self, scan: UsageScan, now: Instant) -> UsageHistory {
-        let (history, readers) = (&scan.history, self.query_view().book_readers(scan.quota()));
+        let (history, readers) = (
+            &scan.history,
+            self.query_view().book_readers(scan.quota(), scan.end),
+        );
         let periods = self.usage.reader(&scan.scope, scan.resolution.step());
         let unit = history.ranked_by.as_deref().unwrap_or_default();
         let starts = history.points.iter().map(|(at, _)| *at);
@@ -256,10 +262,10 @@ impl Pool {
 }
 
 impl<'a> QueryView<'a> {
-    pub(super) fn book_readers(self, quota: &str) -> Vec<BookReader<'a>> {
+    pub(super) fn book_readers(self, quota: &str, end: ReportEnd) -> Vec<BookReader<'a>> {
         let books = self.gates.ledger.members(quota);
         books
-            .filter_map(|book| self.gates.ledger.reader(quota, book))
+            .filter_map(|book| self.gates.ledger.reader(quota, book, end))
             .collect()
     }
 
@@ -273,7 +279,7 @@ impl<'a> QueryView<'a> {
     ) -> Vec<Range<Instant>> {
         let quota = Box::<str>::from(scan.quota());
         let (range, inner) = self.whole_days(&quota, asked, &scan.history, month_starts, now);
-        let (readers, history) = (self.book_readers(&quota), &mut scan.history);
+        let (readers, history) = (self.book_readers(&quota, scan.end), &mut scan.history);
         let total = total_of(&readers, &TOTAL, &inner);
         // Only the history has the time in which the pool had no quota.
         let has_unit = |counts: &Counts| counts.units.iter().any(|it| *it.0 == *UNIT_UNNAMED);
@@ -303,6 +309,8 @@ impl<'a> QueryView<'a> {
         if !has_expired {
             history.incomplete.remove(&Gap::Expired);
         }
+        let lacks_units = self.gates.ledger.may_lack_units(&quota, &inner);
+        history.incomplete.extend(lacks_units.then_some(Gap::Full));
         if inner == range {
             history.total.counts.replace(&total);
             history.clip_to(&range);

@@ -13,10 +13,10 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, COMPACT_TENANTS, EVENT_CONTROLS, FAILED_JOBS,
-    FAIR_SCHEDULING, FORMAT_FIRST, LANES, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS,
-    PARENT_LIMITS, PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS,
-    SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, VENDOR_CALLS,
-    WORKER_CHURN,
+    FAIR_SCHEDULING, FORMAT_FIRST, LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET,
+    NAMED_QUOTAS, PARENT_LIMITS, PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS,
+    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY,
+    VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ScopeNumber,
@@ -24,8 +24,8 @@ use crate::model::job::{
 };
 use crate::model::job_spec::JobSpec;
 use crate::model::ledger::{
-    AccountKey, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Metadata, Migration, Reset,
-    Segment,
+    AccountKey, Adoption, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Metadata,
+    Migration, Reset, Segment,
 };
 use crate::model::named_quota::QuotaOptions;
 use crate::model::nesting::Nesting;
@@ -268,4 +268,6 @@ rows! {
     EventResults(Arc<str>, Cow<'a, EventResults>) since EVENT_CONTROLS;
     /// The place of an unfinished job that was promoted (S187).
     Promotion(JobNumber, Promotion) since EVENT_CONTROLS;
+    /// The ancestors that gained a segment of the ledger after it was written (S150).
+    Adoptions((u32, u64), Vec<Adoption>) since LEDGER_ISOLATION;
 }

@@ -7,14 +7,15 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::Bookkeeper;
+use super::{Bookkeeper, legacy};
 use crate::model::calendar::{Period, split_calendar_name};
 use crate::model::date::DAY_US;
 use crate::model::job::ScopeNumber;
-use crate::model::ledger::{FormerCalendar, Gap};
+use crate::model::ledger::{Adoption, FormerCalendar, Gap};
 use crate::model::named_quota::pool_of;
 use crate::model::time::Instant;
 use crate::parts::definitions::Definitions;
+use crate::parts::ledger::ReportEnd;
 
 /// A new parent counts its children's spending this far back, which covers any current period.
 const ADOPTED_US: i64 = 32 * DAY_US;
@@ -64,7 +65,7 @@ impl Bookkeeper<'_> {
         // A month that has ended may have been invoiced, so it must neither gain nor lose a charge.
         let has_ended_month = self.has_charges_before(quota, before);
         let has_earlier_charges = self.ledger.members(quota).any(|book| {
-            let reader = self.ledger.reader(quota, book);
+            let reader = self.ledger.reader(quota, book, ReportEnd::OPEN);
             reader.is_some_and(|reader| reader.tenant(tenant, &(Instant::EPOCH..after)).is_some())
         });
         if has_ended_month && (after < before || has_earlier_charges) {
@@ -125,8 +126,8 @@ impl Bookkeeper<'_> {
         }
     }
 
-    /// Gives a new ancestor what a quota has spent in the ancestor's current periods. The months that
-    /// it has ended stay as they are.
+    /// Gives a new ancestor what a quota has spent in any period that can still be open. The months that
+    /// it or its tenants have ended stay as they are.
     pub(crate) fn adopt(&mut self, quota: &str, ancestor: ScopeNumber) {
         let Some(stored) = self.definitions.quota_at(ancestor) else {
             return;
@@ -135,18 +136,22 @@ impl Bookkeeper<'_> {
         let month_start = ReportCalendar::of(&name, self.definitions, now).month_start;
         let series = self.usage.series_named(&pool_of(&name));
         let is_new = series.is_none_or(|(_, series)| series.created_at >= month_start);
-        let since = if is_new {
+        let is_dated = self.header.features().dates_adoptions();
+        let since = if is_new || is_dated {
             now.plus_us(-ADOPTED_US)
         } else {
-            let periods = stored.quota.periods();
-            let starts = periods.map(|period| self.definitions.period_at(period, None, now).start);
-            starts.fold(month_start, Instant::min)
+            legacy::adopted_since(self, &stored.quota, month_start)
         };
+        let adoption = (is_dated && !is_new).then(|| Adoption {
+            ancestor: Arc::clone(&name),
+            at: now,
+            month_start,
+        });
         if is_new && self.has_charges_before(quota, since) {
             self.ledger
                 .add_gap(&name, Gap::Expired, Instant::EPOCH..since);
         }
-        if self.ledger.adopt(quota, &name, since) {
+        if self.ledger.adopt(quota, &name, since, adoption.as_ref()) {
             self.reload_quota(ancestor);
         }
     }

@@ -12,7 +12,7 @@
 //! | `reservations` | Returns what a budget held beyond an estimate |
 //! | `budgets` | Makes windows follow the ledger |
 //! | `edits`, `resets`, `credits` | What admins do to budgets |
-//! | `legacy` | Moves the usage history of format 4 into the ledger |
+//! | `legacy` | Moves the usage history of format 4 into the ledger, and has the rules of format 5 |
 
 mod amounts;
 mod books;

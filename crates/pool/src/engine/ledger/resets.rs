@@ -1,20 +1,21 @@
 //! Records resets of budgets in the ledger, so that they outlast edits (S150).
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::Bookkeeper;
+use super::{Bookkeeper, legacy};
 use crate::model::calendar::Period;
 use crate::model::date::DAY_US;
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
-use crate::model::ledger::Reset;
+use crate::model::ledger::{Reset, ResetBudgets, Succession};
 use crate::model::named_quota::{Quota, QuotaRate};
+use crate::model::time::Instant;
 use crate::parts::ledger::ResetTarget;
 
 /// No month is longer, even with a daylight saving change.
-const MONTH_US_MAX: i64 = 32 * DAY_US;
+pub(super) const MONTH_US_MAX: i64 = 32 * DAY_US;
 
 impl Bookkeeper<'_> {
     /// Records a reset of the budgets that `covers` selects: one tenant's, or else the shared ones and
@@ -54,9 +55,6 @@ impl Bookkeeper<'_> {
         }
     }
 
-    /// Records the reset for every target, even one that has no budget yet. A wrong charge is in
-    /// both the total and its tenant's account, and must not reappear in a budget that is added
-    /// later.
     fn post_reset_of(
         &mut self,
         pool: ScopeNumber,
@@ -70,88 +68,111 @@ impl Bookkeeper<'_> {
         else {
             return;
         };
-        let (quota, now) = (&stored.quota, self.now());
-        let mut named = Vec::new();
-        for target in targets {
-            for rate in self
-                .rates_at(quota, *target)
-                .into_iter()
-                .filter(|it| covers(it))
-            {
-                let (tenant, is_of_all) = match target {
-                    ResetTarget::Tenant(name) => (Some(*name), false),
-                    other => (None, matches!(other, ResetTarget::AllTenants)),
-                };
-                let Some(period) = self.definitions.period_of(pool, tenant, rate, now) else {
-                    continue;
-                };
-                let varies = is_of_all
-                    && rate.is_budget_of(&rate.unit, Period::Month)
-                    && self.definitions.has_billing_days(pool);
-                named.push((&rate.unit, period.start, varies));
-            }
+        let quota = &stored.quota;
+        if !self.header.features().resets_only_named_budgets() {
+            return legacy::post_reset(self, pool, quota, targets, covers);
         }
-        for (unit, since, varies) in BTreeSet::from_iter(named) {
-            for target in targets {
-                let is_of_all = matches!(target, ResetTarget::AllTenants);
-                let since = if varies && is_of_all {
-                    now.plus_us(-MONTH_US_MAX)
-                } else {
-                    since
+        for &target in targets {
+            // Budgets whose periods began together share a row.
+            let mut named = BTreeMap::<_, BTreeSet<_>>::new();
+            for (plan, rate) in self
+                .rates_at(quota, target)
+                .filter(|(_, rate)| covers(rate))
+            {
+                if let Some(((_, period), since)) =
+                    rate.period().zip(self.reset_since(pool, target, rate))
+                {
+                    let budgets = named.entry((&rate.unit, since)).or_default();
+                    budgets.insert((Arc::from(plan), period));
+                }
+            }
+            for ((unit, since), budgets) in named {
+                let reset = Reset {
+                    quota: Arc::from(&*quota.name),
+                    since,
+                    sequence: 0,
+                    skipped: Vec::new(),
+                    unit: unit.clone(),
+                    budgets: ResetBudgets::Only(budgets),
                 };
                 for book in Vec::from_iter(self.ledger.members(&quota.name)) {
-                    let reset = Reset {
-                        quota: Arc::from(&*quota.name),
-                        since,
-                        sequence: 0,
-                        skipped: Vec::new(),
-                        unit: unit.clone(),
-                        spared: self.spared(book, *target, quota, unit, covers),
-                    };
-                    self.ledger.reset(book, *target, reset);
+                    self.ledger.reset(book, target, reset.clone());
                 }
             }
         }
     }
 
-    fn rates_at<'a>(&self, quota: &'a Quota, target: ResetTarget<'_>) -> Vec<&'a QuotaRate> {
-        match target {
-            ResetTarget::Shared => quota.rates.iter().collect(),
-            ResetTarget::Tenant(name) => self
-                .definitions
-                .rates_of(quota, Some(name))
-                .iter()
-                .collect(),
-            ResetTarget::AllTenants => quota.tenant_rates().collect(),
-        }
-    }
-
-    /// The budgets of a unit that count a book's spending, other than those of `quota` that are reset.
-    fn spared(
+    /// The rates of a target. Those of all tenants come with the names of their plans.
+    pub(super) fn rates_at<'a>(
         &self,
-        book: u32,
+        quota: &'a Quota,
         target: ResetTarget<'_>,
-        quota: &Quota,
-        unit: &str,
-        covers: &dyn Fn(&QuotaRate) -> bool,
-    ) -> Vec<(Arc<str>, Period)> {
-        let mut spared = BTreeSet::new();
-        for name in self
-            .ledger
-            .quotas_of(book, self.now().plus_us(-MONTH_US_MAX))
-        {
-            let Ok((_, other)) = self.definitions.quota_named(&name) else {
-                continue;
-            };
-            for rate in self.rates_at(&other.quota, target) {
-                let is_reset = *name == *quota.name && covers(rate);
-                if let Some((_, period)) =
-                    rate.period().filter(|_| *rate.unit == *unit && !is_reset)
-                {
-                    spared.insert((Arc::clone(&name), period));
-                }
+    ) -> impl Iterator<Item = (&'a str, &'a QuotaRate)> + use<'a> {
+        let plans = match target {
+            ResetTarget::Shared => Vec::from([("", &*quota.rates)]),
+            ResetTarget::Tenant(name) => {
+                Vec::from([("", self.definitions.rates_of(quota, Some(name)))])
             }
+            ResetTarget::AllTenants => quota
+                .tenant_limits()
+                .map(|(plan, limits)| (plan, &*limits.rates))
+                .collect(),
+        };
+        let plans = plans.into_iter();
+        plans.flat_map(|(plan, rates)| rates.iter().map(move |rate| (plan, rate)))
+    }
+
+    /// When the current period of a budget began, for any of the target's tenants.
+    fn reset_since(
+        &self,
+        pool: ScopeNumber,
+        target: ResetTarget<'_>,
+        rate: &QuotaRate,
+    ) -> Option<Instant> {
+        if self.has_billing_days(pool, target, rate) {
+            return Some(self.now().plus_us(-MONTH_US_MAX));
         }
-        spared.into_iter().collect()
+        let period = self
+            .definitions
+            .period_of(pool, target.tenant(), rate, self.now());
+        Some(period?.start)
+    }
+
+    /// Whether the months of a budget begin on different days for the target's tenants.
+    pub(super) fn has_billing_days(
+        &self,
+        pool: ScopeNumber,
+        target: ResetTarget<'_>,
+        rate: &QuotaRate,
+    ) -> bool {
+        matches!(target, ResetTarget::AllTenants)
+            && rate.is_budget_of(&rate.unit, Period::Month)
+            && self.definitions.has_billing_days(pool)
+    }
+
+    /// Passes resets on to the budgets that an edit puts in the place of those they named.
+    pub(crate) fn pass_on_resets(&mut self, old: &Quota, new: &Quota) {
+        let of_plan = |plan| Succession {
+            before: old.rates_of_plan(plan),
+            after: new.rates_of_plan(plan),
+        };
+        let plans = || new.tenant_limits().map(|(plan, _)| (plan, of_plan(plan)));
+        let shared = Succession {
+            before: &old.rates,
+            after: &new.rates,
+        };
+        if !shared.changes_budgets() && !plans().any(|(_, change)| change.changes_budgets()) {
+            return;
+        }
+        let (name, definitions) = (&*new.name, self.definitions);
+        self.ledger.edit_resets(name, |target, reset| match target {
+            ResetTarget::Shared => reset.follow(name, "", shared),
+            ResetTarget::Tenant(tenant) => {
+                reset.follow(name, "", of_plan(definitions.plan_of(name, tenant)));
+            }
+            ResetTarget::AllTenants => {
+                plans().for_each(|(plan, change)| reset.follow(name, plan, change));
+            }
+        });
     }
 }

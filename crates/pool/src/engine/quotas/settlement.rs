@@ -53,7 +53,7 @@ impl JobQuotas<'_> {
         let is_confined = self.access.is_confined_id(key, self.header.features());
         let costs = &*self.costs_to_settle(job, &report.costs, is_confined);
         let usage_id = find_attribute!(attributes, UsageId);
-        let is_deferred = usage_id.is_some_and(|id| self.defer_usage(job, attempt, id));
+        let is_deferred = usage_id.is_some_and(|id| self.defer_usage(job, attempt, id, key));
         self.bookkeeper().release_reservation(job.number());
         let reported = Reported {
             costs: &report.costs,

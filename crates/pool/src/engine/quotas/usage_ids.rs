@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::JobQuotas;
 use crate::engine::ledger::{Reported, units_of};
 use crate::model::job::Attempt;
-use crate::model::ledger::{DeferredUsage, usage_key};
+use crate::model::ledger::{DeferredUsage, UsageKey, usage_key};
 use crate::model::named_quota::UNIT_DEFAULT;
 use crate::model::quota::{Cost, LaunchOptions};
 use crate::parts::gates::Applicant;
@@ -26,7 +26,13 @@ fn with_amounts(costs: &[Cost], amount: impl Fn(&Cost) -> u64) -> Vec<Cost> {
 impl JobQuotas<'_> {
     /// Keeps the estimate and reservation of an active attempt under an ID. Returns false if the ledger
     /// has no charge for it.
-    pub(super) fn defer_usage(&mut self, job: &Applicant, attempt: &Attempt, id: &str) -> bool {
+    pub(super) fn defer_usage(
+        &mut self,
+        job: &Applicant,
+        attempt: &Attempt,
+        id: &str,
+        sender: Option<&Arc<str>>,
+    ) -> bool {
         let Some((stored, at)) = job.quota.as_ref().zip(attempt.confirmed_at) else {
             return false;
         };
@@ -44,7 +50,7 @@ impl JobQuotas<'_> {
             costs: costs.collect(),
             estimate: Some(estimate),
         };
-        let key = usage_key(id);
+        let key = self.key_of_usage(id, &usage.quota, usage.tenant.as_deref(), sender);
         if let Some(known) = self.ledger.usage(key) {
             // This ID was already charged, by a caller that fetched the result or by an earlier
             // attempt.
@@ -55,6 +61,30 @@ impl JobQuotas<'_> {
             self.ledger.store_usage(key, usage);
         }
         true
+    }
+
+    /// Keys share an ID if they may use its quota and tenant, so that work is charged once whoever reads its
+    /// result. The work of other keys is separate, or it would never be billed.
+    pub(crate) fn key_of_usage(
+        &self,
+        id: &str,
+        quota: &str,
+        tenant: Option<&str>,
+        sender: Option<&Arc<str>>,
+    ) -> UsageKey {
+        if !self.header.features().scopes_ledger_ids() {
+            return usage_key(id);
+        }
+        let key = sender.and_then(|id| self.access.key(id));
+        self.ledger.key_of_usage(id, quota, tenant, |usage| {
+            // The quota that a request names stands in for a deleted one.
+            let is_deleted = self.definitions.pool_of_quota(&usage.quota).is_none();
+            let payer = if is_deleted { quota } else { &usage.quota };
+            key.is_none_or(|stored| {
+                self.access
+                    .may_charge(&stored.key, payer, usage.tenant.as_deref())
+            })
+        })
     }
 
     /// Replaces an estimate with these totals, or else adds what they have grown by.
@@ -96,6 +126,7 @@ impl JobQuotas<'_> {
             costs: charged,
             ..job.options().clone()
         }));
+        job.skips_short_rates = self.header.features().confines_usage_by_long_rates();
         let confined = self.costs_to_settle(&job, &actual, is_confined);
         let reported = Reported {
             costs: &actual,

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::ledger::{DeferredUsage, UsageKey, usage_key};
+use crate::model::ledger::{DeferredUsage, UsageKey};
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::QuotaUse;
 use crate::model::outcome::{Outcome, Refusal};
@@ -17,7 +17,7 @@ impl Pool {
         id: &str,
         attributes: &[Attribute],
     ) -> Result<Outcome, Refusal> {
-        let (key, sender) = (usage_key(id), find_attribute!(attributes, Key));
+        let sender = find_attribute!(attributes, Key);
         if !request.is_charge {
             return Err(Refusal::Invalid(InvalidField::new(
                 "usage_id",
@@ -32,6 +32,9 @@ impl Pool {
         self.authorizer()
             .authorize_use(request, request.tenant.as_deref(), sender)?;
         self.definitions.quota_named(&request.quota)?;
+        let key =
+            self.job_quotas()
+                .key_of_usage(id, &request.quota, request.tenant.as_deref(), sender);
         if self.ledger.usage(key).is_none() && attributes.contains(&Attribute::IfKnown) {
             return Ok(Outcome::Done);
         }
@@ -45,7 +48,7 @@ impl Pool {
         if self.definitions.pool_of_quota(&usage.quota).is_some() {
             payer.quota = (*usage.quota).into();
         }
-        // The usual error would name another owner's quota or tenant.
+        // Only format 5 finds another owner's work here. The usual error would name its quota or tenant.
         self.authorizer()
             .authorize_use(&payer, payer.tenant.as_deref(), sender)
             .map_err(|_| {

@@ -7,7 +7,7 @@ use super::{
     SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES,
     USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
-use crate::model::format::{EVENT_CONTROLS, PARENT_LIMITS, QUOTA_OPTIONS};
+use crate::model::format::{EVENT_CONTROLS, LEDGER_ISOLATION, PARENT_LIMITS, QUOTA_OPTIONS};
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
 /// The rules of one format.
@@ -373,5 +373,27 @@ impl Features {
     #[must_use]
     pub fn has_event_controls(self) -> bool {
         self.format >= EVENT_CONTROLS
+    }
+
+    /// What a new ancestor gains changes none of its ended months (S150).
+    pub(crate) fn dates_adoptions(self) -> bool {
+        self.format >= LEDGER_ISOLATION
+    }
+
+    /// A reset covers the budgets that it names, and no others (S150).
+    pub(crate) fn resets_only_named_budgets(self) -> bool {
+        self.format >= LEDGER_ISOLATION
+    }
+
+    /// The rates that a charge with a usage ID skips do not confine it (S118).
+    pub(crate) fn confines_usage_by_long_rates(self) -> bool {
+        self.format >= LEDGER_ISOLATION
+    }
+
+    /// Unrelated owners can use the same usage ID or credit ID (S151, S162).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn scopes_ledger_ids(self) -> bool {
+        self.format >= LEDGER_ISOLATION
     }
 }

@@ -147,6 +147,11 @@ pub(crate) const KEPT_BUDGETS: u32 = 6;
 #[doc(hidden)]
 pub const EVENT_CONTROLS: u32 = 6;
 
+/// From this format on, a new ancestor's ended months stay as they are, a reset covers only the budgets that it
+/// names, and owners have their own usage IDs and credit IDs (S150, S151, S162).
+#[doc(hidden)]
+pub const LEDGER_ISOLATION: u32 = 6;
+
 /// From this format on, an admin can pause a quota, tenant, event or pool (S183).
 #[doc(hidden)]
 pub const PAUSES: u32 = 6;

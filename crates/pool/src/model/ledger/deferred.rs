@@ -18,6 +18,11 @@ pub(crate) fn usage_key(id: &str) -> UsageKey {
     (hash, hash_of(&(hash, id)))
 }
 
+/// The key of further work that has the same ID. It sorts next to the [`usage_key`] of the first.
+pub(crate) fn further_usage_key(first: UsageKey, quota: &str, tenant: Option<&str>) -> UsageKey {
+    (first.0, hash_of(&(first.1, quota, tenant)))
+}
+
 /// What has been charged under one usage ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -4,6 +4,7 @@
 mod cells;
 mod deferred;
 mod requests;
+mod reset;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -22,8 +23,10 @@ use crate::model::time::{Instant, SECOND_US};
 pub use cells::Cells;
 pub(crate) use cells::{COLUMNS_MAX, Entries, Sums, column};
 pub use deferred::DeferredUsage;
-pub(crate) use deferred::{UsageKey, usage_key};
+pub(crate) use deferred::{UsageKey, further_usage_key, usage_key};
 pub use requests::{DENIALS_PER_COMMAND_MAX, Denials, QuotaCredit};
+pub use reset::Reset;
+pub(crate) use reset::{ResetBudgets, Succession};
 
 /// How long spending is kept by day before it is merged into months. It exceeds every period of a
 /// budget.
@@ -99,6 +102,17 @@ impl Segment {
                 .iter()
                 .all(|day| self.dates.0.month(day) == later.dates.1.month(day))
     }
+}
+
+/// When a segment began to count for a new ancestor, whose earlier reports must not change (S150). Stored
+/// since format 6.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Adoption {
+    pub(crate) ancestor: Arc<str>,
+    pub(crate) at: Instant,
+    /// When the ancestor's month of that time began.
+    pub(crate) month_start: Instant,
 }
 
 /// A set of days on which months begin.
@@ -185,22 +199,6 @@ impl AccountKey {
         key.prefix[..length].copy_from_slice(&name.as_bytes()[..length]);
         Self { name, ..key }
     }
-}
-
-/// Takes earlier spending out of budgets, but not out of reports (S150).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Reset {
-    /// It covers the segments that count for this quota from `since` on, and there the cells before
-    /// `sequence`.
-    pub(crate) quota: Arc<str>,
-    pub(crate) since: Instant,
-    pub(crate) sequence: u64,
-    /// The segments of that time that did not count for the quota, which may gain them later.
-    pub(crate) skipped: Vec<u64>,
-    pub(crate) unit: Box<str>,
-    /// The budgets that existed and were not reset. It applies to all others, also to later ones.
-    pub(crate) spared: Vec<(Arc<str>, Period)>,
 }
 
 /// Where a charge was recorded.

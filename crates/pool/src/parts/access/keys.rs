@@ -3,7 +3,7 @@
 use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;
 use crate::model::access::{
-    ApiKey, BOOTSTRAP, KEYS_MAX, KeyHash, REVOKED_MAX, Restrictions, StoredKey,
+    ApiKey, BOOTSTRAP, KEYS_MAX, KeyHash, REVOKED_MAX, Restrictions, Role, StoredKey,
 };
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::format::Features;
@@ -62,6 +62,22 @@ impl Access {
     pub(crate) fn is_confined_id(&self, key: Option<&Arc<str>>, features: Features) -> bool {
         let stored = key.and_then(|id| self.key(id));
         stored.is_some_and(|stored| self.is_confined(&stored.key, features))
+    }
+
+    /// Whether a key may charge a quota and tenant.
+    pub(crate) fn may_charge(&self, key: &ApiKey, quota: &str, tenant: Option<&str>) -> bool {
+        let allows_tenant =
+            |restrictions: &Arc<Restrictions>| restrictions.authorize_work(tenant, i8::MIN).is_ok();
+        key.authorize_quota(quota).is_ok() && self.restrictions(key).is_none_or(allows_tenant)
+    }
+
+    /// The different default tenants of the isolated submitters that list a quota.
+    pub(crate) fn isolated_tenants(
+        &self,
+        quota: &str,
+    ) -> impl Iterator<Item = Option<&str>> + use<'_> {
+        let tenants = self.isolated_uses.get(quota).into_iter();
+        tenants.flat_map(|tenants| tenants.iter().map(|(tenant, _)| tenant.as_deref()))
     }
 
     /// The keys that list a name in `targets` or `groups`.
@@ -160,6 +176,7 @@ impl Access {
         self.tables.keys.insert(Box::from(&*key.id), stored);
         if let Some(restrictions) = restrictions {
             self.index_targets(&key.id, restrictions);
+            self.count_isolated_uses(key, restrictions, 1);
             self.tables
                 .key_restrictions
                 .insert(Arc::clone(&key.id), Arc::clone(restrictions));
@@ -175,6 +192,27 @@ impl Access {
         for name in restrictions.targets_and_groups() {
             let keys = self.target_keys.entry(name.into()).or_default();
             keys.insert(Arc::clone(key));
+        }
+    }
+
+    pub(super) fn count_isolated_uses(
+        &mut self,
+        key: &ApiKey,
+        restrictions: &Restrictions,
+        change: isize,
+    ) {
+        if !restrictions.reads_own || key.role != Role::Submitter {
+            return;
+        }
+        let tenant = restrictions.default_tenant();
+        for quota in &key.capacity_keys {
+            let tenants = self.isolated_uses.entry(Box::from(&**quota)).or_default();
+            let count = tenants.remove(&tenant).unwrap_or(0);
+            if let count @ 1.. = count.saturating_add_signed(change) {
+                tenants.insert(tenant.clone(), count);
+            } else if tenants.is_empty() {
+                self.isolated_uses.remove(&**quota);
+            }
         }
     }
 
@@ -195,6 +233,7 @@ impl Access {
             self.tables.ended_sessions.remove(&Box::from(id));
             if let Some(restrictions) = self.tables.key_restrictions.remove(&stored.key.id) {
                 self.unindex_targets(&stored.key.id, &restrictions);
+                self.count_isolated_uses(&stored.key, &restrictions, -1);
             }
             let number = self.revocations() + 1;
             self.tables.revoked_keys.insert(number, stored.key.hash);

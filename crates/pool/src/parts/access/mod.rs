@@ -35,6 +35,8 @@ pub(crate) struct Access {
     key_hashes: SortedMap<KeyHash, Arc<ApiKey>>,
     /// The ids of the keys that list a name in `targets` or `groups`.
     target_keys: SortedMap<Box<str>, SortedSet<Arc<str>>>,
+    /// For each quota, how many isolated submitters list it, by their default tenant.
+    isolated_uses: SortedMap<Box<str>, SortedMap<Option<Arc<str>>, usize>>,
 }
 
 impl Access {
@@ -43,6 +45,7 @@ impl Access {
             self.index_key(&key);
             if let Some(restrictions) = self.restrictions(&key).cloned() {
                 self.index_targets(&key.id, &restrictions);
+                self.count_isolated_uses(&key, &restrictions, 1);
             }
         }
     }

@@ -45,6 +45,8 @@ pub(crate) struct Applicant {
     pub(crate) borrowed: Option<Arc<[Slot]>>,
     /// Whether it is a charge by a key that may add only so much to shared rates (S118).
     pub(crate) is_confined: bool,
+    /// Whether it is a charge with a usage ID, which rates shorter than a day do not count (S162).
+    pub(crate) skips_short_rates: bool,
     /// The most that it can cost, by unit (S160).
     pub(crate) costs_max: Option<Arc<[Cost]>>,
 }
@@ -188,6 +190,7 @@ impl Gates<'_> {
             count: 1,
             borrowed: None,
             is_confined: false,
+            skips_short_rates: false,
             costs_max: None,
         };
         self.look_up_plans(&mut job);

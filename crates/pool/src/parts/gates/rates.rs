@@ -72,11 +72,16 @@ impl<'a> Gates<'a> {
         self,
         rate: &'b RateRef<'_>,
         at: Instant,
-    ) -> Option<(Budget<'b>, Instant)> {
+    ) -> Option<(Budget<'b>, Instant)>
+    where
+        Self: 'b,
+    {
         let period = self
             .definitions
             .period_of(rate.pool, rate.tenant(), rate.rate, at)?;
         let budget = Budget::new(&rate.quota.name, rate.tenant(), rate.rate, period.start)?;
-        Some((budget, period.end))
+        let plan_of = |tenant| self.definitions.plan_of(budget.quota, tenant);
+        let plan = rate.tenant().map_or("", |tenant| plan_of(tenant));
+        Some((Budget { plan, ..budget }, period.end))
     }
 }

@@ -31,6 +31,7 @@ impl Gates<'_> {
         let needs = self.tenant_needs_of(job).chain(of_descendants);
         needs
             .filter(|need| *need.rate.unit == *unit)
+            .filter(|need| !(job.skips_short_rates && need.rate.settings().is_short()))
             .map(room)
             .min()
     }

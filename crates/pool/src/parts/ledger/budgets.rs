@@ -4,9 +4,9 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{Ledger, ROW_BYTES};
+use super::{Ledger, ResetTarget};
 use crate::model::calendar::Period;
-use crate::model::ledger::{AccountKey, AccountKind, Amounts, Book, Position, Reset, Segment};
+use crate::model::ledger::{AccountKey, Amounts, Book, Position, Reset, Segment};
 use crate::model::named_quota::QuotaRate;
 use crate::model::time::Instant;
 
@@ -15,33 +15,11 @@ use crate::model::time::Instant;
 pub(crate) struct Budget<'a> {
     pub(crate) quota: &'a str,
     pub(crate) tenant: Option<&'a Arc<str>>,
+    /// The tenant's plan, if it has one.
+    pub(crate) plan: &'a str,
     pub(crate) unit: &'a str,
     pub(crate) period: Period,
     pub(crate) since: Instant,
-}
-
-/// Whose budgets a reset covers.
-#[derive(Clone, Copy)]
-pub(crate) enum ResetTarget<'a> {
-    Shared,
-    Tenant(&'a Arc<str>),
-    AllTenants,
-}
-
-impl ResetTarget<'_> {
-    fn key(self, book: u32) -> AccountKey {
-        match self {
-            ResetTarget::Shared => AccountKey::of(book, AccountKind::Other),
-            ResetTarget::Tenant(name) => AccountKey::tenant(book, Arc::clone(name)),
-            ResetTarget::AllTenants => AccountKey::of(book, AccountKind::AllTenants),
-        }
-    }
-
-    fn accounts(self, book: u32) -> impl Iterator<Item = AccountKey> {
-        let rest = matches!(self, ResetTarget::Shared).then_some(AccountKind::AllTenants);
-        let rest = rest.map(|kind| AccountKey::of(book, kind));
-        [self.key(book)].into_iter().chain(rest)
-    }
 }
 
 impl Book {
@@ -79,7 +57,7 @@ fn sum_of(entries: impl Iterator<Item = (u8, i64)>, columns: [Option<u8>; 3]) ->
 }
 
 impl<'a> Budget<'a> {
-    /// `None` unless the rate has a period.
+    /// A budget outside any plan. `None` unless the rate has a period.
     pub(crate) fn new(
         quota: &'a str,
         tenant: Option<&'a Arc<str>>,
@@ -89,13 +67,14 @@ impl<'a> Budget<'a> {
         Some(Self {
             quota,
             tenant,
+            plan: "",
             unit: &rate.unit,
             period: rate.period()?.1,
             since,
         })
     }
 
-    fn target(self) -> ResetTarget<'a> {
+    pub(super) fn target(self) -> ResetTarget<'a> {
         self.tenant.map_or(ResetTarget::Shared, ResetTarget::Tenant)
     }
 
@@ -116,19 +95,6 @@ impl<'a> Budget<'a> {
 }
 
 impl Ledger {
-    fn resets_of(&self, book: u32, budget: Budget<'_>) -> Vec<&Reset> {
-        let of_all = budget.tenant.map(|_| ResetTarget::AllTenants);
-        let targets = [budget.target()].into_iter().chain(of_all);
-        let resets = targets.filter_map(|target| self.tables.resets.get(&target.key(book)));
-        let spares = |(quota, period): &(Arc<str>, Period)| {
-            (&**quota, *period) == (budget.quota, budget.period)
-        };
-        let resets = resets.flatten();
-        resets
-            .filter(|reset| *reset.unit == *budget.unit && !reset.spared.iter().any(spares))
-            .collect()
-    }
-
     /// Whether a tenant has spending that may count for a quota.
     pub(crate) fn has_account(&self, quota: &str, tenant: &Arc<str>) -> bool {
         self.members(quota).any(|book| {
@@ -181,50 +147,5 @@ impl Ledger {
         let recent = self.segments(book).rev();
         let recent = recent.take_while(|(_, segment)| segment.last >= since);
         recent.flat_map(|(_, it)| it.quotas.clone()).collect()
-    }
-
-    /// Stores a reset, whose `sequence` and `skipped` are set here.
-    pub(crate) fn reset(&mut self, book: u32, target: ResetTarget<'_>, mut reset: Reset) {
-        let has_cells = |key| self.tables.accounts.get(&key).is_some();
-        if !target.accounts(book).any(has_cells) {
-            return;
-        }
-        let sequence = self.tables.books.change(&book, |book| {
-            book.sequence += 1;
-            if matches!(target, ResetTarget::AllTenants) {
-                book.open_until = Instant::EPOCH;
-            }
-            book.sequence
-        });
-        reset.sequence = sequence.unwrap_or_default();
-        let recent = self.segments(book).rev();
-        let recent = recent.take_while(|(_, it)| it.last >= reset.since);
-        let skipped = recent.filter(|(_, it)| !it.counts_for(&reset.quota));
-        reset.skipped = skipped.map(|(number, _)| number).collect();
-        // Later charges must not join a cell that the reset covers, so begin an empty one. A reset
-        // of all tenants begins a new segment instead.
-        for key in target.accounts(book) {
-            self.change_account(&key, |cells| {
-                cells.add((reset.sequence, reset.sequence), []);
-            });
-        }
-        self.change_resets(target.key(book), |resets| {
-            resets.retain(|old| {
-                let is_alike = (&old.quota, &old.unit, &old.spared)
-                    == (&reset.quota, &reset.unit, &reset.spared);
-                !is_alike || old.since < reset.since
-            });
-            resets.push(reset);
-        });
-    }
-
-    pub(super) fn change_resets(&mut self, key: AccountKey, change: impl FnOnce(&mut Vec<Reset>)) {
-        let mut resets = self.tables.resets.remove(&key).unwrap_or_default();
-        self.index.bytes -= resets.len() * ROW_BYTES;
-        change(&mut resets);
-        self.index.bytes += resets.len() * ROW_BYTES;
-        if !resets.is_empty() {
-            self.tables.resets.insert(key, resets);
-        }
     }
 }

@@ -10,7 +10,8 @@ use core::ops::Bound;
 use super::{Ledger, account_bytes};
 use crate::model::date::DAY_US;
 use crate::model::ledger::{
-    AccountKey, AccountKind, BillingDays, Compaction, DAYS_KEPT_US, MONTHS_KEPT_US, Segment,
+    AccountKey, AccountKind, Adoption, BillingDays, Compaction, DAYS_KEPT_US, MONTHS_KEPT_US,
+    Segment,
 };
 use crate::model::time::Instant;
 
@@ -24,6 +25,8 @@ pub(crate) type BillingDayOf<'a> = &'a dyn Fn(&str, Option<&Arc<str>>) -> Option
 /// The segments of a book that are old enough to merge.
 struct OldSegments {
     segments: BTreeMap<u64, Segment>,
+    /// Reports tell segments apart by these, so only those with the same ones merge.
+    adoptions: BTreeMap<u64, Vec<Adoption>>,
     /// The sequence numbers of the first segment that is kept, and of the first that is too young.
     kept: u64,
     young: u64,
@@ -33,7 +36,14 @@ impl OldSegments {
     fn can_merge(&self, earlier: u64, later: u64, days: BillingDays) -> bool {
         let segment = |sequence| self.segments.range(..=sequence).next_back();
         let pair = segment(earlier).zip(segment(later));
-        later < self.young && pair.is_some_and(|(a, b)| a.0 == b.0 || a.1.can_merge(b.1, days))
+        later < self.young
+            && pair.is_some_and(|(a, b)| {
+                a.0 == b.0 || a.1.can_merge(b.1, days) && self.have_same_adoptions(*a.0, *b.0)
+            })
+    }
+
+    fn have_same_adoptions(&self, one: u64, other: u64) -> bool {
+        self.adoptions.get(&one) == self.adoptions.get(&other)
     }
 }
 
@@ -104,7 +114,9 @@ impl Ledger {
         };
         let (kept, young) = (first_within(MONTHS_KEPT_US), first_within(DAYS_KEPT_US));
         let segments = self.segments(book).take_while(|it| it.0 < young);
+        let adoptions = self.tables.adoptions.range((book, 0)..(book, young));
         OldSegments {
+            adoptions: adoptions.map(|(key, all)| (key.1, all.clone())).collect(),
             segments: segments.map(|(number, it)| (number, it.clone())).collect(),
             kept,
             young,
@@ -149,14 +161,22 @@ impl Ledger {
         }
     }
 
+    fn drop_segment(&mut self, key: (u32, u64)) {
+        self.remove_segment(key);
+        self.change_adoptions(key, Vec::clear);
+    }
+
     fn compact_segments(&mut self, book: u32, old: &OldSegments, days: BillingDays) {
         let mut current: Option<(u64, Segment)> = None;
         for (&sequence, segment) in &old.segments {
             match &mut current {
-                _ if sequence < old.kept => self.remove_segment((book, sequence)),
-                Some((first, merged)) if merged.can_merge(segment, days) => {
+                _ if sequence < old.kept => self.drop_segment((book, sequence)),
+                Some((first, merged))
+                    if merged.can_merge(segment, days)
+                        && old.have_same_adoptions(*first, sequence) =>
+                {
                     (merged.last, merged.dates.1) = (segment.last, segment.dates.1);
-                    self.remove_segment((book, sequence));
+                    self.drop_segment((book, sequence));
                     self.put_segment((book, *first), merged.clone());
                 }
                 _ => current = Some((sequence, segment.clone())),

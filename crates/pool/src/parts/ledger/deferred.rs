@@ -3,13 +3,15 @@
 use super::{Index, Ledger, ROW_BYTES};
 use crate::collections::digest::hash_of;
 use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::ledger::{DeferredUsage, UsageKey};
+use crate::model::ledger::{DeferredUsage, UsageKey, further_usage_key, usage_key};
 use crate::model::time::Instant;
 
 /// Vendors keep results for 30 days, and the ledger keeps single days for 40.
 const USAGE_KEPT_S: u64 = 35 * 86_400;
 /// The IDs take at most this fraction of the memory budget.
 const BUDGET_DIVISOR: u64 = 16;
+/// How many other owners' records of an ID a lookup compares. Part of the format.
+const COMPARED_MAX: usize = 64;
 const USAGE_BYTES: usize = 2 * ROW_BYTES;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -54,6 +56,38 @@ impl Index {
 impl Ledger {
     pub(crate) fn usage(&self, key: UsageKey) -> Option<&DeferredUsage> {
         self.tables.deferred.get(&key)
+    }
+
+    /// Where a sender's work with this ID is stored, or else where it would be. That is the record of the
+    /// given quota and tenant, or of others that the sender `may_use`.
+    pub(crate) fn key_of_usage(
+        &self,
+        id: &str,
+        quota: &str,
+        tenant: Option<&str>,
+        may_use: impl Fn(&DeferredUsage) -> bool,
+    ) -> UsageKey {
+        let first = usage_key(id);
+        let own = further_usage_key(first, quota, tenant);
+        let is_usable = |usage: &DeferredUsage| {
+            (&*usage.quota, usage.tenant.as_deref()) == (quota, tenant) || may_use(usage)
+        };
+        let others = self
+            .tables
+            .deferred
+            .range((first.0, 0)..=(first.0, u64::MAX));
+        // Another ID can have the same first hash.
+        let others = others.take(COMPARED_MAX).filter_map(|(key, usage)| {
+            (*key == further_usage_key(first, &usage.quota, usage.tenant.as_deref()))
+                .then_some(*key)
+        });
+        let mut keys = [own, first].into_iter().chain(others);
+        let known = keys.find(|key| self.usage(*key).is_some_and(is_usable));
+        known.unwrap_or(if self.usage(first).is_some() {
+            own
+        } else {
+            first
+        })
     }
 
     /// How many of a quota's own IDs have only an estimate.

@@ -9,7 +9,8 @@
 //! |---|---|
 //! | `postings` | Adds charges and their corrections |
 //! | `segments` | Opens and closes segments, and gives them to new ancestors |
-//! | `budgets` | The count of a budget, and resets |
+//! | `budgets` | The count of a budget |
+//! | `resets` | What resets have taken out of budgets |
 //! | `reports` | The sums of a range |
 //! | `metadata` | Credits, former calendars and gaps |
 //! | `deferred` | What was charged under each usage ID |
@@ -21,6 +22,7 @@ mod deferred;
 mod metadata;
 mod postings;
 mod reports;
+mod resets;
 mod segments;
 mod tables;
 
@@ -34,8 +36,9 @@ use crate::model::ledger::{AccountKey, Cells, Migration, Position, Segment, Sums
 use crate::model::time::Instant;
 use crate::parts::ledger::tables::LedgerTables;
 
-pub(crate) use budgets::{Budget, ResetTarget};
-pub(crate) use reports::BookReader;
+pub(crate) use budgets::Budget;
+pub(crate) use reports::{BookReader, ReportEnd};
+pub(crate) use resets::ResetTarget;
 
 // Nominal sizes, on which replicas agree.
 /// An account without its name and cells.
@@ -45,7 +48,7 @@ const SEGMENT_BYTES: usize = 192;
 const NAME_BYTES: usize = 16;
 /// A book, a reset, or the metadata of a quota or tenant without their items.
 const ROW_BYTES: usize = 384;
-/// A credit, former calendar or gap.
+/// A credit, former calendar, gap or adoption.
 const ITEM_BYTES: usize = 160;
 
 /// Invariants:
@@ -163,6 +166,9 @@ impl Ledger {
         }
         for (_, resets) in self.tables.resets.iter() {
             index.bytes += resets.len() * ROW_BYTES;
+        }
+        for (_, adoptions) in self.tables.adoptions.iter() {
+            index.bytes += adoptions.len() * ITEM_BYTES;
         }
         for (key, metadata) in self.tables.metadata.iter() {
             index.add_metadata(key, metadata);

@@ -33,6 +33,10 @@ impl Book {
         })
     }
 
+    pub(crate) fn free_columns(&self) -> usize {
+        COLUMNS_MAX - usize::from(column::FIXED) - self.columns.len()
+    }
+
     pub(crate) fn column(&self, number: u8) -> Option<&Column> {
         self.columns
             .get(usize::from(number.checked_sub(column::FIXED)?))
@@ -51,7 +55,7 @@ impl Ledger {
             return Some(number);
         }
         let number = usize::from(column::FIXED) + known.columns.len();
-        if number == COLUMNS_MAX {
+        if known.free_columns() == 0 {
             self.mark_full(book, now);
             return None;
         }

@@ -3,9 +3,11 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::Ledger;
+use super::{ITEM_BYTES, Ledger};
 use crate::model::date::DAY_US;
-use crate::model::ledger::{Book, Compaction, FIRST_SEQUENCE, Gap, RecentDenials, Segment};
+use crate::model::ledger::{
+    Adoption, Book, Compaction, FIRST_SEQUENCE, Gap, RecentDenials, Segment,
+};
 use crate::model::time::Instant;
 
 impl Ledger {
@@ -102,8 +104,14 @@ impl Ledger {
     }
 
     /// Makes what counts for `quota` from `since` on count for an ancestor too. Returns whether the
-    /// ancestor gained anything.
-    pub(crate) fn adopt(&mut self, quota: &str, ancestor: &Arc<str>, since: Instant) -> bool {
+    /// ancestor gained anything. An `adoption` keeps that out of the reports that have ended.
+    pub(crate) fn adopt(
+        &mut self,
+        quota: &str,
+        ancestor: &Arc<str>,
+        since: Instant,
+        adoption: Option<&Adoption>,
+    ) -> bool {
         let mut adopted = Vec::new();
         for book in self.members(quota) {
             let recent = self.segments(book).rev();
@@ -120,6 +128,7 @@ impl Ledger {
             segment.quotas.push(Arc::clone(ancestor));
             segment.quotas.sort_unstable();
             self.put_segment(key, segment);
+            self.change_adoptions(key, |all| all.extend(adoption.cloned()));
         }
         let gaps = self.gaps(quota, &(since..Instant::from_us(i64::MAX)));
         let gaps = gaps.filter(|(gap, _)| has_gained && *gap == Gap::Full);
@@ -127,6 +136,24 @@ impl Ledger {
             self.add_gap(ancestor, gap, range);
         }
         has_gained
+    }
+
+    pub(super) fn adoptions(&self, segment: (u32, u64)) -> &[Adoption] {
+        self.tables.adoptions.get(&segment).map_or(&[], |all| all)
+    }
+
+    pub(super) fn change_adoptions(
+        &mut self,
+        segment: (u32, u64),
+        change: impl FnOnce(&mut Vec<Adoption>),
+    ) {
+        let mut adoptions = self.tables.adoptions.remove(&segment).unwrap_or_default();
+        self.index.bytes -= adoptions.len() * ITEM_BYTES;
+        change(&mut adoptions);
+        self.index.bytes += adoptions.len() * ITEM_BYTES;
+        if !adoptions.is_empty() {
+            self.tables.adoptions.insert(segment, adoptions);
+        }
     }
 
     /// When the cluster's time goes back, moves what was recorded in the future into the present (S139).
@@ -151,6 +178,16 @@ impl Ledger {
         for key in Vec::from_iter(self.tables.resets.iter().map(|(key, _)| key.clone())) {
             self.tables.resets.change(&key, |resets| {
                 resets.iter_mut().for_each(|it| it.since = it.since.min(to));
+            });
+        }
+        for key in Vec::from_iter(self.tables.adoptions.iter().map(|(key, _)| *key)) {
+            self.change_adoptions(key, |adoptions| {
+                for Adoption {
+                    at, month_start, ..
+                } in adoptions
+                {
+                    (*at, *month_start) = (to.min(*at), to.min(*month_start));
+                }
             });
         }
         self.rewind_metadata(to);

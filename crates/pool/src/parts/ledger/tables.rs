@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use crate::collections::table::Table;
 use crate::model::job::JobNumber;
 use crate::model::ledger::{
-    AccountKey, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Metadata, Migration, Reset,
-    Segment, UsageKey,
+    AccountKey, Adoption, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Metadata,
+    Migration, Reset, Segment, UsageKey,
 };
 use crate::parts::ledger::Ledger;
 use crate::schema::tables::tables;
@@ -51,4 +51,8 @@ tables! {
     deferred: Table<UsageKey, DeferredUsage> as DeferredUsage(key, usage),
         write |key, row| (*key, Cow::Borrowed(row)),
         read (key, usage.into_owned());
+
+    adoptions: Table<(u32, u64), Vec<Adoption>> as Adoptions(segment, adoptions),
+        write |segment, row| (*segment, row.clone()),
+        read (segment, adoptions);
 }

@@ -1,5 +1,6 @@
 //! The ledger: budgets and reports through edits, with real calendars (S148–S156).
 
+mod adoptions;
 mod audit;
 mod batches;
 mod budgets;
@@ -9,6 +10,8 @@ mod oracle;
 mod property;
 mod reports;
 mod reservations;
+mod resets;
+mod teams;
 
 use std::ops::Range;
 

@@ -6,17 +6,18 @@ use super::*;
 
 pub(super) type Name = &'static str;
 
-/// The budgets that a reset has left alone, by quota and period.
-type Spared = BTreeSet<(Name, Period)>;
+/// A quota's shared budgets, or a tenant's.
+type Holder = (Name, Option<Name>);
 
 pub(super) struct Charge {
     at: Instant,
-    quota: Name,
     tenant: Option<Name>,
     pub(super) amount: u64,
     pub(super) counts_for: BTreeSet<Name>,
-    /// The resets of shared budgets that cover it, and those of its tenant's.
-    resets: [Vec<Spared>; 2],
+    /// When an ancestor gained it, unless that was new.
+    adopted_at: BTreeMap<Name, Instant>,
+    /// The periods of the budgets from which it was reset.
+    resets: BTreeMap<Holder, BTreeSet<Period>>,
 }
 
 struct Credit {
@@ -104,8 +105,8 @@ impl Oracle {
             period_of(rate).expect("a budget"),
         );
         let counted = self.charges_of(holder.0, holder.1).filter(|charge| {
-            let mut resets = charge.resets[usize::from(holder.1.is_some())].iter();
-            charge.at >= since && resets.all(|spared| spared.contains(&(holder.0, period)))
+            let reset = charge.resets.get(&holder);
+            charge.at >= since && reset.is_none_or(|periods| !periods.contains(&period))
         });
         let credits = self.credits.iter();
         let credits =
@@ -133,6 +134,7 @@ impl Oracle {
         let charges = self.charges_of(quota, tenant);
         charges
             .filter(|it| range.contains(&it.at))
+            .filter(|it| it.adopted_at.get(quota).is_none_or(|at| *at < range.end))
             .map(|it| it.amount)
             .sum()
     }
@@ -141,11 +143,11 @@ impl Oracle {
     pub(super) fn charge(&mut self, quota: Name, tenant: Option<Name>, amount: u64) -> usize {
         self.charges.push(Charge {
             at: self.now,
-            quota,
             tenant,
             amount,
             counts_for: self.lineage(quota).into_iter().collect(),
-            resets: Default::default(),
+            adopted_at: BTreeMap::new(),
+            resets: BTreeMap::new(),
         });
         self.charges.len() - 1
     }
@@ -166,23 +168,69 @@ impl Oracle {
         all.into_iter().min().expect("a budget").3.into()
     }
 
-    /// A new ancestor gains what counts for the quota in its current periods.
+    /// A new ancestor gains what counted for the quota in the last 32 days.
     pub(super) fn put(&mut self, name: Name, quota: Quota) {
-        let former = self.quotas.contains_key(name).then(|| self.lineage(name));
-        self.quotas.insert(name, quota);
-        for ancestor in self.lineage(name) {
-            if former.as_ref().is_none_or(|it| it.contains(&ancestor)) {
-                continue;
-            }
+        let Some(former) = self.quotas.contains_key(name).then(|| self.lineage(name)) else {
+            self.quotas.insert(name, quota);
+            return;
+        };
+        self.edit(name, |oracle| drop(oracle.quotas.insert(name, quota)));
+        let since = self.now.plus_us(-32 * 86_400_000_000);
+        for ancestor in self
+            .lineage(name)
+            .into_iter()
+            .filter(|it| !former.contains(it))
+        {
             let month = period_at((&self.calendar(ancestor), Period::Month), self.now).start;
-            let periods = self.quotas[ancestor].periods();
-            let since = periods
-                .map(|it| period_at(it, self.now).start)
-                .fold(month, Instant::min);
             let is_new = self.created_at >= month;
-            for charge in &mut self.charges {
-                if charge.counts_for.contains(name) && (is_new || charge.at >= since) {
-                    charge.counts_for.insert(ancestor);
+            for charge in self.charges.iter_mut().filter(|it| it.at >= since) {
+                if charge.counts_for.contains(name) && charge.counts_for.insert(ancestor) && !is_new
+                {
+                    charge.adopted_at.insert(ancestor, self.now);
+                }
+            }
+        }
+    }
+
+    fn periods(&self, (quota, tenant): Holder) -> Vec<Period> {
+        self.rates(quota, tenant)
+            .iter()
+            .filter_map(period_of)
+            .collect()
+    }
+
+    fn holders(quota: Name) -> impl Iterator<Item = Holder> {
+        let tenants = super::property::TENANTS.map(Some).into_iter();
+        tenants.chain([None]).map(move |tenant| (quota, tenant))
+    }
+
+    /// Changes a quota or its assignments. A budget that replaces another inherits its resets.
+    pub(super) fn edit(&mut self, quota: Name, change: impl FnOnce(&mut Self)) {
+        use Period::{Day, Month, Week};
+        let old = Vec::from_iter(Self::holders(quota).map(|holder| self.periods(holder)));
+        change(self);
+        for (holder, before) in Self::holders(quota).zip(old) {
+            let after = self.periods(holder);
+            let is_removed = |period: &Period| before.contains(period) && !after.contains(period);
+            for reset in self
+                .charges
+                .iter_mut()
+                .filter_map(|it| it.resets.get_mut(&holder))
+            {
+                let old = std::mem::take(reset);
+                for (period, nearest) in [
+                    (Day, [Week, Month]),
+                    (Week, [Month, Day]),
+                    (Month, [Week, Day]),
+                ] {
+                    let is_reset = if after.is_empty() && !before.is_empty() {
+                        before.iter().all(|it| old.contains(it))
+                    } else if after.contains(&period) && !before.contains(&period) {
+                        old.contains(&nearest.into_iter().find(is_removed).unwrap_or(period))
+                    } else {
+                        old.contains(&period)
+                    };
+                    reset.extend(is_reset.then_some(period));
                 }
             }
         }
@@ -190,53 +238,24 @@ impl Oracle {
 
     /// Resets the budgets with this period: a tenant's, or else the shared one and those of all tenants.
     pub(super) fn reset(&mut self, quota: Name, tenant: Option<Name>, period: Period) {
-        let rates_in = |oracle: &Oracle, name: Name, of_tenants: bool| -> Vec<QuotaRate> {
-            match tenant {
-                None if of_tenants => oracle.quotas[name].tenant_rates().cloned().collect(),
-                _ => oracle.rates(name, tenant).to_vec(),
-            }
-        };
-        let named = [false, true].map(|it| rates_in(self, quota, it)).concat();
-        let named = named.iter().filter(|it| period_of(it) == Some(period));
-        let since = named
-            .map(|rate| self.period((quota, tenant), rate).start)
-            .min();
-        let since = since.expect("a budget with that period");
         let has_billing_days = self
             .assigned
             .iter()
             .any(|(key, it)| key.0 == quota && it.1.is_some());
-        let has_tenant_month = rates_in(self, quota, true)
-            .iter()
-            .any(|it| period_of(it) == Some(Period::Month));
-        let recent = self.now.plus_us(-32 * 86_400_000_000);
-        for of_tenants in [false, true]
-            .into_iter()
-            .filter(|it| *it || tenant.is_none())
-        {
-            let varies = of_tenants
-                && tenant.is_none()
-                && period == Period::Month
-                && has_billing_days
-                && has_tenant_month;
-            let since = if varies { recent } else { since };
-            for spender in Vec::from_iter(self.quotas.keys().copied()) {
-                let own = self
-                    .charges
-                    .iter()
-                    .filter(|it| it.quota == spender && it.at >= recent);
-                let mut spared = Spared::new();
-                for name in BTreeSet::from_iter(own.flat_map(|it| it.counts_for.clone())) {
-                    let rates = rates_in(self, name, of_tenants);
-                    spared.extend(rates.iter().filter_map(period_of).map(|it| (name, it)));
-                }
-                spared.remove(&(quota, period));
-                for charge in self.charges.iter_mut().filter(|it| it.quota == spender) {
-                    let is_meant = charge.counts_for.contains(quota)
-                        && (tenant.is_none() || charge.tenant == tenant);
-                    if is_meant && charge.at >= since {
-                        charge.resets[usize::from(of_tenants)].push(spared.clone());
-                    }
+        for holder in Self::holders(quota).filter(|it| tenant.is_none() || it.1 == tenant) {
+            let mut rates = self.rates(quota, holder.1).iter();
+            let Some(rate) = rates.find(|it| period_of(it) == Some(period)) else {
+                continue;
+            };
+            let varies = holder.1 != tenant && period == Period::Month && has_billing_days;
+            let since = if varies {
+                self.now.plus_us(-32 * 86_400_000_000)
+            } else {
+                self.period(holder, rate).start
+            };
+            for charge in self.charges.iter_mut().filter(|it| it.at >= since) {
+                if charge.counts_for.contains(quota) {
+                    charge.resets.entry(holder).or_default().insert(period);
                 }
             }
         }

@@ -8,7 +8,7 @@ use super::*;
 
 /// Each may have the earlier ones as parents.
 const QUOTAS: [Name; 4] = ["org", "team", "a", "b"];
-const TENANTS: [Name; 3] = ["t0", "t1", "t2"];
+pub(super) const TENANTS: [Name; 3] = ["t0", "t1", "t2"];
 const ZONES: [[Name; 2]; 3] = [
     ["UTC", "Asia/Kolkata"],
     ["America/Los_Angeles", "Europe/Berlin"],
@@ -167,16 +167,13 @@ impl Run {
         let (tenant, plan) = (self.pick(&TENANTS), self.pick(&[None, Some("gold")]));
         let day = self.pick(&[None, None, Some(9), Some(30)]);
         self.cluster.succeed(assign(quota, tenant, plan, day));
-        let old = self
-            .oracle
-            .assigned
-            .remove(&(quota, tenant))
-            .unwrap_or_default();
-        if plan.is_some() || day.is_some() {
-            self.oracle
-                .assigned
-                .insert((quota, tenant), (plan.or(old.0), day.or(old.1)));
-        }
+        self.oracle.edit(quota, |oracle| {
+            let old = oracle.assigned.remove(&(quota, tenant)).unwrap_or_default();
+            if plan.is_some() || day.is_some() {
+                let assigned = (plan.or(old.0), day.or(old.1));
+                oracle.assigned.insert((quota, tenant), assigned);
+            }
+        });
     }
 
     fn end_job(&mut self) {

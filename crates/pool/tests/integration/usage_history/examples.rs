@@ -279,18 +279,14 @@ fn calendar_rate_runs_out_at_the_recent_pace() {
         cluster.apply(charge(None, tokens));
         [0, 1, 3].map(|later| runs_out(&cluster, hour(at + later)))
     };
+    assert_eq!(spend(0, 100), [None; 3], "a tenth is too little evidence");
     assert_eq!(
-        spend(0, 10),
-        [None; 3],
-        "a first charge is spread over an hour"
-    );
-    assert_eq!(
-        spend(5, 90),
-        [Some(hour(15)), Some(hour(16)), None],
+        spend(5, 150),
+        [Some(hour(10)), Some(hour(11)), None],
         "the pace has fallen"
     );
     assert_eq!(
-        spend(22, 900),
+        spend(22, 750),
         [Some(hour(22)), Some(hour(23)), None],
         "it has reset"
     );

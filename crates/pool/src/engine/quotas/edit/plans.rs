@@ -1,10 +1,12 @@
 //! Moves a tenant to another plan or billing day, like an edit that concerns only this tenant (S132, S152).
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 use super::windows::RateEdit;
 use super::{QuotaEditor, legacy};
 use crate::model::attribute::Attribute;
+use crate::model::ledger::Succession;
 use crate::model::named_quota::Assignment;
 use crate::model::outcome::{Outcome, Refusal};
 
@@ -24,6 +26,7 @@ impl QuotaEditor<'_> {
         }
         let plan = assigned.as_deref().unwrap_or_default();
         let before = self.definitions.rates_of(quota, Some(tenant));
+        let old_plan = Box::<str>::from(self.definitions.plan_of(&quota.name, tenant));
         let affected = self.definitions.subtree(pool).collect();
         let suspended = self
             .scheduler()
@@ -50,6 +53,11 @@ impl QuotaEditor<'_> {
         }
         self.scheduler().resume_heads(suspended);
         if self.keeps_ledger() {
+            if *old_plan != *plan {
+                let after = quota.rates_of_plan(plan);
+                let (plans, change) = ([&*old_plan, plan], Succession { before, after });
+                self.ledger.move_resets(&quota.name, tenant, plans, change);
+            }
             self.bookkeeper().reload_tenant(pool, tenant);
         }
         self.waiters.deadlock_candidates.add_newest(self.jobs);

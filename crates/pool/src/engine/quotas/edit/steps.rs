@@ -311,6 +311,9 @@ impl QuotaEditor<'_> {
             Some(_) => {}
         }
         if changes.budgets {
+            if let Some(old) = edit.old_quota() {
+                self.bookkeeper().pass_on_resets(old, &edit.new);
+            }
             self.bookkeeper().reload_quota(pool);
         } else if changes.rates {
             self.bookkeeper().reload_shared(pool);

@@ -8,9 +8,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::Bookkeeper;
-use super::amounts::units_of;
-use super::charges::charge_of;
+use crate::engine::ledger::Bookkeeper;
+use crate::engine::ledger::amounts::units_of;
+use crate::engine::ledger::charges::charge_of;
 use crate::model::id::ScopeId;
 use crate::model::job::ScopeNumber;
 use crate::model::ledger::{
@@ -40,12 +40,12 @@ pub(in crate::engine) fn begin_migration(bookkeeper: &mut Bookkeeper<'_>) {
 }
 
 /// Migrates as much as one entry may.
-pub(super) fn continue_migration(bookkeeper: &mut Bookkeeper<'_>) {
+pub(in crate::engine::ledger) fn continue_migration(bookkeeper: &mut Bookkeeper<'_>) {
     bookkeeper.migrate_rows();
 }
 
 /// Whether a migration is in progress, and has the calendars that its next step needs.
-pub(super) fn can_migrate(gates: Gates<'_>) -> bool {
+pub(in crate::engine::ledger) fn can_migrate(gates: Gates<'_>) -> bool {
     let (definitions, now) = (gates.definitions, gates.now());
     gates.ledger.migration().is_some_and(|migration| {
         let quota = gates.ledger.book(migration.book).map(|book| &*book.quota);

@@ -1,0 +1,100 @@
+//! What the reports and budgets of a new ancestor gain (S150).
+
+use super::*;
+
+fn month(starts_on: u8, day: u64) -> Range<Instant> {
+    period_at((&calendar_name("UTC", starts_on), Period::Month), noon(day))
+}
+
+/// `org` exists from October on. On November 30 it spends 1 and `llm` spends 40, all for `acme`.
+fn before_adoption(formats: Formats, org: &Quota) -> Cluster {
+    let mut cluster = cluster_on(formats, 1);
+    cluster.now = NOVEMBER.plus_us(-1);
+    cluster.store(org);
+    cluster.store(&recording("llm", &[]));
+    cluster.advance_to(noon(30));
+    cluster.succeed(charge("org", Some("acme"), 1));
+    cluster.succeed(charge("llm", Some("acme"), 40));
+    cluster
+}
+
+impl Cluster {
+    /// What `acme` has in its own month, in a report of the quota's month by tenant and in one by quota.
+    fn invoice(&self, of_quota: Range<Instant>, own: &Range<Instant>) -> [u64; 2] {
+        let (pool, mut options) = (&self.pool, HistoryOptions::default());
+        options.month_starts = vec![of_quota.start, of_quota.end];
+        let range = (of_quota, Resolution::Day);
+        let scan = pool.begin_usage("cap:org", range, Some(&|_| true), &options, self.now);
+        let mut scan = scan.expect("a history");
+        while pool.continue_usage(&mut scan, &|_| true, &mut |_| Some(own.clone())) {}
+        scan.rank();
+        let by_tenant = pool.finish_usage(scan, self.now).tenants.remove(0).1;
+        let holder = ("org", Some(&"acme".into()));
+        let by_quota = pool.spending(holder, own, &[own.start, own.end], self.now);
+        [by_tenant, by_quota.total].map(|counts| counts.units_of("tokens"))
+    }
+}
+
+#[test]
+fn week_that_began_in_a_closed_month_leaves_that_month_alone() {
+    let org = quota("org", &[budget(1_000, Period::Week, "UTC", 1)], &[]);
+    for (formats, closed) in [(Formats::of(5), 41), (LATEST, 1)] {
+        let mut cluster = before_adoption(formats, &org);
+        cluster.advance_to(noon(32));
+        cluster.store(&recording("llm", &["org"]));
+        let week = period_at(("UTC", Period::Week), cluster.now);
+        assert_eq!(
+            [
+                cluster.spent("org", None),
+                tokens(&cluster.report("org", week))
+            ],
+            [41, 41]
+        );
+        // The days are merged into months after 40 days.
+        for day in [32, 80, 120] {
+            cluster.advance_to(noon(day));
+            cluster.restart();
+            assert_eq!(tokens(&cluster.report("org", november())), closed, "{day}");
+        }
+    }
+}
+
+#[test]
+fn tenants_open_month_is_whole_and_its_closed_one_stays() {
+    let mut org = quota("org", &[monthly(1_000)], &[]);
+    org.per_tenant.rates = vec![monthly(100)];
+    for (starts_on, invoiced, spent) in [(25, 43, 43), (5, 1, 0)] {
+        let mut cluster = before_adoption(LATEST, &org);
+        cluster.succeed(assign("org", "acme", None, Some(starts_on)));
+        cluster.advance_to(noon(32));
+        cluster.succeed(charge("llm", Some("acme"), 2));
+        cluster.advance_to(noon(40));
+        cluster.store(&recording("llm", &["org"]));
+        assert_eq!(cluster.spent("org", Some("acme")), spent);
+        for day in [40, 90, 130] {
+            cluster.advance_to(noon(day));
+            assert_eq!(
+                cluster.invoice(november(), &month(starts_on, 30)),
+                [invoiced; 2]
+            );
+            let totals = [november(), month(1, 40)].map(|it| tokens(&cluster.report("org", it)));
+            assert_eq!(totals, [1, 2]);
+        }
+    }
+}
+
+#[test]
+fn rejoining_leaves_a_closed_month_alone_after_its_days_have_merged() {
+    let mut cluster = before_adoption(LATEST, &quota("org", &[monthly(1_000)], &[]));
+    for (day, parents) in [(35, &["org"][..]), (50, &[])] {
+        cluster.advance_to(noon(day));
+        cluster.store(&recording("llm", parents));
+        cluster.succeed(charge("llm", None, day));
+    }
+    cluster.advance_to(noon(65));
+    cluster.store(&recording("llm", &["org"]));
+    for day in [65, 110, 150] {
+        cluster.advance_to(noon(day));
+        assert_eq!(tokens(&cluster.report("org", month(1, 35))), 35, "{day}");
+    }
+}

@@ -1,0 +1,95 @@
+//! A reset concerns the budgets that it named, through every later edit (S150).
+
+use super::*;
+
+fn daily() -> QuotaRate {
+    budget(1_000, Period::Day, "UTC", 1)
+}
+
+fn weekly() -> QuotaRate {
+    budget(1_000, Period::Week, "UTC", 1)
+}
+
+#[test]
+fn parent_that_nobody_reset_keeps_its_count_when_its_month_becomes_a_week() {
+    for (formats, expected) in [(Formats::of(5), 0), (LATEST, 900)] {
+        for request in [
+            reset("llm", None, &monthly(1)),
+            reset("org", None, &daily()),
+        ] {
+            let (mut cluster, mut org) = (
+                cluster_on(formats, 10),
+                quota("org", &[monthly(1_000)], &[]),
+            );
+            org.per_tenant.rates = vec![daily()];
+            cluster.store(&org);
+            cluster.store(&quota("llm", &[monthly(1_000)], &["org"]));
+            cluster.succeed(charge("llm", Some("acme"), 900));
+            cluster.succeed(request);
+            cluster.restart();
+            org.rates = vec![weekly()];
+            cluster.store(&org);
+            assert_eq!(cluster.spent("org", None), expected);
+        }
+    }
+}
+
+#[test]
+fn budget_that_replaces_another_inherits_whether_it_was_reset() {
+    let month = || monthly(1_000);
+    for (edits, expected) in [
+        (vec![vec![daily(), weekly()]], &[0, 900][..]),
+        (vec![vec![weekly(), month()]], &[0, 900]),
+        (vec![vec![daily()], vec![month()]], &[0]),
+        (vec![vec![daily()], vec![], vec![month()]], &[0]),
+        (vec![vec![month()], vec![daily()]], &[900]),
+        (vec![vec![month()], vec![daily(), month()]], &[0, 900]),
+        (vec![vec![daily(), weekly(), month()]], &[0, 900, 900]),
+    ] {
+        let mut cluster = cluster();
+        cluster.store(&quota("llm", &[daily(), month()], &[]));
+        cluster.succeed(charge("llm", None, 900));
+        cluster.succeed(reset("llm", None, &daily()));
+        for rates in &edits {
+            cluster.store(&quota("llm", rates, &[]));
+        }
+        let used = Vec::from_iter(cluster.budgets("llm", None).iter().map(|it| it.used));
+        assert_eq!(used, expected, "{edits:?}");
+    }
+}
+
+#[test]
+fn reset_of_all_tenants_follows_each_to_its_next_plan() {
+    let (mut cluster, mut llm) = (cluster(), Quota::new("llm"));
+    llm.per_tenant.rates = vec![monthly(1_000)];
+    llm.options.plans = vec![plan("weekly", &[weekly()])];
+    cluster.store(&llm);
+    cluster.succeed(assign("llm", "kept", Some("weekly"), None));
+    for tenant in ["reset", "kept"] {
+        cluster.succeed(charge("llm", Some(tenant), 900));
+    }
+    cluster.succeed(reset("llm", None, &monthly(1)));
+    for plans in [[Some("weekly"), None], [None, Some("weekly")]] {
+        cluster.succeed(assign("llm", "reset", plans[0], None));
+        cluster.succeed(assign("llm", "kept", plans[1], None));
+        cluster.restart();
+        assert_eq!(
+            ["reset", "kept"].map(|it| cluster.spent("llm", Some(it))),
+            [0, 900]
+        );
+    }
+}
+
+#[test]
+fn forecast_ignores_what_was_reset() {
+    let mut cluster = cluster();
+    cluster.store(&quota("llm", &[monthly(1_000)], &[]));
+    cluster.succeed(charge("llm", None, 900));
+    cluster.succeed(reset("llm", None, &monthly(1)));
+    let forecasts = [40, 210].map(|tokens| {
+        cluster.succeed(charge("llm", None, tokens));
+        let usage = &cluster.budgets("llm", None)[0];
+        cluster.pool.runs_out_at("llm", usage, cluster.now)
+    });
+    assert_eq!(forecasts, [None, Some(cluster.now.plus_s(3 * 3_600))]);
+}
