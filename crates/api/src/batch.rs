@@ -167,7 +167,7 @@ pub struct JobSummary {
     /// The job that replaced it (S186).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<String>,
-    /// In the response to a launch that joined this job: how the job differs from the launch.
+    /// In the response to a launch: what had no effect, such as the params of one that joined this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

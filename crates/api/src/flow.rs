@@ -98,6 +98,8 @@ pub enum TenantSort {
     Name,
     /// Only tenants with queued jobs or takes: the most first, then by name.
     Backlog,
+    /// Only a quota's tenants that have a plan or a billing day, by name.
+    Assigned,
 }
 
 macro_rules! sorted_query {

@@ -10,10 +10,12 @@ use crate::commands::{
     export, inspect, internal, job, key, man, overrides, pause, pool, quota, report, restore,
     serve, server, settings, stats, take, usage, worker,
 };
+use crate::config::count::take_ambiguities;
 use crate::error::CommandError;
 use crate::error::exit_code::EXIT_CODES;
 use crate::output::errors::print_usage;
 use crate::output::logging;
+use crate::output::logging::warn;
 use crate::output::printer::{Format, Printer};
 
 const FORMAT_VARIABLE: &str = "FERMATA_OUTPUT";
@@ -169,7 +171,17 @@ pub(crate) fn main() -> ExitCode {
         }
     };
     let format = cli.output;
-    finish(run(cli.command, format), || format)
+    warn_of_ambiguities(format);
+    let done = run(cli.command, format);
+    // Files and some flags are parsed only by their command.
+    warn_of_ambiguities(format);
+    finish(done, || format)
+}
+
+fn warn_of_ambiguities(format: Format) {
+    for warning in take_ambiguities() {
+        warn(format, &warning);
+    }
 }
 
 /// Moves leading shared options behind the subcommand. Declaring them on [`Cli`] would offer `--url`

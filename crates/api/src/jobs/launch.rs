@@ -318,7 +318,7 @@ pub struct MinimalJob {
     /// Whether the request's launch joined this job instead of creating one; absent if not (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
-    /// In the response to a launch that joined this job: how the job differs from the launch.
+    /// In the response to a launch: what had no effect, such as the params of one that joined this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

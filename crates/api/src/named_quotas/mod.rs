@@ -460,6 +460,9 @@ pub struct QuotaReceipt {
     /// How many takes were granted, if the request had a `count` or `tenants`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub granted: Option<u32>,
+    /// The costs of a charge with a `usage_id` that counted nowhere.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 fn queue_default() -> u64 {

@@ -71,7 +71,7 @@ pub struct UsageQuery {
 pub enum UsageGap {
     /// Part of the range is no longer kept in this form, so the total is too low.
     Expired,
-    /// The ledger was at one of its limits, so some tenants are too low or missing.
+    /// The ledger was at one of its limits, so some tenants or units are too low or missing.
     LedgerFull,
     /// Outside a quota's whole days, only the largest tenants of each period are known.
     LargestOnly,

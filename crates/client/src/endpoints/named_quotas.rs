@@ -87,6 +87,20 @@ impl Client {
             .await
     }
 
+    /// Returns a page of the tenants that have a plan or a billing day, by name. It needs nodes of 0.6.0.
+    ///
+    /// # Errors
+    /// Codes include `unknown_pool`.
+    pub async fn assigned_tenants(
+        &self,
+        name: &str,
+        query: &PageQuery,
+    ) -> Result<Page<TenantUsage>, ClientError> {
+        let query = TenantsQuery::new(TenantSort::Assigned, query.clone());
+        self.page(&routes::path(routes::QUOTA_TENANTS, name), &query)
+            .await
+    }
+
     /// Returns a page of the tenants with unfinished work or an open window, by name (S84).
     ///
     /// # Errors

@@ -190,7 +190,13 @@ pub(super) async fn assignments_of(
     quota: &str,
 ) -> Result<AssignedByTenant, ClientError> {
     let mut assignments = AssignedByTenant::new();
-    let tenants = async |page: PageQuery| client.quota_tenants(quota, &page).await;
+    let tenants = async |page: PageQuery| match client.assigned_tenants(quota, &page).await {
+        // An older node can only list all tenants, which has the same cursor.
+        Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {
+            client.quota_tenants(quota, &page).await
+        }
+        tenants => tenants,
+    };
     for_each_item(tenants, |usage| {
         let assigned = Assigned {
             plan: usage.plan,

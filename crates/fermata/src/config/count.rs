@@ -1,6 +1,30 @@
 //! Parses the count of a rate as people write it: `90000`, `90,000`, `90k` or `1.5M`, and money as `0.50usd`.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
 use fermata_api::bounds::COUNT_MAX;
+use fermata_ids::amount::{MONEY, number};
+
+/// Warnings about amounts that were accepted. Flags are parsed before the output format is known, and
+/// some of them twice, so these are collected here.
+static AMBIGUITIES: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// Returns the warnings about the amounts that were parsed since the last call.
+pub(crate) fn take_ambiguities() -> BTreeSet<String> {
+    std::mem::take(&mut AMBIGUITIES.lock().unwrap_or_else(PoisonError::into_inner))
+}
+
+/// In much of Europe, `2.000` is two thousand.
+fn ambiguity(amount: &str, count: u64) -> Option<String> {
+    let (whole, fraction) = amount.split_once('.')?;
+    let grouped = ungrouped(&format!("{whole},{fraction}"))?;
+    grouped.parse::<u64>().ok()?;
+    Some(format!(
+        "{amount}usd has a decimal point, so it is read as {}; for {grouped} dollars, write {grouped}usd",
+        number(MONEY, count)
+    ))
+}
 
 pub(super) fn count(text: &str, least: u64) -> Result<u64, String> {
     if text
@@ -22,6 +46,12 @@ pub(super) fn money(text: &str, least: u64) -> Option<Result<u64, String>> {
         .or_else(|| text.strip_suffix("USD"));
     let amount = amount.or(text.contains('$').then_some(text))?;
     let count = parse(amount.trim_end(), 6).filter(|count| (least..=COUNT_MAX).contains(count));
+    if let Some(warning) = count.and_then(|count| ambiguity(amount.trim_end(), count)) {
+        AMBIGUITIES
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(warning);
+    }
     let [least, most] = [least, COUNT_MAX].map(format_money);
     let allowed = format!(
         "expected money such as 500usd or 0.50usd, from {least} to {most}, with no unit or $"

@@ -203,3 +203,30 @@ fn apply_notices_a_target_that_no_worker_has() {
     let warning = r#"targets "gpu", but no worker has that ID or group"#;
     ok(&cluster, &apply(r#"["cpu", "gpu"]"#), warning);
 }
+
+#[test]
+fn ambiguous_money_is_accepted_with_a_warning() {
+    let cluster = cluster();
+    for (line, warning) in [
+        (
+            "quota set a --rate 2.000usd/month",
+            "read as $2; for 2000 dollars, write 2000usd",
+        ),
+        ("quota credit org --rate 1.500usd/month", "read as $1.50"),
+        (
+            "quota set b --rate 5usd/1m,burst=2",
+            "burst of only $0.000002",
+        ),
+    ] {
+        let stderr = cluster.run_line(line).assert_exit(0, "").stderr;
+        assert_eq!(stderr.matches(warning).count(), 1, "{stderr}");
+    }
+    for rate in [
+        "2.50usd/month",
+        "0.250usd/day",
+        "2,000usd/week",
+        "5usd/1m,burst=2usd",
+    ] {
+        silent(&cluster, &format!("quota set c --rate {rate}"));
+    }
+}

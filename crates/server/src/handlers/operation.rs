@@ -64,8 +64,11 @@ pub(super) enum Unverified {
 
 /// What is needed to finish an operation whose command was proposed.
 pub(super) enum Pending {
-    /// Describes a launch that may join another job.
-    Launch(Option<Box<Joiner>>),
+    Launch {
+        /// Describes a launch that may join another job.
+        joiner: Option<Box<Joiner>>,
+        has_cost_max: bool,
+    },
     /// Has the count of a counted take.
     UseQuota(Arc<SharedUse>, Option<u32>),
     Withdrawal(Arc<SharedUse>, Arc<str>),
@@ -94,7 +97,7 @@ pub(super) struct Launched {
     pub(super) outcome: JobOutcome,
     /// Whether it joined another job instead of creating one (S101).
     pub(super) has_joined: bool,
-    /// How the job that it joined differs from it.
+    /// What had no effect, such as the params of a launch that joined a job.
     pub(super) warnings: Vec<String>,
 }
 
@@ -296,7 +299,10 @@ impl<'a> Runner<'a> {
     ) -> Result<Step, ApiError> {
         let mut outcome = || outcomes.next().ok_or_else(ApiError::unknown);
         match pending {
-            Pending::Launch(joiner) => self.finish_launch(joiner.as_deref(), outcome()?),
+            Pending::Launch {
+                joiner,
+                has_cost_max,
+            } => self.finish_launch(joiner.as_deref(), has_cost_max, outcome()?),
             Pending::UseQuota(shared, count) => self.finish_use(shared, count, outcome()?),
             Pending::Withdrawal(shared, id) => {
                 outcome().and_then(|_| self.finish_withdrawal(shared, &id))

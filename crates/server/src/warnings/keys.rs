@@ -56,7 +56,7 @@ pub(crate) fn warnings(pool: &Pool, key: &ApiKey) -> Vec<EditWarning> {
 }
 
 /// Each quota that an isolated submitter lists, with its default tenant.
-pub(super) fn isolated_uses<'a>(
+fn isolated_uses<'a>(
     pool: &'a Pool,
     key: &'a ApiKey,
 ) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {

@@ -30,6 +30,19 @@ pub(super) fn tiny_amount(limit: &str, rate: &QuotaRate, count: u64) -> Option<E
     Some(EditWarning::new("tiny_amount", message))
 }
 
+/// In `5usd/1m,burst=2`, the burst is in millionths of a dollar.
+pub(super) fn tiny_burst(limit: &str, rate: &QuotaRate) -> Option<EditWarning> {
+    let burst = rate.settings().burst;
+    let is_tiny = burst < BUDGET_MICROUSD_MIN && burst <= rate.count / 1_000;
+    (is_tiny && *rate.unit == *MONEY && rate.count > 0).then(|| {
+        let message = format!(
+            "{limit} has a burst of only {}; if {burst} {MONEY} was meant as dollars, write burst={burst}usd",
+            number(MONEY, burst)
+        );
+        EditWarning::new("tiny_amount", message)
+    })
+}
+
 /// A limit of 0 is a deliberate pause.
 pub(super) fn below_usage(
     limit: &str,

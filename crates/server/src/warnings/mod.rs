@@ -2,6 +2,7 @@
 //! the dashboard say the same.
 
 mod changes;
+pub(crate) mod costs;
 pub(crate) mod events;
 pub(crate) mod keys;
 pub(crate) mod limits;

@@ -9,10 +9,13 @@ use fermata_pool::named_quota::{Period, QUEUE_DEFAULT, Quota, QuotaRate, split_c
 use fermata_pool::time::Instant;
 
 use super::changes;
-use super::keys::{isolated_uses, unprotected_budgets};
-use super::limits::{below_usage, tiny_amount};
+use super::keys::unprotected_budgets;
+use super::limits::{below_usage, tiny_amount, tiny_burst};
 use super::tenants::{NewLimits, oversized_jobs, stopped_tenants};
 use crate::convert::names;
+
+/// How many different quotas and tenants of isolated keys an edit checks. Most have the same limits.
+const ISOLATED_USES_MAX: usize = 256;
 
 /// The stored quotas, with some of them replaced.
 #[derive(Clone, Copy)]
@@ -72,6 +75,7 @@ impl<'a> Draft<'a> {
         for rate in &quota.rates {
             let limit = format!("{} of quota \"{name}\"", names::rate(rate));
             warnings.extend(tiny_amount(&limit, rate, rate.count));
+            warnings.extend(tiny_burst(&limit, rate));
             let (used, credit) = self
                 .pool
                 .budget_use((name, None), rate, at)
@@ -104,6 +108,7 @@ impl<'a> Draft<'a> {
         for rate in quota.tenant_rates() {
             let limit = format!("{} of a tenant of quota \"{name}\"", names::rate(rate));
             warnings.extend(tiny_amount(&limit, rate, rate.count));
+            warnings.extend(tiny_burst(&limit, rate));
         }
         let children = self
             .pool
@@ -118,21 +123,33 @@ impl<'a> Draft<'a> {
         warnings.extend(dollar_unit(quota));
         warnings.extend(dropped_limits(quota));
         warnings.extend(other_months(quota));
-        let uses = self
-            .pool
-            .keys("")
-            .flat_map(|it| isolated_uses(self.pool, &it.key));
-        for (used, tenant) in uses {
-            if used == name || self.pool.quota_lineage(used).any(|it| *it.name == *name) {
-                warnings.extend(unprotected_budgets(
-                    self.pool,
-                    &self.lineage(used),
-                    tenant,
-                    "an isolated key",
-                ));
-            }
+        warnings.extend(self.unrecorded_units(name, &lineage));
+        for (used, tenant) in self.pool.isolated_uses(name).take(ISOLATED_USES_MAX) {
+            let lineage = self.lineage(used);
+            warnings.extend(unprotected_budgets(
+                self.pool,
+                &lineage,
+                tenant,
+                "an isolated key",
+            ));
         }
         warnings
+    }
+
+    fn unrecorded_units(self, name: &str, lineage: &[&Quota]) -> Vec<EditWarning> {
+        let all = BTreeSet::from_iter(lineage.iter().flat_map(|quota| units(quota)));
+        let warning = |unit| {
+            let message = format!(
+                "the ledger has no room for the unit {unit} in quota \"{name}\" or a descendant, so reports \
+                 lack its spending and an edit can empty its budgets; use a quota with a new name"
+            );
+            EditWarning::new("too_many_units", message)
+        };
+        self.pool
+            .units_without_room(name, &all)
+            .into_iter()
+            .map(warning)
+            .collect()
     }
 }
 

@@ -20,7 +20,8 @@ pub(super) fn explain(gap: UsageGap) -> String {
                 .to_owned()
         }
         UsageGap::LedgerFull => {
-            "the ledger was at one of its limits, so some tenants are too low or missing".to_owned()
+            "the ledger was at one of its limits, so some tenants or units are too low or missing"
+                .to_owned()
         }
         UsageGap::LargestOnly => "outside a quota's whole days, only the largest tenants of each \
                                   period are known; the rest count as other"

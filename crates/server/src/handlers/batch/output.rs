@@ -36,6 +36,8 @@ struct Written<'a, T> {
 struct Granted {
     #[serde(skip_serializing_if = "Option::is_none")]
     granted: Option<u32>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 pub(super) struct Output<'a> {
@@ -140,7 +142,8 @@ impl<'a> Output<'a> {
             }
             Reply::Attempt(answer) => self.write(ok, &answer),
             Reply::Charged(shared, granted) if is_minimal => {
-                self.write_use(ok, &Granted { granted }, &shared)
+                let warnings = app.cost_warnings(&shared.request);
+                self.write_use(ok, &Granted { granted, warnings }, &shared)
             }
             Reply::Charged(shared, granted) => {
                 self.write_use(ok, &app.receipt(&shared.request, granted), &shared)

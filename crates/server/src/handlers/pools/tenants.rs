@@ -39,6 +39,10 @@ pub(crate) async fn list(
         return Err(unsupported_search().into());
     }
     let (sort, query) = query.into_parts();
+    if sort == TenantSort::Assigned {
+        let allowed = "name or backlog; only a quota's tenants have plans";
+        return Err(invalid(InvalidField::new("sort", "assigned", allowed)).into());
+    }
     if sort == TenantSort::Backlog {
         let page = app.page_by_backlog(&query, &id, &visibility, |pool, view| {
             Some(visibility.redact_tenant(pool, pools::tenant(pool, &id, view)))

@@ -7,6 +7,7 @@ use fermata_api::credits::{ClearCreditsRequest, CreditRequest};
 use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::CallQuery;
+use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::ledger::QuotaCredit;
 use http::{HeaderMap, StatusCode};
@@ -17,6 +18,7 @@ use crate::idempotency::job_id;
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{self, Json, Key, Query};
+use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 use crate::warnings::limits::of_credit;
@@ -24,7 +26,7 @@ use crate::warnings::limits::of_credit;
 pub(crate) async fn grant(
     State(app): State<AppState>,
     Extension(deadline): Extension<Deadline>,
-    actor: Actor,
+    (actor, principal): (Actor, Principal),
     Key(name): Key,
     Query(CallQuery { .. }): Query<CallQuery>,
     headers: HeaderMap,
@@ -33,7 +35,19 @@ pub(crate) async fn grant(
     let mut request = credits::stored_credit(&name, body)?;
     let key = extract::idempotency_key(&headers)?.map(|key| app.canonical_key(key.to_owned(), 1));
     request.id = key.map(|key| job_id::choose(None, Some(&key), 0).into());
+    app.replica
+        .read(|pool| scope_to_owner(pool, &principal, &mut request));
     commit(&app, actor, deadline, request).await
+}
+
+/// Gives each owner its own IDs, so that one's credit is not taken for a repeat of another's. An ID
+/// from before format 6 has no owner, and matches for all of them.
+fn scope_to_owner(pool: &Pool, principal: &Principal, request: &mut QuotaCredit) {
+    if pool.features().scopes_ledger_ids() && pool.repeats_credit(request).is_none() {
+        let owner = principal.key.as_ref().map_or("", |key| &key.owner);
+        let scoped = |id: Box<str>| job_id::choose(None, Some(&format!("{id}\n{owner}")), 0).into();
+        request.id = request.id.take().map(scoped);
+    }
 }
 
 pub(crate) async fn clear(

@@ -79,11 +79,24 @@ pub(crate) async fn list(
     let view =
         |pool: &Pool, tenant: &str| named_quotas::tenant(pool, &name, tenant, &visibility, at);
     let page = match (sort, text) {
-        (TenantSort::Backlog, Some(_)) => return Err(unsupported_search().into()),
+        (TenantSort::Backlog | TenantSort::Assigned, Some(_)) => {
+            return Err(unsupported_search().into());
+        }
         (TenantSort::Backlog, None) => {
             app.page_by_backlog(&query, &pool_of(&name), &visibility, |pool, it| {
                 view(pool, it.tenant)
             })?
+        }
+        (TenantSort::Assigned, None) => {
+            let tenants = |pool: &Pool, after: &str, most| {
+                let assigned = pool.assigned_tenants(&name, after);
+                let tenants = assigned.filter(|tenant| visibility.sees_tenant(tenant));
+                tenants
+                    .filter_map(|it| view(pool, &it))
+                    .take(most)
+                    .collect()
+            };
+            app.page(&query, tenants, |it: &TenantUsage| it.tenant.clone())
         }
         (_, Some(text)) => {
             let Page { items, after } =

@@ -16,6 +16,7 @@ use crate::handlers::full_queue;
 use crate::handlers::rate_headers::{self, Rate};
 use crate::protocol::response::{self, json};
 use crate::state::AppState;
+use crate::warnings::costs::of_charge;
 
 impl AppState {
     /// The response to a take that waited and has ended. The node itself cancels a take that times
@@ -74,7 +75,15 @@ impl AppState {
         // The quota may have been deleted since, but the take has succeeded.
         receipt.usage = usage.unwrap_or_default();
         receipt.granted = granted;
+        receipt.warnings = self.cost_warnings(request);
         receipt
+    }
+
+    pub(in crate::handlers) fn cost_warnings(&self, request: &QuotaUse) -> Vec<String> {
+        if !request.is_charge {
+            return Vec::new();
+        }
+        self.replica.read(|pool| of_charge(pool, request))
     }
 
     /// A take with a timeout is denied at once only if it cannot queue. With a `queue` of 0, the

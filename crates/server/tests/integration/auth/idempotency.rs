@@ -96,3 +96,30 @@ async fn retry_takes_effect_once_across_an_upgrade_and_a_first_key() {
     assert_eq!(launch(&node, &a, "two").await.1, anonymous.1);
     assert_eq!(node.replica.read(|pool| pool.stats().launched), 3);
 }
+
+#[tokio::test]
+async fn credit_ids_belong_to_their_owner_unless_they_predate_format_6() {
+    let binary = (FORMAT_LATEST, UpgradePolicy::Hold);
+    let node = Node::configured_binary(1, Start::Bootstrap, required(), binary).await;
+    let raise = async |to| node.replica.propose(Command::RaiseFormat { to }).await;
+    raise(5).await.unwrap();
+    let budget = json!({"rates": [{"count": 10, "period": "month"}]});
+    node.expect(200, ROOT, "PUT /v1/quotas/q", budget.clone())
+        .await;
+    let mut keys = Vec::new();
+    for (id, owner) in [("a", "a"), ("b", "b"), ("b2", "b")] {
+        let key = json!({"role": "billing", "owner": owner, "capacity_keys": ["q"]});
+        keys.push(node.create_key(id, key).await);
+    }
+    let is_repeat = async |key: usize, id| {
+        let response = post(&node, &keys[key], "/v1/quotas/q/credits", id, &budget).await;
+        assert_eq!(response.status, 200, "{}", response.json());
+        response.json()["repeated"] == true
+    };
+    assert!(!is_repeat(0, "old").await);
+    raise(6).await.unwrap();
+    assert!(is_repeat(0, "old").await);
+    for (key, expected) in [(0, false), (1, false), (0, true), (2, true)] {
+        assert_eq!(is_repeat(key, "new").await, expected, "key {key}");
+    }
+}

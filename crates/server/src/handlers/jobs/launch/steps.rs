@@ -12,10 +12,12 @@ use crate::idempotency::joins::Joiner;
 use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
 use crate::state::unexpected;
+use crate::warnings::costs::of_cost_max;
 
 impl Runner<'_> {
     /// Proposes an authorized launch, with the attributes of its sender.
     pub(super) fn launch_step(&mut self, job: NewJob, sender: &[Attribute]) -> Step {
+        let has_cost_max = job.has_cost_max();
         if job.has(&Attribute::Replace) {
             // It cancels other jobs, which is audited and may end their reservations.
             self.may_free_quota = true;
@@ -23,10 +25,19 @@ impl Runner<'_> {
                 actor: Actor::of(self.origin, self.principal).into_name(),
                 command: Box::new(job.into_command(sender)),
             };
-            return Step::Propose(command, Pending::Launch(None));
+            return Step::Propose(
+                command,
+                Pending::Launch {
+                    joiner: None,
+                    has_cost_max,
+                },
+            );
         }
         let joiner = || Box::new(Joiner::new(&job.submission()));
-        let pending = Pending::Launch(job.has_dedup_key().then(joiner));
+        let pending = Pending::Launch {
+            joiner: job.has_dedup_key().then(joiner),
+            has_cost_max,
+        };
         Step::Propose(job.into_command(sender), pending)
     }
 
@@ -56,15 +67,24 @@ impl Runner<'_> {
     pub(in crate::handlers) fn finish_launch(
         &mut self,
         joiner: Option<&Joiner>,
+        has_cost_max: bool,
         outcome: Outcome,
     ) -> Result<Step, ApiError> {
         match outcome {
             Outcome::Job(outcome) => {
                 let joined = joiner.and_then(|it| self.app.replica.read(|pool| it.joined(pool)));
+                let (has_joined, mut warnings) = (joined.is_some(), joined.unwrap_or_default());
+                if has_cost_max {
+                    warnings.extend(
+                        self.app
+                            .replica
+                            .read(|pool| of_cost_max(pool, &outcome.job)),
+                    );
+                }
                 Ok(Step::Done(Reply::Launched(Launched {
                     outcome,
-                    has_joined: joined.is_some(),
-                    warnings: joined.unwrap_or_default(),
+                    has_joined,
+                    warnings,
                 })))
             }
             Outcome::Refused(refusal) => Err(self.rejection(refusal).into()),

@@ -331,3 +331,23 @@ async fn spending_takes_any_range() {
         );
     }
 }
+
+#[tokio::test]
+async fn assigned_tenants_are_listed_without_the_others() {
+    let node = family().await;
+    spend(&node, "big", Some("a"), 1).await;
+    for (tenant, body) in [
+        ("b", json!({"plan": "gold"})),
+        ("c", json!({"starts_on": 5})),
+    ] {
+        ok(node
+            .put(&format!("/v1/quotas/org/tenants/{tenant}"), body)
+            .await);
+    }
+    let first = get(&node, "quotas/org/tenants?sort=assigned&limit=1").await;
+    assert_fields(&first["items"][0], &json!({"tenant": "b", "plan": "gold"}));
+    let second = get(&node, "quotas/org/tenants?sort=assigned&after=b").await;
+    assert_fields(&second["items"][0], &json!({"tenant": "c", "starts_on": 5}));
+    let of_pool = node.get("/v1/pools/cap:org/tenants?sort=assigned").await;
+    assert_eq!(of_pool.json()["field"], "sort");
+}

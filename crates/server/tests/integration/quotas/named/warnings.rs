@@ -161,3 +161,47 @@ async fn changes_of_plan_find_an_oversized_job_behind_larger_backlogs() {
     assert_eq!(removed["warnings"], checked["warnings"]);
     assert_eq!(node.send(Method::DELETE, &acme, &[], "").await.status, 204);
 }
+
+#[tokio::test]
+async fn misspelt_unit_that_is_accepted_gives_a_warning() {
+    let node = family().await;
+    for (unit, count) in [("microusd", 0), ("microsud", 1)] {
+        let permit = json!({"quota": "big", "executor": "caller", "cost_max": {unit: 5}});
+        let launched = node.post("/v1/jobs", permit).await;
+        let charge = json!({"usage_id": unit, "cost": {unit: 5}});
+        let charged = node.post("/v1/quotas/big/charge", charge).await;
+        assert_eq!([launched.status, charged.status], [201, 200]);
+        for body in [launched.json(), charged.json()] {
+            assert_eq!(
+                body["warnings"].to_string().matches(unit).count(),
+                count,
+                "{body}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn unit_beyond_the_ledgers_room_warns_and_makes_reports_incomplete() {
+    let node = node().await;
+    let incomplete = async || {
+        let by_quota = get(&node, "quotas/llm/spending").await;
+        let history = get(&node, "usage/cap:llm?step=day").await;
+        [by_quota, history].map(|report| report["incomplete"].to_string().contains("ledger_full"))
+    };
+    let mut revision = Value::Null;
+    // With `requests`, four rounds use all 57 columns.
+    for round in 0..5 {
+        let units = Vec::from_iter((0..14).map(|number| format!("u{round}x{number}")));
+        let quota = json!({"units": units, "revision": revision});
+        let mut stored = node.put(QUOTA, quota).await.json();
+        revision = stored["revision"].take();
+        let expected = vec!["too_many_units"; if round == 4 { 14 } else { 0 }];
+        assert_eq!(codes(&stored["usage"]["warnings"]), expected, "{stored}");
+        let cost = Value::from_iter(units.into_iter().map(|unit| (unit, 1)));
+        ok(node
+            .post("/v1/quotas/llm/charge", json!({"cost": cost}))
+            .await);
+        assert_eq!(incomplete().await, [round == 4; 2]);
+    }
+}

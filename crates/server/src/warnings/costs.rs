@@ -1,0 +1,33 @@
+//! Warnings about costs that are accepted but count nowhere, most often because of a misspelt unit.
+
+use fermata_pool::Pool;
+use fermata_pool::named_quota::QuotaUse;
+
+pub(crate) fn of_cost_max(pool: &Pool, job: &str) -> Vec<String> {
+    let warning = |unit| {
+        format!(
+            "cost_max reserves nothing for {unit:?}, which no quota of the job counts; check its spelling"
+        )
+    };
+    pool.ignored_costs_max(job)
+        .into_iter()
+        .map(warning)
+        .collect()
+}
+
+/// Only a charge with a usage ID can have these. Any other is rejected for an unknown unit.
+pub(crate) fn of_charge(pool: &Pool, request: &QuotaUse) -> Vec<String> {
+    let quota = &request.quota;
+    // A window's ID has a colon, and a unit has none.
+    let units = request
+        .costs
+        .iter()
+        .map(|cost| &*cost.window)
+        .filter(|name| !name.contains(':'));
+    units
+        .filter(|unit| !pool.records_unit(quota, unit))
+        .map(|unit| {
+            format!("quota {quota:?} does not count the cost in {unit:?}; check its spelling")
+        })
+        .collect()
+}
