@@ -21,7 +21,7 @@ http {{
   server {{
     listen 127.0.0.1:{port};
     location / {{
-      limit_req zone=all burst=10 nodelay; limit_req_status {status};
+      limit_req zone=all{burst}; limit_req_status {status};
       try_files /missing @served;
     }}
     location @served {{ return 200; }}
@@ -44,12 +44,14 @@ class Nginx:
 
 
 @contextmanager
-def limited_nginx(per_minute: int, status: int) -> Iterator[Nginx]:
+def limited_nginx(per_minute: int, status: int, burst: int = 10) -> Iterator[Nginx]:
     with socket.create_server(("127.0.0.1", 0)) as unused:
         port = unused.getsockname()[1]
     with tempfile.TemporaryDirectory() as directory:
         root = Path(directory)
-        (root / "conf").write_text(_CONFIG.format(port=port, per_minute=per_minute, status=status))
+        option = f" burst={burst} nodelay" if burst else ""
+        config = _CONFIG.format(port=port, per_minute=per_minute, status=status, burst=option)
+        (root / "conf").write_text(config)
         with subprocess.Popen(["nginx", "-p", directory, "-c", "conf", "-e", "stderr"]) as process:
             try:
                 wait_for((root / "pid").exists, "nginx to listen")

@@ -89,9 +89,16 @@ impl<'a> QuotaView<'a> {
     }
 
     fn refusal_policy(self, pool: ScopeNumber) -> Policy {
-        if !self.follows_vendor(pool) {
-            return Policy::DEFAULT;
-        }
+        let mut policy = if self.follows_vendor(pool) {
+            self.following_policy(pool)
+        } else {
+            Policy::DEFAULT
+        };
+        policy.keeps_margin = self.gates.features().keeps_pacing_margin();
+        policy
+    }
+
+    fn following_policy(self, pool: ScopeNumber) -> Policy {
         let quotas = self.gates.definitions.quotas_above(pool);
         let rates = quotas
             .flat_map(|quota| &quota.rates)
@@ -130,7 +137,7 @@ impl JobQuotas<'_> {
                     limit.charge(limiter_cost(job, &limit.unit, &[]), 0, class, now);
                 }
                 slowdown.refusals.advance(policy, now);
-                slowdown.refusals.start(estimated_us, class, now);
+                slowdown.refusals.start(estimated_us, class, policy, now);
             });
         }
     }

@@ -7,7 +7,9 @@ use super::{
     SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES,
     USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
-use crate::model::format::{EVENT_CONTROLS, LEDGER_ISOLATION, PARENT_LIMITS, QUOTA_OPTIONS};
+use crate::model::format::{
+    EVENT_CONTROLS, LEDGER_ISOLATION, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS,
+};
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
 /// The rules of one format.
@@ -373,6 +375,11 @@ impl Features {
     #[must_use]
     pub fn has_event_controls(self) -> bool {
         self.format >= EVENT_CONTROLS
+    }
+
+    /// A slowdown stays 5% below the quota's rates, and does not make up for late starts (S158).
+    pub(crate) fn keeps_pacing_margin(self) -> bool {
+        self.format >= PACING_MARGIN
     }
 
     /// What a new ancestor gains changes none of its ended months (S150).

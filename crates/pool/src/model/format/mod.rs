@@ -147,6 +147,9 @@ pub(crate) const KEPT_BUDGETS: u32 = 6;
 #[doc(hidden)]
 pub const EVENT_CONTROLS: u32 = 6;
 
+/// From this format on, a slowdown keeps its gaps above the even ones (S158).
+pub(crate) const PACING_MARGIN: u32 = 6;
+
 /// From this format on, a new ancestor's ended months stay as they are, a reset covers only the budgets that it
 /// names, and owners have their own usage IDs and credit IDs (S150, S151, S162).
 #[doc(hidden)]

@@ -63,6 +63,9 @@ pub(crate) struct Policy {
     confirms: bool,
     /// The first step of a recovery, in thousandths. Each further one is twice as large.
     recovery: u64,
+    /// Whether gaps stay a little above the even ones. A vendor without bursts refuses about half of
+    /// the calls at exactly its rate, because they arrive with jitter. False on format 5.
+    pub(crate) keeps_margin: bool,
 }
 
 impl Policy {
@@ -74,6 +77,7 @@ impl Policy {
         quiet_us: SHORT_US / 3,
         confirms: true,
         recovery: 50,
+        keeps_margin: true,
     };
 
     /// For `follow_vendor`. A vendor that counts a whole window refuses only near its end.
@@ -85,6 +89,7 @@ impl Policy {
             quiet_us: i64::MAX,
             confirms: false,
             recovery: 25,
+            keeps_margin: true,
         }
     }
 }
@@ -208,9 +213,14 @@ impl Refusals {
             (self.stretch, self.good_samples) = (self.stretch.max(served.min(most)), 0);
             ended -= 1;
         }
+        let least = if policy.keeps_margin {
+            MARGIN
+        } else {
+            UNSTRETCHED
+        };
         for _ in 0..ended.min(RECOVERY_SAMPLES_MAX.into()) {
             let speedup = UNSTRETCHED + (policy.recovery << self.good_samples);
-            self.stretch = (self.stretch * UNSTRETCHED / speedup).max(UNSTRETCHED);
+            self.stretch = (self.stretch * UNSTRETCHED / speedup).max(least);
             self.good_samples = (self.good_samples + 1).min(RECOVERY_SAMPLES_MAX);
         }
         self.sample = Sample::beginning(now);
@@ -288,7 +298,13 @@ impl Refusals {
     }
 
     /// `even_us` is the job's interval at the quota's own short rates, if it has any.
-    pub(crate) fn start(&mut self, even_us: Option<i64>, class: PriorityClass, now: Instant) {
+    pub(crate) fn start(
+        &mut self,
+        even_us: Option<i64>,
+        class: PriorityClass,
+        policy: Policy,
+        now: Instant,
+    ) {
         // An admin may have ended the pause early.
         self.resuming_until = self.resuming_until.min(now.plus_us(SHORT_US));
         self.sample.starts += 1;
@@ -300,12 +316,18 @@ impl Refusals {
                 .max(RESUME_INTERVAL_WITHOUT_RATE_US),
             None => self.interval_us(INTERVAL_WITHOUT_RATE_US, now),
         };
-        self.add_interval(
+        // Making up for a late start would shorten the next gap. Only short intervals lose much without it.
+        let is_exact =
+            policy.keeps_margin && now < self.slowed_until && interval_us > BOUNDS.credit_us;
+        let credit_us = if is_exact { 0 } else { BOUNDS.credit_us };
+        let (even_us, bounds) = (
             even_us.unwrap_or(INTERVAL_WITHOUT_RATE_US),
-            interval_us,
-            class,
-            now,
+            Bounds {
+                credit_us,
+                ..BOUNDS
+            },
         );
+        self.add_interval(even_us, interval_us, bounds, class, now);
     }
 
     /// Replaces the interval of an estimate with that of the actual cost.
@@ -317,7 +339,7 @@ impl Refusals {
         now: Instant,
     ) {
         let interval_us = self.interval_us(actual_us, now) - self.interval_us(estimated_us, now);
-        self.add_interval(actual_us - estimated_us, interval_us, class, now);
+        self.add_interval(actual_us - estimated_us, interval_us, BOUNDS, class, now);
     }
 
     fn interval_us(&self, even_us: i64, now: Instant) -> i64 {
@@ -330,16 +352,23 @@ impl Refusals {
         }
     }
 
-    fn add_interval(&mut self, even_us: i64, interval_us: i64, class: PriorityClass, now: Instant) {
+    fn add_interval(
+        &mut self,
+        even_us: i64,
+        interval_us: i64,
+        bounds: Bounds,
+        class: PriorityClass,
+        now: Instant,
+    ) {
         if !self.is_active(now) {
             return;
         }
         self.sample.even_us = self.sample.even_us.saturating_add(even_us);
         self.sample.closed_us = self.sample.closed_us.saturating_add(interval_us);
-        self.batch.add(interval_us, BOUNDS, now);
+        self.batch.add(interval_us, bounds, now);
         // With a reserve, negative priorities must not delay the others.
         if !class.is_batch || class.reserve_percent == 0 {
-            self.urgent.add(interval_us, BOUNDS, now);
+            self.urgent.add(interval_us, bounds, now);
         }
     }
 

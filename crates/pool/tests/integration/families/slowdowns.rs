@@ -123,6 +123,23 @@ fn published_rate_is_spread_after_a_burst_is_refused() {
     }
 }
 
+/// nginx's plain `limit_req`, which calls reach after a delay of up to 8 ms.
+#[test]
+fn published_rate_works_without_bursts() {
+    for quota in [per_minute(300), following(300)] {
+        let (mut random, mut opens_at_ms) = (Random(1), 0);
+        let (served, refused_percent) = load(quota, |ms| {
+            let arrives_at_ms = ms + random.below(9).cast_signed();
+            let is_served = arrives_at_ms >= opens_at_ms;
+            if is_served {
+                opens_at_ms = arrives_at_ms + 200;
+            }
+            is_served
+        });
+        assert!(served >= 280 && refused_percent == 0);
+    }
+}
+
 #[test]
 fn refusals_find_a_lower_limit() {
     let results = [per_minute(300), Quota::new("q"), following(300)]
