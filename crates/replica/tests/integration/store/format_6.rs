@@ -7,6 +7,9 @@ use fermata_pool::command::{
 };
 use fermata_pool::job::Note;
 use fermata_pool::limits::{Limit, LimitKind, Mode, RateLimit};
+use fermata_pool::named_quota::{
+    Length, Period, Quota, QuotaRate, QuotaReset, QuotaUse, ZoneCalendar,
+};
 use fermata_pool::refund::RefundCause;
 use fermata_pool::snapshot::Row;
 use fermata_pool::time::{Instant, Stamp};
@@ -250,4 +253,37 @@ fn pauses_filters_results_and_promotions_are_restored() {
         ["promoted", "second"].map(|job| pool.position(job)),
         [Some(0), Some(1)]
     );
+}
+
+#[test]
+fn adoptions_and_named_resets_are_restored() {
+    let mut pool = pool_after(6, [put("org", |_| {})]);
+    let at = pool.stamp().at.plus_s(40 * 86_400);
+    let (period, time_zone) = (Period::Month, "UTC".into());
+    let budget = QuotaRate::new("requests", 9, Length::Period { period, time_zone });
+    let put_child = |parents: &[&str]| {
+        let mut quota = Quota::new("q");
+        quota.rates = vec![budget.clone()];
+        quota.options.parents = parents.iter().map(|name| (*name).into()).collect();
+        let calendar = ZoneCalendar::new("UTC", period, vec![at.plus_s(86_400)]);
+        Command::put_quota(quota, None, vec![calendar], Vec::new())
+    };
+    let mut reset = Box::<QuotaReset>::default();
+    (reset.quota, reset.rates) = ("q".into(), vec![budget.clone()]);
+    let entry = Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(at),
+        commands: vec![
+            put_child(&[]),
+            Command::UseQuota(Box::new(QuotaUse::new("q"))),
+            Command::ResetQuota(reset),
+            put_child(&["org"]),
+        ],
+    };
+    pool.apply(2, &entry);
+
+    let mut pool = restored_fixture(6, "snapshot-ledger", pool);
+    assert!(!encoded_rows(&mut pool, |row| matches!(row, Row::Adoptions(..))).is_empty());
+    let spent = |name| pool.budget_use((name, None), &budget, at);
+    assert_eq!(["q", "org"].map(spent), [Some((0, 0)), Some((1, 0))]);
 }
