@@ -2193,7 +2193,7 @@ export interface components {
             /**
              * @description `below_usage`, `tiny_amount`, `similar_unit`, `plan_drops_limit`, `unprotected_budget`, `overridden`,
              *     `override_ends`, `leaves_parent`, `parent_queue`, `oversized_job`, `calendar`, `still_held`, `targets`,
-             *     `unknown_name` or `replaces_override`. More may follow.
+             *     `unknown_name`, `replaces_override` or `too_many_units`. More may follow.
              */
             code: string;
             /** @description For humans. The wording may change. */
@@ -2782,6 +2782,8 @@ export interface components {
             /** @description The id. */
             id: string;
             reason?: components["schemas"]["AbortReason"] | null;
+            /** @description The job that replaced it (S186). */
+            replaced_by?: string | null;
             result?: components["schemas"]["JobResult"] | null;
             /** @description Its rerun, which may no longer be retained (S100). */
             retried_as?: string | null;
@@ -2790,7 +2792,7 @@ export interface components {
             start_index?: components["schemas"]["LogPlace"] | null;
             /** @description The state. */
             state: components["schemas"]["JobState"];
-            /** @description In the response to a launch that joined this job: how the job differs from the launch. */
+            /** @description In the response to a launch: what had no effect, such as the params of one that joined this job. */
             warnings?: string[];
         };
         /** @description A job in a response. */
@@ -2906,7 +2908,7 @@ export interface components {
              * @description How often the job was requeued because it was throttled; absent if never (S67).
              */
             throttles?: number;
-            /** @description In the response to a launch that joined this job: how the job differs from the launch. */
+            /** @description In the response to a launch: what had no effect, such as the params of one that joined this job. */
             warnings?: string[];
             workflow?: components["schemas"]["WorkflowNode"] | null;
         };
@@ -3317,7 +3319,7 @@ export interface components {
             id: string;
             /** @description The state when the request was applied. */
             state: components["schemas"]["JobState"];
-            /** @description In the response to a launch that joined this job: how the job differs from the launch. */
+            /** @description In the response to a launch: what had no effect, such as the params of one that joined this job. */
             warnings?: string[];
         };
         /** @description The result of one batch item, with a `MinimalJob`. */
@@ -3950,6 +3952,8 @@ export interface components {
             quota: string;
             /** @description The quota's usage when the response was built. */
             usage: components["schemas"]["QuotaUsage"];
+            /** @description The costs of a charge with a `usage_id` that counted nowhere. */
+            warnings?: string[];
         };
         /** @description The body of `POST /v1/quotas/{id}/reset`. */
         QuotaResetRequest: {
@@ -4870,7 +4874,7 @@ export interface components {
          * @description The order of the tenants of a pool or quota.
          * @enum {string}
          */
-        TenantSort: "name" | "backlog";
+        TenantSort: "name" | "backlog" | "assigned";
         /** @description One tenant of a quota. */
         TenantUsage: {
             backoff_until?: components["schemas"]["Timestamp"] | null;

@@ -145,10 +145,10 @@ async fn usage_id_is_confined_and_belongs_to_its_tenant() {
     let (node, [a, b]) = teams(DAY).await;
     let usage = |total: u64| json!({"cost": {"tokens": total}, "usage_id": "batch"});
     node.expect(200, &a, CHARGE, usage(300)).await;
-    node.expect(400, &b, CHARGE, usage(900)).await;
-    assert_eq!(shared_use(&node).await, 300);
+    node.expect(200, &b, CHARGE, usage(900)).await;
+    assert_eq!(shared_use(&node).await, 1_200);
     node.expect(200, &a, CHARGE, usage(1_000_000_000)).await;
-    assert_eq!(shared_use(&node).await, 1_000);
+    assert_eq!(shared_use(&node).await, 1_900);
     for (body, field) in [
         (json!({"usage_id": ""}), "usage_id"),
         (json!({"if_known": true}), "if_known"),
