@@ -1,6 +1,7 @@
 """A budget caps the vendor's bill. Every call has a tenant, and the budget is on a parent."""
 
 import json
+from collections import Counter
 from contextlib import closing
 from datetime import datetime
 from zoneinfo import ZoneInfo
@@ -11,6 +12,7 @@ from harness.billing_calls import prompt
 from harness.billing_quota import monthly_rates, monthly_use
 from harness.billing_vendor import PRICES, BillingVendor
 from harness.scenario import Case, Each
+from harness.wait import wait_for
 
 DOLLAR = 10**6
 
@@ -56,6 +58,28 @@ def test_calls_with_a_maximum_never_overspend(each: Each, biller):
         assert all("worst case of $0.16" in reply["text"] for reply in refused), refused
         assert 0.9 * DOLLAR < budget.account.bill()["microusd"] <= DOLLAR
         budget.assert_billed()
+
+
+def test_calls_that_time_out_count_their_worst_case(each: Each, biller):
+    @each
+    def _(case: Case):
+        budget, driver = Budget(case, biller, microusd=DOLLAR), case.driver()
+        call = budget.ask(16_000, prompt(100, output=16_000), response_timeout_s=1)
+        budget.account.may_respond.clear()
+        driver.call("spawn", calls=[call] * 8)
+        replies = driver.join()
+        assert Counter(it.get("status", "timeout") for it in replies) == {"timeout": 6, 429: 2}, (
+            replies
+        )
+        budget.account.may_respond.set()
+        wait_for(lambda: not budget.account.running, "the vendor to finish")
+        used = monthly_use(case.cluster, budget.parent)
+        assert 0.96 * DOLLAR < used["microusd"] <= DOLLAR
+        assert budget.account.bill()["microusd"] <= used["microusd"]
+        report = case.cluster.api(
+            "GET", f"/v1/usage/cap:{budget.quota}?month={budget.month}&by=tenant"
+        )
+        assert {unit: report["tenants"][0]["units"][unit] for unit in used} == used
 
 
 def test_cached_calls_wait_for_settlement(each: Each, biller):

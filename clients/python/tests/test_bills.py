@@ -1,6 +1,7 @@
 """What budgets reserve and are charged. The TypeScript client shares the cases in presets.json."""
 
 import asyncio
+import contextlib
 import io
 import json
 import sys
@@ -129,16 +130,42 @@ def test_price_function_gets_the_usage_and_its_error_fails_no_read(node, quota, 
 
 
 @pytest.mark.parametrize(("waited", "output"), [(1, 1000), (20, 2000), (600, 3000)])
-def test_call_without_a_response_is_charged_by_its_time(waited, output, node, quota, monkeypatch):
+def test_unreserved_call_without_a_response_is_charged_by_its_time(waited, output, node, quota, monkeypatch):
     def vendor(_):
         monkeypatch.setattr(_exchange, "now", lambda: waited)
         raise httpx2.ReadTimeout("")
 
     metered(node)
     monkeypatch.setattr(_exchange, "now", lambda: 0)
+    client = quota.http_client("openai", inner=httpx2.MockTransport(vendor), reserve_max=False)
     with pytest.raises(httpx2.ReadTimeout):
-        quota.http_client("openai", inner=httpx2.MockTransport(vendor)).post(CHAT, json={"max_tokens": 3000})
+        client.post(CHAT, json={"max_tokens": 3000})
     assert node.bodies("completed")[0]["cost"]["tokens"] == output
+
+
+@cases("interruptions")
+def test_interrupted_call(case, node, quota):
+    def body():
+        yield case["received"].encode()
+        raise httpx2.ReadTimeout("")
+
+    def vendor(_):
+        if "received" not in case:
+            raise (httpx2.ConnectError if case["end"] == "unsent" else httpx2.ReadTimeout)("")
+        return httpx2.Response(200, headers={"content-type": case["type"]}, content=body())
+
+    metered(node)
+    node.definition = case.get("definition", node.definition)
+    client = quota.http_client(case["preset"], inner=httpx2.MockTransport(vendor), prices=CASES["prices"])
+    request = {"model": "big", "max_tokens": 5000, **case.get("request", {})}
+    with (
+        contextlib.suppress(httpx2.TransportError),
+        client.stream("POST", f"{URL}/v1/responses", json=request) as response,
+    ):
+        for _ in response.iter_bytes():
+            if case["end"] == "stop":
+                break
+    assert [report["cost"] for report in node.bodies("completed")] == [case["cost"]]
 
 
 def test_caller_that_stops_at_the_finish_reason_is_charged_in_full(node, quota):

@@ -148,6 +148,10 @@ const operations = {
   async http({ preset, url, api_key, body, quota, tenant, timeout_s, reserve_max, ...rest }) {
     const prices = JSON.parse(JSON.stringify(rest.prices).replaceAll("_input", "Input"));
     const options = { quota, tenant, prices, timeoutMs: ms(timeout_s), reserveMax: reserve_max };
+    // The timer starts with the request, so that it leaves out the wait for a permit.
+    const timed = (url, init) =>
+      fetch(url, { ...init, signal: AbortSignal.timeout(ms(rest.response_timeout_s)) });
+    if (rest.response_timeout_s) options.fetch = timed;
     const post = body && { method: "POST", body: JSON.stringify(body) };
     const init = { ...post, headers: { "x-api-key": api_key } };
     const response = await fermata.fetch(preset, options)(url, init);

@@ -357,7 +357,10 @@ class Driver:
         return {"text": "".join(parts)}
 
     async def http(self, preset, url, api_key, body, timeout_s=600, **options):
+        response_timeout_s = options.pop("response_timeout_s", None)
         client = self.fermata.http_client(preset, timeout=timeout_s, **options)
+        if response_timeout_s:
+            client.timeout = (None, response_timeout_s, None, None)
         method, headers = "GET" if body is None else "POST", {"x-api-key": api_key}
         response = await result(client.request(method, url, json=body, headers=headers))
         await result(client.aclose() if IS_ASYNC else client.close())

@@ -135,8 +135,9 @@ function extended(
     get refusal() {
       return own.refusal;
     },
-    result(status, isStream, isComplete) {
-      const cost = own.result(status, isStream, isComplete);
+    unanswered: own.unanswered?.bind(own),
+    result(status, isStream, ending) {
+      const cost = own.result(status, isStream, ending);
       return status < 300 ? extend(cost) : cost;
     },
   };

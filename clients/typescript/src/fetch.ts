@@ -5,10 +5,11 @@ import { follow } from "./abort";
 import { Attempt } from "./attempt";
 import { abortable, isJson, isStream, ResponseBody } from "./body";
 import { ApiError, FermataError, LeaseLost, QuotaTimeout, shown, Unavailable } from "./errors";
+import { describe } from "./failure";
 import { parseJson, pick } from "./json";
 import type { Limiter } from "./limiter";
 import type { VendorRequest } from "./messages";
-import { type Meter, refund } from "./meters";
+import { type Ending, type Meter, refund } from "./meters";
 import { checkBoolean } from "./options";
 import type { Permit } from "./permit";
 import type { Prices } from "./prices";
@@ -54,7 +55,11 @@ type Acquire = (
 /** The cluster requeues a throttled job at most this often. */
 const RETRIES_MAX = 10;
 /** The errors after which the vendor has not seen the request. */
-const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|E(HOST|NET)UNREACH|UND_ERR_CONNECT_TIMEOUT)$/;
+const UNSENT = [
+  /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|E(HOST|NET)UNREACH|UND_ERR_CONNECT_TIMEOUT)$/,
+  /CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$/,
+  /^(ERR_INVALID_URL|UND_ERR_INVALID_ARG)$/,
+];
 
 /** @internal */
 export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: Acquire) {
@@ -115,7 +120,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         const isLasting = kind === "permanent" || isLong(refusal);
         // A limiter may count a refused call, but its repeats must not use up the rate of others.
         const isCounted = isAboutAccount && !isLasting;
-        permit.settleActual(isCounted ? meter.result(429, false, true) : refund(meter, true));
+        permit.settleActual(isCounted ? meter.result(429, false, "complete") : refund(meter, true));
         // Without the cluster there is no backoff to wait for.
         if (!resends || !isReplayable || !permit.fencingToken) {
           if (isLasting || status >= 500) permit.noteFailedStatus(status);
@@ -133,9 +138,9 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
           acquire(plan.quota, meter.estimate, Math.max(0, deadline - now()), signal);
         next = pauses ? hold.requeue() : hold.pause(waitMs).then(acquireAgain);
       } catch (error) {
-        const wasSent = !UNSENT.test(String(pick(error, "cause", "code")));
-        const cost = wasSent ? meter.unanswered?.(now() - sentAt) : refund(meter, false);
-        if (cost) permit.settleActual(cost);
+        const isUnsent = UNSENT.some((code) => code.test(String(pick(error, "cause", "code"))));
+        const cost = isUnsent ? refund(meter, false) : meter.unanswered?.(now() - sentAt);
+        if (cost) permit.settleActual({ ...cost, isUnknown: !isUnsent });
         expectSdkRetry(permit);
         await hold.fail(error);
         throw error;
@@ -156,7 +161,7 @@ class Hold {
   readonly #controller = new AbortController();
   readonly #unfollow: (() => void)[];
   #timer: NodeJS.Timeout | undefined;
-  #settle: ((isComplete: boolean) => void) | undefined;
+  #settle: ((ending: Ending) => void) | undefined;
 
   constructor(permit: Permit, signal: AbortSignal | undefined) {
     this.callerSignal = signal;
@@ -176,15 +181,16 @@ class Hold {
   }
 
   settleAtEnd(meter: Meter, { status, headers }: Response, reportRefusal: () => void): void {
-    this.#settle = (isComplete) => {
-      this.#permit.settleActual(meter.result(status, isStream(headers), isComplete));
+    this.#settle = (ending) => {
+      this.#permit.settleActual(meter.result(status, isStream(headers), ending));
       reportRefusal();
     };
-    this.#permit.beforeExit = () => this.#settle?.(false);
+    this.#permit.beforeExit = () => this.#settle?.("broken");
   }
 
   readonly end = (isComplete: boolean, error?: unknown): Promise<void> => {
-    this.#settle?.(isComplete);
+    const isBroken = error !== undefined && describe(error, this.callerSignal) !== undefined;
+    this.#settle?.(isComplete ? "complete" : isBroken ? "broken" : "stopped");
     this.#stop();
     if (error !== undefined) return this.#permit.fail(error);
     return this.#permit.end(isComplete ? "succeeded" : "failed");

@@ -20,8 +20,11 @@ export interface Meter {
   readonly refusal?: Verdict;
   /** The cost of a request that got no response in this time, but may have done its work. */
   unanswered?(waitedMs: number): PresetCost;
-  result(status: number, isStream: boolean, isComplete: boolean): PresetCost;
+  result(status: number, isStream: boolean, ending: Ending): PresetCost;
 }
+
+/** How a body ended. Unlike a caller's stop, a timeout or failure may not have ended the work. */
+export type Ending = "complete" | "stopped" | "broken";
 
 /**
  * The cost of a request that did no work. If sent, it still counts as a request.
@@ -127,7 +130,7 @@ export class TokenMeter implements Meter {
     this.#tally.read(event);
   }
 
-  result(status: number, isStream: boolean, isComplete: boolean): PresetCost {
+  result(status: number, isStream: boolean, ending: Ending): PresetCost {
     // The request that follows a redirect pays for the tokens.
     if (status >= 300 && status < 400) return { units: this.#costOf([]).units };
     const { counts } = this.#tally;
@@ -141,11 +144,16 @@ export class TokenMeter implements Meter {
     const bySize = Math.ceil(this.#streamedBytes / RULES.inputs.bytes_per_token);
     const output = isStream ? Math.max(this.#streamedDeltas, bySize) : this.#likely.output;
     const parts = this.#tally.parts({ ...this.#likely, model, output });
+    const statesOutput = "output" in counts || "total" in counts;
     // A stream that was stopped says nothing about the length of outputs.
-    const knowsOutput = (isStream && isComplete) || "output" in counts || "total" in counts;
+    const knowsOutput = (isStream && ending === "complete") || statesOutput;
     if (this.prompt.outputLimit !== 0 && knowsOutput) this.history.addOutput(this.prompt, parts);
     if ("input" in counts) this.history.addInput(this.prompt, parts);
-    return this.#costOf(parts, pricer && sum(parts.map((part) => pricer.billed(part, otherName))));
+    const microusd = pricer && sum(parts.map((part) => pricer.billed(part, otherName)));
+    // Until its first output, a model may reason for any time without a sign.
+    const wasStopped = ending === "stopped" && this.#streamedDeltas > 0;
+    const isUnknown = !(ending === "complete" || statesOutput || wasStopped);
+    return { ...this.#costOf(parts, microusd), isUnknown };
   }
 
   unanswered(waitedMs: number): PresetCost {

@@ -32,6 +32,8 @@ export interface PresetCost {
   worst?: Cost;
   /** The part of that which follows from the request's own maximum, and is no guess. */
   statedWorst?: Cost;
+  /** The vendor may have done more work than the client saw, so budgets keep what they reserved. */
+  isUnknown?: boolean;
   /** Set if the work goes on at the vendor. */
   usageId?: string;
   /** What the response says about such work. */

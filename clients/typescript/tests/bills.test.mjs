@@ -93,11 +93,42 @@ test("price function gets the usage, and its error fails no read", async (t) => 
   assert.match(warnings[0], /no dollars for the model 'new'/);
 });
 
-test("call without a response is charged by its time", async (t) => {
+for (const { preset, name, received, type, end, definition, ...expected } of cases.interruptions) {
+  test(`${preset} interruption: ${name}`, async (t) => {
+    const defined = ({ method }) => method === "GET" && [200, definition];
+    const { cluster, quota } = await connect(t, definition ? defined : metered);
+    let body;
+    const fetch = async () => {
+      const code = end === "unsent" ? "CERT_HAS_EXPIRED" : "UND_ERR_HEADERS_TIMEOUT";
+      if (!received) throw new TypeError("fetch failed", { cause: { code } });
+      const stream = new ReadableStream({ start: (controller) => (body = controller) });
+      body.enqueue(Buffer.from(received));
+      return new Response(stream, { headers: { "content-type": type } });
+    };
+    const limited = quota.fetch(preset, { fetch, prices: cases.prices });
+    const request = post({ model: "big", max_tokens: 5000, ...expected.request });
+    const call = async () => {
+      const reader = (
+        await limited("http://vendor.invalid/v1/responses", request)
+      ).body.getReader();
+      await reader.read();
+      if (end === "stop") return reader.cancel();
+      body.error(new TypeError("terminated"));
+      await reader.read();
+    };
+    await (end === "stop" ? call() : assert.rejects(call, TypeError));
+    assert.deepEqual(
+      cluster.bodies("/completed").map((it) => it.cost),
+      [expected.cost],
+    );
+  });
+}
+
+test("unreserved call without a response is charged by its time", async (t) => {
   const { cluster, quota } = await connect(t);
   const responses = [Response.json({ usage: { total_tokens: 1 } })];
   const fetch = async () => responses.pop() ?? sleep(1100).then(() => assert.fail("timed out"));
-  const limited = quota.fetch("openai", { fetch });
+  const limited = quota.fetch("openai", { fetch, reserveMax: false });
   await (await limited(CHAT, post({ max_tokens: 80 }))).text();
   await assert.rejects(limited(CHAT, post({ max_tokens: 80 })), /timed out/);
   assert.equal(cluster.bodies("/completed")[1].cost.tokens, 80);

@@ -2,6 +2,7 @@
 
 import io
 import json
+import ssl
 import weakref
 from collections.abc import Iterator
 from typing import Any
@@ -47,9 +48,7 @@ class Adapter(HTTPAdapter):
                     return _relayed(exchange, response, content)
                 response.close()
         except BaseException as error:
-            reason = getattr(error.args[0], "reason", None) if error.args else None
-            # This includes a refused connection and an unknown host.
-            exchange.note_no_response(was_sent=not isinstance(reason, urllib3.exceptions.ConnectTimeoutError))
+            exchange.note_no_response(was_sent=not _is_unsent(error))
             exchange.lease.release(describe(type(error)))
             raise
 
@@ -62,6 +61,14 @@ class Adapter(HTTPAdapter):
         return self.build_response(
             request, urllib3.HTTPResponse(content, headers, status, preload_content=False)
         )
+
+
+def _is_unsent(error: BaseException) -> bool:
+    reason = getattr(error.args[0], "reason", None) if error.args else None
+    # The first includes a refused connection and an unknown host.
+    unconnected = (urllib3.exceptions.ConnectTimeoutError, urllib3.exceptions.ProxyError)
+    is_untrusted = any(isinstance(it, ssl.SSLCertVerificationError) for it in getattr(reason, "args", ()))
+    return isinstance(reason, unconnected) or is_untrusted
 
 
 def _outgoing(exchange: Exchange, request: Any) -> Any:

@@ -3,7 +3,7 @@
 import math
 import numbers
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from ._call import Json
 from ._errors import ApiError
@@ -46,6 +46,8 @@ class PresetCost:
     """The most that the request may cost. 0 means that it cannot spend the unit."""
     stated_worst: Amounts = field(default_factory=dict)
     """The part of that which follows from the request's own maximum, and is no guess."""
+    is_unknown: bool = False
+    """The vendor may have done more work than the client saw, so budgets keep what they reserved."""
     usage_id: str | None = None
     """Set if the work goes on at the vendor."""
     charges: list[Charge] = field(default_factory=list)
@@ -54,6 +56,12 @@ class PresetCost:
     def free_units(self) -> tuple[str, ...]:
         """A request does not wait behind those that need these units."""
         return tuple(unit for unit, amount in self.worst.items() if not amount)
+
+    def at_least(self, reserved: Amounts) -> "PresetCost":
+        """Raises the bill, but not the short rates of tokens, which one long maximum would block."""
+        raised = {unit: amount for unit, amount in reserved.items() if amount > self.units.get(unit, 0)}
+        seen = {unit: self.units.get(unit, 0) for unit in raised if unit != MONEY}
+        return replace(self, units=self.units | raised, short_term=seen | self.short_term)
 
 
 def rounded(amount: float) -> int:

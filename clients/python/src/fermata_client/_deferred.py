@@ -132,6 +132,12 @@ class _DeferredMeter(Meter):
         self.estimate, self.reads_body = own.estimate, True
         self._own = own
 
+    def note_break(self) -> None:
+        self._own.note_break()
+
+    def unanswered(self, waited: float) -> PresetCost:
+        return self._own.unanswered(waited)
+
     def result(self, status: int, is_stream: bool, is_complete: bool) -> PresetCost:
         cost = self._own.result(status, is_stream, is_complete)
         return self._extended(cost) if status < 300 else cost

@@ -6,6 +6,7 @@ Only the cost, the vendor's limits, a refusal's delay, and a failure's status or
 import functools
 import math
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -101,7 +102,7 @@ class Exchange:
         if not was_sent:
             self.lease.actual_cost = self._meter.refund(was_sent=False)
         elif self._sent_at is not None:
-            self.lease.actual_cost = self._meter.unanswered(now() - self._sent_at)
+            self.lease.actual_cost = replace(self._meter.unanswered(now() - self._sent_at), is_unknown=True)
 
     def should_retry(self, response: Response) -> bool:
         """Records a refusal, and returns whether the request should wait for another turn."""
@@ -188,6 +189,7 @@ class Exchange:
         """Fails the permit, unless the reader was only interrupted."""
         if not self.lease.is_released and (failure := describe(type(error))) != WITHDRAWN:
             self.lease.outcome.fail(failure)
+            self._meter.note_break()
 
     def settle(self, is_complete: bool) -> None:
         """Replaces the estimate when a body ends."""

@@ -453,9 +453,7 @@ class Lease:
         """Completes the attempt that ran, and returns the job."""
         assert self._launch
         quota = self.options.quota
-        preset_cost = (
-            self.actual_cost or self.cost_so_far() or self._estimate or PresetCost(dict(self.settled))
-        )
+        preset_cost = self._final_cost()
         cost = preset_cost.units
         if self._estimate:
             cost = await _definitions.adjusted(self.cluster, quota, preset_cost, _costs.counted)
@@ -465,6 +463,12 @@ class Lease:
         if readings and await _definitions.follows_vendor(self.cluster, quota):
             report["vendor"] = readings
         return await self._completion(self._launch, patience).settle(report, cost, preset_cost)
+
+    def _final_cost(self) -> PresetCost:
+        if not (self._estimate and self._reservation):
+            return PresetCost(dict(self.settled))
+        cost = self.actual_cost or self.cost_so_far() or replace(self._estimate, is_unknown=True)
+        return cost.at_least(self._reservation.held) if cost.is_unknown else cost
 
     async def _withdraw(self, launch: Call, patience: float | None = None) -> None:
         await self._completion(launch, patience or self.options.lease).withdraw()

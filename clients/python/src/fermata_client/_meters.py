@@ -33,11 +33,16 @@ class Meter:
         """Set if a successful response turned out to be a refusal."""
         self._usage = usage
         self._cost: Cost = dict(estimate)
+        self._is_broken = False
 
     def read(self, message: Any) -> None:
         """Gets the JSON body, or each event of a stream."""
         if self._usage:
             self._cost = self._usage(self._cost, message) or self._cost
+
+    def note_break(self) -> None:
+        """The body timed out or failed. Unlike a caller's stop, that may not have ended the work."""
+        self._is_broken = True
 
     def result(self, status: int, is_stream: bool, is_complete: bool) -> PresetCost:
         return PresetCost(self.estimate.units | checked(self._cost))
@@ -124,15 +129,18 @@ class TokenMeter(Meter):
         by_size = math.ceil(self._streamed_bytes / RULES["inputs"]["bytes_per_token"])
         output = max(self._streamed_deltas, by_size) if is_stream else self._likely.output
         parts = self._tally.parts(replace(self._likely, model=model, output=output))
+        states_output = bool(counts.keys() & {"output", "total"})
         # A stream that was stopped says nothing about the length of outputs.
-        if self._prompt.output_limit != 0 and (
-            (is_stream and is_complete) or counts.keys() & {"output", "total"}
-        ):
+        if self._prompt.output_limit != 0 and ((is_stream and is_complete) or states_output):
             self._history.add_output(self._prompt, parts)
         if "input" in counts:
             self._history.add_input(self._prompt, parts)
         pricer = self._pricer
-        return self._cost_of(parts, sum(pricer.billed(part, other_name) for part in parts) if pricer else 0)
+        cost = self._cost_of(parts, sum(pricer.billed(part, other_name) for part in parts) if pricer else 0)
+        # Until its first output, a model may reason for any time without a sign.
+        was_stopped = self._streamed_deltas > 0 and not self._is_broken
+        cost.is_unknown = not (is_complete or states_output or was_stopped)
+        return cost
 
     def unanswered(self, waited: float) -> PresetCost:
         # The calls that time out are the long ones, so the mean output is too little.

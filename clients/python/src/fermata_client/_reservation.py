@@ -15,6 +15,8 @@ class Reservation:
         self._worst, self._stated = dict(estimate.worst), estimate.stated_worst
         self.cost_max: Amounts = {}
         """That of the last launch."""
+        self.held: Amounts = {}
+        """The worst case that the last launch holds, in budgets or in other rates of money."""
 
     def choose(self, cost: Amounts) -> Amounts:
         self.cost_max = {}
@@ -25,6 +27,7 @@ class Reservation:
                 is_free = unit in limited and amount == cost.get(unit) == 0
                 if is_free or (unit in budgets and amount > cost.get(unit, 0)):
                     self.cost_max[unit] = amount
+        self.held = {unit: amount for unit, amount in cost.items() if unit == _costs.MONEY} | self.cost_max
         return self.cost_max
 
     def lower(self, error: ApiError) -> bool:

@@ -86,7 +86,8 @@ def _denied(library: Any, error: FermataError) -> Any:
 
 def _note_failure(library: Any, exchange: Exchange, error: BaseException) -> None:
     unsent = (library.ConnectError, library.ConnectTimeout, library.PoolTimeout, library.ProxyError)
-    exchange.note_no_response(was_sent=not isinstance(error, (*unsent, library.UnsupportedProtocol)))
+    invalid = (library.UnsupportedProtocol, library.LocalProtocolError)
+    exchange.note_no_response(was_sent=not isinstance(error, unsent + invalid))
 
 
 def _relayed(library: Any, exchange: Exchange, response: Any, stream: Any) -> Any:

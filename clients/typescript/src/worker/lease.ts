@@ -155,7 +155,8 @@ export class Lease {
 
   async #fitted(report: Report): Promise<Report> {
     const { quota, estimate } = this.#demand;
-    const actualCost = report.actualCost ?? estimate;
+    let actualCost = report.actualCost ?? (estimate && { ...estimate, isUnknown: true });
+    if (actualCost?.isUnknown) actualCost = this.#reservation?.atLeastHeld(actualCost);
     if (!actualCost || Object.keys(actualCost.units).length === 0) return report;
     const adjust = counted.bind(undefined, actualCost);
     const definition = await this.#cluster.definitions.current(quota, actualCost, adjust);

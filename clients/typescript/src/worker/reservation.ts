@@ -12,6 +12,8 @@ export class Reservation {
   readonly freeUnits: string[];
   readonly #worst: Map<string, number>;
   readonly #stated: Cost;
+  /** The worst case that the last launch holds, in budgets or in other rates of money. */
+  #held: Cost = {};
 
   constructor(
     private readonly quota: string,
@@ -29,7 +31,21 @@ export class Reservation {
       const isFree = limited.includes(unit) && amount === 0 && cost[unit] === 0;
       return isFree || (budgets.includes(unit) && amount > (cost[unit] ?? 0));
     });
+    this.#held = { [MONEY]: cost[MONEY] ?? 0, ...Object.fromEntries(chosen) };
     return chosen.length > 0 ? Object.fromEntries(chosen) : undefined;
+  }
+
+  /** Raises the bill, but not the short rates of tokens, which one long maximum would block. */
+  atLeastHeld(cost: PresetCost): PresetCost {
+    const units = { ...cost.units };
+    const shortTerm = { ...cost.shortTerm };
+    for (const [unit, held] of Object.entries(this.#held)) {
+      const seen = units[unit] ?? 0;
+      if (held <= seen) continue;
+      units[unit] = held;
+      if (unit !== MONEY) shortTerm[unit] ??= seen;
+    }
+    return { ...cost, units, shortTerm };
   }
 
   /** Returns whether to launch again. Only the cluster knows a budget's plan, credits and override. */
