@@ -317,6 +317,22 @@ asyncio.run(main())
     recipe.assert_billed(calls=4)
 
 
+def test_gemini_interaction_fails_at_once_on_a_spent_budget(recipe):
+    program = """
+import pytest
+
+fermata.quota(QUOTA).charge({"microusd": 10**10})
+request = {"model": "gemini-test", "input": PROMPT}
+with pytest.raises(Exception, match="fermata_quota_timeout") as refused:
+    client.interactions.create(**request)
+assert refused.value.status_code == 429
+with pytest.raises(type(refused.value), match="fermata_quota_timeout"):
+    asyncio.run(client.aio.interactions.create(**request))
+"""
+    recipe.python("from google import genai", documented("Gemini", "gemini-test"), program)
+    assert recipe.account.calls == []
+
+
 def test_requests_adapter_takes_a_permit_for_each_request(recipe):
     recipe.python("""
 import requests

@@ -256,3 +256,16 @@ def test_usage_after_a_long_list_needs_little_memory(monkeypatch):
     reader.end()
     assert documents[0]["usage"] == 7
     assert peak < 200_000
+
+
+@pytest.mark.parametrize(
+    ("headers", "delays"), [({"X-Goog-Api-Client": "1"}, ["1000", "1"]), ({}, [None, None])]
+)
+def test_final_response_keeps_geminis_sdk_from_sleeping(headers, delays, node, quota):
+    metered(node)
+    vendor = httpx2.MockTransport(lambda _: httpx2.Response(429, headers={"retry-after": "3000"}))
+    client = quota.http_client("gemini", inner=vendor, prices={"big": {"input": 1}}, timeout=60)
+    refused = client.post(f"{URL}/v1beta/interactions", headers=headers, json={"model": "big"})
+    denied = client.post(f"{URL}/v1beta/interactions", headers=headers, json={"model": "other"})
+    assert [it.headers.get("retry-after-ms") for it in (refused, denied)] == delays
+    assert refused.headers["retry-after"] == "3000"

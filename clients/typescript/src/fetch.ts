@@ -19,6 +19,7 @@ import { RetryState } from "./retry-state";
 import { sdkAttempt, SdkRetries } from "./sdk-retries";
 import { checkMs, now } from "./time";
 import { usageReader } from "./usage-reader";
+import { RULES } from "./vendors";
 
 export interface FetchOptions {
   /** The cost of each request, in the units that the preset does not estimate. */
@@ -79,7 +80,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
     try {
       plan = limiter.plan(request, init?.body instanceof FormData ? init.body : undefined);
     } catch (error) {
-      return ownRefusal(error, signal);
+      return ownRefusal(error, request, signal);
     }
     const fromSdk = sdkAttempt(request, sent.body);
     if (fromSdk?.retryCount) await sdkRetries.releasePrevious(fromSdk);
@@ -93,7 +94,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
     let next = acquire(plan.quota, meter.estimate, timeoutMs, signal);
     const retryState = new RetryState(request, deadline, { maxRetries, tenantOnly });
     for (; ; meter = plan.newMeter()) {
-      const permit = await next.catch((error) => ownRefusal(error, signal));
+      const permit = await next.catch((error) => ownRefusal(error, request, signal));
       if (permit instanceof Response) return permit;
       const hold = new Hold(permit, signal);
       const sentAt = now();
@@ -130,7 +131,8 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
           // The backoff must not wait for the caller to read the body.
           await permit.end("failed");
           const keepsStatus = isLasting || !isFinal || kind === "overload";
-          const final = { status: keepsStatus ? status : 429, isFinal };
+          const added = isFinal ? noRetry(request, RULES.gemini_sdk.refusal_delay_ms) : {};
+          const final = { status: keepsStatus ? status : 429, added };
           return await relay(response, body.stream(undefined, hold.end), hold, final);
         }
         body.discard();
@@ -246,11 +248,11 @@ async function relay(
   response: Response,
   body: ReadableStream<Uint8Array>,
   hold: Hold,
-  { status, isFinal } = { status: response.status, isFinal: false },
+  { status, added } = { status: response.status, added: {} as Record<string, string> },
 ): Promise<Response> {
   if (!response.body) await hold.end(true);
   const headers = new Headers(response.headers);
-  if (isFinal) headers.set("x-should-retry", "false");
+  for (const [name, value] of Object.entries(added)) headers.set(name, value);
   const statusText = status === response.status ? response.statusText : "Too Many Requests";
   const copied = response.body && abortable(body, hold.callerSignal);
   return withOrigin(new Response(copied, { status, statusText, headers }), response);
@@ -266,11 +268,23 @@ function withOrigin(copy: Response, { url, redirected, type }: Response): Respon
   });
 }
 
+/** The headers of a final response. Without them, the official SDKs retry 429s and 503s. */
+function noRetry({ headers }: VendorRequest, delayMs: number): Record<string, string> {
+  // Gemini's SDK retries interactions regardless, and would sleep for the whole `retry-after`.
+  const delay = headers.has(RULES.gemini_sdk.header) && { "retry-after-ms": String(delayMs) };
+  return { "x-should-retry": "false", ...delay };
+}
+
 /** Turns a failure to get a permit into a response, because SDKs would retry an exception. */
-function ownRefusal(error: unknown, signal: AbortSignal | undefined): Response {
+function ownRefusal(
+  error: unknown,
+  request: VendorRequest,
+  signal: AbortSignal | undefined,
+): Response {
   signal?.throwIfAborted();
   if (!(error instanceof FermataError) || error instanceof LeaseLost) throw error;
-  const headers = new Headers({ "x-should-retry": "false", "fermata-error": error.name });
+  const headers = new Headers(noRetry(request, RULES.gemini_sdk.denial_delay_ms));
+  headers.set("fermata-error", error.name);
   if (error instanceof QuotaTimeout && error.retryAfterMs !== undefined) {
     headers.set("retry-after", String(Math.ceil(error.retryAfterMs / 1000)));
   }

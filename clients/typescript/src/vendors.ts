@@ -45,6 +45,8 @@ interface Rules {
     backoff_s_max: number;
     margin_s: number;
   };
+  /** How to recognize Gemini's SDK, and how long it should sleep before it retries a final response. */
+  gemini_sdk: { header: string; denial_delay_ms: number; refusal_delay_ms: number };
   refusals: {
     delay_s_max: number;
     pause_s_max: number;
@@ -88,6 +90,7 @@ interface Rules {
   };
   result: { model: string[]; tier: string[]; iterations_in_total: string[] };
   prices: {
+    package_version_min: string;
     standard_tiers: string[];
     surcharges: string[];
     not_in_tables: string[];

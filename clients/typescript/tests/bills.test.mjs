@@ -207,3 +207,16 @@ test("bundle without the price package says how to install it", (t) => {
   const { stderr } = spawnSync(process.execPath, [outfile], { cwd, encoding: "utf8" });
   assert.match(stderr, /npm install @pydantic\/genai-prices/);
 });
+
+test("final response keeps Gemini's SDK from sleeping", async (t) => {
+  const { quota } = await connect(t);
+  const fetch = async () => new Response("", { status: 429, headers: { "retry-after": "3000" } });
+  const limited = quota.fetch("gemini", { fetch, prices: cases.prices, timeoutMs: 60_000 });
+  const delay = async (model, headers) => {
+    const url = "http://vendor.invalid/v1beta/interactions";
+    return (await limited(url, { ...post({ model }), headers })).headers.get("retry-after-ms");
+  };
+  const sdk = { "X-Goog-Api-Client": "1" };
+  assert.deepEqual([await delay("big", sdk), await delay("other", sdk)], ["1000", "1"]);
+  assert.deepEqual([await delay("big"), await delay("other")], [null, null]);
+});

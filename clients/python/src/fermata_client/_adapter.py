@@ -53,7 +53,7 @@ class Adapter(HTTPAdapter):
             raise
 
     def _denied(self, request: Any, error: FermataError) -> requests.Response:
-        status, headers, body = denial(error)
+        status, headers, body = denial(error, request.headers)
         content, headers = (
             io.BytesIO(json.dumps(body).encode()),
             {**headers, "content-type": "application/json"},

@@ -23,19 +23,26 @@ from ._runtime import log, now
 from ._sdk_retries import sdk_attempt
 from ._usage import Framing, UsageReader
 from ._usage_option import UsageEventFilter
+from ._vendors import RULES
 
 # A preset sees about this much of a body that may be a refusal.
 PEEK_BYTES = 64 * 1024
 
-# The official SDKs retry exceptions, 429s and 503s unless they get this header.
-_NO_RETRY = {"x-should-retry": "false"}
+_GEMINI_SDK = RULES["gemini_sdk"]
 
 Headers = Mapping[str, str]
 
 
-def denial(error: FermataError) -> tuple[int, Headers, dict[str, Any]]:
+def _no_retry(request_headers: Headers, delay_ms: int) -> dict[str, str]:
+    """The headers of a final response. Without them, the official SDKs retry 429s and 503s."""
+    # Gemini's SDK retries interactions regardless, and would sleep for the whole `retry-after`.
+    delay = {"retry-after-ms": str(delay_ms)} if _GEMINI_SDK["header"] in request_headers else {}
+    return {"x-should-retry": "false", **delay}
+
+
+def denial(error: FermataError, request_headers: Headers) -> tuple[int, Headers, dict[str, Any]]:
     """The response to a request that got no permit. Raises any other error."""
-    headers = dict(_NO_RETRY)
+    headers = _no_retry(request_headers, _GEMINI_SDK["denial_delay_ms"])
     if isinstance(error, QuotaTimeout):
         status, code = 429, "fermata_quota_timeout"
         if error.retry_after is not None:
@@ -128,12 +135,13 @@ class Exchange:
             return True
         self._is_settled = True
         outcome.failed_status = response.status if is_lasting or response.status >= 500 else None
+        no_retry = _no_retry(self.request.headers, _GEMINI_SDK["refusal_delay_ms"])
         if is_lasting:
-            self.added_headers = _NO_RETRY
+            self.added_headers = no_retry
         # Otherwise the SDK decides, which can rebuild an upload and knows whether a request is safe.
         elif self._is_replayable and verdict.kind != "unavailable":
             self.status_override = None if verdict.kind == "overload" else 429
-            self.added_headers = {**_NO_RETRY, "retry-after": str(math.ceil(decision.wait))}
+            self.added_headers = {**no_retry, "retry-after": str(math.ceil(decision.wait))}
         return False
 
     def _has_slowdowns(self) -> bool:

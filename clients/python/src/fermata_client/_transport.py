@@ -79,8 +79,8 @@ def _note_redirect(exchange: Exchange, request: Any, response: Any) -> None:
         request.extensions[_FIRST_REQUEST] = exchange.request
 
 
-def _denied(library: Any, error: FermataError) -> Any:
-    status, headers, body = denial(error)
+def _denied(library: Any, request: Any, error: FermataError) -> Any:
+    status, headers, body = denial(error, request.headers)
     return library.Response(status, headers=headers, json=body)
 
 
@@ -111,14 +111,14 @@ class Transport(_Transport, httpx2.BaseTransport):
         try:
             exchange = self._exchange(library, request)
         except FermataError as error:
-            return _denied(library, error)
+            return _denied(library, request, error)
         response = None
         try:
             while True:
                 try:
                     exchange.lease.acquire()
                 except FermataError as error:
-                    return _denied(library, error)
+                    return _denied(library, request, error)
                 while True:
                     response = sender.send(_outgoing(library, exchange, request), stream=True)
                     body = Body(exchange, response)
@@ -154,14 +154,14 @@ class AsyncTransport(_Transport, httpx2.AsyncBaseTransport):
         try:
             exchange = self._exchange(library, request)
         except FermataError as error:
-            return _denied(library, error)
+            return _denied(library, request, error)
         response = None
         try:
             while True:
                 try:
                     await exchange.lease.aacquire()
                 except FermataError as error:
-                    return _denied(library, error)
+                    return _denied(library, request, error)
                 while True:
                     response = await sender.send(_outgoing(library, exchange, request), stream=True)
                     body = AsyncBody(exchange, response)
