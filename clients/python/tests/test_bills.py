@@ -4,9 +4,11 @@ import asyncio
 import contextlib
 import io
 import json
+import re
 import sys
 import time
 import tracemalloc
+from pathlib import Path
 
 import httpx2
 import pytest
@@ -240,6 +242,16 @@ def test_quota_without_a_budget_gets_no_worst_case(node, quota):
 def test_missing_price_package_says_how_to_install_it(quota, monkeypatch):
     monkeypatch.setitem(sys.modules, "genai_prices", None)
     with pytest.raises(ImportError, match="pip install genai-prices"):
+        quota.http_client("openai", prices="auto")
+
+
+def test_old_price_package_names_the_minimum_of_the_extra(quota, monkeypatch):
+    project = (Path(__file__).parents[1] / "pyproject.toml").read_text()
+    minimum = re.search(r'"genai-prices>=([\d.]+)"', project)[1]
+    monkeypatch.setattr("genai_prices.__version__", minimum)
+    quota.http_client("openai", prices="auto")
+    monkeypatch.setattr("genai_prices.__version__", "0.1.9")
+    with pytest.raises(ImportError, match=f"genai-prices {minimum} or later, found 0.1.9"):
         quota.http_client("openai", prices="auto")
 
 

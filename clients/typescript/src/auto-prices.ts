@@ -12,12 +12,18 @@ interface Package {
 }
 
 /** Resolves it at run time, because a bundler would fail on the import of a missing package. */
-function requirePackage(): Package {
+function findPackage(): [prices: Package, version: string] {
   const ownFile = typeof __filename === "string" ? __filename : undefined;
   let cause;
   for (const file of [ownFile, process.argv[1], "package.json"]) {
     try {
-      if (file) return Module.createRequire(resolve(file))(PACKAGE) as Package;
+      if (!file) continue;
+      const load = Module.createRequire(resolve(file));
+      // The package exports neither its version nor its manifest, which is above dist/.
+      const manifest = load(resolve(load.resolve(PACKAGE), "../../package.json")) as {
+        version: string;
+      };
+      return [load(PACKAGE) as Package, manifest.version];
     } catch (error) {
       cause ??= error;
     }
@@ -27,7 +33,14 @@ function requirePackage(): Package {
 
 /** Returns a function that gives a call's dollars. */
 export function loadAutoPrices(providerId: string) {
-  const prices = requirePackage();
+  const [prices, version] = findPackage();
+  const minimum = RULES.prices.package_version_min;
+  // An older one ignores tiers and batches without an error.
+  if (version.localeCompare(minimum, "en", { numeric: true }) < 0) {
+    throw new FermataError(
+      `prices: "auto" needs ${PACKAGE} ${minimum} or later, found ${version}: npm install ${PACKAGE}@latest`,
+    );
+  }
   return (usage: ModelUsage): number | undefined => {
     const priceContext = contextOf(usage);
     // Other vendors serve the same API, and a gateway's host says nothing.

@@ -1,7 +1,7 @@
 // What budgets reserve and are charged. The Python client shares the cases in presets.json.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -196,7 +196,7 @@ test("quota without a budget gets no worst case", async (t) => {
   assert.equal(cluster.bodies("/jobs")[0].cost_max, undefined);
 });
 
-test("bundle without the price package says how to install it", (t) => {
+test("missing or old price package says how to install it", (t) => {
   const cwd = mkdtempSync(join(tmpdir(), "fermata-"));
   t.after(() => rmSync(cwd, { recursive: true }));
   const contents = `import { Fermata } from "fermata-client";
@@ -204,8 +204,13 @@ test("bundle without the price package says how to install it", (t) => {
   const outfile = join(cwd, "app.mjs");
   const stdin = { contents, resolveDir: import.meta.dirname };
   buildSync({ stdin, outfile, bundle: true, platform: "node", format: "esm" });
-  const { stderr } = spawnSync(process.execPath, [outfile], { cwd, encoding: "utf8" });
-  assert.match(stderr, /npm install @pydantic\/genai-prices/);
+  const run = () => spawnSync(process.execPath, [outfile], { cwd, encoding: "utf8" }).stderr;
+  assert.match(run(), /npm install @pydantic\/genai-prices/);
+  const old = join(cwd, "node_modules/@pydantic/genai-prices");
+  mkdirSync(join(old, "dist"), { recursive: true });
+  writeFileSync(join(old, "dist/index.cjs"), "");
+  writeFileSync(join(old, "package.json"), '{"version": "0.1.9", "main": "dist/index.cjs"}');
+  assert.match(run(), /0\.1\.13 or later, found 0\.1\.9/);
 });
 
 test("final response keeps Gemini's SDK from sleeping", async (t) => {

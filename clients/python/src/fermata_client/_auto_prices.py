@@ -15,6 +15,12 @@ def load(provider: str) -> Callable[[ModelUsage], float | None]:
         import genai_prices
     except ImportError as error:
         raise ImportError('prices="auto" needs another package: pip install genai-prices') from error
+    version, minimum = getattr(genai_prices, "__version__", "0"), RULES["prices"]["package_version_min"]
+    if _release(version) < _release(minimum):
+        raise ImportError(
+            f'prices="auto" needs genai-prices {minimum} or later, found {version}: '
+            "pip install --upgrade genai-prices"
+        )
 
     def dollars(usage: ModelUsage) -> float | None:
         counts = genai_prices.Usage(**_counts(usage))
@@ -29,6 +35,10 @@ def load(provider: str) -> Callable[[ModelUsage], float | None]:
     # The package loads its data on first use, which would stall the caller's event loop.
     dollars(ModelUsage())
     return dollars
+
+
+def _release(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)[:3]]
 
 
 def _counts(usage: ModelUsage) -> dict[str, float]:
