@@ -82,6 +82,30 @@ def test_calls_that_time_out_count_their_worst_case(each: Each, biller):
         assert {unit: report["tenants"][0]["units"][unit] for unit in used} == used
 
 
+def test_deployment_gets_its_price_from_one_call(each: Each, biller):
+    @each
+    def _(case: Case):
+        budget, driver = Budget(case, biller, microusd=DOLLAR), case.driver()
+        body = {"messages": [{"content": prompt(100, output=15_000)}], "max_tokens": 16_000}
+        call = budget.request("/openai/deployments/prod-chat/chat/completions", body, prices="auto")
+        driver.call("spawn", calls=[call] * 16)
+        statuses = Counter(reply["status"] for reply in driver.join())
+        # Six calls fit. The first reserves nothing, so the others may start before it has settled.
+        assert statuses in ({200: 6, 429: 10}, {200: 7, 429: 9})
+        budget.assert_billed()
+
+
+def test_model_without_a_price_gets_one_call(each: Each, biller):
+    @each
+    def _(case: Case):
+        budget, driver = Budget(case, biller, microusd=DOLLAR), case.driver()
+        body = {"model": "unheard-of", "input": "Hello"}
+        driver.call("spawn", calls=[budget.request("/v1/responses", body, prices="auto")] * 8)
+        refused = [reply["text"] for reply in driver.join() if reply["status"] == 400]
+        assert (len(budget.account.calls), len(refused)) == (1, 7)
+        assert all("fermata_no_price" in text and "set prices to" in text for text in refused)
+
+
 def test_cached_calls_wait_for_settlement(each: Each, biller):
     @each
     def _(case: Case):

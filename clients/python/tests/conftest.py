@@ -11,7 +11,7 @@ import time
 import httpx2
 import pytest
 
-from fermata_client import AsyncFermata, Fermata
+from fermata_client import AsyncFermata, Fermata, _aliases
 from fermata_client._connections import Connections, RawResponse
 from fermata_client._runtime import loop
 
@@ -135,6 +135,7 @@ async def result(value):
 def node(monkeypatch):
     for name in [name for name in os.environ if name.startswith("FERMATA_")]:
         monkeypatch.delenv(name)
+    _aliases._aliases.clear()
     node = Node()
     # Not undone, or a release that outlives its test would reach a real node on the default port.
     Connections.exchange = node.exchange

@@ -10,6 +10,7 @@ import time
 import tracemalloc
 from pathlib import Path
 
+import genai_prices
 import httpx2
 import pytest
 import requests
@@ -103,7 +104,12 @@ def test_bill(case, node, wrap, monkeypatch, caplog):
     for step in case["steps"]:
         vendor.expect(step)
         node.requests.clear()
-        response = send("POST" if "request" in step else "GET", URL + step["path"], json=step.get("request"))
+        method = "POST" if "request" in step else "GET"
+        response = send(method, URL + step["path"], json=step.get("request"), headers=step.get("headers"))
+        if "refused" in step:
+            assert (response.status_code, vendor.stream_options) == (400, [])
+            assert step["refused"] in response.text
+            continue
         assert response.content.decode() == step.get("received", vendor.text)
         (launch,), (report,), charges = map(node.bodies, ("jobs", "completed", "charge"))
         for charge in charges:
@@ -281,3 +287,23 @@ def test_final_response_keeps_geminis_sdk_from_sleeping(headers, delays, node, q
     denied = client.post(f"{URL}/v1beta/interactions", headers=headers, json={"model": "other"})
     assert [it.headers.get("retry-after-ms") for it in (refused, denied)] == delays
     assert refused.headers["retry-after"] == "3000"
+
+
+@pytest.mark.parametrize("model", ["gemini-live-2.5-flash", "gemini-omni-flash-preview", "gemini-2.5-pro"])
+def test_gemini_usage_costs_what_genai_prices_extracts(model, node, quota):
+    modalities = ["TEXT", "AUDIO", "IMAGE", "DOCUMENT", "VIDEO"]
+    usage = {"thoughtsTokenCount": 700, "totalTokenCount": 700 + 15 * (1000 + 200 + 30)}
+    for total, details, size in [
+        ("promptTokenCount", "promptTokensDetails", 1000),
+        ("cachedContentTokenCount", "cacheTokensDetails", 100),
+        ("candidatesTokenCount", "candidatesTokensDetails", 200),
+        ("toolUsePromptTokenCount", "toolUsePromptTokensDetails", 30),
+    ]:
+        usage[total] = 15 * size
+        usage[details] = [{"modality": it, "tokenCount": n * size} for n, it in enumerate(modalities, 1)]
+    body = {"modelVersion": model, "usageMetadata": usage}
+    metered(node)
+    client = quota.http_client("gemini", inner=responding(json=body), prices="auto")
+    client.post(f"{URL}/v1beta/models/{model}:generateContent", json={})
+    dollars = genai_prices.extract_usage(body, provider_id="google").calc_price().total_price
+    assert node.bodies("completed")[0]["cost"]["microusd"] == pytest.approx(float(dollars) * 10**6, abs=1)

@@ -46,6 +46,8 @@ PRICES = {
     "claude-test": {"input": 3, "cached_input": 0.3, "output": 15},
     "gemini-test": {"input": 1.25, "cached_input": 0.125, "output": 10},
 }
+# The real model behind each deployment. It is billed as gpt-test, whose prices are the same.
+DEPLOYMENTS = {"prod-chat": "gpt-4o"}
 ROUTES = {
     r"/v1/chat/completions": formats.CHAT,
     r"/v1/responses": formats.RESPONSES,
@@ -249,6 +251,8 @@ def run_model(exchange: Exchange, account: Account, format: Format, request: Any
     account.calls.append(call)
     # Vendors respond with the dated snapshot that the requested name stands for.
     reply = Reply(f"id_{secrets.token_hex(8)}", f"{call.model}-2026-01-15", usage, request)
+    if served := DEPLOYMENTS.get(call.model):
+        call.model, reply.model = "gpt-test", served
     reply.reasoning = script.get("reasoning", 0)
     if request.get("stream") and format.events:
         account.generate(call, reply.reasoning)

@@ -2,7 +2,7 @@
 import { Module } from "node:module";
 import { resolve } from "node:path";
 import { FermataError } from "./errors";
-import { type ModelUsage, unitsOf } from "./tally";
+import { type ModelUsage, unitsOf, UNMEASURED_IMAGES } from "./tally";
 import { RULES } from "./vendors";
 
 const PACKAGE = "@pydantic/genai-prices";
@@ -41,7 +41,7 @@ export function loadAutoPrices(providerId: string) {
       `prices: "auto" needs ${PACKAGE} ${minimum} or later, found ${version}: npm install ${PACKAGE}@latest`,
     );
   }
-  return (usage: ModelUsage): number | undefined => {
+  const listed = (usage: ModelUsage): number | undefined => {
     const priceContext = contextOf(usage);
     // Other vendors serve the same API, and a gateway's host says nothing.
     for (const source of [{ providerApiUrl: `https://${usage.host}` }, { providerId }, {}]) {
@@ -50,19 +50,29 @@ export function loadAutoPrices(providerId: string) {
     }
     return undefined;
   };
+  const tierFactors = new Map(Object.entries(RULES.prices.tier_factors[providerId] ?? {}));
+  return (usage: ModelUsage): number | undefined => {
+    const price = listed(usage);
+    const factor = tierFactors.get(usage.serviceTier ?? "");
+    if (!price || !factor || usage.isBatch) return price;
+    // The package has the tiers of only a few of Google's models.
+    return price === listed({ ...usage, serviceTier: undefined }) ? price * factor : price;
+  };
 }
 
 function countsOf(usage: ModelUsage) {
   const counts: Record<string, number> = {
-    // The package rejects cached tokens beside audio or images, unless their overlap is given.
+    // The package rejects cached tokens beside other media, unless their overlap is given.
     cache_audio_read_tokens: 0,
     cache_image_read_tokens: 0,
+    cache_video_read_tokens: 0,
     ...usage.details,
     input_tokens: unitsOf([usage]).input_tokens,
     cache_read_tokens: usage.cachedInput,
     cache_write_tokens: usage.cacheWrite,
     output_tokens: usage.output,
   };
+  delete counts[UNMEASURED_IMAGES];
   if (counts.web_searches && new RegExp(RULES.prices.one_search_per_call).test(usage.model)) {
     counts.web_searches = 1;
   }

@@ -55,8 +55,15 @@ class Total {
       // The sum of many calls would get the price of a long context.
       const mean = mapAmounts(part, (of) => of(part) / calls);
       if (pricer) cost[MONEY] = calls * pricer.billed(mean, this.call.model);
-      for (const [unit, amount] of Object.entries(cost)) this.#cost[unit]! += amount;
+      this.#addCost(cost);
     }
+    for (const part of tally.toolParts(this.call)) {
+      this.#addCost({ ...unitsOf([part]), ...(pricer && { [MONEY]: pricer.billed(part) }) });
+    }
+  }
+
+  #addCost(cost: Cost): void {
+    for (const [unit, amount] of Object.entries(cost)) this.#cost[unit]! += amount;
   }
 
   charges(usageId: string, ifKnown: boolean): Charge[] {

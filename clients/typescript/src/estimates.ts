@@ -2,7 +2,7 @@
 import { COST_MAX } from "./cost";
 import { inputTokens } from "./inputs";
 import { type ModelUsage, specialTier, unitsOf } from "./tally";
-import { count, find, RULES, sum, type Vendor } from "./vendors";
+import { count, find, RULES, sum, text, type Vendor } from "./vendors";
 
 const rules = RULES.estimates;
 
@@ -16,20 +16,28 @@ export interface Prompt {
   serviceTier?: string;
   /** The kinds of tokens with a price of their own that it asks for. */
   details: string[];
+  /** The model that it names for the image tool. */
+  imageModel?: string;
 }
 
 export const NO_PROMPT: Prompt = { input: 0, outputLimit: 0, choices: 1, details: [] };
 
 /** @internal */
-export function promptOf(vendor: Vendor, body: unknown, generates: boolean): Prompt {
+export function promptOf(
+  vendor: Vendor,
+  body: unknown,
+  generates: boolean,
+  headerTier?: string | null,
+): Prompt {
   const has = (paths: string[] = []) => find(body, paths).some(Boolean);
   return {
     input: inputTokens(body),
     outputLimit: generates ? count(body, vendor.output_limit) : 0,
     choices: count(body, vendor.choices) || 1,
     mayWriteCache: vendor.always_writes_cache || has(rules.cache_request),
-    serviceTier: specialTier(find(body, rules.tier_request)),
+    serviceTier: specialTier([...find(body, rules.tier_request), headerTier]),
     details: Object.keys(rules.detail_requests).filter((name) => has(rules.detail_requests[name])),
+    imageModel: text(body, RULES.result.image_tool.model),
   };
 }
 

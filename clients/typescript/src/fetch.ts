@@ -2,6 +2,7 @@
 // limits reach the cluster.
 import { setTimeout as sleep } from "node:timers/promises";
 import { follow } from "./abort";
+import { awaitTrial, Trial } from "./aliases";
 import { Attempt } from "./attempt";
 import { abortable, isJson, isStream, ResponseBody } from "./body";
 import { ApiError, FermataError, LeaseLost, QuotaTimeout, shown, Unavailable } from "./errors";
@@ -64,14 +65,9 @@ const UNSENT = [
 
 /** @internal */
 export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: Acquire) {
-  const { maxRetries, maxHoldMs = 600_000, fetch: send = globalThis.fetch } = options;
-  const { timeoutMs = 600_000 } = options;
-  const tenantOnly = checkBoolean("tenantAccounts", options.tenantAccounts);
-  if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
-  checkMs("maxHoldMs", maxHoldMs, 1);
-  if (maxRetries !== undefined) checkRetries(maxRetries);
+  const { maxRetries, maxHoldMs, send, timeoutMs, tenantOnly } = settingsOf(options);
   const sdkRetries = new SdkRetries();
-  return async (input: Input, init?: RequestInit): Promise<Response> => {
+  const exchange = async (trial: Trial, input: Input, init?: RequestInit): Promise<Response> => {
     const { request, signal, isReplayable, sent } = await prepare(input, init);
     // The vendors' SDKs fetch such a URL to detect features.
     if (request.url.startsWith("data:")) return send(input, init);
@@ -91,7 +87,20 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
       permit.delayFailure = (release) => sdkRetries.hold(fromSdk, waitMs, release);
     };
     let meter = plan.newMeter();
-    let next = acquire(plan.quota, meter.estimate, timeoutMs, signal);
+    // Also waits for a trial call that may reveal the model's price.
+    const acquirePriced = (waitMs: number): Promise<Permit> => {
+      const { untried } = meter.estimate;
+      const granted = acquire(plan.quota, trial.claim(meter.estimate), waitMs, signal);
+      if (!untried) return granted;
+      return granted.catch(async (error) => {
+        if (!(error instanceof ApiError && error.code === "no_price")) throw error;
+        await awaitTrial(untried, deadline, signal);
+        meter = plan.newMeter();
+        return acquireAgain();
+      });
+    };
+    const acquireAgain = () => acquirePriced(Math.max(0, deadline - now()));
+    let next = acquirePriced(timeoutMs);
     const retryState = new RetryState(request, deadline, { maxRetries, tenantOnly });
     for (; ; meter = plan.newMeter()) {
       const permit = await next.catch((error) => ownRefusal(error, request, signal));
@@ -110,7 +119,10 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         const refusal = await attempt.read({ status, headers, url: request.url, json });
         if (!refusal) {
           if (status >= 500) expectSdkRetry(permit, headers);
-          hold.settleAtEnd(meter, response, () => attempt.refuse(meter.refusal));
+          hold.settleAtEnd(meter, response, () => {
+            attempt.refuse(meter.refusal);
+            trial.end();
+          });
           const filter = plan.usageOption?.filter(headers);
           const stream = body.stream(usageReader(headers, meter), hold.end, filter);
           const relayed = await relay(response, stream, hold);
@@ -136,8 +148,6 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
           return await relay(response, body.stream(undefined, hold.end), hold, final);
         }
         body.discard();
-        const acquireAgain = () =>
-          acquire(plan.quota, meter.estimate, Math.max(0, deadline - now()), signal);
         next = pauses ? hold.requeue() : hold.pause(waitMs).then(acquireAgain);
       } catch (error) {
         const isUnsent = UNSENT.some((code) => code.test(String(pick(error, "cause", "code"))));
@@ -149,6 +159,28 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
       }
     }
   };
+  return (input: Input, init?: RequestInit) => withTrial((trial) => exchange(trial, input, init));
+}
+
+async function withTrial(exchange: (trial: Trial) => Promise<Response>): Promise<Response> {
+  const trial = new Trial();
+  let response;
+  try {
+    return (response = await exchange(trial));
+  } finally {
+    // A successful response ends the trial with its body.
+    if (!response?.ok) trial.end();
+  }
+}
+
+function settingsOf(options: FetchOptions) {
+  const { maxRetries, maxHoldMs = 600_000, fetch: send = globalThis.fetch } = options;
+  const { timeoutMs = 600_000 } = options;
+  const tenantOnly = checkBoolean("tenantAccounts", options.tenantAccounts);
+  if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
+  checkMs("maxHoldMs", maxHoldMs, 1);
+  if (maxRetries !== undefined) checkRetries(maxRetries);
+  return { maxRetries, maxHoldMs, send, timeoutMs, tenantOnly };
 }
 
 function checkRetries(count: number): void {
@@ -182,10 +214,10 @@ class Hold {
     return this.#controller.signal;
   }
 
-  settleAtEnd(meter: Meter, { status, headers }: Response, reportRefusal: () => void): void {
+  settleAtEnd(meter: Meter, { status, headers }: Response, onSettled: () => void): void {
     this.#settle = (ending) => {
       this.#permit.settleActual(meter.result(status, isStream(headers), ending));
-      reportRefusal();
+      onSettled();
     };
     this.#permit.beforeExit = () => this.#settle?.("broken");
   }

@@ -114,7 +114,8 @@ export class Limiter {
     // A gateway may have routes of its own.
     const kind = known ?? (pick(body, "model") ? "generates" : "unknown");
     const runsModel = kind === "generates" || kind === "input_only";
-    const prompt = runsModel ? promptOf(vendor, body, kind === "generates") : NO_PROMPT;
+    const headerTier = request.headers.get(RULES.estimates.tier_header);
+    const prompt = runsModel ? promptOf(vendor, body, kind === "generates", headerTier) : NO_PROMPT;
     const userEstimate = estimate && !vendorOf(estimate) ? checkCost(estimate(request)) : {};
     const call: ModelUsage = {
       ...NO_USAGE,
@@ -149,9 +150,7 @@ export class Limiter {
   #bound(meter: TokenMeter, call: ModelUsage): void {
     const { estimate } = meter;
     if (this.#reservesMax) meter.reserveWorstCase();
-    if (this.#pricer?.lacksEntry(call.model)) {
-      estimate.unpriced = `prices has no entry for the model ${shown(call.model || undefined)}`;
-    } else if (estimate.units[MONEY] === 0 && this.#pricer?.isFree(call)) {
+    if (estimate.units[MONEY] === 0 && this.#pricer?.isFree(call)) {
       estimate.worst = { ...estimate.worst, [MONEY]: 0 };
     }
   }

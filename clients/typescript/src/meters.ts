@@ -1,4 +1,5 @@
 // Meters follow one attempt of a request, and know at each moment what it has cost.
+import { aliasKey } from "./aliases";
 import { checkCost, rounded } from "./cost";
 import { History, NO_PROMPT, type Prompt, reserved } from "./estimates";
 import type { Pricer } from "./prices";
@@ -92,13 +93,17 @@ export class TokenMeter implements Meter {
     this.#tally = new Tally(vendor);
     this.#likely = history.likely(prompt, call);
     this.#reserved = userEstimate.tokens ?? reserved(prompt);
-    const microusd = prompt === NO_PROMPT ? 0 : pricer?.microusd(this.#likely);
+    const microusd = prompt === NO_PROMPT ? 0 : pricer?.expected(this.#likely);
     const { units, shortTerm } = this.#costOf([this.#likely], microusd);
     this.estimate = {
       units: { ...units, ...userEstimate },
       shortTerm: { ...shortTerm, ...userEstimate },
     };
     if (vendor.limiter === "reserves_output") this.estimate.shortTerm = { tokens: this.#reserved };
+    if (pricer && microusd === undefined) {
+      this.estimate.unpriced = pricer.noPriceMessage(call.model);
+      if (pricer.isUntried(call)) this.estimate.untried = aliasKey(call);
+    }
     const read = (message: unknown) => [message].flat().forEach((event) => this.#read(event));
     this.read = prompt === NO_PROMPT ? undefined : read;
   }
@@ -112,7 +117,7 @@ export class TokenMeter implements Meter {
     const { pricer, call } = this.billing;
     const cases = history.worst(this.prompt, call);
     const worst: Cost = unitsOf(cases.slice(0, 1));
-    if (pricer) worst[MONEY] = rounded(Math.max(...cases.map((it) => pricer.microusd(it) ?? 0)));
+    if (pricer) worst[MONEY] = rounded(Math.max(...cases.map((it) => pricer.expected(it) ?? 0)));
     // 0 would let the call pass a spent budget.
     const applies = ([unit, amount]: [string, number]) =>
       amount > 0 && !(unit in this.userEstimate);
@@ -127,7 +132,17 @@ export class TokenMeter implements Meter {
       this.#streamedDeltas++;
       this.#streamedBytes += Buffer.byteLength(text);
     }
+    const hadModel = this.#tally.model !== undefined;
     this.#tally.read(event);
+    if (this.estimate.untried && !hadModel) this.#learnEarly();
+  }
+
+  /** Other calls need not wait for the end of a stream whose model has a price. */
+  #learnEarly(): void {
+    const { pricer, call } = this.billing;
+    const { model } = this.#tally;
+    if (model && pricer?.microusd({ ...this.#likely, model }) !== undefined)
+      pricer.learn(call, model);
   }
 
   result(status: number, isStream: boolean, ending: Ending): PresetCost {
@@ -149,21 +164,38 @@ export class TokenMeter implements Meter {
     const knowsOutput = (isStream && ending === "complete") || statesOutput;
     if (this.prompt.outputLimit !== 0 && knowsOutput) this.history.addOutput(this.prompt, parts);
     if ("input" in counts) this.history.addInput(this.prompt, parts);
-    const microusd = pricer && sum(parts.map((part) => pricer.billed(part, otherName)));
+    const tools = this.#tally.toolParts(call, this.prompt.imageModel);
+    const cost = this.#costOf(parts, this.#billed(parts, tools, otherName));
+    // A tool's model has its own limiter.
+    if (tools.length > 0) {
+      cost.shortTerm = { ...unitsOf(parts), ...cost.shortTerm };
+      cost.units = { ...cost.units, ...unitsOf([...parts, ...tools]) };
+    }
     // Until its first output, a model may reason for any time without a sign.
     const wasStopped = ending === "stopped" && this.#streamedDeltas > 0;
     const isUnknown = !(ending === "complete" || statesOutput || wasStopped);
-    return { ...this.#costOf(parts, microusd), isUnknown };
+    return { ...cost, isUnknown };
+  }
+
+  #billed(parts: ModelUsage[], tools: ModelUsage[], otherName: string | undefined): number {
+    const { pricer, call } = this.billing;
+    if (!pricer) return 0;
+    const { model, statedMicrousd } = this.#tally;
+    pricer.learn(call, model, statedMicrousd);
+    if (pricer.isAuto && statedMicrousd !== undefined) return statedMicrousd;
+    const own = sum(parts.map((part) => pricer.billed(part, otherName)));
+    return own + sum(tools.map((part) => pricer.billed(part)));
   }
 
   unanswered(waitedMs: number): PresetCost {
+    if (this.read) this.billing.pricer?.learn(this.billing.call);
     // The calls that time out are the long ones, so the mean output is too little.
     const generated = Math.floor(waitedMs / 1000) * RULES.outputs.tokens_per_s;
     const output = Math.min(generated, this.prompt.outputLimit ?? 0) * this.prompt.choices;
     if (output <= this.#likely.output || Object.keys(this.userEstimate).length > 0)
       return this.estimate;
     const usage = { ...this.#likely, output };
-    return this.#costOf([usage], this.billing.pricer?.microusd(usage));
+    return this.#costOf([usage], this.billing.pricer?.expected(usage));
   }
 
   #costOf(parts: ModelUsage[], microusd = 0): PresetCost {

@@ -1,9 +1,10 @@
 // Turns a call's usage into money, with a table, a function or the package genai-prices.
+import { findAlias, learnAlias } from "./aliases";
 import { loadAutoPrices } from "./auto-prices";
 import { COST_MAX } from "./cost";
 import { shown } from "./errors";
 import { pick } from "./json";
-import { KINDS, type ModelUsage } from "./tally";
+import { KINDS, type ModelUsage, UNMEASURED_IMAGES } from "./tally";
 import { RULES, sum } from "./vendors";
 
 /** Dollars per million tokens. A kind that is left out costs as much as `input`. */
@@ -63,8 +64,35 @@ export class Pricer {
     checkTable(this.#table);
   }
 
-  lacksEntry(model: string): boolean {
-    return !this.#function && !forModel(this.#table, model);
+  /** Whether a response could still reveal a price. A table is complete as it is. */
+  isUntried(call: ModelUsage): boolean {
+    return this.#function !== undefined && !findAlias(call);
+  }
+
+  learn(call: ModelUsage, model?: string, statedMicrousd?: number): void {
+    if (this.#function) learnAlias(call, model, statedMicrousd);
+  }
+
+  noPriceMessage(model: string): string {
+    const name = shown(model || undefined);
+    if (!this.#function) return `prices has no entry for the model ${name}`;
+    return (
+      `the model ${name} has no price, and its first call revealed none; set prices to dollars ` +
+      `per million tokens, such as { ${shown(model || "*")}: { input: 2.5, output: 10 } }, ` +
+      "or to a function that knows the model"
+    );
+  }
+
+  /** Prices a request's name as the dearest model that has served it, or by its stated costs. */
+  expected(usage: ModelUsage): number | undefined {
+    const own = this.microusd(usage);
+    const alias = this.#function && findAlias(usage);
+    // The user's own price for a name stands.
+    if (!alias || (own !== undefined && !this.isAuto)) return own;
+    const served = alias.models.map((model) => this.microusd({ ...usage, model }));
+    const prices = [own, ...served].filter((price) => price !== undefined);
+    if (prices.length > 0) return Math.max(...prices);
+    return this.isAuto ? alias.statedMicrousd : undefined;
   }
 
   isFree(call: ModelUsage): boolean {
@@ -94,8 +122,9 @@ export class Pricer {
   }
 
   /** Prices actual usage, and warns of what has no price. A request and its result each name a model. */
-  billed(usage: ModelUsage, otherName: string | undefined): number {
-    for (const model of new Set([usage.model, otherName || usage.model])) {
+  billed(usage: ModelUsage, otherName?: string): number {
+    const names = new Set([usage.model, otherName || usage.model]);
+    for (const model of names) {
       const named = { ...usage, model };
       const microusd = this.microusd(named);
       if (microusd === undefined) continue;
@@ -107,14 +136,21 @@ export class Pricer {
       }
       return microusd;
     }
+    for (const model of names) {
+      const microusd = this.expected({ ...usage, model });
+      if (microusd !== undefined) return microusd;
+    }
     this.warnOnce(`no price for the model ${shown(usage.model)}, so its calls count no microusd`);
     return 0;
   }
 
   /** Each feature that should change the price, and the usage without it. */
   *#surcharges(usage: ModelUsage): Iterable<[feature: string, without: ModelUsage]> {
-    if (this.#function && !this.isAuto) return;
     const { isBatch, serviceTier, details } = usage;
+    if (details[UNMEASURED_IMAGES]) {
+      yield [UNMEASURED_IMAGES, { ...usage, details: { ...details, [UNMEASURED_IMAGES]: 0 } }];
+    }
+    if (this.#function && !this.isAuto) return;
     if (isBatch && this.isAuto) yield ["batches", { ...usage, isBatch: false }];
     else if (serviceTier) yield [`the tier ${serviceTier}`, { ...usage, serviceTier: undefined }];
     const { surcharges, not_in_tables } = RULES.prices;

@@ -24,6 +24,8 @@ export interface PresetCost {
   shortTerm?: Cost;
   /** The error if the quota counts money. */
   unpriced?: string;
+  /** The key of a model's name whose price a trial call may still reveal. */
+  untried?: string;
   /** The warning if the quota counts any of the units. */
   unmetered?: string;
   /** A batch is charged when its result is read, if the cluster supports usage IDs. */

@@ -25,6 +25,12 @@ export const NO_USAGE: ModelUsage = { model: "", host: "", isBatch: false, ...NO
 
 const INPUT_FIELDS = ["input", "tool_input", "cache_reads", "cache_writes"] as const;
 const FIELDS = [...INPUT_FIELDS, "output", "total"] as const;
+const { cost: COST, image_tool: IMAGE_TOOL } = RULES.result;
+const TIER_PREFIX = new RegExp(RULES.prices.tier_prefix);
+
+/** The detail that counts a tool's images if the response does not state their tokens. */
+export const UNMEASURED_IMAGES = "image_generations";
+
 type Field = (typeof FIELDS)[number];
 
 export function unitsOf(parts: Partial<ModelUsage>[]) {
@@ -47,13 +53,18 @@ export function mapAmounts(
 
 export const specialTier = (names: unknown[]) =>
   names
-    .flatMap((name) => (typeof name === "string" ? name.toLowerCase() : []))
+    .flatMap((name) =>
+      typeof name === "string" ? name.toLowerCase().replace(TIER_PREFIX, "") : [],
+    )
     .find((tier) => !RULES.prices.standard_tiers.includes(tier));
 
 /** @internal */
 export class Tally {
   readonly counts: Partial<Record<Field, number>> = {};
   model: string | undefined;
+  statedMicrousd: number | undefined;
+  #imageUsage: unknown;
+  #imageModel: string | undefined;
   readonly #details: Record<string, number> = {};
   #tiers: unknown[] = [];
   #iterations: unknown[] = [];
@@ -62,6 +73,8 @@ export class Tally {
 
   /** Gets the body or each event. Counts are cumulative, and a later event may leave some out. */
   read(event: unknown): void {
+    // A stream names its model long before its usage.
+    this.model ??= text(event, RULES.result.model);
     const read = (paths: string[], fields: readonly Field[]) => {
       for (const usage of find(event, paths).filter(Boolean)) {
         this.#note(usage, fields);
@@ -72,10 +85,26 @@ export class Tally {
           const { length } = find(event, calls);
           if (length > 0) this.#details[name] = length;
         }
+        this.#noteCost(usage);
+        this.#noteImages(event);
       }
     };
     read(this.vendor.partial_usage, INPUT_FIELDS);
     read(this.vendor.usage, FIELDS);
+  }
+
+  #noteCost(usage: unknown): void {
+    if (!find(usage, COST.dollars).some((it) => typeof it === "number" && it >= 0)) return;
+    // With the caller's own vendor key, OpenRouter's cost is only its fee.
+    const upstream = find(usage, COST.has_own_key).includes(true) ? COST.own_key_dollars : [];
+    this.statedMicrousd = total(usage, [...COST.dollars, ...upstream]) * 1e6;
+  }
+
+  #noteImages(event: unknown): void {
+    const usage = find(event, IMAGE_TOOL.usage).find((it) => count(it, this.vendor.output));
+    const calls = find(event, IMAGE_TOOL.calls);
+    if (usage) [this.#imageUsage, this.#imageModel] = [usage, text(event, IMAGE_TOOL.model)];
+    else if (calls.length > 0) this.#details[UNMEASURED_IMAGES] = calls.length;
   }
 
   #note(usage: unknown, fields: readonly Field[]): void {
@@ -107,6 +136,16 @@ export class Tally {
       }
     }
     return [...parts, rest];
+  }
+
+  /** The usage of the image tool, which runs another model and is not in the response's total. */
+  toolParts({ host, isBatch }: ModelUsage, requestedModel?: string): ModelUsage[] {
+    if (!this.#imageUsage) return [];
+    const tally = new Tally(this.vendor);
+    tally.#note(this.#imageUsage, FIELDS);
+    tally.#details.output_image_tokens ??= tally.counts.output ?? 0;
+    const model = this.#imageModel ?? requestedModel ?? IMAGE_TOOL.default_model;
+    return [tally.#topLevel({ ...NO_USAGE, model, host, isBatch })];
   }
 
   #topLevel(assumed: ModelUsage): ModelUsage {

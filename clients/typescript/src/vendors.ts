@@ -86,12 +86,22 @@ interface Rules {
     cached_share_calls: number;
     cache_request: string[];
     tier_request: string[];
+    tier_header: string;
     detail_requests: Record<string, string[]>;
   };
-  result: { model: string[]; tier: string[]; iterations_in_total: string[] };
+  result: {
+    model: string[];
+    tier: string[];
+    iterations_in_total: string[];
+    cost: { dollars: string[]; has_own_key: string[]; own_key_dollars: string[] };
+    image_tool: { usage: string[]; model: string[]; calls: string[]; default_model: string };
+  };
   prices: {
     package_version_min: string;
     standard_tiers: string[];
+    tier_prefix: string;
+    /** By provider, for the models whose tiers have no price in genai-prices. */
+    tier_factors: Record<string, Record<string, number>>;
     surcharges: string[];
     not_in_tables: string[];
     one_search_per_call: string;

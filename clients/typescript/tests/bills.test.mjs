@@ -60,8 +60,13 @@ for (const { preset, name, steps, prices = cases.prices, ...options } of cases.b
         return new Response(ReadableStream.from(chunksOf(text)), init);
       };
       cluster.requests.length = 0;
-      const init = step.request && { method: "POST", body: JSON.stringify(step.request) };
+      const init = step.request && { ...post(step.request), headers: step.headers };
       const response = await limited(`http://vendor.invalid${step.path}`, init);
+      if (step.refused) {
+        assert.deepEqual([response.status, sent], [400, []]);
+        assert.match(await response.text(), new RegExp(step.refused));
+        continue;
+      }
       assert.equal(await response.text(), step.received ?? text);
       const [launch] = cluster.bodies("/jobs");
       const [{ cost, usage_id }] = cluster.bodies("/completed");

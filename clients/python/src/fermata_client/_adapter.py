@@ -34,7 +34,7 @@ class Adapter(HTTPAdapter):
         try:
             while True:
                 try:
-                    exchange.lease.acquire()
+                    exchange.acquire()
                 except FermataError as error:
                     return self._denied(request, error)
                 while True:

@@ -3,9 +3,10 @@
 import contextlib
 import re
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
-from ._tally import ModelUsage
+from ._tally import UNMEASURED_IMAGES, ModelUsage
 from ._vendors import RULES
 
 
@@ -22,7 +23,16 @@ def load(provider: str) -> Callable[[ModelUsage], float | None]:
             "pip install --upgrade genai-prices"
         )
 
+    tier_factors: dict[str | None, float] = RULES["prices"]["tier_factors"].get(provider, {})
+
     def dollars(usage: ModelUsage) -> float | None:
+        price, factor = listed(usage), tier_factors.get(usage.service_tier)
+        # The package has the tiers of only a few of Google's models.
+        if price and factor and not usage.is_batch and price == listed(replace(usage, service_tier=None)):
+            return price * factor
+        return price
+
+    def listed(usage: ModelUsage) -> float | None:
         counts = genai_prices.Usage(**_counts(usage))
         # Other vendors serve the same API, and a gateway's host says nothing.
         sources: list[Any] = [{"provider_api_url": f"https://{usage.host}"}, {"provider_id": provider}, {}]
@@ -43,10 +53,11 @@ def _release(version: str) -> list[int]:
 
 def _counts(usage: ModelUsage) -> dict[str, float]:
     counts = {
-        # The package rejects cached tokens beside audio or images, unless their overlap is given.
+        # The package rejects cached tokens beside other media, unless their overlap is given.
         "cache_audio_read_tokens": 0,
         "cache_image_read_tokens": 0,
-        **usage.details,
+        "cache_video_read_tokens": 0,
+        **{name: amount for name, amount in usage.details.items() if name != UNMEASURED_IMAGES},
         "input_tokens": usage.input + usage.cached_input + usage.cache_write,
         "cache_read_tokens": usage.cached_input,
         "cache_write_tokens": usage.cache_write,

@@ -38,6 +38,8 @@ class PresetCost:
     """What the vendor's limiter counts, where that is not the actual use."""
     unpriced: str | None = None
     """The error if the quota counts money."""
+    untried: str | None = None
+    """The key of a model's name whose price a trial call may still reveal."""
     unmetered: str | None = None
     """The warning if the quota counts any of the units."""
     is_batch: bool = False

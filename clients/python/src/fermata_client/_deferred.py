@@ -61,6 +61,10 @@ class _Total:
                 details = {name: amount / calls for name, amount in part.details.items()}
                 mean = replace(part, details=details, **{kind: getattr(part, kind) / calls for kind in KINDS})
                 self._microusd += calls * pricer.billed(mean, self._call.model)
+        for part in tally.tool_parts(self._call):
+            self._tokens.update(units_of(part))
+            if pricer := self._billing.pricer:
+                self._microusd += pricer.billed(part)
 
     def charges(self, id: str, if_known: bool) -> list[Charge]:
         # Only a background call has an estimate to return.

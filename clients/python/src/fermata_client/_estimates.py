@@ -8,7 +8,7 @@ from typing import Any
 from ._costs import COST_MAX
 from ._inputs import input_tokens
 from ._tally import ModelUsage, special_tier, units_of
-from ._vendors import RULES, Vendor, count, find
+from ._vendors import RULES, Vendor, count, find, text
 
 _RULES = RULES["estimates"]
 
@@ -25,16 +25,19 @@ class Prompt:
     service_tier: str | None = None
     details: tuple[str, ...] = ()
     """The kinds of tokens with a price of their own that it asks for."""
+    image_model: str | None = None
+    """The model that it names for the image tool."""
 
     @classmethod
-    def of(cls, vendor: Vendor, body: Any, generates: bool) -> "Prompt":
+    def of(cls, vendor: Vendor, body: Any, generates: bool, header_tier: str | None = None) -> "Prompt":
         return cls(
             input_tokens(body),
             count(body, vendor["output_limit"]) if generates else 0,
             count(body, vendor["choices"]) or 1,
             vendor["always_writes_cache"] or any(find(body, _RULES["cache_request"])),
-            special_tier(find(body, _RULES["tier_request"])),
+            special_tier([*find(body, _RULES["tier_request"]), header_tier]),
             tuple(name for name, paths in _RULES["detail_requests"].items() if any(find(body, paths))),
+            text(body, RULES["result"]["image_tool"]["model"]),
         )
 
     def reserved(self) -> int:

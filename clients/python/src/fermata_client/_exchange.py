@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Any
 from urllib.parse import urlsplit
 
+from ._aliases import TrialEnded
 from ._costs import BILLING_FORMAT
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._limiter import Limiter
@@ -79,6 +80,26 @@ class Exchange:
         self._is_settled = False
         self.status_override: int | None = None
         self.added_headers: Headers = {}
+
+    def acquire(self) -> None:
+        """Waits for a permit, and before that for a trial call that may reveal the model's price."""
+        while True:
+            try:
+                return self.lease.acquire()
+            except TrialEnded:
+                self._estimate_again()
+
+    async def aacquire(self) -> None:
+        while True:
+            try:
+                return await self.lease.aacquire()
+            except TrialEnded:
+                self._estimate_again()
+
+    def _estimate_again(self) -> None:
+        old, self._meter = self.lease, self._new_meter()
+        self.lease = RequestLease(self._limiter, old.options, self._meter.estimate, sdk_attempt(self.request))
+        self.lease.deadline = old.deadline
 
     def changed_body(self) -> bytes | None:
         """What to send instead of the caller's body."""

@@ -117,7 +117,8 @@ class Limiter:
         # A gateway may have routes of its own.
         kind = kind or ("generates" if find(body, ["model"]) else "unknown")
         runs_model = kind in ("generates", "input_only")
-        prompt = Prompt.of(vendor, body, kind == "generates") if runs_model else NO_PROMPT
+        header_tier = request.headers.get(RULES["estimates"]["tier_header"])
+        prompt = Prompt.of(vendor, body, kind == "generates", header_tier) if runs_model else NO_PROMPT
         estimate = self.preset.estimate
         user_estimate = estimate(request) if estimate and not isinstance(estimate, presets._Estimate) else {}
         call = ModelUsage(
@@ -152,9 +153,7 @@ class Limiter:
         """Adds to the estimate what budgets need to know."""
         if self._reserves_max:
             meter.reserve_worst_case()
-        if self._pricer and self._pricer.lacks_entry(call.model):
-            meter.estimate.unpriced = f"prices has no entry for the model {call.model or None!r}"
-        elif self._pricer and not meter.estimate.units[MONEY] and self._pricer.is_free(call):
+        if self._pricer and not meter.estimate.units[MONEY] and self._pricer.is_free(call):
             meter.estimate.worst[MONEY] = 0
 
     def _history(self, model: str | None) -> History:

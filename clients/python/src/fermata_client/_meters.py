@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
-from . import _refusals
+from . import _aliases, _refusals
 from ._costs import MONEY, Amounts, PresetCost, checked, rounded
 from ._estimates import NO_PROMPT, History, Prompt
 from ._messages import Cost
@@ -85,11 +85,16 @@ class TokenMeter(Meter):
         self._tally = Tally(billing.vendor)
         self._streamed_deltas = self._streamed_bytes = 0
         self._likely = history.likely(prompt, billing.call)
-        microusd = self._pricer.microusd(self._likely) if self._pricer and self.reads_body else 0
+        # Read before the price, because another thread's trial call may end in between.
+        is_untried = self._pricer is not None and self._pricer.is_untried(billing.call)
+        microusd = self._pricer.expected(self._likely) if self._pricer and self.reads_body else 0
         likely = self._cost_of([self._likely], microusd)
         self.estimate = PresetCost(likely.units | own, likely.short_term | own)
         if self._vendor["limiter"] == "reserves_output":
             self.estimate.short_term["tokens"] = self._reserved
+        if self._pricer and microusd is None:
+            self.estimate.unpriced = self._pricer.no_price_message(billing.call.model)
+            self.estimate.untried = _aliases.key_of(billing.call) if is_untried else None
 
     def reserve_worst_case(self) -> None:
         self.estimate.worst = self._worst(self._history)
@@ -100,7 +105,7 @@ class TokenMeter(Meter):
         cases = history.worst(self._prompt, self._call)
         worst = units_of(cases[0])
         if pricer := self._pricer:
-            worst[MONEY] = rounded(max(pricer.microusd(case) or 0 for case in cases))
+            worst[MONEY] = rounded(max(pricer.expected(case) or 0 for case in cases))
         # 0 would let the call pass a spent budget.
         return {unit: amount for unit, amount in worst.items() if amount and unit not in self._user_estimate}
 
@@ -112,7 +117,16 @@ class TokenMeter(Meter):
                 if isinstance(text, str) and text:
                     self._streamed_deltas += 1
                     self._streamed_bytes += len(text.encode(errors="replace"))
+            had_model = self._tally.model is not None
             self._tally.read(event)
+            if self.estimate.untried and not had_model:
+                self._learn_early()
+
+    def _learn_early(self) -> None:
+        """Other calls need not wait for the end of a stream whose model has a price."""
+        pricer, model = self._pricer, self._tally.model
+        if pricer and model and pricer.microusd(replace(self._likely, model=model)) is not None:
+            pricer.learn(self._call, model)
 
     def result(self, status: int, is_stream: bool, is_complete: bool) -> PresetCost:
         if 300 <= status < 400:
@@ -135,20 +149,35 @@ class TokenMeter(Meter):
             self._history.add_output(self._prompt, parts)
         if "input" in counts:
             self._history.add_input(self._prompt, parts)
-        pricer = self._pricer
-        cost = self._cost_of(parts, sum(pricer.billed(part, other_name) for part in parts) if pricer else 0)
+        tools = self._tally.tool_parts(self._call, self._prompt.image_model)
+        cost = self._cost_of(parts, self._billed(parts, tools, other_name))
+        # A tool's model has its own limiter.
+        if tools:
+            cost.short_term = units_of(*parts) | cost.short_term
+            cost.units |= units_of(*parts, *tools)
         # Until its first output, a model may reason for any time without a sign.
         was_stopped = self._streamed_deltas > 0 and not self._is_broken
         cost.is_unknown = not (is_complete or states_output or was_stopped)
         return cost
 
+    def _billed(self, parts: list[ModelUsage], tools: list[ModelUsage], other_name: str | None) -> float:
+        if not (pricer := self._pricer):
+            return 0
+        stated = self._tally.stated_microusd
+        pricer.learn(self._call, self._tally.model, stated)
+        if pricer.is_auto and stated is not None:
+            return stated
+        return sum(pricer.billed(part, other_name) for part in parts) + sum(map(pricer.billed, tools))
+
     def unanswered(self, waited: float) -> PresetCost:
+        if self._pricer and self.reads_body:
+            self._pricer.learn(self._call)
         # The calls that time out are the long ones, so the mean output is too little.
         output = self._prompt.output(math.floor(waited) * RULES["outputs"]["tokens_per_s"])
         if not self._prompt.output_limit or output <= self._likely.output or self._user_estimate:
             return self.estimate
         usage = replace(self._likely, output=output)
-        return self._cost_of([usage], self._pricer.microusd(usage) if self._pricer else 0)
+        return self._cost_of([usage], self._pricer.expected(usage) if self._pricer else 0)
 
     def _cost_of(self, parts: list[ModelUsage], microusd: float | None) -> PresetCost:
         preset_cost = PresetCost(self._base_cost | units_of(*parts))

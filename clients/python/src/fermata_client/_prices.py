@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Literal, TypeVar
 
-from . import _auto_prices
+from . import _aliases, _auto_prices
 from ._costs import COST_MAX, is_number
-from ._tally import KINDS, ModelUsage
+from ._tally import KINDS, UNMEASURED_IMAGES, ModelUsage
 from ._vendors import RULES
 
 T = TypeVar("T")
@@ -51,8 +51,32 @@ class Pricer:
             self._function = _auto_prices.load(provider)
         self._table = {} if self._function else _checked_table(prices)
 
-    def lacks_entry(self, model: str) -> bool:
-        return not self._function and for_model(self._table, model) is None
+    def is_untried(self, call: ModelUsage) -> bool:
+        """Whether a response could still reveal a price. A table is complete as it is."""
+        return self._function is not None and _aliases.lookup(call) is None
+
+    def learn(self, call: ModelUsage, model: str | None = None, stated_microusd: float | None = None) -> None:
+        if self._function:
+            _aliases.learn(call, model, stated_microusd)
+
+    def no_price_message(self, model: str) -> str:
+        if not self._function:
+            return f"prices has no entry for the model {model or None!r}"
+        return (
+            f"the model {model or None!r} has no price, and its first call revealed none; set prices to "
+            f"dollars per million tokens, such as {{{model or '*'!r}: {{'input': 2.5, 'output': 10}}}}, "
+            "or to a function that knows the model"
+        )
+
+    def expected(self, usage: ModelUsage) -> float | None:
+        """Prices a request's name as the dearest model that has served it, or else by its stated costs."""
+        own, alias = self.microusd(usage), _aliases.lookup(usage)
+        # The user's own price for a name stands.
+        if not (alias and self._function) or (own is not None and not self.is_auto):
+            return own
+        prices = [own, *(self.microusd(replace(usage, model=model)) for model in alias.models)]
+        stated = alias.stated_microusd if self.is_auto else None
+        return max((price for price in prices if price is not None), default=stated)
 
     def is_free(self, call: ModelUsage) -> bool:
         # Some models are billed only by time.
@@ -74,9 +98,10 @@ class Pricer:
             self._warn_once(f"prices gave no dollars for the model {usage.model!r}: {type(error).__name__}")
             return self.microusd(replace(usage, details={})) if usage.details else None
 
-    def billed(self, usage: ModelUsage, other_name: str | None) -> float:
+    def billed(self, usage: ModelUsage, other_name: str | None = None) -> float:
         """Prices actual usage, and warns of what has no price. A request and its result each name a model."""
-        for model in dict.fromkeys([usage.model, other_name or usage.model]):
+        names = dict.fromkeys([usage.model, other_name or usage.model])
+        for model in names:
             named = replace(usage, model=model)
             if (microusd := self.microusd(named)) is None:
                 continue
@@ -84,11 +109,16 @@ class Pricer:
                 if microusd and self.microusd(without) == microusd:
                     self._warn_once(f"no price for {feature} of the model {model!r}; using its token prices")
             return microusd
+        for model in names:
+            if (microusd := self.expected(replace(usage, model=model))) is not None:
+                return microusd
         self._warn_once(f"no price for the model {usage.model!r}, so its calls count no microusd")
         return 0
 
     def _surcharges(self, usage: ModelUsage) -> Iterator[tuple[str, ModelUsage]]:
         """Each feature that should change the price, and the usage without it."""
+        if usage.details.get(UNMEASURED_IMAGES):
+            yield UNMEASURED_IMAGES, replace(usage, details={**usage.details, UNMEASURED_IMAGES: 0})
         if self._function and not self.is_auto:
             return
         if usage.is_batch and self.is_auto:

@@ -2,7 +2,9 @@
 
 import asyncio
 
+from . import _aliases
 from ._costs import PresetCost
+from ._errors import ApiError
 from ._lease import RELEASE_WAIT_S, Lease
 from ._limiter import Limiter
 from ._options import Options
@@ -20,6 +22,8 @@ class RequestLease(Lease):
         self._sdk_attempt = sdk_attempt
         self._retry_wait: float | None = None
         self._hold_timer: asyncio.TimerHandle | None = None
+        self._trial: str | None = None
+        """The key of the model's name, if this is its trial call."""
 
     def expect_sdk_retry(self, retry_after: float = 0) -> None:
         """Delays the release of a failed attempt until it is known whether the SDK retries it."""
@@ -50,7 +54,23 @@ class RequestLease(Lease):
             release = self._sdk_retries.release_previous(self._sdk_attempt)
             if release and not self._is_failing_open():
                 await asyncio.wait([release], timeout=RELEASE_WAIT_S)
-        await super()._acquire()
+        assert self._estimate
+        untried = self._estimate.untried
+        if untried and not self._closing and _aliases.start_trial(untried):
+            self._trial, self._estimate.unpriced = untried, None
+        try:
+            await super()._acquire()
+        except ApiError as error:
+            if error.code != "no_price" or not untried:
+                raise
+            await _aliases.await_trial(untried, self.deadline)
+            raise _aliases.TrialEnded from None
+
+    def _close(self) -> asyncio.Task[None]:
+        if self._trial:
+            _aliases.end_trial(self._trial)
+            self._trial = None
+        return super()._close()
 
     def limit_hold(self, seconds: float) -> None:
         """Releases the permit of a response that stays open."""

@@ -1,5 +1,6 @@
 """Collects the usage that one response of a model states."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -11,6 +12,10 @@ KINDS = ("input", "cached_input", "cache_write", "output")
 
 _INPUT_FIELDS = ("input", "tool_input", "cache_reads", "cache_writes")
 _FIELDS = (*_INPUT_FIELDS, "output", "total")
+_COST, _IMAGE_TOOL = RULES["result"]["cost"], RULES["result"]["image_tool"]
+
+UNMEASURED_IMAGES = "image_generations"
+"""The detail that counts a tool's images if the response does not state their tokens."""
 
 
 @strict
@@ -41,7 +46,8 @@ def units_of(*parts: ModelUsage) -> dict[str, int]:
 
 
 def special_tier(names: list[Any]) -> str | None:
-    tiers = (name.lower() for name in names if isinstance(name, str))
+    prefix = RULES["prices"]["tier_prefix"]
+    tiers = (re.sub(prefix, "", name.lower()) for name in names if isinstance(name, str))
     return next((tier for tier in tiers if tier not in RULES["prices"]["standard_tiers"]), None)
 
 
@@ -49,7 +55,10 @@ class Tally:
     def __init__(self, vendor: Vendor) -> None:
         self.counts: dict[str, int] = {}
         self.model: str | None = None
+        self.stated_microusd: float | None = None
         self._vendor = vendor
+        self._image_usage: Any = None
+        self._image_model: str | None = None
         self._details: dict[str, float] = {}
         self._tiers: list[Any] = []
         self._iterations: list[Any] = []
@@ -57,6 +66,8 @@ class Tally:
     def read(self, event: Any) -> None:
         """Gets the body or each event. Counts are cumulative, and a later event may leave some out."""
         vendor = self._vendor
+        # A stream names its model long before its usage.
+        self.model = self.model or text(event, RULES["result"]["model"])
         for key, fields in (("partial_usage", _INPUT_FIELDS), ("usage", _FIELDS)):
             for usage in filter(None, find(event, vendor[key])):
                 self._note(usage, fields)
@@ -67,6 +78,21 @@ class Tally:
                 for name, paths in vendor["tool_calls"].items():
                     if calls := find(event, paths):
                         self._details[name] = len(calls)
+                self._note_cost(usage)
+                self._note_images(event)
+
+    def _note_cost(self, usage: Any) -> None:
+        if any(type(it) in (int, float) and it >= 0 for it in find(usage, _COST["dollars"])):
+            # With the caller's own vendor key, OpenRouter's cost is only its fee.
+            upstream = _COST["own_key_dollars"] if True in find(usage, _COST["has_own_key"]) else []
+            self.stated_microusd = total(usage, _COST["dollars"] + upstream) * 10**6
+
+    def _note_images(self, event: Any) -> None:
+        usages = [it for it in find(event, _IMAGE_TOOL["usage"]) if count(it, self._vendor["output"])]
+        if usages:
+            self._image_usage, self._image_model = usages[0], text(event, _IMAGE_TOOL["model"])
+        elif calls := find(event, _IMAGE_TOOL["calls"]):
+            self._details[UNMEASURED_IMAGES] = len(calls)
 
     def _note(self, usage: Any, fields: tuple[str, ...]) -> None:
         for name in fields:
@@ -90,6 +116,16 @@ class Tally:
             if text(iteration, ["type"]) in RULES["result"]["iterations_in_total"]:
                 rest = _without(rest, parts[-1])
         return [*parts, rest]
+
+    def tool_parts(self, call: ModelUsage, requested_model: str | None = None) -> list[ModelUsage]:
+        """The usage of the image tool, which runs another model and is not part of the response's total."""
+        if not self._image_usage:
+            return []
+        tally = Tally(self._vendor)
+        tally._note(self._image_usage, _FIELDS)
+        tally._details.setdefault("output_image_tokens", tally.counts["output"])
+        model = self._image_model or requested_model or _IMAGE_TOOL["default_model"]
+        return [tally._top_level(ModelUsage(model=model, host=call.host, is_batch=call.is_batch))]
 
     def _top_level(self, assumed: ModelUsage) -> ModelUsage:
         counts = self.counts

@@ -116,7 +116,7 @@ class Transport(_Transport, httpx2.BaseTransport):
         try:
             while True:
                 try:
-                    exchange.lease.acquire()
+                    exchange.acquire()
                 except FermataError as error:
                     return _denied(library, request, error)
                 while True:
@@ -159,7 +159,7 @@ class AsyncTransport(_Transport, httpx2.AsyncBaseTransport):
         try:
             while True:
                 try:
-                    await exchange.lease.aacquire()
+                    await exchange.aacquire()
                 except FermataError as error:
                     return _denied(library, request, error)
                 while True:

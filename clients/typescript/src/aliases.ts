@@ -1,0 +1,90 @@
+// What this process has learned about model names, such as the model behind an Azure deployment.
+//
+// A name without a price gets one trial call. Where money is limited, its other calls wait for it.
+import { onAbort } from "./abort";
+import { QuotaTimeout } from "./errors";
+import type { PresetCost } from "./protocol";
+import type { ModelUsage } from "./tally";
+import { now } from "./time";
+
+const NAMES_MAX = 10_000;
+/** A router serves one name with several models. */
+const MODELS_PER_NAME_MAX = 8;
+
+interface Alias {
+  /** The other names that its responses gave. */
+  models: string[];
+  /** The highest cost that one of them stated. */
+  statedMicrousd?: number;
+}
+
+const aliases = new Map<string, Alias>();
+/** For each running trial, the callbacks of the calls that wait for it. */
+const trials = new Map<string, Set<() => void>>();
+
+export const aliasKey = ({ host, model }: ModelUsage) => `${host} ${model}`;
+
+/** Undefined until a call with this name may have been billed. */
+export const findAlias = (call: ModelUsage) => aliases.get(aliasKey(call));
+
+/** Records a call that may have been billed, even if it revealed nothing. */
+export function learnAlias(call: ModelUsage, model?: string, statedMicrousd?: number): void {
+  const alias = findAlias(call) ?? { models: [] };
+  if (model && model !== call.model && !alias.models.includes(model)) {
+    alias.models = [...alias.models, model].slice(-MODELS_PER_NAME_MAX);
+  }
+  if (statedMicrousd !== undefined) {
+    alias.statedMicrousd = Math.max(alias.statedMicrousd ?? 0, statedMicrousd);
+  }
+  aliases.set(aliasKey(call), alias);
+  if (aliases.size > NAMES_MAX) aliases.delete(aliases.keys().next().value!);
+  endTrial(aliasKey(call));
+}
+
+function endTrial(key: string): void {
+  const waiters = trials.get(key);
+  trials.delete(key);
+  waiters?.forEach((wake) => wake());
+}
+
+/**
+ * One request's claim to be the trial call of its model's name.
+ * @internal
+ */
+export class Trial {
+  #key: string | undefined;
+
+  /** Returns the estimate to launch with, which needs no price if this is the trial call. */
+  claim(estimate: PresetCost): PresetCost {
+    const { untried } = estimate;
+    if (untried && !aliases.has(untried) && !trials.has(untried)) {
+      trials.set(untried, new Set());
+      this.#key = untried;
+    }
+    return untried && untried === this.#key ? { ...estimate, unpriced: undefined } : estimate;
+  }
+
+  /** Lets another call try, if this one has not been billed. */
+  end(): void {
+    if (this.#key) endTrial(this.#key);
+    this.#key = undefined;
+  }
+}
+
+export async function awaitTrial(key: string, deadline: number, signal?: AbortSignal) {
+  const waiters = trials.get(key);
+  if (!waiters) return;
+  let wake!: () => void;
+  const woken = new Promise<void>((resolve) => waiters.add((wake = resolve)));
+  const timer = deadline < Infinity ? setTimeout(wake, Math.max(0, deadline - now())) : undefined;
+  const unfollow = onAbort(signal, wake);
+  await woken;
+  clearTimeout(timer);
+  unfollow();
+  waiters.delete(wake);
+  signal?.throwIfAborted();
+  if (trials.get(key) !== waiters) return;
+  throw new QuotaTimeout(
+    "the model has no price until its first call responds, which took too long",
+  );
+}
