@@ -1,13 +1,18 @@
 """The trial call of a model's name that has no price."""
 
 import asyncio
+import contextlib
 
 import httpx2
 import pytest
 from conftest import metered
 
+from fermata_client import Fermata, _aliases
+
 URL = "http://vendor.invalid/v1/responses"
 REQUEST = {"model": "deployment", "max_tokens": 100}
+UNPRICED_EVENT = b'data: {"model": "unheard-of"}\n\n'
+USAGE_EVENT = b'data: {"usage": {"input_tokens": 1, "output_tokens": 1}}\n\n'
 
 
 def test_stream_reveals_its_model_before_it_ends(node, quota):
@@ -40,7 +45,7 @@ def test_call_waits_for_the_trial_only_if_money_is_limited(limits_money, status,
 
 @pytest.mark.parametrize("prices", ["auto", lambda _: None])
 @pytest.mark.parametrize(("error", "status"), [(httpx2.ConnectError, 200), (httpx2.ReadTimeout, 400)])
-def test_trial_is_repeated_only_if_it_cannot_have_been_billed(error, status, prices, node, quota):
+def test_trial_is_repeated_at_once_only_if_it_cannot_have_been_billed(error, status, prices, node, quota):
     errors = [error("")]
 
     def vendor(_):
@@ -53,3 +58,117 @@ def test_trial_is_repeated_only_if_it_cannot_have_been_billed(error, status, pri
     with pytest.raises(error):
         client.post(URL, json=REQUEST)
     assert client.post(URL, json=REQUEST).status_code == status
+
+
+@pytest.fixture
+def advance(monkeypatch):
+    # Ahead of the real clock, which sets the deadlines of calls that wait for a trial.
+    times = [int(_aliases.now()) + 3600]
+    monkeypatch.setattr(_aliases, "now", lambda: sum(times))
+    return times.append
+
+
+def time_out(_):
+    raise httpx2.ReadTimeout("")
+
+
+def broken_stream(events):
+    def chunks():
+        yield events
+        raise httpx2.ReadError("")
+
+    return lambda _: httpx2.Response(200, headers={"content-type": "text/event-stream"}, content=chunks())
+
+
+def assert_refused(client, cause):
+    response = client.post(URL, json=REQUEST)
+    assert (response.status_code, response.json()["error"]["code"]) == (400, "fermata_no_price")
+    assert f"{cause}; set prices to" in response.text
+
+
+def test_backoff_between_trials_doubles_up_to_an_hour(node, quota, advance):
+    metered(node)
+    client = quota.http_client("openai", inner=httpx2.MockTransport(time_out), prices="auto")
+    for wait in (10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600, 3600):
+        with pytest.raises(httpx2.ReadTimeout):
+            client.post(URL, json=REQUEST)
+        assert_refused(client, f"no complete response, so it is refused for {wait} s more")
+        advance(wait - 1)
+        assert_refused(client, "refused for 1 s more")
+        advance(1)
+
+
+@pytest.mark.parametrize(
+    ("events", "breaks", "is_final"),
+    [
+        (UNPRICED_EVENT, True, False),
+        (UNPRICED_EVENT, False, False),
+        (UNPRICED_EVENT + USAGE_EVENT, True, False),
+        (UNPRICED_EVENT + USAGE_EVENT, False, True),
+    ],
+)
+def test_unfinished_stream_is_final_only_if_closed_after_its_usage(
+    events, breaks, is_final, node, quota, advance
+):
+    metered(node)
+    client = quota.http_client("openai", inner=httpx2.MockTransport(broken_stream(events)), prices="auto")
+    with contextlib.suppress(httpx2.ReadError), client.stream("POST", URL, json=REQUEST) as response:
+        response.read() if breaks else next(response.iter_bytes())
+    assert_refused(client, "revealed none" if is_final else "refused for 10 s more")
+
+
+@pytest.mark.parametrize("model", ["gpt-5", "unheard-of"])
+def test_complete_response_ends_the_trials(model, node, quota, advance):
+    replies = [time_out, *[lambda _: httpx2.Response(200, json={"model": model})] * 2]
+    metered(node)
+    client = quota.http_client(
+        "openai", inner=httpx2.MockTransport(lambda it: replies.pop(0)(it)), prices="auto"
+    )
+    with pytest.raises(httpx2.ReadTimeout):
+        client.post(URL, json=REQUEST)
+    advance(10)
+    assert client.post(URL, json=REQUEST).status_code == 200
+    advance(7200)
+    if model == "gpt-5":
+        assert client.post(URL, json=REQUEST).status_code == 200
+        assert "microusd" in node.bodies("jobs")[-1]["cost_max"]
+    else:
+        assert_refused(client, "revealed none")
+
+
+def test_cancelled_trial_is_followed_by_only_one(node, async_quota, advance):
+    async def vendor(_):
+        sent.set()
+        await asyncio.Future()
+
+    async def cancel_trial():
+        sent.clear()
+        trial = asyncio.create_task(client.post(URL, json=REQUEST))
+        await asyncio.wait_for(sent.wait(), 20)
+        assert (await client.post(URL, json=REQUEST)).status_code == 429
+        trial.cancel()
+        await asyncio.wait([trial])
+        return (await client.post(URL, json=REQUEST)).text
+
+    async def main():
+        for wait in (10, 20):
+            assert f"refused for {wait} s more" in await cancel_trial()
+            advance(wait)
+
+    sent = asyncio.Event()
+    metered(node)
+    client = async_quota.http_client("openai", inner=httpx2.MockTransport(vendor), prices="auto", timeout=0)
+    asyncio.run(main())
+
+
+def test_failures_during_a_backoff_do_not_extend_it(node, advance):
+    def client(name):
+        return (
+            Fermata().quota(name).http_client("openai", inner=httpx2.MockTransport(time_out), prices="auto")
+        )
+
+    for _ in range(3):
+        with pytest.raises(httpx2.ReadTimeout):
+            client("unlimited").post(URL, json=REQUEST)
+    metered(node)
+    assert_refused(client("limited"), "refused for 10 s more")

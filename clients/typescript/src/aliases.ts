@@ -1,6 +1,7 @@
 // What this process has learned about model names, such as the model behind an Azure deployment.
 //
 // A name without a price gets one trial call. Where money is limited, its other calls wait for it.
+// A trial without a complete response is repeated after a backoff, because each one may be billed.
 import { onAbort } from "./abort";
 import { QuotaTimeout } from "./errors";
 import type { PresetCost } from "./protocol";
@@ -10,12 +11,24 @@ import { now } from "./time";
 const NAMES_MAX = 10_000;
 /** A router serves one name with several models. */
 const MODELS_PER_NAME_MAX = 8;
+const BACKOFF_MS_FIRST = 10_000;
+const BACKOFF_MS_MAX = 3_600_000;
 
 interface Alias {
   /** The other names that its responses gave. */
   models: string[];
   /** The highest cost that one of them stated. */
   statedMicrousd?: number;
+  /** Infinite once another trial could reveal nothing new. */
+  nextTrialAt: number;
+  nextBackoffMs: number;
+}
+
+/** What one call revealed. */
+export interface Finding {
+  model?: string;
+  statedMicrousd?: number;
+  isFinal: boolean;
 }
 
 const aliases = new Map<string, Alias>();
@@ -27,14 +40,29 @@ export const aliasKey = ({ host, model }: ModelUsage) => `${host} ${model}`;
 /** Undefined until a call with this name may have been billed. */
 export const findAlias = (call: ModelUsage) => aliases.get(aliasKey(call));
 
+/** The time until the name may get a trial call, which is infinite if it gets no more. */
+export const trialWaitMs = (key: string) =>
+  Math.max(0, (aliases.get(key)?.nextTrialAt ?? -Infinity) - now());
+
 /** Records a call that may have been billed, even if it revealed nothing. */
-export function learnAlias(call: ModelUsage, model?: string, statedMicrousd?: number): void {
-  const alias = findAlias(call) ?? { models: [] };
+export function learnAlias(call: ModelUsage, { model, statedMicrousd, isFinal }: Finding): void {
+  const alias = findAlias(call) ?? {
+    models: [],
+    nextTrialAt: -Infinity,
+    nextBackoffMs: BACKOFF_MS_FIRST,
+  };
   if (model && model !== call.model && !alias.models.includes(model)) {
     alias.models = [...alias.models, model].slice(-MODELS_PER_NAME_MAX);
   }
   if (statedMicrousd !== undefined) {
     alias.statedMicrousd = Math.max(alias.statedMicrousd ?? 0, statedMicrousd);
+  }
+  if (isFinal) {
+    alias.nextTrialAt = Infinity;
+  } else if (now() >= alias.nextTrialAt) {
+    // Calls that fail during a backoff were not its trial, and do not extend it.
+    alias.nextTrialAt = now() + alias.nextBackoffMs;
+    alias.nextBackoffMs = Math.min(2 * alias.nextBackoffMs, BACKOFF_MS_MAX);
   }
   aliases.set(aliasKey(call), alias);
   if (aliases.size > NAMES_MAX) aliases.delete(aliases.keys().next().value!);
@@ -57,7 +85,7 @@ export class Trial {
   /** Returns the estimate to launch with, which needs no price if this is the trial call. */
   claim(estimate: PresetCost): PresetCost {
     const { untried } = estimate;
-    if (untried && !aliases.has(untried) && !trials.has(untried)) {
+    if (untried && trialWaitMs(untried) === 0 && !trials.has(untried)) {
       trials.set(untried, new Set());
       this.#key = untried;
     }

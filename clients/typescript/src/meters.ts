@@ -101,7 +101,7 @@ export class TokenMeter implements Meter {
     };
     if (vendor.limiter === "reserves_output") this.estimate.shortTerm = { tokens: this.#reserved };
     if (pricer && microusd === undefined) {
-      this.estimate.unpriced = pricer.noPriceMessage(call.model);
+      this.estimate.unpriced = pricer.noPriceMessage(call);
       if (pricer.isUntried(call)) this.estimate.untried = aliasKey(call);
     }
     const read = (message: unknown) => [message].flat().forEach((event) => this.#read(event));
@@ -142,7 +142,7 @@ export class TokenMeter implements Meter {
     const { pricer, call } = this.billing;
     const { model } = this.#tally;
     if (model && pricer?.microusd({ ...this.#likely, model }) !== undefined)
-      pricer.learn(call, model);
+      pricer.learn(call, { model, isFinal: true });
   }
 
   result(status: number, isStream: boolean, ending: Ending): PresetCost {
@@ -165,6 +165,10 @@ export class TokenMeter implements Meter {
     if (this.prompt.outputLimit !== 0 && knowsOutput) this.history.addOutput(this.prompt, parts);
     if ("input" in counts) this.history.addInput(this.prompt, parts);
     const tools = this.#tally.toolParts(call, this.prompt.imageModel);
+    // An SDK may close a stream after its usage, without reading to the end.
+    const isFinal = ending === "complete" || (statesOutput && ending === "stopped");
+    const { model: served, statedMicrousd } = this.#tally;
+    pricer?.learn(call, { model: served, statedMicrousd, isFinal });
     const cost = this.#costOf(parts, this.#billed(parts, tools, otherName));
     // A tool's model has its own limiter.
     if (tools.length > 0) {
@@ -178,17 +182,16 @@ export class TokenMeter implements Meter {
   }
 
   #billed(parts: ModelUsage[], tools: ModelUsage[], otherName: string | undefined): number {
-    const { pricer, call } = this.billing;
+    const { pricer } = this.billing;
     if (!pricer) return 0;
-    const { model, statedMicrousd } = this.#tally;
-    pricer.learn(call, model, statedMicrousd);
+    const { statedMicrousd } = this.#tally;
     if (pricer.isAuto && statedMicrousd !== undefined) return statedMicrousd;
     const own = sum(parts.map((part) => pricer.billed(part, otherName)));
     return own + sum(tools.map((part) => pricer.billed(part)));
   }
 
   unanswered(waitedMs: number): PresetCost {
-    if (this.read) this.billing.pricer?.learn(this.billing.call);
+    if (this.read) this.billing.pricer?.learn(this.billing.call, { isFinal: false });
     // The calls that time out are the long ones, so the mean output is too little.
     const generated = Math.floor(waitedMs / 1000) * RULES.outputs.tokens_per_s;
     const output = Math.min(generated, this.prompt.outputLimit ?? 0) * this.prompt.choices;

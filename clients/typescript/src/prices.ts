@@ -1,5 +1,5 @@
 // Turns a call's usage into money, with a table, a function or the package genai-prices.
-import { findAlias, learnAlias } from "./aliases";
+import { aliasKey, findAlias, type Finding, learnAlias, trialWaitMs } from "./aliases";
 import { loadAutoPrices } from "./auto-prices";
 import { COST_MAX } from "./cost";
 import { shown } from "./errors";
@@ -64,20 +64,26 @@ export class Pricer {
     checkTable(this.#table);
   }
 
-  /** Whether a response could still reveal a price. A table is complete as it is. */
+  /** Whether a trial call is due, which could reveal a price. A table is complete as it is. */
   isUntried(call: ModelUsage): boolean {
-    return this.#function !== undefined && !findAlias(call);
+    return this.#function !== undefined && trialWaitMs(aliasKey(call)) === 0;
   }
 
-  learn(call: ModelUsage, model?: string, statedMicrousd?: number): void {
-    if (this.#function) learnAlias(call, model, statedMicrousd);
+  learn(call: ModelUsage, finding: Finding): void {
+    if (this.#function) learnAlias(call, finding);
   }
 
-  noPriceMessage(model: string): string {
+  noPriceMessage(call: ModelUsage): string {
+    const { model } = call;
     const name = shown(model || undefined);
     if (!this.#function) return `prices has no entry for the model ${name}`;
+    const waitS = Math.ceil(trialWaitMs(aliasKey(call)) / 1000);
+    const cause =
+      waitS < Infinity
+        ? `its trial call got no complete response, so it is refused for ${waitS} s more`
+        : "its first call revealed none";
     return (
-      `the model ${name} has no price, and its first call revealed none; set prices to dollars ` +
+      `the model ${name} has no price, and ${cause}; set prices to dollars ` +
       `per million tokens, such as { ${shown(model || "*")}: { input: 2.5, output: 10 } }, ` +
       "or to a function that knows the model"
     );

@@ -39,7 +39,7 @@ test("call waits for the trial only if money is limited", async (t) => {
   }
 });
 
-test("trial is repeated only if it cannot have been billed", async (t) => {
+test("trial is repeated at once only if it cannot have been billed", async (t) => {
   for (const prices of ["auto", () => undefined]) {
     for (const [code, status] of [
       ["ECONNREFUSED", 200],

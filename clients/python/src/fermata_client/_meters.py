@@ -93,7 +93,7 @@ class TokenMeter(Meter):
         if self._vendor["limiter"] == "reserves_output":
             self.estimate.short_term["tokens"] = self._reserved
         if self._pricer and microusd is None:
-            self.estimate.unpriced = self._pricer.no_price_message(billing.call.model)
+            self.estimate.unpriced = self._pricer.no_price_message(billing.call)
             self.estimate.untried = _aliases.key_of(billing.call) if is_untried else None
 
     def reserve_worst_case(self) -> None:
@@ -126,7 +126,7 @@ class TokenMeter(Meter):
         """Other calls need not wait for the end of a stream whose model has a price."""
         pricer, model = self._pricer, self._tally.model
         if pricer and model and pricer.microusd(replace(self._likely, model=model)) is not None:
-            pricer.learn(self._call, model)
+            pricer.learn(self._call, model, is_final=True)
 
     def result(self, status: int, is_stream: bool, is_complete: bool) -> PresetCost:
         if 300 <= status < 400:
@@ -150,6 +150,10 @@ class TokenMeter(Meter):
         if "input" in counts:
             self._history.add_input(self._prompt, parts)
         tools = self._tally.tool_parts(self._call, self._prompt.image_model)
+        if self._pricer:
+            # An SDK may close a stream after its usage, without reading to the end.
+            is_final = is_complete or (states_output and not self._is_broken)
+            self._pricer.learn(self._call, self._tally.model, self._tally.stated_microusd, is_final=is_final)
         cost = self._cost_of(parts, self._billed(parts, tools, other_name))
         # A tool's model has its own limiter.
         if tools:
@@ -164,14 +168,13 @@ class TokenMeter(Meter):
         if not (pricer := self._pricer):
             return 0
         stated = self._tally.stated_microusd
-        pricer.learn(self._call, self._tally.model, stated)
         if pricer.is_auto and stated is not None:
             return stated
         return sum(pricer.billed(part, other_name) for part in parts) + sum(map(pricer.billed, tools))
 
     def unanswered(self, waited: float) -> PresetCost:
         if self._pricer and self.reads_body:
-            self._pricer.learn(self._call)
+            self._pricer.learn(self._call, is_final=False)
         # The calls that time out are the long ones, so the mean output is too little.
         output = self._prompt.output(math.floor(waited) * RULES["outputs"]["tokens_per_s"])
         if not self._prompt.output_limit or output <= self._likely.output or self._user_estimate:

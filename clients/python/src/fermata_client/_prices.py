@@ -52,18 +52,29 @@ class Pricer:
         self._table = {} if self._function else _checked_table(prices)
 
     def is_untried(self, call: ModelUsage) -> bool:
-        """Whether a response could still reveal a price. A table is complete as it is."""
-        return self._function is not None and _aliases.lookup(call) is None
+        """Whether a trial call is due, which could reveal a price. A table is complete as it is."""
+        return self._function is not None and _aliases.trial_wait(_aliases.key_of(call)) == 0
 
-    def learn(self, call: ModelUsage, model: str | None = None, stated_microusd: float | None = None) -> None:
+    def learn(
+        self,
+        call: ModelUsage,
+        model: str | None = None,
+        stated_microusd: float | None = None,
+        *,
+        is_final: bool,
+    ) -> None:
         if self._function:
-            _aliases.learn(call, model, stated_microusd)
+            _aliases.learn(call, model, stated_microusd, is_final=is_final)
 
-    def no_price_message(self, model: str) -> str:
+    def no_price_message(self, call: ModelUsage) -> str:
+        model = call.model
         if not self._function:
             return f"prices has no entry for the model {model or None!r}"
+        cause = "its first call revealed none"
+        if (wait := _aliases.trial_wait(_aliases.key_of(call))) < math.inf:
+            cause = f"its trial call got no complete response, so it is refused for {math.ceil(wait)} s more"
         return (
-            f"the model {model or None!r} has no price, and its first call revealed none; set prices to "
+            f"the model {model or None!r} has no price, and {cause}; set prices to "
             f"dollars per million tokens, such as {{{model or '*'!r}: {{'input': 2.5, 'output': 10}}}}, "
             "or to a function that knows the model"
         )

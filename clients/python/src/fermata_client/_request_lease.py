@@ -1,6 +1,7 @@
 """The permit of a limited HTTP request, whose release can also be caused or delayed by a timer."""
 
 import asyncio
+from collections.abc import Callable
 
 from . import _aliases
 from ._costs import PresetCost
@@ -22,8 +23,8 @@ class RequestLease(Lease):
         self._sdk_attempt = sdk_attempt
         self._retry_wait: float | None = None
         self._hold_timer: asyncio.TimerHandle | None = None
-        self._trial: str | None = None
-        """The key of the model's name, if this is its trial call."""
+        self._end_trial: Callable[[], None] | None = None
+        """Set if this is the trial call of the model's name."""
 
     def expect_sdk_retry(self, retry_after: float = 0) -> None:
         """Delays the release of a failed attempt until it is known whether the SDK retries it."""
@@ -56,8 +57,8 @@ class RequestLease(Lease):
                 await asyncio.wait([release], timeout=RELEASE_WAIT_S)
         assert self._estimate
         untried = self._estimate.untried
-        if untried and not self._closing and _aliases.start_trial(untried):
-            self._trial, self._estimate.unpriced = untried, None
+        if untried and not self._closing and (end_trial := _aliases.start_trial(untried)):
+            self._end_trial, self._estimate.unpriced = end_trial, None
         try:
             await super()._acquire()
         except ApiError as error:
@@ -67,9 +68,9 @@ class RequestLease(Lease):
             raise _aliases.TrialEnded from None
 
     def _close(self) -> asyncio.Task[None]:
-        if self._trial:
-            _aliases.end_trial(self._trial)
-            self._trial = None
+        if self._end_trial:
+            self._end_trial()
+            self._end_trial = None
         return super()._close()
 
     def limit_hold(self, seconds: float) -> None:
