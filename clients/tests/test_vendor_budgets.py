@@ -190,3 +190,24 @@ def test_any_process_charges_deferred_work_once_to_its_tenant(cases, biller):
     query = f"month={budget.month}&by=tenant"
     (row,) = budget.cluster.api("GET", f"/v1/usage/cap:{budget.quota}?{query}")["tenants"]
     assert (row["tenant"], row["units"]["tokens"]) == ("acme", budget.account.bill()["tokens"])
+
+
+def test_uncounted_unit_fails_a_charge_but_not_a_wrapper(each: Each, biller):
+    @each
+    def _(case: Case):
+        quota, (driver, relay) = case.quota(tokens=10**9), case.relayed_driver()
+        budget = Budget(case, biller)
+        create = budget.request("/v1/batches", {"input_file_id": prompt(0, output=10)}, quota=quota)
+        batch = json.loads(driver.call(**create)["text"])["id"]
+        assert driver.call(**budget.request(f"/v1/batches/{batch}", quota=quota))["status"] == 200
+
+        def was_warned():
+            responses = json.dumps([request.response for request in list(relay.requests)])
+            return "does not count the cost in" in responses
+
+        wait_for(was_warned, "the cluster to warn about the wrapper's charge")
+        # An explicit charge has no usage ID, so a misspelt unit is an error.
+        driver.call("spawn", calls=[{"op": "charge", "quota": quota, "cost": {"tokns": 1}}])
+        (reply,) = driver.join()
+        assert reply["status"] == 400 and "tokns" in reply["message"], reply
+        assert "does not count the cost in" not in driver.log()
