@@ -64,13 +64,11 @@ impl NewJob {
         }
     }
 
-    /// Whether the launch may join or replace another job (S101, S186).
     pub(crate) fn has_cost_max(&self) -> bool {
-        self.attributes
-            .iter()
-            .any(|attribute| matches!(attribute, Attribute::CostsMax(_)))
+        find_attribute!(self.attributes, CostsMax).is_some()
     }
 
+    /// Whether the launch may join or replace another job (S101, S186).
     pub(crate) fn has_dedup_key(&self) -> bool {
         find_attribute!(self.attributes, DedupKey).is_some()
     }

@@ -18,13 +18,9 @@ pub(crate) fn of_cost_max(pool: &Pool, job: &str) -> Vec<String> {
 /// Only a charge with a usage ID can have these. Any other is rejected for an unknown unit.
 pub(crate) fn of_charge(pool: &Pool, request: &QuotaUse) -> Vec<String> {
     let quota = &request.quota;
-    // A window's ID has a colon, and a unit has none.
-    let units = request
-        .costs
-        .iter()
+    let costs = request.costs.iter().filter(|cost| !cost.names_window());
+    costs
         .map(|cost| &*cost.window)
-        .filter(|name| !name.contains(':'));
-    units
         .filter(|unit| !pool.records_unit(quota, unit))
         .map(|unit| {
             format!("quota {quota:?} does not count the cost in {unit:?}; check its spelling")
