@@ -89,7 +89,7 @@ export class Pricer {
     );
   }
 
-  /** Prices a request's name as the dearest model that has served it, or by its stated costs. */
+  /** Prices a name as the most expensive model that has served it, or by its stated costs. */
   expected(usage: ModelUsage): number | undefined {
     const own = this.microusd(usage);
     const alias = this.#function && findAlias(usage);

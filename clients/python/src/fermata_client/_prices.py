@@ -80,7 +80,7 @@ class Pricer:
         )
 
     def expected(self, usage: ModelUsage) -> float | None:
-        """Prices a request's name as the dearest model that has served it, or else by its stated costs."""
+        """Prices a name as the most expensive model that has served it, or else by its stated costs."""
         own, alias = self.microusd(usage), _aliases.lookup(usage)
         # The user's own price for a name stands.
         if not (alias and self._function) or (own is not None and not self.is_auto):

@@ -20,7 +20,7 @@ use crate::query::quotas::RateUsage;
 /// The shortest time over which the spending rate is measured, so that one early start is not a
 /// trend.
 const PACE_US_MIN: i64 = 3_600 * SECOND_US;
-/// A budget gets a forecast once one part in this many is used. Before that, a single job can look like a trend.
+/// A budget gets a forecast once a quarter of it is used. Before that, a single job can look like a trend.
 const EVIDENCE_DIVISOR: u64 = 4;
 
 /// Whether a tenant may be named. The others count as [`UsageHistory::other`].

@@ -136,13 +136,13 @@ impl Bookkeeper<'_> {
         let month_start = ReportCalendar::of(&name, self.definitions, now).month_start;
         let series = self.usage.series_named(&pool_of(&name));
         let is_new = series.is_none_or(|(_, series)| series.created_at >= month_start);
-        let is_dated = self.header.features().dates_adoptions();
-        let since = if is_new || is_dated {
+        let keeps_months = self.header.features().keeps_closed_months();
+        let since = if is_new || keeps_months {
             now.plus_us(-ADOPTED_US)
         } else {
             legacy::adopted_since(self, &stored.quota, month_start)
         };
-        let adoption = (is_dated && !is_new).then(|| Adoption {
+        let adoption = (keeps_months && !is_new).then(|| Adoption {
             ancestor: Arc::clone(&name),
             at: now,
             month_start,

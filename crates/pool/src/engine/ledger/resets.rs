@@ -9,7 +9,7 @@ use crate::model::calendar::Period;
 use crate::model::date::DAY_US;
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
-use crate::model::ledger::{Reset, ResetBudgets, Succession};
+use crate::model::ledger::{RateChange, Reset, ResetBudgets};
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::time::Instant;
 use crate::parts::ledger::ResetTarget;
@@ -152,12 +152,12 @@ impl Bookkeeper<'_> {
 
     /// Passes resets on to the budgets that an edit puts in the place of those they named.
     pub(crate) fn pass_on_resets(&mut self, old: &Quota, new: &Quota) {
-        let of_plan = |plan| Succession {
+        let of_plan = |plan| RateChange {
             before: old.rates_of_plan(plan),
             after: new.rates_of_plan(plan),
         };
         let plans = || new.tenant_limits().map(|(plan, _)| (plan, of_plan(plan)));
-        let shared = Succession {
+        let shared = RateChange {
             before: &old.rates,
             after: &new.rates,
         };

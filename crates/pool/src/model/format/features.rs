@@ -383,7 +383,7 @@ impl Features {
     }
 
     /// What a new ancestor gains changes none of its ended months (S150).
-    pub(crate) fn dates_adoptions(self) -> bool {
+    pub(crate) fn keeps_closed_months(self) -> bool {
         self.format >= LEDGER_ISOLATION
     }
 

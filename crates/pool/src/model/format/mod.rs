@@ -147,13 +147,12 @@ pub(crate) const KEPT_BUDGETS: u32 = 6;
 #[doc(hidden)]
 pub const EVENT_CONTROLS: u32 = 6;
 
-/// From this format on, a slowdown keeps its gaps above the even ones (S158).
+/// From this format on, a slowdown stays 5% below the quota's rates (S158).
 pub(crate) const PACING_MARGIN: u32 = 6;
 
 /// From this format on, a new ancestor's ended months stay as they are, a reset covers only the budgets that it
 /// names, and owners have their own usage IDs and credit IDs (S150, S151, S162).
-#[doc(hidden)]
-pub const LEDGER_ISOLATION: u32 = 6;
+pub(crate) const LEDGER_ISOLATION: u32 = 6;
 
 /// From this format on, an admin can pause a quota, tenant, event or pool (S183).
 #[doc(hidden)]

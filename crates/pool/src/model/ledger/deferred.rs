@@ -18,8 +18,9 @@ pub(crate) fn usage_key(id: &str) -> UsageKey {
     (hash, hash_of(&(hash, id)))
 }
 
-/// The key of further work that has the same ID. It sorts next to the [`usage_key`] of the first.
-pub(crate) fn further_usage_key(first: UsageKey, quota: &str, tenant: Option<&str>) -> UsageKey {
+/// The key of a usage ID in one quota and tenant, for when another owner's work already has its
+/// [`usage_key`]. Both keys have the same first hash, so a range scan finds all records of the ID.
+pub(crate) fn scoped_usage_key(first: UsageKey, quota: &str, tenant: Option<&str>) -> UsageKey {
     (first.0, hash_of(&(first.1, quota, tenant)))
 }
 

@@ -23,10 +23,10 @@ use crate::model::time::{Instant, SECOND_US};
 pub use cells::Cells;
 pub(crate) use cells::{COLUMNS_MAX, Entries, Sums, column};
 pub use deferred::DeferredUsage;
-pub(crate) use deferred::{UsageKey, further_usage_key, usage_key};
+pub(crate) use deferred::{UsageKey, scoped_usage_key, usage_key};
 pub use requests::{DENIALS_PER_COMMAND_MAX, Denials, QuotaCredit};
 pub use reset::Reset;
-pub(crate) use reset::{ResetBudgets, Succession};
+pub(crate) use reset::{RateChange, ResetBudgets};
 
 /// How long spending is kept by day before it is merged into months. It exceeds every period of a
 /// budget.

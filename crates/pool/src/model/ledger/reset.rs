@@ -66,20 +66,20 @@ impl From<Budgets> for ResetBudgets {
 
 /// An edit or an assignment that gives a quota or a tenant other rates.
 #[derive(Clone, Copy)]
-pub(crate) struct Succession<'a> {
+pub(crate) struct RateChange<'a> {
     pub(crate) before: &'a [QuotaRate],
     pub(crate) after: &'a [QuotaRate],
 }
 
-impl Succession<'_> {
+impl RateChange<'_> {
     /// Whether any budget begins or ends.
     pub(crate) fn changes_budgets(self) -> bool {
         let mut units = self.before.iter().chain(self.after).map(|rate| &rate.unit);
         units.any(|unit| periods_of(self.before, unit) != periods_of(self.after, unit))
     }
 
-    /// The periods that a reset covers afterwards. A new budget continues the removed one whose period is nearest,
-    /// or else the longer one. If none is left, any later budget continues them.
+    /// The periods that a reset covers afterwards. A new budget inherits from the removed one with the
+    /// nearest period, and on a tie from the longer. If no budget is left, a later one inherits from all of them.
     fn covered_after(self, unit: &str, covered: &BTreeSet<Period>) -> BTreeSet<Period> {
         let [before, after] = [self.before, self.after].map(|rates| periods_of(rates, unit));
         let is_covered = |period: &Period| {
@@ -123,13 +123,13 @@ impl Reset {
         &self,
         quota: &str,
         plan: &str,
-        change: Succession<'_>,
+        change: RateChange<'_>,
     ) -> Option<BTreeSet<Period>> {
         Some(change.covered_after(&self.unit, &self.periods(quota, plan)?))
     }
 
     /// Passes it on to the budgets that replace those of a plan.
-    pub(crate) fn follow(&mut self, quota: &str, plan: &str, change: Succession<'_>) {
+    pub(crate) fn follow(&mut self, quota: &str, plan: &str, change: RateChange<'_>) {
         if let Some(periods) = self.periods_after(quota, plan, change)
             && let ResetBudgets::Only(named) = &mut self.budgets
         {

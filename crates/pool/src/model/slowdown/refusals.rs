@@ -317,9 +317,9 @@ impl Refusals {
             None => self.interval_us(INTERVAL_WITHOUT_RATE_US, now),
         };
         // Making up for a late start would shorten the next gap. Only short intervals lose much without it.
-        let is_exact =
+        let skips_credit =
             policy.keeps_margin && now < self.slowed_until && interval_us > BOUNDS.credit_us;
-        let credit_us = if is_exact { 0 } else { BOUNDS.credit_us };
+        let credit_us = if skips_credit { 0 } else { BOUNDS.credit_us };
         let (even_us, bounds) = (
             even_us.unwrap_or(INTERVAL_WITHOUT_RATE_US),
             Bounds {

@@ -3,7 +3,7 @@
 use super::{Index, Ledger, ROW_BYTES};
 use crate::collections::digest::hash_of;
 use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::ledger::{DeferredUsage, UsageKey, further_usage_key, usage_key};
+use crate::model::ledger::{DeferredUsage, UsageKey, scoped_usage_key, usage_key};
 use crate::model::time::Instant;
 
 /// Vendors keep results for 30 days, and the ledger keeps single days for 40.
@@ -68,7 +68,7 @@ impl Ledger {
         may_use: impl Fn(&DeferredUsage) -> bool,
     ) -> UsageKey {
         let first = usage_key(id);
-        let own = further_usage_key(first, quota, tenant);
+        let own = scoped_usage_key(first, quota, tenant);
         let is_usable = |usage: &DeferredUsage| {
             (&*usage.quota, usage.tenant.as_deref()) == (quota, tenant) || may_use(usage)
         };
@@ -78,8 +78,7 @@ impl Ledger {
             .range((first.0, 0)..=(first.0, u64::MAX));
         // Another ID can have the same first hash.
         let others = others.take(COMPARED_MAX).filter_map(|(key, usage)| {
-            (*key == further_usage_key(first, &usage.quota, usage.tenant.as_deref()))
-                .then_some(*key)
+            (*key == scoped_usage_key(first, &usage.quota, usage.tenant.as_deref())).then_some(*key)
         });
         let mut keys = [own, first].into_iter().chain(others);
         let known = keys.find(|key| self.usage(*key).is_some_and(is_usable));

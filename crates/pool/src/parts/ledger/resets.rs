@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{Budget, Ledger, ROW_BYTES};
-use crate::model::ledger::{AccountKey, AccountKind, Reset, ResetBudgets, Succession};
+use crate::model::ledger::{AccountKey, AccountKind, RateChange, Reset, ResetBudgets};
 use crate::model::time::Instant;
 
 /// Whose budgets a reset covers.
@@ -106,7 +106,7 @@ impl Ledger {
         quota: &str,
         tenant: &Arc<str>,
         [old_plan, new_plan]: [&str; 2],
-        change: Succession<'_>,
+        change: RateChange<'_>,
     ) {
         let target = ResetTarget::Tenant(tenant);
         for book in Vec::from_iter(self.members(quota)) {

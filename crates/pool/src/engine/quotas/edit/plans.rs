@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use super::windows::RateEdit;
 use super::{QuotaEditor, legacy};
 use crate::model::attribute::Attribute;
-use crate::model::ledger::Succession;
+use crate::model::ledger::RateChange;
 use crate::model::named_quota::Assignment;
 use crate::model::outcome::{Outcome, Refusal};
 
@@ -55,7 +55,7 @@ impl QuotaEditor<'_> {
         if self.keeps_ledger() {
             if *old_plan != *plan {
                 let after = quota.rates_of_plan(plan);
-                let (plans, change) = ([&*old_plan, plan], Succession { before, after });
+                let (plans, change) = ([&*old_plan, plan], RateChange { before, after });
                 self.ledger.move_resets(&quota.name, tenant, plans, change);
             }
             self.bookkeeper().reload_tenant(pool, tenant);
