@@ -172,3 +172,20 @@ def test_failures_during_a_backoff_do_not_extend_it(node, advance):
             client("unlimited").post(URL, json=REQUEST)
     metered(node)
     assert_refused(client("limited"), "refused for 10 s more")
+
+
+def test_trial_that_timed_out_is_charged_once_the_price_is_known(node, quota, advance):
+    replies = [time_out, *[lambda _: httpx2.Response(200, json={"model": "gpt-5"})] * 2]
+    metered(node)
+    client = quota.http_client(
+        "openai", inner=httpx2.MockTransport(lambda it: replies.pop(0)(it)), prices="auto"
+    )
+    with pytest.raises(httpx2.ReadTimeout):
+        client.post(URL, json=REQUEST)
+    advance(10)
+    for _ in range(2):
+        assert client.post(URL, json=REQUEST).status_code == 200
+    registered, paid = node.bodies("charge")
+    assert (registered["cost"], registered["if_known"]) == ({"microusd": 0}, False)
+    assert (paid["usage_id"], paid["if_known"]) == (registered["usage_id"], True)
+    assert paid["cost"]["microusd"] == node.bodies("jobs")[-1]["cost_max"]["microusd"]

@@ -2,6 +2,7 @@
 //
 // A name without a price gets one trial call. Where money is limited, its other calls wait for it.
 // A trial without a complete response is repeated after a backoff, because each one may be billed.
+// It is charged once a later call reveals the price.
 import { onAbort } from "./abort";
 import { QuotaTimeout } from "./errors";
 import type { PresetCost } from "./protocol";
@@ -22,6 +23,8 @@ interface Alias {
   /** Infinite once another trial could reveal nothing new. */
   nextTrialAt: number;
   nextBackoffMs: number;
+  /** The worst cases of each trial that ended without a price, by its usage ID. */
+  unpaid: Map<string, ModelUsage[]>;
 }
 
 /** What one call revealed. */
@@ -46,10 +49,11 @@ export const trialWaitMs = (key: string) =>
 
 /** Records a call that may have been billed, even if it revealed nothing. */
 export function learnAlias(call: ModelUsage, { model, statedMicrousd, isFinal }: Finding): void {
-  const alias = findAlias(call) ?? {
+  const alias: Alias = findAlias(call) ?? {
     models: [],
     nextTrialAt: -Infinity,
     nextBackoffMs: BACKOFF_MS_FIRST,
+    unpaid: new Map(),
   };
   if (model && model !== call.model && !alias.models.includes(model)) {
     alias.models = [...alias.models, model].slice(-MODELS_PER_NAME_MAX);

@@ -166,7 +166,11 @@ export function startMeter(own: Meter, billing: Billing): Meter {
       // Stopping the stream does not stop the work.
       ...(work.hasEnded ? cost : own.estimate),
       usageId: usageIdOf(billing.call.host, work.id),
-      charges: work.charges({ ifKnown: true }),
+      // Its own result is charged under that ID, even if it is a trial.
+      charges: [
+        ...(cost.charges ?? []).filter((it) => it.if_known),
+        ...work.charges({ ifKnown: true }),
+      ],
     };
   });
 }

@@ -3,7 +3,7 @@ import { aliasKey } from "./aliases";
 import { checkCost, rounded } from "./cost";
 import { History, NO_PROMPT, type Prompt, reserved } from "./estimates";
 import type { Pricer } from "./prices";
-import { type PresetCost, type Cost, MONEY } from "./protocol";
+import { type Charge, type PresetCost, type Cost, MONEY } from "./protocol";
 import { streamVerdict, type Verdict } from "./refusals";
 import { type ModelUsage, Tally, unitsOf } from "./tally";
 import { find, RULES, sum, type Vendor } from "./vendors";
@@ -77,6 +77,7 @@ export class TokenMeter implements Meter {
   readonly #reserved: number;
   readonly #baseCost: Cost;
   readonly #tally: Tally;
+  readonly #charges: Charge[] = [];
   #streamedDeltas = 0;
   #streamedBytes = 0;
 
@@ -117,7 +118,7 @@ export class TokenMeter implements Meter {
     const { pricer, call } = this.billing;
     const cases = history.worst(this.prompt, call);
     const worst: Cost = unitsOf(cases.slice(0, 1));
-    if (pricer) worst[MONEY] = rounded(Math.max(...cases.map((it) => pricer.expected(it) ?? 0)));
+    if (pricer) worst[MONEY] = pricer.highest(cases) ?? 0;
     // 0 would let the call pass a spent budget.
     const applies = ([unit, amount]: [string, number]) =>
       amount > 0 && !(unit in this.userEstimate);
@@ -178,7 +179,24 @@ export class TokenMeter implements Meter {
     // Until its first output, a model may reason for any time without a sign.
     const wasStopped = ending === "stopped" && this.#streamedDeltas > 0;
     const isUnknown = !(ending === "complete" || statesOutput || wasStopped);
-    return { ...cost, isUnknown };
+    return this.#withTrials({ ...cost, isUnknown });
+  }
+
+  /** A trial reserves no money, so one whose usage is unknown pays its worst case once it has a price. */
+  #withTrials(cost: PresetCost): PresetCost {
+    const { pricer, call } = this.billing;
+    if (!pricer) return cost;
+    const { untried, worst } = this.estimate;
+    const units = { ...cost.units };
+    const isOpenTrial = untried && this.#charges.length === 0 && !(MONEY in this.userEstimate);
+    if (cost.isUnknown && isOpenTrial) {
+      const cases = worst ? this.history.worst(this.prompt, call) : [this.#likely];
+      const microusd = pricer.highest(cases);
+      if (microusd === undefined) this.#charges.push(pricer.postpone(call, cases));
+      else units[MONEY] = Math.max(units[MONEY] ?? 0, microusd);
+    }
+    this.#charges.push(...pricer.chargePostponed(call));
+    return { ...cost, units, charges: this.#charges.length > 0 ? this.#charges : undefined };
   }
 
   #billed(parts: ModelUsage[], tools: ModelUsage[], otherName: string | undefined): number {
@@ -195,10 +213,12 @@ export class TokenMeter implements Meter {
     // The calls that time out are the long ones, so the mean output is too little.
     const generated = Math.floor(waitedMs / 1000) * RULES.outputs.tokens_per_s;
     const output = Math.min(generated, this.prompt.outputLimit ?? 0) * this.prompt.choices;
-    if (output <= this.#likely.output || Object.keys(this.userEstimate).length > 0)
-      return this.estimate;
+    const isLonger = output > this.#likely.output && Object.keys(this.userEstimate).length === 0;
     const usage = { ...this.#likely, output };
-    return this.#costOf([usage], this.billing.pricer?.expected(usage));
+    const cost = isLonger
+      ? this.#costOf([usage], this.billing.pricer?.expected(usage))
+      : this.estimate;
+    return this.#withTrials({ ...cost, isUnknown: true });
   }
 
   #costOf(parts: ModelUsage[], microusd = 0): PresetCost {

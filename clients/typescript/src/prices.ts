@@ -1,11 +1,15 @@
 // Turns a call's usage into money, with a table, a function or the package genai-prices.
+import { randomUUID } from "node:crypto";
 import { aliasKey, findAlias, type Finding, learnAlias, trialWaitMs } from "./aliases";
 import { loadAutoPrices } from "./auto-prices";
-import { COST_MAX } from "./cost";
+import { COST_MAX, rounded } from "./cost";
 import { shown } from "./errors";
 import { pick } from "./json";
+import { type Charge, MONEY } from "./protocol";
 import { KINDS, type ModelUsage, UNMEASURED_IMAGES } from "./tally";
 import { RULES, sum } from "./vendors";
+
+const UNPAID_PER_NAME_MAX = 64;
 
 /** Dollars per million tokens. A kind that is left out costs as much as `input`. */
 export interface Price {
@@ -99,6 +103,40 @@ export class Pricer {
     const prices = [own, ...served].filter((price) => price !== undefined);
     if (prices.length > 0) return Math.max(...prices);
     return this.isAuto ? alias.statedMicrousd : undefined;
+  }
+
+  highest(cases: ModelUsage[]): number | undefined {
+    const prices = cases.map((it) => this.expected(it)).filter((price) => price !== undefined);
+    return prices.length > 0 ? rounded(Math.max(...prices)) : undefined;
+  }
+
+  /**
+   * Keeps a trial until it has a price. The charge ties its ID to its own quota and tenant.
+   * @internal
+   */
+  postpone(call: ModelUsage, cases: ModelUsage[]): Charge {
+    const id = randomUUID();
+    const unpaid = findAlias(call)?.unpaid;
+    if (unpaid && unpaid.size < UNPAID_PER_NAME_MAX) unpaid.set(id, cases);
+    this.warnOnce(
+      `a call of the model ${shown(call.model)} got no complete response and has no price yet, ` +
+        "so it counts no microusd until a later call of this process reveals one",
+    );
+    return { usage_id: id, cost: { [MONEY]: 0 }, if_known: false };
+  }
+
+  /**
+   * The charges of the trials that have a price now.
+   * @internal
+   */
+  chargePostponed(call: ModelUsage): Charge[] {
+    const unpaid = findAlias(call)?.unpaid;
+    return [...(unpaid ?? [])].flatMap(([id, cases]) => {
+      const microusd = this.highest(cases);
+      if (microusd === undefined) return [];
+      unpaid?.delete(id);
+      return [{ usage_id: id, cost: { [MONEY]: microusd }, if_known: true }];
+    });
   }
 
   isFree(call: ModelUsage): boolean {

@@ -118,3 +118,17 @@ test("failures during a backoff do not extend it", async (t) => {
   const { call } = await connect(t, timeOut, { override: metered, model });
   await assertRefused(call, "refused for 10 s more");
 });
+
+test("trial that timed out is charged once the price is known", async (t) => {
+  let sent = 0;
+  const fetch = async () => (sent++ === 0 ? timeOut() : Response.json({ model: "gpt-5" }));
+  const { cluster, call } = await connect(t, fetch);
+  await assert.rejects(call(), /fetch failed/);
+  clockS += 10;
+  for (let count = 0; count < 2; count++) await (await call()).json();
+  await eventually(() => cluster.bodies("/completed").length === 3);
+  const [registered, paid, ...rest] = cluster.bodies("/charge");
+  assert.deepEqual([registered.cost, registered.if_known], [{ microusd: 0 }, false]);
+  assert.deepEqual([paid.usage_id, paid.if_known, rest], [registered.usage_id, true, []]);
+  assert.equal(paid.cost.microusd, cluster.bodies("/jobs").at(-1).cost_max.microusd);
+});

@@ -2,14 +2,15 @@
 
 A name without a price gets one trial call. Where money is limited, its other calls wait for the result.
 A trial without a complete response is repeated after a backoff, because each one may be billed.
+It is charged once a later call reveals the price.
 """
 
 import asyncio
 import math
 import os
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from ._errors import QuotaTimeout
 from ._runtime import loop, now, resolve
@@ -18,6 +19,7 @@ from ._tally import ModelUsage
 NAMES_MAX = 10_000
 # A router serves one name with several models.
 MODELS_PER_NAME_MAX = 8
+UNPAID_PER_NAME_MAX = 64
 BACKOFF_S_FIRST = 10
 BACKOFF_S_MAX = 3600
 
@@ -35,6 +37,10 @@ class Alias:
     next_trial_at: float = -math.inf
     """Infinite once another trial could reveal nothing new."""
     next_backoff_s: float = BACKOFF_S_FIRST
+    unpaid: deque[tuple[str, list[ModelUsage]]] = field(
+        default_factory=lambda: deque(maxlen=UNPAID_PER_NAME_MAX)
+    )
+    """The usage ID and the worst cases of each trial that ended without a price."""
 
 
 _aliases: OrderedDict[str, Alias] = OrderedDict()
@@ -68,7 +74,7 @@ def learn(call: ModelUsage, model: str | None, stated_microusd: float | None, *,
         # Calls that fail during a backoff were not its trial, and do not extend it.
         trial_at, backoff = now() + backoff, min(2 * backoff, BACKOFF_S_MAX)
     models = (old.models + added)[-MODELS_PER_NAME_MAX:]
-    _aliases[key] = Alias(models, max(costs, default=None), trial_at, backoff)
+    _aliases[key] = Alias(models, max(costs, default=None), trial_at, backoff, old.unpaid)
     if len(_aliases) > NAMES_MAX:
         _aliases.popitem(last=False)
     if key in _trials:

@@ -166,7 +166,9 @@ class StartMeter(_DeferredMeter):
     def _extended(self, cost: PresetCost) -> PresetCost:
         if not self._work.id or self._work.ran_in_foreground():
             return cost
-        id, charges = usage_id(self._host, self._work.id), self._work.charges(if_known=True)
+        id = usage_id(self._host, self._work.id)
+        # Its own result is charged under that ID, even if it is a trial.
+        charges = [it for it in cost.charges if it.if_known] + self._work.charges(if_known=True)
         # Stopping the stream does not stop the work.
         return replace(cost if self._work.has_ended() else self.estimate, usage_id=id, charges=charges)
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from . import _aliases, _refusals
-from ._costs import MONEY, Amounts, PresetCost, checked, rounded
+from ._costs import MONEY, Amounts, Charge, PresetCost, checked, rounded
 from ._estimates import NO_PROMPT, History, Prompt
 from ._messages import Cost
 from ._prices import Pricer
@@ -83,6 +83,7 @@ class TokenMeter(Meter):
         self._base_cost = checked(base_cost) | own
         self._reserved = own.get("tokens", prompt.reserved())
         self._tally = Tally(billing.vendor)
+        self._charges: list[Charge] = []
         self._streamed_deltas = self._streamed_bytes = 0
         self._likely = history.likely(prompt, billing.call)
         # Read before the price, because another thread's trial call may end in between.
@@ -105,7 +106,7 @@ class TokenMeter(Meter):
         cases = history.worst(self._prompt, self._call)
         worst = units_of(cases[0])
         if pricer := self._pricer:
-            worst[MONEY] = rounded(max(pricer.expected(case) or 0 for case in cases))
+            worst[MONEY] = pricer.highest(cases) or 0
         # 0 would let the call pass a spent budget.
         return {unit: amount for unit, amount in worst.items() if amount and unit not in self._user_estimate}
 
@@ -162,7 +163,21 @@ class TokenMeter(Meter):
         # Until its first output, a model may reason for any time without a sign.
         was_stopped = self._streamed_deltas > 0 and not self._is_broken
         cost.is_unknown = not (is_complete or states_output or was_stopped)
-        return cost
+        return self._with_trials(cost)
+
+    def _with_trials(self, cost: PresetCost) -> PresetCost:
+        """A trial reserves no money, so one with unknown usage pays its worst case once it has a price."""
+        if not (pricer := self._pricer):
+            return cost
+        is_open_trial = self.estimate.untried and not self._charges and MONEY not in self._user_estimate
+        if cost.is_unknown and is_open_trial:
+            cases = self._history.worst(self._prompt, self._call) if self.estimate.worst else [self._likely]
+            if (microusd := pricer.highest(cases)) is None:
+                self._charges.append(pricer.postpone(self._call, cases))
+            else:
+                cost = cost.at_least({MONEY: microusd})
+        self._charges += pricer.charge_postponed(self._call)
+        return replace(cost, charges=self._charges)
 
     def _billed(self, parts: list[ModelUsage], tools: list[ModelUsage], other_name: str | None) -> float:
         if not (pricer := self._pricer):
@@ -177,10 +192,11 @@ class TokenMeter(Meter):
             self._pricer.learn(self._call, is_final=False)
         # The calls that time out are the long ones, so the mean output is too little.
         output = self._prompt.output(math.floor(waited) * RULES["outputs"]["tokens_per_s"])
-        if not self._prompt.output_limit or output <= self._likely.output or self._user_estimate:
-            return self.estimate
-        usage = replace(self._likely, output=output)
-        return self._cost_of([usage], self._pricer.expected(usage) if self._pricer else 0)
+        cost = self.estimate
+        if self._prompt.output_limit and output > self._likely.output and not self._user_estimate:
+            usage = replace(self._likely, output=output)
+            cost = self._cost_of([usage], self._pricer.expected(usage) if self._pricer else 0)
+        return self._with_trials(replace(cost, is_unknown=True))
 
     def _cost_of(self, parts: list[ModelUsage], microusd: float | None) -> PresetCost:
         preset_cost = PresetCost(self._base_cost | units_of(*parts))

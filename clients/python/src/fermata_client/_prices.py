@@ -1,13 +1,15 @@
 """Turns a call's usage into money, with a table, a function or the package genai-prices."""
 
+import contextlib
 import math
 import re
+import uuid
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Literal, TypeVar
 
 from . import _aliases, _auto_prices
-from ._costs import COST_MAX, is_number
+from ._costs import COST_MAX, MONEY, Charge, is_number, rounded
 from ._tally import KINDS, UNMEASURED_IMAGES, ModelUsage
 from ._vendors import RULES
 
@@ -88,6 +90,31 @@ class Pricer:
         prices = [own, *(self.microusd(replace(usage, model=model)) for model in alias.models)]
         stated = alias.stated_microusd if self.is_auto else None
         return max((price for price in prices if price is not None), default=stated)
+
+    def highest(self, cases: list[ModelUsage]) -> int | None:
+        prices = [price for price in map(self.expected, cases) if price is not None]
+        return rounded(max(prices)) if prices else None
+
+    def postpone(self, call: ModelUsage, cases: list[ModelUsage]) -> Charge:
+        """Keeps a trial until it has a price. The charge ties its ID to its own quota and tenant."""
+        id = uuid.uuid4().hex
+        if alias := _aliases.lookup(call):
+            alias.unpaid.append((id, cases))
+        self._warn_once(
+            f"a call of the model {call.model!r} got no complete response and has no price yet, "
+            "so it counts no microusd until a later call of this process reveals one"
+        )
+        return Charge(id, {MONEY: 0}, if_known=False)
+
+    def charge_postponed(self, call: ModelUsage) -> list[Charge]:
+        """The charges of the trials that have a price now. One that two threads send counts once."""
+        alias, charges = _aliases.lookup(call), []
+        for trial in list(alias.unpaid) if alias else ():
+            if alias and (microusd := self.highest(trial[1])) is not None:
+                charges.append(Charge(trial[0], {MONEY: microusd}, if_known=True))
+                with contextlib.suppress(ValueError):
+                    alias.unpaid.remove(trial)
+        return charges
 
     def is_free(self, call: ModelUsage) -> bool:
         # Some models are billed only by time.

@@ -11,6 +11,7 @@ use crate::explain::stall::Stalls;
 use crate::explain::workload::POOLS_MAX;
 use crate::model::calendar::{Period, split_calendar_name};
 use crate::model::id::QuotaWindow;
+use crate::model::ledger::RateChange;
 use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
 use crate::model::outcome::Refusal;
 use crate::model::queue::QueueKey;
@@ -56,47 +57,77 @@ impl<'a> EditPreview<'a> {
         edit.check_state(self.gates).map(drop)
     }
 
-    /// See `Pool::budget_use`.
+    /// See `Pool::budget_use_under`.
     pub(super) fn budget_use(
         self,
-        quota: &str,
-        tenant: Option<&Arc<str>>,
+        (quota, tenant): (&str, Option<&Arc<str>>),
+        after: Option<&[QuotaRate]>,
         rate: &QuotaRate,
         at: Instant,
     ) -> Option<(u64, u64)> {
-        let old = self
-            .limit_reader()
-            .rate_limits(
-                self.query.quota(quota)?.definition,
-                tenant.map(|name| &**name),
-                at,
-            )
-            .find(|limit| match limit.measure {
-                Measure::Rate(old) => old.unit == rate.unit && old.length == rate.length,
-                _ => false,
-            });
-        let period = match (rate.period()?, old) {
-            (_, Some(old)) => return Some((old.usage.used, old.usage.credit)),
-            ((name, Period::Month), _) => {
-                let (pool, (zone, starts_on)) = (
-                    self.gates.definitions.pool_of_quota(quota)?,
-                    split_calendar_name(name),
-                );
-                let billing_day =
-                    tenant.and_then(|tenant| self.gates.definitions.billing_day(pool, tenant));
-                self.gates
-                    .definitions
-                    .month_at((zone, billing_day.unwrap_or(starts_on)), at)
+        let (definition, name) = (self.query.quota(quota)?.definition, tenant.map(|it| &**it));
+        let mut limits = self.limit_reader().rate_limits(definition, name, at);
+        let old = limits.find(|limit| match limit.measure {
+            Measure::Rate(old) => old.unit == rate.unit && old.length == rate.length,
+            _ => false,
+        });
+        if let Some(old) = old.filter(|_| rate.period().is_some()) {
+            return Some((old.usage.used, old.usage.credit));
+        }
+        let budget = self.budget(quota, tenant, rate, at)?;
+        let before = self.gates.definitions.rates_of(definition, name);
+        let change = RateChange {
+            before,
+            after: after.unwrap_or(before),
+        };
+        let with_resets = Budget {
+            period: change.predecessor(budget.unit, budget.period),
+            ..budget
+        };
+        let ledger = self.gates.ledger;
+        Some((ledger.count(with_resets), ledger.credit(budget)))
+    }
+
+    /// See `Pool::budget_gain`.
+    pub(super) fn budget_gain(
+        self,
+        child: &str,
+        ancestor: &str,
+        rate: &QuotaRate,
+        at: Instant,
+    ) -> Option<u64> {
+        let (spent, _) = self.budget_use((child, None), None, rate, at)?;
+        let budget = self.budget(child, None, rate, at)?;
+        Some(spent.saturating_sub(self.gates.ledger.count_for(budget, ancestor)))
+    }
+
+    /// A budget in its current period, even if the quota lacks it.
+    fn budget<'b>(
+        self,
+        quota: &'b str,
+        tenant: Option<&'b Arc<str>>,
+        rate: &'b QuotaRate,
+        at: Instant,
+    ) -> Option<Budget<'b>>
+    where
+        'a: 'b,
+    {
+        let definitions = self.gates.definitions;
+        let pool = definitions.pool_of_quota(quota)?;
+        let stored = &self.query.quota(quota)?.definition.rates;
+        let period = match rate.period()? {
+            (name, Period::Month) => {
+                let (zone, starts_on) = split_calendar_name(name);
+                let billing_day = tenant.and_then(|tenant| definitions.billing_day(pool, tenant));
+                definitions.month_at((zone, billing_day.unwrap_or(starts_on)), at)
+            }
+            _ if stored.iter().any(|old| old.length == rate.length) => {
+                definitions.period_of(pool, tenant, rate, at)?
             }
             // The cluster may not know this zone's weeks yet, and today is part of the current one.
-            ((zone, _), _) => self.gates.definitions.day_at(zone, at),
+            (zone, _) => definitions.day_at(zone, at),
         };
-        let mut budget = Budget::new(quota, tenant, rate, period.start)?;
-        budget.plan = tenant.map_or("", |tenant| self.gates.definitions.plan_of(quota, tenant));
-        Some((
-            self.gates.ledger.count(budget),
-            self.gates.ledger.credit(budget),
-        ))
+        self.gates.budget_since(quota, tenant, rate, period.start)
     }
 
     /// See `Pool::oversized_under`.

@@ -114,13 +114,17 @@ impl Pool {
     #[doc(hidden)]
     #[must_use]
     pub fn ignored_costs_max(&self, job: &str) -> Vec<&str> {
-        let number = self.jobs.number_of_job(job);
-        let Some(job) = number.and_then(|number| self.gates().applicant(number)) else {
+        let Some(number) = self.jobs.number_of_job(job) else {
             return Vec::new();
         };
-        let costs = find_attribute!(self.jobs.attributes(job.number()), CostsMax).into_iter();
+        let Some(pool) = self.jobs.get(number).and_then(|job| job.pool) else {
+            return Vec::new();
+        };
+        let quota = self.definitions.quota_at(pool);
+        let is_recorded = |unit| quota.is_some_and(|it| self.records_unit(&it.quota.name, unit));
+        let costs = find_attribute!(self.jobs.attributes(number), CostsMax).into_iter();
         let units = costs.flat_map(|costs| costs.iter().map(|cost| &*cost.window));
-        units.filter(|unit| !job.records(unit)).collect()
+        units.filter(|unit| !is_recorded(*unit)).collect()
     }
 
     /// Whether a quota or one of its ancestors records a unit (S149).

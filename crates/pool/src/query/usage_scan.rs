@@ -128,7 +128,11 @@ impl Pool {
         // The ledger outlives the history of a deleted quota.
         let only_ledger = || (!scan.books.is_empty()).then(|| UsageHistory::empty(&range, now));
         scan.history = recorded.or_else(only_ledger)?;
-        let edges = if scan.books.is_empty() {
+        // The ledger also knows that a quota has spent nothing, and so for the whole range.
+        let is_unused = scan.history.total.counts == Counts::default()
+            && self.ledger.is_kept(self.features())
+            && self.definitions.quota_of_pool(scope).is_some();
+        let edges = if scan.books.is_empty() && !is_unused {
             Vec::from([scan.history.since..scan.history.until])
         } else {
             self.query_view()

@@ -40,6 +40,11 @@ export function parseDollars(typed: string): Parsed {
   if (!/^\d+$/.test(whole) && !GROUPED.test(whole)) {
     return { problem: `"${text}" is not an amount of dollars. Write it like 500, 0.50 or 1.5k.` };
   }
+  // In much of Europe, `2.500` is two and a half thousand.
+  if (!suffix && fraction.endsWith("0") && GROUPED.test(`${whole},${fraction}`)) {
+    const dollars = Number(`${whole}.${fraction}`);
+    return { problem: `"${text}" is ambiguous. Write ${dollars} or ${whole},${fraction}.` };
+  }
   const zeros = 6 + (ZEROS[suffix] ?? 0);
   const digits = fraction.replace(/0+$/, "").padEnd(zeros, "0");
   if (digits.length > zeros) return { problem: `"${text}" has more than 6 decimals.` };

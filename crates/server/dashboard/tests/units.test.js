@@ -79,7 +79,7 @@ test("money is truncated for reading, and exact in forms", () => {
 test("dollars take cents, groups and suffixes", () => {
   for (const text of ["1500", "$1,500.00", "1500usd", "1.5kUSD", " 1,500 usd "])
     assert.deepEqual(parseDollars(text), { count: 15e8 }, text);
-  for (const text of ["usd", "-5", "0,50", "5m", "1e3", "0.0000001", "99G"])
+  for (const text of ["usd", "-5", "0,50", "5m", "1e3", "0.0000001", "99G", "2.000"])
     assert(parseDollars(text).problem, text);
   assert.match(parseCount("5usd").problem, /is money/);
 });

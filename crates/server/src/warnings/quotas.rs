@@ -78,7 +78,7 @@ impl<'a> Draft<'a> {
             warnings.extend(tiny_burst(&limit, rate));
             let (used, credit) = self
                 .pool
-                .budget_use((name, None), rate, at)
+                .budget_use_under((name, None), &quota.rates, rate, at)
                 .unwrap_or_default();
             warnings.extend(below_usage(
                 &limit,
@@ -91,11 +91,11 @@ impl<'a> Draft<'a> {
         let is_new = |it: &&&Quota| self.pool.quota_lineage(name).all(|old| old.name != it.name);
         for ancestor in lineage[1..].iter().filter(is_new) {
             for rate in &ancestor.rates {
-                let [(own, _), (used, credit)] = [name, &ancestor.name].map(|it| {
-                    self.pool
-                        .budget_use((it, None), rate, at)
-                        .unwrap_or_default()
-                });
+                let own = self.pool.budget_gain(name, &ancestor.name, rate, at);
+                let (used, credit) = self
+                    .pool
+                    .budget_use_under((&ancestor.name, None), &ancestor.rates, rate, at)
+                    .unwrap_or_default();
                 let limit = format!("{} of quota \"{}\"", names::rate(rate), ancestor.name);
                 warnings.extend(below_usage(
                     &limit,

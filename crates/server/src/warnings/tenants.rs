@@ -73,8 +73,10 @@ pub(super) fn stopped_tenants(
     }
     let stopped = tenants.iter().filter_map(|tenant| {
         let [before, unmoved] = [old, new].map(|quota| pool.tenant_limits(quota, tenant));
-        tightened(before, moved.get(tenant).copied().unwrap_or(unmoved)).find_map(|rate| {
-            let (used, credit) = pool.budget_use((&new.name, Some(tenant)), rate, at)?;
+        let after = moved.get(tenant).copied().unwrap_or(unmoved);
+        tightened(before, after).find_map(|rate| {
+            let owner = (&*new.name, Some(tenant));
+            let (used, credit) = pool.budget_use_under(owner, &after.rates, rate, at)?;
             let limit = format!(
                 "{} of tenant \"{tenant}\" of quota \"{}\"",
                 names::rate(rate),

@@ -30,6 +30,9 @@ impl Pool {
             (State::Queued, Some(pool)) => self.scopes().dequeue(number, pool),
             _ => {}
         }
+        if result.is_err() {
+            self.settle_unreported(number);
+        }
         let attempt = self
             .release(number, RefundCause::Ended)
             .map(|released| released.attempt);

@@ -111,6 +111,18 @@ impl Pool {
         false
     }
 
+    /// Charges the maximum costs of an active attempt whose executor can no longer report (S160).
+    pub(super) fn settle_unreported(&mut self, number: JobNumber) {
+        if self.features().keeps_unreported_maximum()
+            && find_attribute!(self.jobs.attributes(number), CostsMax).is_some()
+            && let Some(State::Active(active)) = self.jobs.get(number).map(|job| &job.state)
+            && let Some(job) = self.gates().applicant(number)
+        {
+            let attempt = Attempt::clone(active);
+            self.job_quotas().settle_at_maximum(&job, &attempt);
+        }
+    }
+
     /// Backs off the windows that a throttle concerns. Returns whether all backoffs were stored.
     fn back_off_throttled(
         &mut self,

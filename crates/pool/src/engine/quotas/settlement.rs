@@ -2,6 +2,7 @@
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
 use super::{JobQuotas, legacy};
 use crate::engine::ledger::{LedgerSettlement, Reported};
@@ -54,12 +55,54 @@ impl JobQuotas<'_> {
         let costs = &*self.costs_to_settle(job, &report.costs, is_confined);
         let usage_id = find_attribute!(attributes, UsageId);
         let is_deferred = usage_id.is_some_and(|id| self.defer_usage(job, attempt, id, key));
-        self.bookkeeper().release_reservation(job.number());
         let reported = Reported {
             costs: &report.costs,
             confined: costs,
             is_confined,
         };
+        let is_posted = self.settle_costs(job, attempt, windows, reported, is_deferred);
+        self.recorder().record_report(job, report, is_posted);
+        if report.throttle.is_none() && find_attribute!(attributes, Refused).is_some() {
+            self.recorder().record_refusal(job);
+        }
+        if self.header.features().has_slowdowns() {
+            self.learn_from_vendor(job, attempt, costs, attributes);
+        } else {
+            legacy::follow_vendor(self, job, attempt, attributes);
+        }
+    }
+
+    /// Settles an active attempt that ends without a report at the maximum costs that budgets hold for it,
+    /// because the vendor may have billed that much. Other rates keep the estimate.
+    pub(crate) fn settle_at_maximum(&mut self, job: &Applicant, attempt: &Attempt) {
+        let mut budgets = self.gates().windows_of(job, "");
+        budgets.retain(JobWindow::is_budget);
+        let is_held = |cost: &&Cost| {
+            let unit = &*cost.window;
+            cost.amount > job.cost_of_rate(unit, unit)
+                && budgets.iter().any(|budget| budget.unit() == Some(unit))
+        };
+        let maximum = job.costs_max.as_deref().unwrap_or_default();
+        let costs = &Vec::from_iter(maximum.iter().filter(is_held).cloned());
+        let reported = Reported {
+            costs,
+            confined: costs,
+            is_confined: false,
+        };
+        self.settle_costs(job, attempt, &budgets, reported, false);
+    }
+
+    /// Returns whether the ledger has recorded the costs, or will under a usage ID.
+    fn settle_costs(
+        &mut self,
+        job: &Applicant,
+        attempt: &Attempt,
+        windows: &[JobWindow<'_>],
+        reported: Reported<'_>,
+        is_deferred: bool,
+    ) -> bool {
+        let costs = reported.confined;
+        self.bookkeeper().release_reservation(job.number());
         let settlement = if is_deferred {
             None
         } else {
@@ -88,17 +131,8 @@ impl JobQuotas<'_> {
             let surplus = |unit: &str| settlement.surplus(unit);
             self.refund_former_ancestors(job, attempt, settlement.ancestors(), &surplus);
         }
-        self.scheduler().account_for_settlement(job, &report.costs);
-        let is_posted = is_deferred || settlement.is_some();
-        self.recorder().record_report(job, report, is_posted);
-        if report.throttle.is_none() && find_attribute!(attributes, Refused).is_some() {
-            self.recorder().record_refusal(job);
-        }
-        if self.header.features().has_slowdowns() {
-            self.learn_from_vendor(job, attempt, costs, attributes);
-        } else {
-            legacy::follow_vendor(self, job, attempt, attributes);
-        }
+        self.scheduler().account_for_settlement(job, reported.costs);
+        is_deferred || settlement.is_some()
     }
 
     /// The reported costs, which are lowered for a confined key like its charges.

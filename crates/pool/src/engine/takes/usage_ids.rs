@@ -59,6 +59,11 @@ impl Pool {
         self.quota_view().check_window_room(&job)?;
         let is_recorded = |cost: &&Cost| job.records(&cost.window);
         let totals = Vec::from_iter(request.costs.iter().filter(is_recorded).cloned());
+        // Its units are probably misspelt, so the reservation waits for a corrected charge.
+        let counts_nothing = totals.is_empty() && !request.costs.is_empty();
+        if counts_nothing && usage.has_reservation() && self.features().keeps_unreported_maximum() {
+            return Ok(Outcome::Done);
+        }
         let is_confined = self.access.is_confined_id(sender, self.features());
         self.job_quotas()
             .settle_usage(job, &mut usage, &totals, is_confined);

@@ -27,7 +27,29 @@ impl Pool {
         rate: &QuotaRate,
         at: Instant,
     ) -> Option<(u64, u64)> {
-        EditPreview::new(self.query_view()).budget_use(quota, tenant, rate, at)
+        EditPreview::new(self.query_view()).budget_use((quota, tenant), None, rate, at)
+    }
+
+    /// Like [`Pool::budget_use`], once `rates` have replaced the owner's. A budget then has the resets of
+    /// the one that it replaces.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn budget_use_under(
+        &self,
+        owner: (&str, Option<&Arc<str>>),
+        rates: &[QuotaRate],
+        rate: &QuotaRate,
+        at: Instant,
+    ) -> Option<(u64, u64)> {
+        EditPreview::new(self.query_view()).budget_use(owner, Some(rates), rate, at)
+    }
+
+    /// What a budget of a new ancestor would gain: the child's spending that it does not count yet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn budget_gain(&self, child: &str, ancestor: &str, rate: &QuotaRate, at: Instant) -> u64 {
+        let gain = EditPreview::new(self.query_view()).budget_gain(child, ancestor, rate, at);
+        gain.unwrap_or(0)
     }
 
     /// The jobs at the front of a queue that a rate of this definition could never admit, each with that rate and

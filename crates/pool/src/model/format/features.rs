@@ -397,6 +397,11 @@ impl Features {
         self.format >= LEDGER_ISOLATION
     }
 
+    /// Work whose cost was never reported keeps its maximum cost charged (S160, S162).
+    pub(crate) fn keeps_unreported_maximum(self) -> bool {
+        self.format >= LEDGER_ISOLATION
+    }
+
     /// Unrelated owners can use the same usage ID or credit ID (S151, S162).
     #[doc(hidden)]
     #[must_use]

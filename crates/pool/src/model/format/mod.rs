@@ -151,7 +151,8 @@ pub const EVENT_CONTROLS: u32 = 6;
 pub(crate) const PACING_MARGIN: u32 = 6;
 
 /// From this format on, a new ancestor's ended months stay as they are, a reset covers only the budgets that it
-/// names, and owners have their own usage IDs and credit IDs (S150, S151, S162).
+/// names, owners have their own usage IDs and credit IDs, and an unreported cost counts as its maximum (S150, S151,
+/// S160, S162).
 pub(crate) const LEDGER_ISOLATION: u32 = 6;
 
 /// From this format on, an admin can pause a quota, tenant, event or pool (S183).

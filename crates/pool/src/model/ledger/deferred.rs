@@ -37,3 +37,11 @@ pub struct DeferredUsage {
     /// The attempt's charge, while `costs` are only its estimate.
     pub(crate) estimate: Option<AttemptCharge>,
 }
+
+impl DeferredUsage {
+    /// Whether budgets still count more than the estimate for it.
+    pub(crate) fn has_reservation(&self) -> bool {
+        let mut amounts = self.estimate.iter().map(|charge| &charge.amounts);
+        amounts.any(|amounts| !amounts.shared.is_empty() || !amounts.tenant.is_empty())
+    }
+}

@@ -78,18 +78,24 @@ impl RateChange<'_> {
         units.any(|unit| periods_of(self.before, unit) != periods_of(self.after, unit))
     }
 
-    /// The periods that a reset covers afterwards. A new budget inherits from the removed one with the
-    /// nearest period, and on a tie from the longer. If no budget is left, a later one inherits from all of them.
+    /// The period whose resets a budget has afterwards. A new budget inherits from the removed one with the
+    /// nearest period, and on a tie from the longer.
+    pub(crate) fn predecessor(self, unit: &str, period: Period) -> Period {
+        let [before, after] = [self.before, self.after].map(|rates| periods_of(rates, unit));
+        let is_new = after.contains(&period) && !before.contains(&period);
+        let removed = before.difference(&after).filter(|_| is_new).copied();
+        let distance = |old: &Period| ((*old as u8).abs_diff(period as u8), Reverse(*old));
+        removed.min_by_key(distance).unwrap_or(period)
+    }
+
+    /// The periods that a reset covers afterwards. If no budget is left, a later one inherits from all of them.
     fn covered_after(self, unit: &str, covered: &BTreeSet<Period>) -> BTreeSet<Period> {
         let [before, after] = [self.before, self.after].map(|rates| periods_of(rates, unit));
         let is_covered = |period: &Period| {
             if after.is_empty() && !before.is_empty() {
                 return before.is_subset(covered);
             }
-            let is_new = after.contains(period) && !before.contains(period);
-            let removed = before.difference(&after).filter(|_| is_new);
-            let distance = |old: &&Period| ((**old as u8).abs_diff(*period as u8), Reverse(**old));
-            covered.contains(removed.min_by_key(distance).unwrap_or(period))
+            covered.contains(&self.predecessor(unit, *period))
         };
         PERIODS.into_iter().filter(is_covered).collect()
     }

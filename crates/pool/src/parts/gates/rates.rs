@@ -4,7 +4,10 @@
 //! that has a scope. Any other is *unloaded* by an edit that changes what it counts, and is read from the
 //! ledger until its next charge.
 
+use alloc::sync::Arc;
+
 use super::Gates;
+use crate::model::named_quota::QuotaRate;
 use crate::model::time::Instant;
 use crate::parts::definitions::RateRef;
 use crate::parts::ledger::Budget;
@@ -79,9 +82,23 @@ impl<'a> Gates<'a> {
         let period = self
             .definitions
             .period_of(rate.pool, rate.tenant(), rate.rate, at)?;
-        let budget = Budget::new(&rate.quota.name, rate.tenant(), rate.rate, period.start)?;
-        let plan_of = |tenant| self.definitions.plan_of(budget.quota, tenant);
-        let plan = rate.tenant().map_or("", |tenant| plan_of(tenant));
-        Some((Budget { plan, ..budget }, period.end))
+        let budget = self.budget_since(&rate.quota.name, rate.tenant(), rate.rate, period.start)?;
+        Some((budget, period.end))
+    }
+
+    /// A budget that the quota need not have, in its tenant's plan.
+    pub(crate) fn budget_since<'b>(
+        self,
+        quota: &'b str,
+        tenant: Option<&'b Arc<str>>,
+        rate: &'b QuotaRate,
+        since: Instant,
+    ) -> Option<Budget<'b>>
+    where
+        Self: 'b,
+    {
+        let budget = Budget::new(quota, tenant, rate, since)?;
+        let plan = tenant.map_or("", |tenant| self.definitions.plan_of(quota, tenant));
+        Some(Budget { plan, ..budget })
     }
 }

@@ -105,12 +105,17 @@ impl Ledger {
 
     /// The count of a budget. Its cost grows with the quota's descendants, so windows cache it.
     pub(crate) fn count(&self, budget: Budget<'_>) -> u64 {
+        self.count_for(budget, budget.quota)
+    }
+
+    /// The part of that count which also counts for `other`, a former or current ancestor.
+    pub(crate) fn count_for(&self, budget: Budget<'_>, other: &str) -> u64 {
         let counts = self.members(budget.quota);
-        let counts = counts.filter_map(|book| self.count_in(book, budget));
+        let counts = counts.filter_map(|book| self.count_in(book, budget, other));
         counts.fold(0, i64::saturating_add).max(0).cast_unsigned()
     }
 
-    fn count_in(&self, book: u32, budget: Budget<'_>) -> Option<i64> {
+    fn count_in(&self, book: u32, budget: Budget<'_>, other: &str) -> Option<i64> {
         let keys = budget.target().accounts(book);
         let accounts = Vec::from_iter(keys.filter_map(|key| self.tables.accounts.get(&key)));
         accounts.first()?;
@@ -128,7 +133,7 @@ impl Ledger {
                 let Some(&segment) = segments.peek() else {
                     break;
                 };
-                if budget.includes(cell.sequence, segment, &resets) {
+                if budget.includes(cell.sequence, segment, &resets) && segment.1.counts_for(other) {
                     count = count.saturating_add(sum_of(cell.entries(), columns));
                 }
             }

@@ -84,12 +84,6 @@ fn budgets_hold_the_maximum_until_the_attempt_ends() {
             70,
         ),
         (completion("first", Vec::new()), 10),
-        (
-            Command::LeaseExpired {
-                job: "first".into(),
-            },
-            10,
-        ),
     ] {
         let mut cluster = family();
         cluster.apply_all(vec![
@@ -104,6 +98,37 @@ fn budgets_hold_the_maximum_until_the_attempt_ends() {
         cluster.apply(end);
         assert_eq!(cluster.counts(), [400 + spent, 400 + spent, 10 + spent]);
     }
+}
+
+#[test]
+fn attempt_that_ends_without_a_report_costs_its_maximum() {
+    let cancel = Command::Cancel { job: "a".into() };
+    for end in [
+        Command::LeaseExpired { job: "a".into() },
+        cancel.with(vec![Attribute::Force]),
+    ] {
+        let mut cluster = family();
+        cluster.apply_all(vec![permit("a", "a", 10, 400), end]);
+        assert_eq!(cluster.counts(), [400; 3]);
+        let rates = cluster.budgets("llm", None);
+        assert_eq!([rates[0].used, rates[1].used], [10, 10]);
+        assert_eq!(cluster.pool.check_invariants(), Ok(()));
+    }
+}
+
+#[test]
+fn charge_with_only_unknown_units_keeps_the_reservation() {
+    let mut misspelt = Box::new(QuotaUse::new("llm"));
+    (misspelt.is_charge, misspelt.costs) = (true, costs("token", 300));
+    let mut cluster = family();
+    cluster.apply_all(vec![
+        permit("a", "a", 10, 400),
+        completion("a", usage_id("r")),
+        Command::UseQuota(misspelt).with(usage_id("r")),
+    ]);
+    assert_eq!(cluster.counts(), [400, 400, 10]);
+    cluster.succeed(read("r", 5));
+    assert_eq!(cluster.counts(), [5; 3]);
 }
 
 #[test]
@@ -353,4 +378,13 @@ fn work_with_a_maximum_never_overspends() {
             "seed {seed}: {bill}"
         );
     }
+}
+
+#[test]
+fn report_of_an_unused_quota_has_the_requested_range() {
+    let report = family().report("other", november());
+    assert_eq!(
+        (report.since..report.until, tokens(&report)),
+        (november(), 0)
+    );
 }

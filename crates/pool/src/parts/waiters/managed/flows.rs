@@ -13,6 +13,8 @@
 //! start affects no other rank. A head that is older than the last start keeps its rank, or the tenant's other
 //! lanes could starve it.
 
+use alloc::sync::Arc;
+
 use crate::collections::violations::Required;
 use crate::model::command::Executor;
 use crate::model::job::{JobNumber, ScopeNumber};
@@ -210,9 +212,19 @@ impl<'a> WaitersView<'a> {
 
     /// The heads of the job's tenant and priority that are older than `before`, youngest first.
     fn siblings(self, job: &Applicant, before: JobNumber) -> impl Iterator<Item = &'a ManagedHead> {
-        let orders = order(job.priority(), JobNumber(0))..order(job.priority(), before);
-        let managed = &self.waiters.managed;
-        let heads = managed.lane_heads(job.pool, job.queue.tenant.as_ref(), orders);
+        self.heads_before(
+            (job.pool, job.priority(), job.queue.tenant.as_ref()),
+            before,
+        )
+    }
+
+    fn heads_before(
+        self,
+        (pool, priority, tenant): (ScopeNumber, i8, Option<&Arc<str>>),
+        before: JobNumber,
+    ) -> impl Iterator<Item = &'a ManagedHead> {
+        let orders = order(priority, JobNumber(0))..order(priority, before);
+        let heads = self.waiters.managed.lane_heads(pool, tenant, orders);
         heads.rev().take(SIBLINGS_MAX)
     }
 
@@ -223,20 +235,15 @@ impl<'a> WaitersView<'a> {
         }
         let (pool, priority, tenant) = account;
         let next_job = JobNumber(self.gates.header.last.job + 1);
-        let orders = order(*priority, JobNumber(0))..order(*priority, next_job);
         let managed = &self.waiters.managed;
-        let own = managed.lane_heads(*pool, tenant.as_ref(), orders);
+        let own = self.heads_before((*pool, *priority, tenant.as_ref()), next_job);
         let pins = (account.clone(), JobNumber(0))..(account.clone(), next_job);
         let pins = self.waiters.account_pins.range(pins).rev();
         let of_descendants = pins
             .take(SIBLINGS_MAX)
             .filter_map(|(_, job)| managed.get(*job))
             .filter(|head| head.job.queue.owner.is_lane());
-        let mut heads = own
-            .rev()
-            .take(SIBLINGS_MAX)
-            .chain(of_descendants)
-            .peekable();
+        let mut heads = own.chain(of_descendants).peekable();
         heads.peek().is_some() && !heads.any(|head| self.may_compete(&head.job))
     }
 

@@ -205,3 +205,18 @@ async fn unit_beyond_the_ledgers_room_warns_and_makes_reports_incomplete() {
         assert_eq!(incomplete().await, [round == 4; 2]);
     }
 }
+
+#[tokio::test]
+async fn usage_that_was_reset_or_is_counted_already_gives_no_warning() {
+    let node = family().await;
+    spend(&node, "big", None, 300).await;
+    edit(&node, "org", json!({"rates": dollars(400)})).await;
+    edit(&node, "big", json!({"rates": dollars(800)})).await;
+    let rejoined = json!({"parents": ["org"], "rates": dollars(800)});
+    assert_eq!(edit(&node, "big", rejoined).await, Value::Null);
+
+    let month = json!({"rates": [{"unit": "microusd", "period": "month"}]});
+    ok(node.post("/v1/quotas/org/reset", month).await);
+    let day = json!({"rates": [{"unit": "microusd", "count": 100_000_000, "period": "day"}]});
+    assert_eq!(edit(&node, "org", day).await, Value::Null);
+}
