@@ -155,6 +155,12 @@ const TABLE: &[Row] = &[
         forbidden: &[],
     },
     Row {
+        package: "base2histogram",
+        allowed: &[],
+        allowed_in_tests: &[],
+        forbidden: &[],
+    },
+    Row {
         package: "fermata-xtask",
         allowed: &[],
         allowed_in_tests: &[],
