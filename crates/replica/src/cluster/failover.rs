@@ -34,7 +34,7 @@ const STEPS_PER_HEARTBEAT: u32 = 5;
 
 /// Watches each leader in turn, until Raft stops.
 pub(crate) async fn run(core: Arc<Core>) {
-    let mut metrics = core.raft.server_metrics();
+    let mut metrics = core.role.clone();
     loop {
         let vote = metrics.borrow_watched().vote;
         if vote.committed {

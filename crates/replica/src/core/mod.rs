@@ -17,7 +17,7 @@ use self::proposal_queue::Queue;
 use self::read_index::ReadIndexQueue;
 use self::staleness::Staleness;
 use self::timekeeping::ClockState;
-use crate::format::raft::{LogId, NodeId, StoredMembership, TypeConfig, Vote};
+use crate::format::raft::{LogId, NodeId, ServerMetrics, StoredMembership, TypeConfig, Vote};
 use crate::format::wire::{Hazards, Vitals};
 use crate::model::config::{Member, UpgradePolicy};
 use crate::model::status::{Health, Leadership, Report};
@@ -65,6 +65,8 @@ pub(crate) struct Core {
     /// Whether a joining node replaces a dead member with the same peer address.
     pub(crate) replaces_members: bool,
     pub(crate) raft: Raft,
+    /// Changes only with the role, vote, leader or membership, and closes when Raft stops.
+    pub(crate) role: ServerMetrics,
     pub(crate) state: Arc<Shared>,
     pub(crate) recovery: Recovery,
     pub(crate) dialer: Dialer,
@@ -151,6 +153,7 @@ pub(crate) struct Parts {
     pub(crate) upgrade: UpgradePolicy,
     pub(crate) replaces_members: bool,
     pub(crate) raft: Raft,
+    pub(crate) role: ServerMetrics,
     pub(crate) state: Arc<Shared>,
     pub(crate) recovery: Recovery,
     pub(crate) dialer: Dialer,
@@ -177,6 +180,7 @@ impl Core {
             upgrade: parts.upgrade,
             replaces_members: parts.replaces_members,
             raft: parts.raft,
+            role: parts.role,
             state: parts.state,
             recovery: parts.recovery,
             dialer: parts.dialer,

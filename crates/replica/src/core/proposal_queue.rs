@@ -5,8 +5,11 @@ use crate::model::request_error::ProposeError;
 use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Command};
 use fermata_pool::outcome::Outcome;
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
+use tokio::sync::oneshot::error::RecvError;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 /// Maximum commands in the proposal queue.
@@ -29,8 +32,32 @@ pub(crate) struct Pending {
     commands: Vec<Command>,
     count: usize,
     bytes: u64,
-    answer: oneshot::Sender<ProposeResult>,
+    answer: oneshot::Sender<(ProposeResult, Option<Unread>)>,
     load: Arc<Load>,
+}
+
+/// Resolves with the result of a [`Pending`], or fails if Raft has stopped.
+#[derive(Debug)]
+pub(crate) struct Reply(oneshot::Receiver<(ProposeResult, Option<Unread>)>);
+
+impl Future for Reply {
+    type Output = Result<ProposeResult, RecvError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0).poll(context).map_ok(|it| it.0)
+    }
+}
+
+/// Counts a result until its proposer has received it.
+#[derive(Debug)]
+struct Unread(Arc<Load>);
+
+impl Drop for Unread {
+    fn drop(&mut self) {
+        if self.0.unread.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.0.became_read.notify_waiters();
+        }
+    }
 }
 
 /// Current size of the queue.
@@ -40,6 +67,9 @@ struct Load {
     bytes: AtomicU64,
     /// Notified when the queue grows into a large batch.
     became_large: Notify,
+    /// Results that were sent, and that their proposers have not received yet.
+    unread: AtomicU64,
+    became_read: Notify,
 }
 
 /// A batch counts as its items, since it takes about as long to apply.
@@ -54,7 +84,12 @@ fn is_large(commands: u64, bytes: u64) -> bool {
 impl Pending {
     /// Sends the result, if the proposer still waits.
     pub(crate) fn respond(self, answered: ProposeResult) {
-        let _ = self.answer.send(answered);
+        // A barrier's result is read only after a round trip to the quorum.
+        let unread = (self.count > 0).then(|| {
+            self.load.unread.fetch_add(1, Ordering::Relaxed);
+            Unread(self.load)
+        });
+        let _ = self.answer.send((answered, unread));
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -99,10 +134,7 @@ impl Queue {
     ///
     /// # Errors
     /// The queue is full or a command exceeds the entry size. Nothing is enqueued then.
-    pub(crate) fn enqueue(
-        &self,
-        commands: Vec<Command>,
-    ) -> Result<Vec<oneshot::Receiver<ProposeResult>>, ProposeError> {
+    pub(crate) fn enqueue(&self, commands: Vec<Command>) -> Result<Vec<Reply>, ProposeError> {
         let parts = split(commands)?;
         let (mut count, mut bytes) = (0, 0);
         for (commands, part_bytes) in &parts {
@@ -120,12 +152,12 @@ impl Queue {
     ///
     /// # Errors
     /// The queue is full.
-    pub(crate) fn enqueue_barrier(&self) -> Result<oneshot::Receiver<ProposeResult>, ProposeError> {
+    pub(crate) fn enqueue_barrier(&self) -> Result<Reply, ProposeError> {
         self.reserve(1, 0)?;
         Ok(self.send(Vec::new(), 0))
     }
 
-    fn send(&self, commands: Vec<Command>, bytes: u64) -> oneshot::Receiver<ProposeResult> {
+    fn send(&self, commands: Vec<Command>, bytes: u64) -> Reply {
         let (answer, answered) = oneshot::channel();
         let waiting = Pending {
             count: items(&commands),
@@ -139,7 +171,7 @@ impl Queue {
         if let Err(error) = self.sender.try_send(waiting) {
             error.into_inner().release();
         }
-        answered
+        Reply(answered)
     }
 
     fn reserve(&self, commands: u64, bytes: u64) -> Result<(), ProposeError> {
@@ -218,12 +250,21 @@ impl Batcher {
             commands,
             bytes,
             became_large,
+            ..
         } = &*self.load;
         while !is_large(
             commands.load(Ordering::Relaxed),
             bytes.load(Ordering::Relaxed),
         ) {
             became_large.notified().await;
+        }
+    }
+
+    /// Waits until the proposers have received all results. Cancel safe.
+    pub(crate) async fn wait_until_read(&self) {
+        let became_read = self.load.became_read.notified();
+        if self.load.unread.load(Ordering::Relaxed) > 0 {
+            became_read.await;
         }
     }
 

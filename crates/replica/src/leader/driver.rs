@@ -23,6 +23,7 @@ use crate::core::{Core, TransferRequest};
 use crate::format::raft::{NodeId, Proposal, Response, ServerMetrics, TypeConfig};
 use crate::model::request_error::ProposeError;
 use crate::model::status::Leadership;
+use crate::platform::blocking::long_work;
 use crate::platform::time::from_us;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Entry};
@@ -56,7 +57,7 @@ impl Driver {
         transfer_requests: mpsc::Receiver<TransferRequest>,
     ) -> Driver {
         Driver {
-            metrics: core.raft.server_metrics(),
+            metrics: core.role.clone(),
             core,
             batcher,
             transfer_requests,
@@ -210,7 +211,7 @@ impl Driver {
                     && let Response(Some(applied)) = response.data
                     && applied.outcomes.is_ok()
                 {
-                    lease_expiry::load_leases(&self.core, applied.at);
+                    long_work(|| lease_expiry::load_leases(&self.core, applied.at));
                     return true;
                 }
             }

@@ -2,7 +2,7 @@
 
 use crate::core::Core;
 use crate::core::leases::{Due, ExpiryResult, Leases, ServerLease};
-use crate::core::proposal_queue::{ProposeResult, Proposed};
+use crate::core::proposal_queue::{Proposed, Reply};
 use crate::platform::time::from_us;
 use fermata_pool::Pool;
 use fermata_pool::command::{Command, Holder};
@@ -197,7 +197,7 @@ pub(super) async fn expire_leases(core: &Arc<Core>) {
     }
 }
 
-type Replies = Vec<tokio::sync::oneshot::Receiver<ProposeResult>>;
+type Replies = Vec<Reply>;
 
 /// Returns `None` if there is nothing to expire.
 fn enqueue_expiries(

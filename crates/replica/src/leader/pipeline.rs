@@ -7,6 +7,9 @@
 //! - The link is slow. Entries are then spread over the round trip, but never closer together than
 //!   the time that the nodes need for one.
 //!
+//! An entry waits until the proposers of its predecessor have received their results. That takes time only
+//! while the HTTP threads are behind, and then smaller entries would take CPU from them and gain nothing.
+//!
 //! On slow disks, an entry also waits briefly after its predecessor. Otherwise the first client to react
 //! would get an entry of its own, and all others would wait for two syncs.
 //!
@@ -26,6 +29,8 @@ const ENTRIES_IN_FLIGHT_MAX: u32 = 4;
 /// [`GAP_MIN`] is skipped, because clients could not react within it.
 const GAPS_PER_SYNC: u32 = 10;
 const GAP_MIN: Duration = Duration::from_millis(10);
+/// The longest that an entry waits for the results of its predecessor to be received.
+const READ_WAIT_MAX: Duration = Duration::from_millis(4);
 
 pub(super) type Written = OneshotReceiverOf<TypeConfig, ClientWriteResult<TypeConfig>>;
 
@@ -49,12 +54,16 @@ pub(super) struct Pipeline {
     pub(super) slow_round_trip: Option<Duration>,
     /// The earliest time for an entry while none is in flight.
     gap_ends: Option<Instant>,
+    /// When the last entry got its result.
+    finished_at: Instant,
 }
 
 /// When the next entry may be proposed, if commands are waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NextEntry {
     Now,
+    /// Once the proposers have received the earlier results, or the batch is large, or at this time.
+    WhenRead(Instant),
     /// Once the batch is large, or at this time.
     WhenLarge(Option<Instant>),
     /// Not before an entry in flight has its result.
@@ -66,6 +75,16 @@ impl NextEntry {
     pub(super) async fn wait(self, batcher: &mut Batcher) -> Option<()> {
         match self {
             NextEntry::Now => {}
+            NextEntry::WhenRead(at) => {
+                // First, so that reading a result wakes no one while no command waits.
+                batcher.ready().await?;
+                tokio::select! {
+                    biased;
+                    () = batcher.wait_until_read() => {}
+                    () = batcher.wait_until_large() => {}
+                    () = sleep_until(at) => {}
+                }
+            }
             NextEntry::WhenLarge(None) => batcher.wait_until_large().await,
             NextEntry::WhenLarge(Some(at)) => tokio::select! {
                 biased;
@@ -85,6 +104,7 @@ impl Pipeline {
             latency: Duration::ZERO,
             slow_round_trip: None,
             gap_ends: None,
+            finished_at: Instant::now(),
         }
     }
 
@@ -122,9 +142,10 @@ impl Pipeline {
 
     pub(super) fn next_entry(&self) -> NextEntry {
         let Some(newest) = self.entries.back() else {
-            return self
-                .gap_ends
-                .map_or(NextEntry::Now, |at| NextEntry::WhenLarge(Some(at)));
+            return match self.gap_ends {
+                Some(at) => NextEntry::WhenLarge(Some(at)),
+                None => NextEntry::WhenRead(self.finished_at + READ_WAIT_MAX),
+            };
         };
         if newest.sets_time || self.entries.len() >= ENTRIES_IN_FLIGHT_MAX as usize {
             return NextEntry::Later;
@@ -145,7 +166,8 @@ impl Pipeline {
         let Some(entry) = self.entries.pop_front() else {
             return std::future::pending().await;
         };
-        self.latency = entry.proposed_at.elapsed();
+        self.finished_at = Instant::now();
+        self.latency = self.finished_at - entry.proposed_at;
         (entry, result)
     }
 
@@ -159,6 +181,28 @@ impl Pipeline {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::proposal_queue::Queue;
+    use crate::model::request_error::ProposeError;
+    use fermata_pool::command::Command;
+
+    #[tokio::test(start_paused = true)]
+    async fn entry_waits_briefly_for_unread_results() {
+        for (is_read, expected) in [(true, Duration::ZERO), (false, READ_WAIT_MAX)] {
+            let (queue, mut batcher) = Queue::new();
+            let mut replies = queue.enqueue(vec![Command::ResetStats]).unwrap();
+            let pending = batcher.next_batch().remove(0);
+            pending.respond(Err(ProposeError::Unknown));
+            let _next = queue.enqueue(vec![Command::ResetStats]).unwrap();
+            let (started, next_entry) = (Instant::now(), Pipeline::new().next_entry());
+            let read = async {
+                if is_read {
+                    replies.remove(0).await.unwrap().unwrap_err();
+                }
+            };
+            let (ready, ()) = tokio::join!(biased; next_entry.wait(&mut batcher), read);
+            assert_eq!((ready, started.elapsed()), (Some(()), expected));
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn entries_wait_only_when_disks_delay_commits() {

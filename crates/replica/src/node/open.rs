@@ -23,7 +23,11 @@ use crate::store::data_dir::Owner;
 use crate::store::state_machine::StateMachine;
 use crate::store::{Disk, DiskMonitor, Folder};
 use openraft::async_runtime::WatchReceiver;
+use openraft::async_runtime::watch::WatchSender;
 use openraft::error::RaftError;
+use openraft::metrics::RaftServerMetrics;
+use openraft::type_config::TypeConfigExt;
+use openraft::type_config::alias::WatchSenderOf;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -211,8 +215,11 @@ fn with_port(address: &str, port: u16) -> String {
     }
 }
 
-/// Queue receivers for the tasks that start once [`Core`] exists.
+type RoleSender = WatchSenderOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
+
+/// Channel ends for the tasks that start once [`Core`] exists.
 struct Tasks {
+    role: RoleSender,
     batcher: Batcher,
     transfer_requests: mpsc::Receiver<TransferRequest>,
     rounds: ReadIndexRounds,
@@ -263,7 +270,10 @@ async fn assemble<D: Disk>(
     let (transfers, transfer_requests) = mpsc::channel(TRANSFER_REQUESTS_MAX);
     let (read_index, rounds) = ReadIndexQueue::new();
     let (barriers, barrier_rounds) = ReadIndexQueue::new();
+    let (role_sender, role) =
+        TypeConfig::watch_channel(raft.server_metrics().borrow_watched().clone());
     let core = Core::new(Parts {
+        role,
         cluster,
         own,
         data_dir: config.data.display().to_string(),
@@ -286,6 +296,7 @@ async fn assemble<D: Disk>(
         barriers,
     });
     let tasks = Tasks {
+        role: role_sender,
         batcher,
         transfer_requests,
         rounds,
@@ -306,7 +317,7 @@ impl Tasks {
             Arc::clone(core),
             self.barrier_rounds,
         ));
-        core.tasks.spawn(update_members(Arc::clone(core)));
+        core.tasks.spawn(publish_role(Arc::clone(core), self.role));
         core.tasks.spawn(failover::run(Arc::clone(core)));
         core.tasks.spawn(vitals::probe_peers(Arc::clone(core)));
         core.tasks
@@ -323,11 +334,21 @@ impl Tasks {
     }
 }
 
-/// Passes membership changes to the network.
-async fn update_members(core: Arc<Core>) {
+/// Passes changes of the role, vote, leader or membership on to the network and to [`Core::role`].
+///
+/// openraft's own channel also changes with every append, which would wake all of its readers.
+async fn publish_role(core: Arc<Core>, role: RoleSender) {
     let mut metrics = core.raft.server_metrics();
+    core.network.update_members(core.members().membership());
     loop {
-        core.network.update_members(core.members().membership());
+        let mut current = metrics.borrow_watched().clone();
+        current.last_leader_contact = None;
+        if current != *role.borrow_watched() {
+            core.network
+                .update_members(current.membership_config.membership());
+            // `core` holds a receiver.
+            let _ = role.send(current);
+        }
         if metrics.changed().await.is_err() {
             return;
         }

@@ -367,7 +367,7 @@ impl Replica {
         &self,
         format: u32,
     ) -> Result<Vec<(NodeId, FormatBlocker)>, ProposeError> {
-        if self.read(Pool::format) >= format {
+        if self.applied_format() >= format {
             return Ok(Vec::new());
         }
         let core = Arc::clone(&self.inner.core);

@@ -82,9 +82,9 @@ impl Replica {
     /// Resolves with the cause if the node fails. Never resolves after a clean shutdown.
     pub async fn failed(&self) -> ReplicaError {
         let core = &self.inner.core;
-        // The full metrics hold the cause but change on every heartbeat. Wait on the server metrics
-        // instead, which close when Raft stops.
-        let (running, mut changes) = (core.raft.metrics(), core.raft.server_metrics());
+        // The full metrics hold the cause but change on every heartbeat. Wait on the role
+        // instead, which closes when Raft stops.
+        let (running, mut changes) = (core.raft.metrics(), core.role.clone());
         let mut halted = core.state.halted();
         let mut has_ended = false;
         loop {

@@ -1,12 +1,10 @@
 //! The replica's dedicated runtime, which keeps HTTP load from starving Raft.
 
 use crate::model::error::ReplicaError;
+use crate::platform::blocking;
 use std::sync::Arc;
 use tokio::runtime;
 use tokio::sync::oneshot;
-
-/// Threads for Raft, peers and driver.
-const THREADS: usize = 2;
 
 /// Shuts the runtime down on drop.
 ///
@@ -21,7 +19,9 @@ impl Threads {
             cause: Arc::new(cause),
         };
         let runtime = runtime::Builder::new_multi_thread()
-            .worker_threads(THREADS)
+            // A second worker would be woken for most messages, and find nothing to do.
+            .worker_threads(1)
+            .on_thread_start(blocking::mark_thread)
             .thread_name("replica")
             .enable_all()
             .build()

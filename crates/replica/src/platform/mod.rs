@@ -1,5 +1,6 @@
 //! Network, time and randomness: the inputs that a simulation replaces.
 
+pub(crate) mod blocking;
 mod dual_stack;
 pub mod environment;
 pub mod runtime;

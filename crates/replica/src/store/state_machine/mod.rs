@@ -10,6 +10,7 @@
 //! pools are in memory meanwhile.
 
 mod digest_history;
+mod duration;
 mod growth;
 mod snapshot_builder;
 pub(crate) mod spans;
@@ -20,6 +21,7 @@ pub(crate) use growth::Shrinkage;
 pub use snapshot_builder::SnapshotBuilder;
 
 use self::digest_history::DigestHistory;
+use self::duration::{QUICK_ITEMS_MAX, is_quick};
 use self::summary::Summary;
 use super::database::Recovered;
 use super::disk_space::demand_bytes;
@@ -30,6 +32,7 @@ use crate::format::log::MembershipRecord;
 use crate::format::raft::{LogEntry, LogId, Response, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::format::snapshot::{CHUNK_BYTES, Manifest};
 use crate::model::error::ReplicaError;
+use crate::platform::blocking::{self, long_work};
 use fermata_pool::Pool;
 use fermata_pool::outcome::Applied;
 use fermata_pool::state::FORMAT_LATEST;
@@ -180,7 +183,7 @@ impl Shared {
         reason = "a panic during apply leaves inconsistent state that must not be read"
     )]
     fn lock(&self) -> MutexGuard<'_, Machine> {
-        self.machine.lock().expect("state lock poisoned")
+        blocking::lock(&self.machine).expect("state lock poisoned")
     }
 }
 
@@ -301,7 +304,9 @@ impl StateMachine {
             EntryPayload::Normal(proposal) => {
                 machine.growth.log_bytes += proposal.bytes().len() as u64;
                 decoded = proposal.take_entry()?;
-                let (applied, traces) = machine.pool.apply_traced(entry.log_id.index, &decoded);
+                let is_quick = is_quick(&machine.pool, &decoded);
+                let mut apply = || machine.pool.apply_traced(entry.log_id.index, &decoded);
+                let (applied, traces) = if is_quick { apply() } else { long_work(apply) };
                 self.shared.summarize(&machine.pool);
                 let further_items = decoded
                     .commands
@@ -412,8 +417,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
+        let mut items = 0;
         while let Some((entry, responder)) = entries.try_next().await? {
+            // A node that catches up gets thousands of quick entries at once.
+            if items >= QUICK_ITEMS_MAX {
+                items = 0;
+                tokio::task::yield_now().await;
+            }
             let response = self.apply_entry(&entry, responder.is_some())?;
+            let outcomes = response.0.as_ref().and_then(|it| it.outcomes.as_ref().ok());
+            items += outcomes.map_or(1, Vec::len);
             if let Some(responder) = responder {
                 responder.send(response);
             }
@@ -447,13 +460,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while offset < snapshot.bytes() {
             let piece = snapshot.read(offset, READ_BYTES_MAX).await?;
             offset += piece.len() as u64;
-            for part in piece.chunks(CHUNK_BYTES) {
-                rows.push(part).map_err(FormatError::received)?;
-            }
+            let mut parts = piece.chunks(CHUNK_BYTES);
+            long_work(|| parts.try_for_each(|part| rows.push(part)))
+                .map_err(FormatError::received)?;
             tokio::task::yield_now().await;
         }
         let manifest = manifest(meta, &snapshot, rows.rows());
-        let pool = rows.finish(&manifest).map_err(FormatError::received)?;
+        let pool = long_work(|| rows.finish(&manifest)).map_err(FormatError::received)?;
         snapshot.complete(manifest).await?;
         self.recovery
             .discard_partial_up_to(meta.last_log_id.map(Into::into))
@@ -462,6 +475,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if meta.last_log_id <= machine.applied {
             // The log caught up meanwhile. Keep the snapshot anyway: the log is purged up to it.
             machine.keep(meta.clone(), snapshot, pool.memory().used_bytes);
+            drop(machine);
+            long_work(|| drop(pool));
             return Ok(());
         }
         machine.installed += 1;
@@ -471,7 +486,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let known = machine.check_format();
         drop(machine);
         known.inspect_err(|error| self.shared.halt(error.clone()))?;
-        drop(old);
+        long_work(|| drop(old));
         tracing::info!(bytes = offset, "snapshot installed");
         self.shared
             .applied
