@@ -9,6 +9,7 @@
 use std::collections::HashSet;
 use std::fmt::Write;
 
+use axum::response::Response;
 use fermata_api::routes::encode;
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::UNIT_DEFAULT;
@@ -62,6 +63,13 @@ pub(crate) fn tightest_of(
     let state = pool.scarcest(rates, at, calendar)?;
     let resets_in_s = pool.recovers_in_s(&state, at, calendar);
     Some(Rate { state, resets_in_s })
+}
+
+pub(crate) fn with_rate(rate: Option<Rate>, mut response: Response) -> Response {
+    if let Some(rate) = rate {
+        rate.write(response.headers_mut());
+    }
+    response
 }
 
 fn retry_after_s(headers: &HeaderMap) -> Option<u64> {

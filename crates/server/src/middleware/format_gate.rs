@@ -15,18 +15,25 @@ pub(crate) enum FormatNeeded {
     ByUri(fn(&Uri) -> u32),
 }
 
+impl FormatNeeded {
+    /// The request's format, unless this node's copy has it already.
+    pub(crate) fn missing(self, app: &AppState, uri: &Uri) -> Option<u32> {
+        let format = match self {
+            Self::Fixed(format) => format,
+            Self::ByUri(format) => format(uri),
+        };
+        (app.replica.applied_format() < format).then_some(format)
+    }
+}
+
 /// Runs before leader forwarding, because an older leader would only report an unknown route or
 /// field. Every other case is left to the leader, since this node's copy may lag behind a raise.
 pub(crate) async fn reject_if_unsupported(
     app: &AppState,
-    needed: FormatNeeded,
+    format: u32,
     request: BoxedRequest,
     next: impl Continuation,
 ) -> Response {
-    let format = match needed {
-        FormatNeeded::Fixed(format) => format,
-        FormatNeeded::ByUri(format) => format(&request.parts.uri),
-    };
     let blockers = app
         .replica
         .format_blockers(format)

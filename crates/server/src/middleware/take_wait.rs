@@ -51,7 +51,7 @@ pub(crate) async fn wait_for_take(
     next: impl Continuation,
 ) -> Response {
     let parts = &request.parts;
-    if parts.uri.query().is_none() || parts.extensions.get::<Forwarded>().is_some() {
+    if parts.extensions.get::<Forwarded>().is_some() {
         return next.run(request).await;
     }
     match extract::query(&parts.uri) {

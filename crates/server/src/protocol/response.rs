@@ -18,6 +18,8 @@ pub(crate) const RETRY_AFTER_MS: u64 = 1_000;
 
 /// Fits a job with small parameters, so that the buffer rarely grows.
 const BODY_BYTES_TYPICAL: usize = 1_024;
+/// Fits the headers of the cluster and of a rate, so that the table is built once.
+const HEADERS_TYPICAL: usize = 8;
 
 /// A failed request.
 #[derive(Clone, Debug)]
@@ -227,8 +229,8 @@ fn serialize_sized<T: Serialize>(
     };
     let mut response = Response::new(body);
     *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    let headers = response.headers_mut();
+    headers.reserve(HEADERS_TYPICAL);
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
     response
 }

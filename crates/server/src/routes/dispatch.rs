@@ -57,8 +57,9 @@ impl Endpoint {
             return Box::pin(async move { error.into_response() });
         }
         let next = move |request| self.route(app, request);
-        match self.format {
-            Some(needed) => Box::pin(reject_if_unsupported(app, needed, request, next)),
+        let uri = &request.parts.uri;
+        match self.format.and_then(|needed| needed.missing(app, uri)) {
+            Some(format) => Box::pin(reject_if_unsupported(app, format, request, next)),
             None => next(request),
         }
     }
@@ -77,6 +78,8 @@ impl Endpoint {
         match self.routing {
             Routing::Local => (self.handler)(request.into_request(), app.clone()),
             Routing::Leader(mode) => on_leader(mode, request),
+            // Only a query can ask for a wait.
+            _ if request.parts.uri.query().is_none() => next(request),
             Routing::LeaderThenWait => Box::pin(long_poll(app, request, next)),
             Routing::LeaderThenTake => Box::pin(wait_for_take(app, request, next)),
         }

@@ -33,6 +33,8 @@ use fermata_pool::job::State;
 use fermata_pool::outcome::{Applied, JobStatus};
 use fermata_pool::query::JobView;
 use fermata_replica::{CopyEvent, Leadership};
+use futures_util::future::OptionFuture;
+use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -90,7 +92,6 @@ impl UrlQueue {
 
 /// Runs start actions whenever this node is the leader, until the replica closes.
 pub(crate) async fn run(app: AppState) {
-    let mut events = app.replica.events();
     let mut leadership = app.replica.leadership();
     let mut runner = Runner::new(app);
     loop {
@@ -102,7 +103,7 @@ pub(crate) async fn run(app: AppState) {
         runner.dispatch();
         tokio::select! {
             changed = leadership.changed() => if changed.is_err() { return },
-            event = events.recv() => match event {
+            Some(event) = OptionFuture::from(runner.events.as_mut().map(Receiver::recv)) => match event {
                 Ok(CopyEvent::Applied(applied)) => runner.follow(&applied),
                 Ok(CopyEvent::Replaced) | Err(RecvError::Lagged(_)) => runner.rescan(),
                 Err(RecvError::Closed) => return,
@@ -119,6 +120,8 @@ struct Runner {
     app: AppState,
     http: Http,
     claim: Option<Claim>,
+    /// Only a leader subscribes, so that entries do not wake a follower's HTTP threads.
+    events: Option<Receiver<CopyEvent>>,
     /// By URL, without the query.
     queues: BTreeMap<Box<str>, UrlQueue>,
     requests: JoinSet<FinishedAction>,
@@ -130,6 +133,7 @@ impl Runner {
             http: Http::new(&app.options),
             app,
             claim: None,
+            events: None,
             queues: BTreeMap::new(),
             requests: JoinSet::new(),
         }
@@ -141,6 +145,7 @@ impl Runner {
             return;
         }
         self.claim = claim;
+        self.events = claim.map(|_| self.app.replica.events());
         self.queues.clear();
         self.requests = JoinSet::new();
         *self.app.start_actions.lock() = Tracked {
@@ -152,9 +157,6 @@ impl Runner {
 
     /// Tracks the state changes of an applied entry.
     fn follow(&mut self, applied: &Applied) {
-        if self.claim.is_none() {
-            return;
-        }
         let starts = |standing: &JobStatus| matches!(standing, JobStatus::Starting { .. });
         let mut tracked = self.app.start_actions.lock();
         if !tracked.attempts.is_empty() {

@@ -2,7 +2,6 @@
 
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::Pool;
-use fermata_pool::format::FORMAT_FIRST;
 use fermata_replica::{FormatBlocker, NodeId};
 
 use crate::protocol::response::ApiError;
@@ -11,11 +10,11 @@ use crate::state::AppState;
 impl AppState {
     /// Fails unless the cluster has at least this format.
     pub(crate) async fn require_format(&self, format: u32) -> Result<(), ApiError> {
-        if format <= FORMAT_FIRST {
+        if self.replica.applied_format() >= format {
             return Ok(());
         }
-        let blockers = self.replica.format_blockers(format).await?;
-        if self.replica.read(Pool::format) >= format {
+        let blockers = Box::pin(self.replica.format_blockers(format)).await?;
+        if self.replica.applied_format() >= format {
             return Ok(());
         }
         Err(self.format_conflict(format, &blockers))

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fermata_pool::outcome::{Applied, JobStatus};
-use fermata_replica::{CopyEvent, Replica};
+use fermata_replica::{CopyEvent, Leadership, Replica};
 use tokio::sync::Notify;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::futures::Notified;
@@ -27,7 +27,13 @@ pub(crate) struct Notifications {
 
 /// Waiters by id. An id is removed with its last waiter.
 #[derive(Clone, Default)]
-pub(crate) struct Waiters(Arc<Mutex<HashMap<Box<str>, Arc<Notify>>>>);
+pub(crate) struct Waiters(Arc<WaiterTable>);
+
+#[derive(Default)]
+struct WaiterTable {
+    by_name: Mutex<HashMap<Box<str>, Arc<Notify>>>,
+    added: Notify,
+}
 
 /// A subscription that ends on drop.
 pub(crate) struct Listener {
@@ -39,6 +45,7 @@ pub(crate) struct Listener {
 impl Waiters {
     pub(crate) fn listen(&self, name: &str) -> Listener {
         let notify = Arc::clone(self.lock().entry(name.into()).or_default());
+        self.0.added.notify_one();
         Listener {
             waiters: self.clone(),
             name: name.into(),
@@ -70,7 +77,10 @@ impl Waiters {
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Box<str>, Arc<Notify>>> {
         // Each update is one insertion or removal, so a poisoned lock is still consistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0
+            .by_name
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -92,15 +102,34 @@ impl Drop for Listener {
     }
 }
 
+/// Whether another node is known to lead. A candidate is no follower, so it is ready for its first entry.
+pub(crate) fn is_follower(leadership: &Leadership) -> bool {
+    matches!(leadership, Leadership::Follower { .. })
+}
+
 impl Notifications {
     /// Sends notifications for applied entries until the replica closes.
+    ///
+    /// A follower without waiters does not subscribe, so that entries do not wake its HTTP threads.
     pub(crate) async fn follow(self, replica: Replica) {
-        let mut events = replica.events();
+        let (mut leadership, mut events) = (replica.leadership(), replica.events());
         loop {
             match events.recv().await {
                 Ok(CopyEvent::Applied(applied)) => self.notify_applied(&applied),
                 Ok(CopyEvent::Replaced) | Err(RecvError::Lagged(_)) => self.wake_all(),
                 Err(RecvError::Closed) => return,
+            }
+            let is_unwatched = self.jobs.lock().is_empty() && self.servers.lock().is_empty();
+            if is_unwatched && is_follower(&leadership.borrow()) {
+                drop(events);
+                tokio::select! {
+                    () = self.jobs.0.added.notified() => {}
+                    () = self.servers.0.added.notified() => {}
+                    _ = leadership.wait_for(|it| !is_follower(it)) => {}
+                }
+                events = replica.events();
+                // A waiter may have read the state before this subscription.
+                self.wake_all();
             }
         }
     }

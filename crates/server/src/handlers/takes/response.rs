@@ -7,13 +7,14 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::Pool;
 use fermata_pool::condition::Measure;
 use fermata_pool::named_quota::{QuotaUse, pool_of};
+use fermata_pool::time::Instant;
 use http::StatusCode;
 
 use super::rate::retry_delay_ms;
 use crate::convert::visibility::Visibility;
 use crate::convert::{named_quotas, pools, reasons, takes, to_api};
 use crate::handlers::full_queue;
-use crate::handlers::rate_headers::{self, Rate};
+use crate::handlers::rate_headers::{self, Rate, with_rate};
 use crate::protocol::response::{self, json};
 use crate::state::AppState;
 use crate::warnings::costs::of_charge;
@@ -55,10 +56,12 @@ impl AppState {
         request: &QuotaUse,
         granted: Option<u32>,
     ) -> Response {
-        self.with_quota_headers(
-            request,
-            json(StatusCode::OK, &self.receipt(request, granted)),
-        )
+        let at = self.replica.now();
+        let (receipt, rate) = self.replica.read(|pool| {
+            let rate = self.tightest_rate_of_use(pool, request, at);
+            (receipt(pool, request, granted, at), rate)
+        });
+        with_rate(rate, json(StatusCode::OK, &receipt))
     }
 
     pub(in crate::handlers) fn receipt(
@@ -67,16 +70,8 @@ impl AppState {
         granted: Option<u32>,
     ) -> QuotaReceipt {
         let at = self.replica.now();
-        let usage = self
-            .replica
-            .read(|pool| named_quotas::usage(pool, &request.quota, at));
-        let mut receipt = QuotaReceipt::default();
-        receipt.quota = request.quota.to_string();
-        // The quota may have been deleted since, but the take has succeeded.
-        receipt.usage = usage.unwrap_or_default();
-        receipt.granted = granted;
-        receipt.warnings = self.cost_warnings(request);
-        receipt
+        self.replica
+            .read(|pool| receipt(pool, request, granted, at))
     }
 
     pub(in crate::handlers) fn cost_warnings(&self, request: &QuotaUse) -> Vec<String> {
@@ -152,19 +147,27 @@ impl AppState {
     pub(in crate::handlers) fn with_quota_headers(
         &self,
         request: &QuotaUse,
-        mut response: Response,
+        response: Response,
     ) -> Response {
-        if let Some(rate) = self.tightest_rate_of_use(request) {
-            rate.write(response.headers_mut());
-        }
-        response
+        let at = self.replica.now();
+        let rate = |pool: &Pool| self.tightest_rate_of_use(pool, request, at);
+        with_rate(self.replica.read(rate), response)
     }
 
-    fn tightest_rate_of_use(&self, request: &QuotaUse) -> Option<Rate> {
-        let at = self.replica.now();
-        self.replica.read(|pool| {
-            let needs = pool.quota_use_rates(request, at);
-            rate_headers::tightest_of(pool, needs, at, &self.calendar())
-        })
+    fn tightest_rate_of_use(&self, pool: &Pool, request: &QuotaUse, at: Instant) -> Option<Rate> {
+        let needs = pool.quota_use_rates(request, at);
+        rate_headers::tightest_of(pool, needs, at, &self.calendar())
     }
+}
+
+fn receipt(pool: &Pool, request: &QuotaUse, granted: Option<u32>, at: Instant) -> QuotaReceipt {
+    let mut receipt = QuotaReceipt::default();
+    receipt.quota = request.quota.to_string();
+    // The quota may have been deleted since, but the take has succeeded.
+    receipt.usage = named_quotas::usage(pool, &request.quota, at).unwrap_or_default();
+    receipt.granted = granted;
+    if request.is_charge {
+        receipt.warnings = of_charge(pool, request);
+    }
+    receipt
 }

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use super::seconds;
 use crate::state::AppState;
+use crate::state::notifications::is_follower;
 use crate::telemetry::violations;
 
 const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -35,13 +36,22 @@ pub(crate) fn follow(app: AppState) -> impl Future<Output = ()> {
 
 /// Only the leader records waits, so that the histograms of all nodes can be summed.
 async fn starts(app: &AppState, mut events: Receiver<CopyEvent>) {
-    let leadership = app.replica.leadership();
-    let is_leader = || matches!(*leadership.borrow(), Leadership::Leader { .. });
+    let mut leadership = app.replica.leadership();
     loop {
-        match events.recv().await {
-            Ok(CopyEvent::Applied(applied)) if is_leader() => record_waits(app, &applied),
+        let event = events.recv().await;
+        let is_leader = matches!(*leadership.borrow(), Leadership::Leader { .. });
+        match event {
+            Ok(CopyEvent::Applied(applied)) if is_leader => record_waits(app, &applied),
             Ok(_) | Err(RecvError::Lagged(_)) => {}
             Err(RecvError::Closed) => return,
+        }
+        // A subscription would wake a follower's HTTP threads for every entry.
+        if is_follower(&leadership.borrow()) {
+            drop(events);
+            if leadership.wait_for(|it| !is_follower(it)).await.is_err() {
+                return;
+            }
+            events = app.replica.events();
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::convert::visibility::Visibility;
 use crate::convert::{meta_log, names, pools, reasons, summary, to_api};
 use crate::handlers::full_queue::{self, Cause};
 use crate::handlers::operation::Launched;
-use crate::handlers::rate_headers::{self, Rate};
+use crate::handlers::rate_headers::{self, Rate, with_rate};
 use crate::protocol::response::{self, json, large_json};
 use crate::state::AppState;
 
@@ -61,13 +61,6 @@ fn created_or_rejected(launched: Result<Job, ProblemDetails>) -> Response {
         Ok(job) => json(StatusCode::CREATED, &job),
         Err(problem) => response::problem(&problem),
     }
-}
-
-fn with_rate(rate: Option<Rate>, mut response: Response) -> Response {
-    if let Some(rate) = rate {
-        rate.write(response.headers_mut());
-    }
-    response
 }
 
 fn describe_each<T>(
