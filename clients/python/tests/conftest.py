@@ -13,9 +13,11 @@ import pytest
 
 from fermata_client import AsyncFermata, Fermata, _aliases
 from fermata_client._connections import Connections, RawResponse
+from fermata_client._direct import Direct
 from fermata_client._runtime import loop
 
 SOCKET_EXCHANGE = Connections.exchange
+SOCKET_CONNECT = Direct._connect
 
 
 class Node:
@@ -139,6 +141,7 @@ def node(monkeypatch):
     node = Node()
     # Not undone, or a release that outlives its test would reach a real node on the default port.
     Connections.exchange = node.exchange
+    Direct._connect = lambda self, route: None
     return node
 
 

@@ -1,7 +1,8 @@
 // Passes the launches and immediate takes of one tick to the worker as one operation each, since an
 // operation costs several times as much as a call in it.
+import { postOf, sendDirectly } from "./lone-take";
 import type { Demand, ErrorData, Outcomes, RateLeft, TakeList } from "./protocol";
-import { begin, type Reply, unposted } from "./thread";
+import { begin, idleConnection, ifAlone, type Reply, unposted } from "./thread";
 
 type Waiter<K extends keyof Outcomes> = (outcome: Outcomes[K]) => void;
 
@@ -24,7 +25,15 @@ export function launch(settings: string, body: string): Promise<Outcomes["submit
 
 export function takeNow(settings: string, path: string, demand: Demand, signal?: AbortSignal) {
   // An abort ends the whole operation, so such a call has its own.
-  return (signal ? new Takes(settings, path, signal) : joinable(settings, path, Takes)).add(demand);
+  if (signal) return new Takes(settings, path, signal).add(demand);
+  const direct = idleConnection(settings);
+  if (!direct) return joinable(settings, path, Takes).add(demand);
+  return new Promise<Outcomes["tryTake"]>((resolve) => {
+    const join = () => void joinable(settings, path, Takes).add(demand).then(resolve);
+    const post = postOf(path, demand);
+    if (post) ifAlone(() => sendDirectly(settings, direct, post, resolve), join);
+    else join();
+  });
 }
 
 /** Returns the client's operation for `path` that is not posted yet, or starts one. */

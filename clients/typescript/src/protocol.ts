@@ -166,6 +166,33 @@ export interface Report {
   tenantOnly?: boolean;
 }
 
+/** How the worker last reached the leader. */
+export interface LeaderRoute {
+  url: string;
+  /** Those of a batch. */
+  headers: Record<string, string | undefined>;
+  caCert?: string;
+  view: string;
+  epoch: number;
+}
+
+/** What a response says about the cluster. Only the worker handles a change of it. */
+export const clusterView = (header: (name: string) => string | undefined) =>
+  `${header("fermata-leader")} ${header("fermata-cluster")} ${header("fermata-format")} ${header("fermata-members")}`;
+
+/** Where and when the application's thread has sent a request. */
+export interface Sent {
+  url: string;
+  epoch: number;
+  sentAt: number;
+}
+
+export interface RawResponse {
+  status: number;
+  headers: Map<string, string>;
+  text: string;
+}
+
 /** The arguments and the result of each operation. `lease` is the application's ID for a permit. */
 export interface Operations {
   /** Sends a request on its own route. */
@@ -176,6 +203,11 @@ export interface Operations {
   charge: [[path: string, body: string], void];
   /** The calls are numbered list by list. */
   tryTake: [[path: string, lists: TakeList[]], void];
+  /** Goes on with a take that the application's thread has sent. A `response` message follows. */
+  resumeTake: [
+    [{ path: string; body?: string; idempotencyKey?: string }, Sent],
+    Outcomes["tryTake"],
+  ];
   take: [[Demand], void];
   /** With a report, it first reports a throttle of the held permit. */
   acquire: [[lease: number, PermitDemand, Report?], Grant];
@@ -212,6 +244,8 @@ export type ToWorker =
   | Call
   | [type: "connect", client: number, Connection]
   | [type: "abort", id: number]
+  // A string says why there is none.
+  | [type: "response", id: number, RawResponse | string]
   | [type: "exit", reports: Map<number, Report>, done: Int32Array];
 
 export type FromWorker =
@@ -222,6 +256,7 @@ export type FromWorker =
   // Takes that passed, in one flat list: the number of each call, and the four values of its rate.
   | [type: "granted", id: number, values: unknown[]]
   | [type: "warning", id: number, message: string]
+  | [type: "route", client: number, LeaderRoute | undefined]
   | [type: "lost", lease: number, reason: string]
   // The work goes on without a lease, because the client fails open.
   | [type: "unrenewed", lease: number, reason: string];

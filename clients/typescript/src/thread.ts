@@ -4,9 +4,18 @@
 // an `exit` listener, which cannot await anything, can block until the worker has released them.
 import { Worker } from "node:worker_threads";
 import { onAbort } from "./abort";
+import { type Connection as DirectConnection, Direct } from "./direct";
 import { FermataError, messageOf } from "./errors";
 import { decodeError } from "./protocol";
-import type { Call, Connection, FromWorker, Operations, Report, ToWorker } from "./protocol";
+import type {
+  Call,
+  Connection,
+  FromWorker,
+  Operations,
+  RawResponse,
+  Report,
+  ToWorker,
+} from "./protocol";
 import { SignalGuard } from "./signals";
 import { Table } from "./table";
 import { clockLeadMs } from "./time";
@@ -27,7 +36,7 @@ export interface Holder {
   report(): Report;
 }
 
-export type Reply = Exclude<FromWorker, ["lost" | "unrenewed", ...unknown[]]>;
+export type Reply = Exclude<FromWorker, ["route" | "lost" | "unrenewed", ...unknown[]]>;
 
 /** The operations that hold a permit or a place in a queue. */
 const GUARDED: ReadonlySet<keyof Operations> = new Set(["take", "acquire", "release"]);
@@ -36,6 +45,9 @@ export const holders = new Table<Holder>();
 const pending = new Table<(reply: Reply) => void>();
 /** The numbers under which the worker knows the clients' settings, by their JSON. */
 const clients = new Map<string, number>();
+const directs = new Map<number, Direct>();
+/** Passes a take to the worker if another call follows it in the same tick. */
+let onNextCall: (() => void) | undefined;
 const outbox: ToWorker[] = [];
 /** The operations in `outbox` that further calls can join, by settings and path. */
 export let unposted = new Map<string, Map<string, unknown>>();
@@ -49,15 +61,47 @@ const isLast = (reply: Reply) => reply[0] === "result" || reply[0] === "error";
 
 export const nextId = () => ++lastId;
 
-/** Starts an operation on the worker. `settings` is a `Connection` as JSON. */
+/**
+ * The client's connection to its leader, if no other call is open.
+ * @internal
+ */
+export function idleConnection(settings: string): DirectConnection | undefined {
+  onNextCall?.();
+  // The further calls of a tick skip the lookup.
+  if (outbox.length > 0) return undefined;
+  const direct = directs.get(clients.get(settings) ?? 0);
+  if (pending.size === 0) return direct?.connection();
+  direct?.noteOverlap();
+  return undefined;
+}
+
+/** Calls `send` at the end of this tick, or `join` as soon as another call begins in it. */
+export function ifAlone(send: () => void, join: () => void): void {
+  const cancel = (onNextCall = () => {
+    onNextCall = undefined;
+    join();
+  });
+  void Promise.resolve().then(() => {
+    if (onNextCall !== cancel) return;
+    onNextCall = undefined;
+    send();
+  });
+}
+
+export function relay(id: number, response: RawResponse | string): void {
+  post(["response", id, response]);
+}
+
+/** Starts an operation on the worker, and returns its ID. `settings` is a `Connection` as JSON. */
 export function begin<K extends keyof Operations>(
   settings: string,
   type: K,
   args: Operations[K][0],
   signal: AbortSignal | undefined,
   onReply: (reply: Reply) => void,
-): void {
+): number {
   signal?.throwIfAborted();
+  onNextCall?.();
   worker ??= start();
   const id = nextId();
   post([type, id, clients.get(settings) ?? connect(settings), ...args] as unknown as Call);
@@ -67,12 +111,16 @@ export function begin<K extends keyof Operations>(
     // The caller may not await a release, and go on to block the event loop.
     if (type === "release") flush();
   }
-  if (!signal) return pending.set(id, onReply);
+  if (!signal) {
+    pending.set(id, onReply);
+    return id;
+  }
   const unsubscribe = onAbort(signal, () => post(["abort", id]));
   pending.set(id, (reply) => {
     if (isLast(reply)) unsubscribe();
     onReply(reply);
   });
+  return id;
 }
 
 /** Runs one operation on the worker. After an abort, it still waits for the worker's cleanup. */
@@ -108,6 +156,7 @@ export async function call<K extends keyof Operations>(
 function connect(settings: string): number {
   const client = nextId();
   clients.set(settings, client);
+  directs.set(client, new Direct());
   post(["connect", client, JSON.parse(settings) as Connection]);
   return client;
 }
@@ -141,7 +190,8 @@ function start(): Worker {
   const thread = createThread();
   thread.on("message", (messages: FromWorker[]) => {
     for (const message of messages) {
-      if (message[0] === "lost") holders.get(message[1])?.lose(message[2]);
+      if (message[0] === "route") directs.get(message[1])!.route = message[2];
+      else if (message[0] === "lost") holders.get(message[1])?.lose(message[2]);
       else if (message[0] === "unrenewed") holders.get(message[1])?.warnUnrenewed(message[2]);
       else if (isLast(message)) pending.take(message[1])?.(message);
       else pending.get(message[1])?.(message);
@@ -151,6 +201,7 @@ function start(): Worker {
   thread.on("error", (cause) => {
     worker = undefined;
     clients.clear();
+    directs.clear();
     outbox.length = 0;
     unposted = new Map();
     process.off("exit", releaseAll);

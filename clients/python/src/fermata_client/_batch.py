@@ -5,7 +5,7 @@ import copy
 from collections import defaultdict, deque
 from itertools import islice
 
-from ._call import REPLACED, Call, Failure, Response, error_of, is_transient
+from ._call import REPLACED, Call, Failure, Response, batch_call, error_of, is_transient
 from ._errors import ApiError, Unavailable
 from ._http import Http
 from ._runtime import loop, now, resolve, spawn
@@ -37,12 +37,13 @@ class Batcher:
 
     def add(self, call: Call) -> asyncio.Future[Outcome]:
         """Cancelling the result takes back a call that is not sent yet, and affects no other call."""
-        # Encoded here, so that a bad body fails only its own call. Paths and keys need no escapes.
-        key = f',"idempotency_key":"{call.idempotency_key}"' if call.idempotency_key else ""
-        item = b'{"path":"%b"%b,"body":%b}' % (call.path.encode(), key.encode(), call.content() or b"{}")
+        # Encoded here, so that a bad body fails only its own call.
+        item = call.batch_item()
         outcome: asyncio.Future[Outcome] = loop().create_future()
         if len(item) > ITEM_BYTES_MAX:
             outcome.set_result(None)
+        elif call.exchange:
+            spawn(self._send_or_fail([(call, item, outcome)]))
         else:
             self._queue.append((call, item, outcome))
             if not self._is_starting:
@@ -66,14 +67,18 @@ class Batcher:
         self._is_starting = False
         self._start()
         try:
+            await self._send_or_fail(items)
+        finally:
+            timer.cancel()
+            self._make_room(url, task)
+
+    async def _send_or_fail(self, items: list[_Item]) -> None:
+        try:
             await self._send(items)
         except Exception as error:
             for _, _, outcome in items:
                 if not outcome.done():
                     outcome.set_exception(copy.copy(error))
-        finally:
-            timer.cancel()
-            self._make_room(url, task)
 
     def _make_room(self, url: str, task: object) -> None:
         self._in_flight[url].discard(task)
@@ -98,11 +103,12 @@ class Batcher:
         items = [item for item in items if not item[2].done()]
         if not items:
             return
-        body = b'{"requests":[%b]}' % b",".join([item[1] for item in items])
-        timeout = items[0][0].response_timeout
-        batch = Call("POST", "/v1/batch", body, response_timeout=timeout, prefer="return=minimal")
+        first = items[0][0]
+        batch = batch_call(b",".join([item[1] for item in items]), first.response_timeout)
+        batch.exchange, first.exchange = first.exchange, None
         new = [call for call, _, _ in items if not call.may_be_applied]
-        task, sent_at, epoch = asyncio.current_task(), now(), self._http.nodes.epoch
+        task, epoch = asyncio.current_task(), self._http.nodes.epoch
+        sent_at = batch.exchange.sent_at if batch.exchange else now()
         for call, _, _ in items:
             call.batch, call.sent_at, call.may_be_applied, call.epoch = task, sent_at, True, epoch
         outcomes = await self._attempt(batch, [call for call, _, _ in items])
@@ -121,7 +127,7 @@ class Batcher:
 
     async def _attempt(self, batch: Call, calls: list[Call]) -> list[Outcome] | None:
         """Returns None if the batch is malformed or too large."""
-        url, count = self._http.nodes.current, len(calls)
+        url, count = self._http.node_for(batch), len(calls)
         # A renewal needs no commit, and counts from when it was sent.
         hedged_for = 0 if calls[0].is_renewal else self._http.config.unavailable_timeout
         try:

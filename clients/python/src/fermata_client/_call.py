@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Any
 from urllib.parse import quote
 
+from ._direct import Exchange
 from ._errors import ApiError, FermataError, QueueFull, QuotaTimeout
 from ._runtime import loop
 
@@ -64,6 +65,8 @@ class Call:
     # The last attempt's start, and the task of its batch, which goes on if the call is cancelled.
     sent_at: float = -math.inf
     batch: asyncio.Task[None] | None = None
+    exchange: Exchange | None = None
+    """The request that the caller's thread has sent, until the loop takes it over as the first attempt."""
     may_be_applied: bool = False
     epoch: int = 0
     """The value of `Nodes.epoch` in which it may have been applied."""
@@ -81,6 +84,19 @@ class Call:
         if isinstance(self.body, dict):
             return _encode(self.body).encode() if self.body else b"{}"
         return self.body or b""
+
+    def batch_item(self) -> bytes:
+        # Paths and keys need no escapes.
+        key = f',"idempotency_key":"{self.idempotency_key}"' if self.idempotency_key else ""
+        return b'{"path":"%b"%b,"body":%b}' % (self.path.encode(), key.encode(), self.content() or b"{}")
+
+
+def batch_call(items: bytes, timeout: float = RESPONSE_TIMEOUT_S) -> Call:
+    return Call("POST", "/v1/batch", batch_body(items), response_timeout=timeout, prefer="return=minimal")
+
+
+def batch_body(items: bytes) -> bytes:
+    return b'{"requests":[%b]}' % items
 
 
 def keyed_call(quota: str, url: str, body: Json) -> Call:

@@ -8,13 +8,13 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from typing import Any, TypeVar
 
-from . import _testing
+from . import _green, _testing
 from ._call import Call, Json
 from ._config import Config, Portable
 from ._errors import FermataError, QueueFull, QuotaTimeout, Unavailable
 from ._line import Line
 from ._long_waits import LongWaits
-from ._renewals import Renewals
+from ._renewals import NewLeases, Renewals
 from ._runtime import Blocked, Caller, log, loop, now, spawn, wait_until
 from ._sender import Sender
 from ._take_lists import TakeLists
@@ -53,6 +53,7 @@ class Cluster:
         self.long_waits = LongWaits(self.sender.send, self.config)
         self.take_lists = TakeLists(self.sender)
         self.renewals = Renewals()
+        self.new_leases = NewLeases()
         self.releases: set[Callable[[], object]] = set()
         self.definitions: dict[str, tuple[float, Json]] = {}
         self.refreshes: dict[str, asyncio.Task[None]] = {}
@@ -90,6 +91,16 @@ class Cluster:
         except asyncio.CancelledError:
             loop().post(self._cancel, caller)
             raise
+
+    def is_quiet(self, quota: str) -> bool:
+        """Whether a call may bypass the loop: it would overtake no other, and the loop has nothing to add."""
+        if self._operations:
+            self.sender.direct.note_overlap()
+            return False
+        if self.sender.direct.route is None or self.is_closed or self._cleanups or loop().has_posts():
+            return False
+        is_compared = quota not in self.declared or quota in self.compared
+        return is_compared and not (self._is_routable and _testing.router()) and not _green.is_patched()
 
     async def send(self, call: Call) -> Json:
         """Chooses the sender only once it runs, which is after `_route`."""
@@ -135,13 +146,16 @@ class Cluster:
 
     async def _serve(self, operation: Coroutine[Any, Any, T], caller: Caller) -> None:
         try:
-            loop().reply(caller, await operation)
+            try:
+                result = await operation
+            finally:
+                # Before the reply, so that the caller's next call finds the client idle.
+                self._operations.pop(caller, None)
+            loop().reply(caller, result)
         except asyncio.CancelledError:
             self._reply_closed(caller)
         except Exception as error:
             loop().reply(caller, error=error)
-        finally:
-            self._operations.pop(caller, None)
 
     def _reply_closed(self, caller: Caller) -> None:
         # At exit only daemon threads still wait, and an error would just print a traceback.

@@ -20,7 +20,7 @@ IDLE_PER_NODE_MAX = 8
 # How long one of a host's addresses is tried before the next joins in.
 NEXT_ADDRESS_S = 0.25
 
-_parse_url = functools.lru_cache(maxsize=128)(httpx2.URL)
+parse_url = functools.lru_cache(maxsize=128)(httpx2.URL)
 
 
 class Request(NamedTuple):
@@ -60,7 +60,7 @@ class Connections:
 
     async def exchange(self, request: Request) -> RawResponse:
         """Raises `OSError` if there is no valid response. Cancelling it closes the connection."""
-        connection = self._take_idle(request.node) or await self._connect(_parse_url(request.node))
+        connection = self._take_idle(request.node) or await self._connect(parse_url(request.node))
         try:
             return await connection.send(request)
         finally:

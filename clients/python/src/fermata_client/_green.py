@@ -95,6 +95,10 @@ def _eventlet_patcher() -> Any:
     return patcher if patcher and any(map(patcher.is_monkey_patched, ("socket", "thread"))) else None
 
 
+def is_patched() -> bool:
+    return bool(_gevent_patcher() or _eventlet_patcher())
+
+
 def current_hub() -> Hub | None:
     """None without monkey-patching, and in a finalizer that runs in the hub, which cannot switch."""
     global main_hub
@@ -129,7 +133,7 @@ def original(module: str, name: str) -> Any:
 
 def start_thread(function: Function, name: str) -> None:
     """Starts a real daemon thread."""
-    if _gevent_patcher() or _eventlet_patcher():
+    if is_patched():
         original("_thread", "start_new_thread")(function, ())
     else:
         threading.Thread(target=function, name=name, daemon=True).start()

@@ -4,9 +4,10 @@ import asyncio
 import math
 import ssl
 
-from ._call import REPLACED, Call, Failure, Response, error_of, is_transient
+from ._call import REPLACED, Call, Failure, Response, batch_call, error_of, is_transient
 from ._config import Config
 from ._connections import ConnectError, Connections, RawResponse, Request
+from ._direct import Direct, Route, cluster_view
 from ._errors import ApiError, FermataError, Unavailable
 from ._hedge import response_of, send_copies, wait_for_any
 from ._nodes import Nodes
@@ -34,6 +35,7 @@ class Http:
         self.has_responded = False
         self.healthy_at = -math.inf
         self.outage = outage
+        self.direct = Direct(config.tls)
         self._connections = Connections(config.tls)
         self._checks: dict[str, asyncio.Task[int | None]] = {}
         self._probes: dict[str, asyncio.Task[None]] = {}
@@ -48,6 +50,10 @@ class Http:
         if self._leader_lookup:
             self._leader_lookup.cancel()
         self._connections.close()
+        self.direct.close()
+
+    def node_for(self, call: Call) -> str:
+        return call.exchange.route.request.node if call.exchange else self.nodes.current
 
     def patience(self, call: Call) -> float:
         return call.unavailable_timeout or self.config.unavailable_timeout
@@ -61,6 +67,7 @@ class Http:
         elapsed = now() - sent_at
         # If the timeout is long past, this process was paused or starved, and gets another attempt.
         failure.waited = min(elapsed, timeout) if elapsed < timeout + 1 else timeout / 2
+        self.direct.close()
         self.nodes.failed(failure.url, failure.is_silent)
         self.nodes.probe_others()
         # A misconfiguration must not fail open.
@@ -74,11 +81,16 @@ class Http:
         """Sends a call on its own route. Raises `Failure` if another attempt may succeed."""
         if self.is_orphan(call):
             raise Unavailable(REPLACED)
-        url, key, was_applied = self.nodes.current, self.config.key, call.may_be_applied
+        url, key, was_applied = self.node_for(call), self.config.key, call.may_be_applied
         timeout = hedged_for or call.hold + min(call.response_timeout, self.config.unavailable_timeout)
         request = self._request(call, url, timeout)
-        call.sent_at, call.may_be_applied, call.epoch = now(), True, self.nodes.epoch
-        exchange = spawn(self._connections.exchange(request))
+        sent, call.exchange = call.exchange, None
+        call.sent_at, call.may_be_applied, call.epoch = (
+            sent.sent_at if sent else now(),
+            True,
+            self.nodes.epoch,
+        )
+        exchange = spawn(sent.response() if sent else self._connections.exchange(request))
         self._exchanges[exchange] = url
         hedge: asyncio.Task[tuple[str, RawResponse] | None] | None = None
         delay = min(call.response_timeout, timeout / 2)
@@ -92,7 +104,7 @@ class Http:
             hedge = spawn(send_copies(self._connections, self.nodes, request, exchange, delay, ends))
             hedge.add_done_callback(lambda _: exchange.cancel())
 
-        timers = [loop().call_later(ASK_AFTER_S, self._on_slow, exchange, is_urgent)]
+        timers = [loop().call_later(call.sent_at + ASK_AFTER_S - now(), self._on_slow, exchange, is_urgent)]
         if hedged_for:
             timers.append(loop().call_later(delay, start_hedge))
         try:
@@ -227,6 +239,17 @@ class Http:
         finally:
             exchange.cancel()
 
+    def _update_route(self, url: str, response: RawResponse) -> None:
+        """Lets callers reach a leader directly, if its responses have a length and keep the connection."""
+        headers, view = response.headers, cluster_view(response.headers)
+        is_plain = "content-length" in headers and headers.get("connection") != "close"
+        is_leader = "fermata-members" in headers and "fermata-leader" not in headers
+        if is_plain and is_leader and url == self.nodes.current:
+            request = self._request(batch_call(b""), url, self.config.unavailable_timeout)
+            self.direct.route = Route(request, view, self.nodes.epoch)
+        else:
+            self.direct.route = None
+
     def _result(self, method: str, url: str, response: RawResponse, key: str | None) -> Response:
         status, body = response.status, response.json()
         if status == 421 or not self.nodes.is_ours(url, response.headers):
@@ -236,6 +259,7 @@ class Http:
             raise Failure(url, "it belongs to another cluster")
         self.has_responded = True
         self.nodes.learn(url, response.headers)
+        self._update_route(url, response)
         if status == 204 and method == "DELETE":
             return status, {}
         if body is not None and 200 <= status < 300:

@@ -71,6 +71,7 @@ class Lease:
         self._usable_until = math.inf
         self._renewed_at = -math.inf
         self._launch: Call | None = None
+        self._sent_completion: Call | None = None
         self._is_accepted = False
         self._report: Report | None = None
         self._attempt: int | None = None
@@ -139,11 +140,16 @@ class Lease:
     def acquire(self) -> None:
         """Waits for the permit. Calling it again reports `retry_after` and waits for another turn."""
         try:
-            self.cluster.run(self._acquire())
+            if not self._acquire_directly():
+                self.cluster.run(self._acquire())
         except BaseException as error:
             self._discard_start()
             self.release(WITHDRAWN, wait=_withdrawal_wait(error))
             raise
+
+    def _acquire_directly(self) -> bool:
+        """Returns whether the caller's thread has got the permit without the loop."""
+        return False
 
     async def aacquire(self) -> None:
         try:
@@ -243,7 +249,10 @@ class Lease:
         options, cost = self.options, _costs.checked(self.options.cost)
         if self._estimate:
             cost = await _definitions.launch_cost(self.cluster, options, self._estimate, is_refit)
-        left = self.deadline - now()
+        return self._launch_call(cost, may_queue)
+
+    def _launch_call(self, cost: _costs.Amounts, may_queue: bool) -> Call:
+        options, left = self.options, self.deadline - now()
         queue_timeout = max(0, math.ceil(left)) if left < math.inf else None
         self.id, self._is_accepted, self._throttled_attempt = loop().new_id(), False, None
         lender = self._as_borrower.lender
@@ -285,14 +294,20 @@ class Lease:
             if job["state"] != "active":
                 job = await self._await_start(call)
             if job.get("state") == "active" and not job.get("cancel") and await self._is_usable(job):
-                start = job["start_index"]
-                self.fencing_token = FencingToken(start["index"], start["ordinal"])
-                self._attempt, self._loss = job["attempt"], None
-                _long_waits.held[self] = self._quota_key()
-                self._note_renewal(self._renewed_at)
-                return
+                self._note_start(job)
+                return self._keep()
             if job.get("state") not in _FINAL_STATES:
                 await asyncio.sleep(call.sent_at + RELAUNCH_PAUSE_S - now())
+
+    def _note_start(self, job: Json) -> None:
+        start = job["start_index"]
+        self.fencing_token = FencingToken(start["index"], start["ordinal"])
+        self._attempt, self._loss = job["attempt"], None
+
+    def _keep(self) -> None:
+        """Renews the permit from now on."""
+        _long_waits.held[self] = self._quota_key()
+        self._note_renewal(self._renewed_at)
 
     async def _is_usable(self, job: Json) -> bool:
         """After a late response, renews first, so that the work gets most of a lease."""
@@ -358,11 +373,14 @@ class Lease:
         raise QuotaTimeout("not granted within the timeout")
 
     def _note_renewal(self, sent_at: float) -> None:
+        self._extend(sent_at)
+        self.cluster.renewals.schedule(self._start_renewing, sent_at, self.options.lease)
+
+    def _extend(self, sent_at: float) -> None:
         self._renewed_at = sent_at
         if self._attempt:
             # With `fail_open`, only a response can stop the work.
             self._usable_until = math.inf if self.cluster.config.fail_open else self._usable_end()
-        self.cluster.renewals.schedule(self._start_renewing, sent_at, self.options.lease)
 
     def _usable_end(self) -> float:
         return self._renewed_at + self.options.lease * USABLE_SHARE
@@ -474,7 +492,8 @@ class Lease:
         await self._completion(launch, patience or self.options.lease).withdraw()
 
     def _completion(self, launch: Call, patience: float) -> Completion:
-        return Completion(self.cluster, launch, patience, is_preset=self._estimate is not None)
+        sent, self._sent_completion = self._sent_completion, None
+        return Completion(self.cluster, launch, patience, is_preset=self._estimate is not None, sent=sent)
 
     def _is_orphan(self) -> bool:
         return self._launch is not None and self.cluster.sender.is_orphan(self._launch)

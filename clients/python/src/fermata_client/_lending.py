@@ -161,6 +161,10 @@ def _inherit_lenders(greenlet: Any) -> None:
         greenlet.gr_context.run(_enclosing.set, lenders)
 
 
+def is_nested() -> bool:
+    return any(lender.is_in_block for lender in _enclosing.get())
+
+
 def enclosing_tenant(key: QuotaKey) -> str | None:
     """The tenant of the innermost open block of this quota, even if its permit cannot lend."""
     for lender in _enclosing.get():

@@ -11,6 +11,7 @@ from typing import Any, NoReturn, TypeVar, cast
 
 from . import _costs
 from ._cluster import Cluster
+from ._direct_lease import DirectLease
 from ._errors import FermataError, LeaseLost
 from ._fencing import FencingToken
 from ._lease import Lease
@@ -120,7 +121,7 @@ class _Request:
         # An exit could not tell which of several permits to release.
         if not self._used.acquire(blocking=False):
             raise RuntimeError("call permit() again for each `with` statement")
-        self._lease = Lease(self._cluster, self._options)
+        self._lease = DirectLease(self._cluster, self._options)
         # Kept, because a `with` without `as` would drop and thus release it.
         permit = self._permit = kind(self._lease)
         return permit

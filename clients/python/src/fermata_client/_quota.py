@@ -23,7 +23,7 @@ from ._transport import AsyncTransport, Transport
 from .presets import Preset
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Mapping, Sequence
+    from collections.abc import Coroutine, Mapping, Sequence
 
     from typing_extensions import Unpack
 
@@ -43,12 +43,6 @@ class _Quota:
     def __call__(self, function: F) -> F:
         """As a decorator, runs each call of a plain, async or generator function under a permit."""
         return PermitRequest(self._cluster, Options(self.name))(function)
-
-    def _use(
-        self, operation: Callable[[Cluster, Options], Coroutine[Any, Any, T]], options: Options
-    ) -> Coroutine[Any, Any, T]:
-        options = options.in_context()
-        return _declared.with_quota(self._cluster, self.name, lambda: operation(self._cluster, options))
 
     def _send(self, method: str, suffix: str = "", body: Json | None = None) -> Coroutine[Any, Any, Json]:
         return self._request(Call(method, self._path + suffix, body))
@@ -97,16 +91,16 @@ class Quota(_Quota):
     @tolerates("lease")
     def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""
-        self._cluster.run(self._use(_takes.take, Options(self.name, **options)))
+        _takes.Take(self._cluster, Options(self.name, **options)).run()
 
     @tolerates("timeout", "lease")
     def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
         """Charges the quota's rates if they all have room now."""
-        return self._cluster.run(self._use(_takes.try_take, Options(self.name, **options)))
+        return _takes.TryTake(self._cluster, Options(self.name, **options)).run()
 
     def charge(self, cost: Mapping[str, float] | None = None, *, tenant: str | None = None) -> None:
         """Records usage that has already happened, even beyond the limit."""
-        self._cluster.run(self._use(_takes.charge, Options(self.name, cost, tenant)))
+        _takes.Charge(self._cluster, Options(self.name, cost, tenant)).run()
 
     def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""
@@ -206,16 +200,16 @@ class AsyncQuota(_Quota):
     @tolerates("lease")
     async def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""
-        await self._cluster.arun(self._use(_takes.take, Options(self.name, **options)))
+        await _takes.Take(self._cluster, Options(self.name, **options)).arun()
 
     @tolerates("timeout", "lease")
     async def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
         """Charges the quota's rates if they all have room now."""
-        return await self._cluster.arun(self._use(_takes.try_take, Options(self.name, **options)))
+        return await _takes.TryTake(self._cluster, Options(self.name, **options)).arun()
 
     async def charge(self, cost: Mapping[str, float] | None = None, *, tenant: str | None = None) -> None:
         """Records usage that has already happened, even beyond the limit."""
-        await self._cluster.arun(self._use(_takes.charge, Options(self.name, cost, tenant)))
+        await _takes.Charge(self._cluster, Options(self.name, cost, tenant)).arun()
 
     async def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""

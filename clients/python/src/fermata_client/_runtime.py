@@ -180,14 +180,20 @@ class Loop(asyncio.SelectorEventLoop):
                 target.call_soon_threadsafe(_complete, group)
 
     def new_id(self) -> str:
-        """A random ID. Must be called on this loop.
+        """A random ID.
 
         Reading the system's randomness gives up the GIL, so a group of calls shares one read. The rest
         is not kept for later calls, which copies of a machine's snapshot would then have in common.
         """
+        if asyncio._get_running_loop() is not self:
+            return os.urandom(16).hex()
         if not self._ids:
             self._ids = os.urandom(16 * IDS_PER_READ).hex(" ", 16).split()
         return self._ids.pop()
+
+    def has_posts(self) -> bool:
+        """Whether callbacks wait to run. Any thread may ask."""
+        return bool(self._inbox)
 
     def idle_s(self) -> float:
         """How long the loop has had nothing to do."""

@@ -5,8 +5,9 @@ import math
 from collections import defaultdict
 
 from ._batch import Batcher, Outcome
-from ._call import Call, CallerTimeout, Failure, Json, Response, error_of, path
+from ._call import Call, CallerTimeout, Failure, Json, Response, batch_body, error_of, path
 from ._config import Config
+from ._direct import BODY_BYTES_MAX, Direct
 from ._errors import FermataError, Unavailable
 from ._http import Http
 from ._outage import Outage
@@ -28,6 +29,7 @@ class Sender:
         self.outage = Outage(config.unavailable_timeout, self._start_probe)
         http = self._http = Http(config, self.outage)
         self.watch = Watch(http)
+        self.direct: Direct = http.direct
         # Renewals never wait behind other calls, and no call has to accept another's timeout.
         self._batchers: dict[tuple[bool, float], Batcher] = defaultdict(lambda: Batcher(http))
         self._alone = asyncio.Semaphore(ALONE_MAX)
@@ -47,6 +49,21 @@ class Sender:
 
     def is_orphan(self, call: Call) -> bool:
         return self._http.is_orphan(call)
+
+    def send_directly(self, call: Call) -> bool:
+        """Sends a call from the caller's thread, and gives it an `exchange`, unless the loop must send it."""
+        route = self.direct.route
+        if route is None or route.request.node != self._http.nodes.current or self.outage.is_suspected():
+            return False
+        if self.is_orphan(call) or not (exchange := self.direct.begin()):
+            return False
+        if len(body := batch_body(call.batch_item())) > BODY_BYTES_MAX:
+            return False
+        # Set first, so that an interrupt is followed by a withdrawal.
+        call.may_be_applied, call.epoch, call.sent_at = True, exchange.route.epoch, exchange.sent_at
+        call.exchange = exchange
+        exchange.send(body)
+        return True
 
     async def send(self, call: Call) -> Json:
         """Returns the body of a successful response."""

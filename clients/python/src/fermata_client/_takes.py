@@ -3,14 +3,22 @@
 import asyncio
 import functools
 import math
+import sys
+from abc import ABC, abstractmethod
+from collections.abc import Coroutine
 from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
 
 from ._call import Call, Json, error_of, keyed_call, path, retry_after
 from ._cluster import Cluster
+from ._declared import with_quota
+from ._direct import Exchange
 from ._errors import ApiError, Unavailable
 from ._options import Options
-from ._runtime import now, wait_until
+from ._runtime import loop, now, wait_until
 from ._strict import strict
+
+T = TypeVar("T")
 
 # The longest that a take can keep its place.
 TIMEOUT_MAX_S = 3600
@@ -55,22 +63,7 @@ def _call(action: str, options: Options) -> Call:
     return keyed_call(options.quota, _path("quotas", options.quota, action), _body(action, options))
 
 
-async def charge(cluster: Cluster, options: Options) -> None:
-    try:
-        await cluster.sender.send(_call("charge", options))
-    except Unavailable as error:
-        cluster.fail_open(options.quota, error)
-
-
-async def try_take(cluster: Cluster, options: Options) -> TakeResult:
-    if options.timeout:
-        cluster.warn_once("try_take() never waits, and ignores timeout; use take() to wait")
-    url = _path("quotas", options.quota, "take")
-    try:
-        status, body, rate = await cluster.take_lists.take(options.quota, url, _body("take", options))
-    except Unavailable as error:
-        cluster.fail_open(options.quota, error)
-        return TakeResult(True)
+def _result(status: int, body: Json, rate: Json) -> TakeResult:
     if status >= 300 and status != 429:
         raise error_of(status, body)
     ok = status != 429
@@ -85,23 +78,149 @@ async def try_take(cluster: Cluster, options: Options) -> TakeResult:
     )
 
 
-async def take(cluster: Cluster, options: Options) -> None:
-    group, deadline = ("take", options.tenant, options.priority or 0), options.deadline()
-    try:
-        await cluster.in_turn(
-            options.quota, group, deadline, functools.partial(_wait, cluster, options, deadline)
-        )
-    except Unavailable as error:
-        cluster.fail_open(options.quota, error)
+def _waiting_path(url: str, seconds: float) -> str:
+    return f"{url}?timeout_s={max(1, math.ceil(min(seconds, TIMEOUT_MAX_S)))}"
 
 
-async def _wait(cluster: Cluster, options: Options, deadline: float, may_queue: bool) -> None:
-    call = _call("take", options)
-    url, call.deadline = call.path, math.inf if options.timeout == 0 else deadline
+class Use(ABC, Generic[T]):
+    """One take or charge. A lone one is sent from the caller's thread, and the loop goes on with it."""
+
+    _action = "take"
+    _direct_statuses: tuple[int, ...] = (200,)
+
+    def __init__(self, cluster: Cluster, options: Options) -> None:
+        self._cluster, self._options = cluster, options.in_context()
+        self._sent: Call | None = None
+
+    def run(self) -> T:
+        result = exchange.wait() if (exchange := self._send_directly()) else None
+        if result and result.get("status") in self._direct_statuses:
+            return self._direct_result(result)
+        return self._cluster.run(self._on_loop())
+
+    async def arun(self) -> T:
+        # The default event loop of Windows cannot watch a socket.
+        exchange = None if sys.platform == "win32" else self._send_directly()
+        result = await exchange.await_result() if exchange else None
+        if result and result.get("status") in self._direct_statuses:
+            return self._direct_result(result)
+        return await self._cluster.arun(self._on_loop())
+
+    def _on_loop(self) -> Coroutine[Any, Any, T]:
+        return with_quota(self._cluster, self._options.quota, self._run_on_loop)
+
+    def _send_directly(self) -> Exchange | None:
+        if not self._cluster.is_quiet(self._options.quota) or not (call := self._direct_call()):
+            return None
+        self._sent = call
+        self._cluster.sender.send_directly(call)
+        return call.exchange
+
+    def _take_sent(self) -> Call | None:
+        """The call that the caller's thread has sent. A repeat of the operation needs a new one."""
+        call, self._sent = self._sent, None
+        return call if call and call.exchange else None
+
+    def _direct_call(self) -> Call | None:
+        return _call(self._action, self._options)
+
+    @abstractmethod
+    def _direct_result(self, result: Json) -> T: ...
+
+    @abstractmethod
+    async def _run_on_loop(self) -> T: ...
+
+
+class Charge(Use[None]):
+    _action = "charge"
+
+    def _direct_result(self, result: Json) -> None:
+        return None
+
+    async def _run_on_loop(self) -> None:
+        try:
+            await self._cluster.sender.send(self._take_sent() or _call("charge", self._options))
+        except Unavailable as error:
+            self._cluster.fail_open(self._options.quota, error)
+
+
+class TryTake(Use[TakeResult]):
+    _direct_statuses = (200, 429)
+
+    def _direct_call(self) -> Call | None:
+        # Only the loop logs the warning about a timeout.
+        return None if self._options.timeout else super()._direct_call()
+
+    def _direct_result(self, result: Json) -> TakeResult:
+        return _result(result["status"], result["body"], result.get("rate") or {})
+
+    async def _run_on_loop(self) -> TakeResult:
+        cluster, options = self._cluster, self._options
+        if options.timeout:
+            cluster.warn_once("try_take() never waits, and ignores timeout; use take() to wait")
+        url = _path("quotas", options.quota, "take")
+        try:
+            if call := self._take_sent():
+                return _result(*await cluster.sender.request(call), call.rate or {})
+            return _result(*await cluster.take_lists.take(options.quota, url, _body("take", options)))
+        except Unavailable as error:
+            cluster.fail_open(options.quota, error)
+            return TakeResult(True)
+
+
+class Take(Use[None]):
+    def run(self) -> None:
+        try:
+            super().run()
+        except BaseException:
+            if self._sent:
+                loop().post(self._withdraw_sent)
+            raise
+
+    async def arun(self) -> None:
+        # The caller's loop may be blocked for longer than a waiting take keeps its place.
+        await self._cluster.arun(self._on_loop())
+
+    def _withdraw_sent(self) -> None:
+        if call := self._take_sent():
+            call.exchange = None
+            _start_withdrawal(self._cluster, self._options.quota, call)
+
+    def _direct_call(self) -> Call | None:
+        if self._options.timeout == 0:
+            return None
+        call = _call("take", self._options)
+        call.deadline = self._options.deadline()
+        call.path = _waiting_path(call.path, call.deadline - now())
+        return call
+
+    def _direct_result(self, result: Json) -> None:
+        return None
+
+    async def _run_on_loop(self) -> None:
+        cluster, options = self._cluster, self._options
+        deadline = self._sent.deadline if self._sent else options.deadline()
+
+        def wait(may_queue: bool) -> Coroutine[Any, Any, None]:
+            return _wait(cluster, options, self._take_sent() or _call("take", options), deadline, may_queue)
+
+        try:
+            group = ("take", options.tenant, options.priority or 0)
+            await cluster.in_turn(options.quota, group, deadline, wait)
+        except Unavailable as error:
+            cluster.fail_open(options.quota, error)
+
+
+async def _wait(cluster: Cluster, options: Options, call: Call, deadline: float, may_queue: bool) -> None:
+    url, call.deadline = (
+        _path("quotas", options.quota, "take"),
+        math.inf if options.timeout == 0 else deadline,
+    )
     may_wait = False
     try:
-        while may_queue and (left := min(deadline - now(), TIMEOUT_MAX_S)) > 0:
-            call.path, ends, may_wait = f"{url}?timeout_s={math.ceil(left)}", now() + left, True
+        # A take that was sent directly may be queued already.
+        while ((left := min(deadline - now(), TIMEOUT_MAX_S)) > 0 and may_queue) or call.exchange:
+            call.path, ends, may_wait = _waiting_path(url, left), now() + left, True
             status, body = await cluster.sender.request(call)
             if status >= 300:
                 raise error_of(status, body)
@@ -125,8 +244,13 @@ async def _wait(cluster: Cluster, options: Options, deadline: float, may_queue: 
         await cluster.sender.send(call)
     except (asyncio.CancelledError, Unavailable):
         if may_wait and call.may_be_applied:
-            cluster.clean_up(f"withdraw a take from quota {options.quota!r}", _withdraw(cluster, call, url))
+            _start_withdrawal(cluster, options.quota, call)
         raise
+
+
+def _start_withdrawal(cluster: Cluster, quota: str, call: Call) -> None:
+    withdrawal = _withdraw(cluster, call, _path("quotas", quota, "take"))
+    cluster.clean_up(f"withdraw a take from quota {quota!r}", withdrawal)
 
 
 async def _withdraw(cluster: Cluster, call: Call, url: str) -> None:

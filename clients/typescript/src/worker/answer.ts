@@ -1,6 +1,12 @@
 // Interprets the response to a request, or to one item of a batch.
 import { pick } from "../json";
-import { decodeError, type ErrorData, type TightestRate } from "../protocol";
+import {
+  decodeError,
+  type ErrorData,
+  type Outcomes,
+  type RateLeft,
+  type TightestRate,
+} from "../protocol";
 
 /** Server errors that are the leader's decision. All others may pass. */
 const FINAL_CODES: unknown[] = ["no_server", "cluster_full"];
@@ -46,4 +52,13 @@ export function rejection(status: number, body: unknown): ErrorData {
   const retryAfterMs = Number(problem.retry_after_ms) || undefined;
   if (code !== "queue_full") return { name: "QuotaTimeout", message, retryAfterMs };
   return { name: "QueueFull", message, retryAfterMs, isTenantLimit: problem.field === "tenant" };
+}
+
+export function rateOf({ rate }: Answer): RateLeft | undefined {
+  return rate && [rate.unit, rate.limit, rate.remaining, rate.resets_in_ms];
+}
+
+/** The outcome of a single take that does not wait. */
+export function takeOutcome(answer: Answer): Outcomes["tryTake"] {
+  return [isSuccess(answer) ? undefined : rejection(answer.status, answer.body), rateOf(answer)];
 }

@@ -2,7 +2,8 @@
 import { pick } from "../json";
 import { now } from "../time";
 import { type Answer, isFinal, rejection } from "./answer";
-import type { Sender } from "./sender";
+import { batchBody, ITEM_LENGTH_MAX, needsOwnRoute, type Post } from "./post";
+import type { Sender, SentRequest } from "./sender";
 import { Failure, pauseMs, RESPONSE_MS, type Retry } from "./retry";
 import type { Signal } from "./signal";
 import { coalesced } from "./tasks";
@@ -16,17 +17,6 @@ const ITEMS_MAX = 1000;
 const SPLIT_ITEMS_MIN = 128;
 /** A character has up to three bytes, so a batch stays under 1 MiB. */
 const BATCH_LENGTH_MAX = 256 * 1024;
-const ITEM_LENGTH_MAX = 64 * 1024;
-
-/** A POST that is safe to repeat. Its path and key need no escaping in JSON. */
-export interface Post {
-  path: string;
-  /** JSON text. */
-  body?: string;
-  idempotencyKey?: string;
-  /** How many items it counts as, if it is a list of takes. */
-  weight?: number;
-}
 
 /** Tells a caller that gives up whether it has something to withdraw. */
 export interface Delivery {
@@ -88,14 +78,28 @@ export class Batcher {
 
   /** `send` without a promise. After an abort, it may call neither function. */
   add(post: Post, options: PostOptions, resolve: Item["resolve"], reject: Item["reject"]): void {
-    const { path, body = "" } = post;
-    if (path.length + body.length > ITEM_LENGTH_MAX || hasLoneSurrogate(body)) {
+    if (needsOwnRoute(post)) {
       return void this.#sendAlone(post, options).then(resolve, reject);
     }
     const began = options.began ?? now();
     const retry = undefined;
     this.#waiting.push({ post, options, began, resolve, reject, retry, isSuspect: false });
     this.#flush();
+  }
+
+  /** Like `send`, for a request whose first attempt the application's thread has sent. */
+  resume(post: Post, sent: SentRequest, signal: Signal): Promise<Answer> {
+    return new Promise((resolve, reject) => {
+      signal.onAbort(reject);
+      this.#sender.throwIfReplaced(sent.epoch);
+      const { sentAt: began, epoch } = sent;
+      const retry = this.#sender.begin(began, 0, began);
+      const options = { signal };
+      void this.#run(
+        [{ post, options, began, resolve, reject, retry, isSuspect: false, epoch }],
+        sent,
+      );
+    });
   }
 
   #sendAlone(post: Post, { delivery, follows, ...options }: PostOptions): Promise<Answer> {
@@ -143,7 +147,7 @@ export class Batcher {
     return items;
   }
 
-  async #run(items: Item[]): Promise<void> {
+  async #run(items: Item[], sent?: SentRequest): Promise<void> {
     this.#batchesInFlight++;
     const weight = weightOf(items);
     this.#itemsInFlight += weight;
@@ -164,7 +168,7 @@ export class Batcher {
       if (leftMs < (hedgedMs ?? 0))
         timers.push(setTimeout(() => abandon(item, this.#sender.unavailable()), leftMs));
     }
-    const body = `{"requests":[${items.map(encode).join()}]}`;
+    const body = batchBody(items.map((it) => it.post));
     const onSent = () => {
       for (const { options } of items) if (options.delivery) options.delivery.wasSent = true;
     };
@@ -172,7 +176,7 @@ export class Batcher {
       const outcome = await this.#sender.attempt(
         { method: "POST", path: "/v1/batch", body, prefer: "return=minimal" },
         // A full batch gets one more second.
-        { responseMs: (this.#renewalMs ?? RESPONSE_MS) + weight, onSent, hedgedMs },
+        { responseMs: (this.#renewalMs ?? RESPONSE_MS) + weight, onSent, hedgedMs, sent },
       );
       for (const item of items) {
         item.epoch ??= outcome.epoch;
@@ -258,13 +262,3 @@ function abandon(item: Item, error: Error): void {
 }
 
 const weightOf = (items: Item[]) => items.reduce((sum, { post }) => sum + (post.weight ?? 1), 0);
-
-/** `JSON.stringify` writes one as `\ud…`, whose backslash is not itself escaped. */
-function hasLoneSurrogate(json: string): boolean {
-  return json.includes("\\ud") && json.replaceAll("\\\\", "").includes("\\ud");
-}
-
-function encode({ post: { path, body, idempotencyKey } }: Item): string {
-  const key = idempotencyKey ? `,"idempotency_key":"${idempotencyKey}"` : "";
-  return body ? `{"path":"${path}","body":${body}${key}}` : `{"path":"${path}"${key}}`;
-}

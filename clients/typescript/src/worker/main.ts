@@ -1,6 +1,7 @@
 // The worker thread: runs the application's calls, and cleans up when the process ends.
 import { parentPort, workerData } from "node:worker_threads";
 import { FermataError } from "../errors";
+import { parseJson } from "../json";
 import { encodeError, jobPath, quotaPath } from "../protocol";
 import type {
   Call,
@@ -8,15 +9,18 @@ import type {
   FromWorker,
   JobView,
   RateLeft,
+  RawResponse,
+  Sent,
   Report,
   ToWorker,
 } from "../protocol";
 import { Table } from "../table";
 import { alignClock } from "../time";
-import { bodyOf } from "./answer";
+import { bodyOf, takeOutcome } from "./answer";
 import { Cluster } from "./cluster";
 import { Lease } from "./lease";
 import { LongWaits } from "./long-waits";
+import type { SentRequest } from "./sender";
 import { ABORTED, Signal } from "./signal";
 import { submit } from "./submit";
 import { charge, take } from "./take";
@@ -35,6 +39,8 @@ interface Client {
 /** Clients with the same settings share connections and the known leader. */
 const clients = new Map<number, Client>();
 const calls = new Table<Signal>();
+/** The takes that await the response to a request of the application's thread. */
+const responses = new Table<(response: RawResponse | string) => void>();
 /** The leases that the application holds. */
 const leases = new Table<Lease>();
 
@@ -73,6 +79,7 @@ parentPort?.on("message", (messages: ToWorker[]) => {
   for (const message of messages) {
     if (message[0] === "connect") clients.set(message[1], { connection: message[2] });
     else if (message[0] === "abort") calls.get(message[1])?.abort(ABORTED);
+    else if (message[0] === "response") responses.take(message[1])?.(message[2]);
     else if (message[0] === "exit") void exit(message[1], message[2]);
     else void respond(message);
   }
@@ -89,6 +96,7 @@ async function respond(call: Call): Promise<void> {
     post(["error", id, encodeError(error)]);
   }
   calls.take(id);
+  responses.take(id);
   clients.get(call[2])?.waits?.delete(id);
   onFinished();
 }
@@ -97,7 +105,9 @@ async function respond(call: Call): Promise<void> {
 function run(call: Call, signal: Signal): Promise<unknown> | undefined {
   const client = clients.get(call[2])!;
   // It reads the CA file, so an error belongs to a call.
-  const cluster = (client.cluster ??= new Cluster(client.connection));
+  const cluster = (client.cluster ??= new Cluster(client.connection, (it) =>
+    post(["route", call[2], it]),
+  ));
   const waits = (client.waits ??= new LongWaits(cluster, warn, heldCounter(cluster)));
   switch (call[0]) {
     case "request":
@@ -118,6 +128,12 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
       const reporter = { settle: settler(call[1]), grant: granter(call[1]) };
       return cluster.unlessDown(parentOf(call[3]), signal, () =>
         takes.add(call[3], call[4], signal, reporter),
+      );
+    }
+    case "resumeTake": {
+      const sent = awaitResponse(call[1], call[4]);
+      return cluster.unlessDown(parentOf(call[3].path), signal, () =>
+        cluster.calls.resume(call[3], sent, signal).then(takeOutcome),
       );
     }
     case "take":
@@ -143,6 +159,20 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
       return held ? start() : cluster.unlessDown(quotaPath(demand.quota), signal, start);
     }
   }
+}
+
+function awaitResponse(id: number, sent: Sent): SentRequest {
+  const relayed = new Promise<RawResponse | string>((resolve) => responses.set(id, resolve));
+  const response: SentRequest["response"] = (signal) =>
+    new Promise((resolve, reject) => {
+      signal.onAbort(reject);
+      void relayed.then((it) => {
+        if (typeof it === "string") return reject(new Error(it));
+        const header = (name: string) => it.headers.get(name);
+        resolve({ status: it.status, header, body: parseJson(it.text) });
+      });
+    });
+  return { ...sent, response };
 }
 
 async function waitForEnd(cluster: Cluster, id: string, signal: Signal): Promise<JobView> {

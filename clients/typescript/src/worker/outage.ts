@@ -34,6 +34,10 @@ export class Outage {
     return this.#error !== undefined;
   }
 
+  get isSuspected(): boolean {
+    return this.#error !== undefined || this.#failedAt !== undefined;
+  }
+
   /** Runs a call that may fail open. After one has, the others fail at once until a success. */
   async guard<T>(quotaPath: string, signal: Signal, call: () => Promise<T>): Promise<T> {
     if (this.#error) throw this.#error;
@@ -75,7 +79,7 @@ export class Outage {
   async #watch(): Promise<void> {
     if (this.#isWatching) return;
     this.#isWatching = true;
-    while (this.#error || this.#failedAt !== undefined) {
+    while (this.isSuspected) {
       const path = `${this.#quotaPath}/charge`;
       if (await this.probe({ method: "POST", path, body: PROBE_BODY })) this.end();
       else await sleep(PROBE_PAUSE_MS);

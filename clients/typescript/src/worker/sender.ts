@@ -3,12 +3,18 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { readKey } from "../config";
 import { FermataError, messageOf, QuotaTimeout, Unavailable } from "../errors";
 import { pick } from "../json";
-import type { ApiRequest, Connection } from "../protocol";
+import {
+  type ApiRequest,
+  clusterView,
+  type Connection,
+  type LeaderRoute,
+  type Sent,
+} from "../protocol";
 import { Table } from "../table";
 import { now } from "../time";
 import { type Answer, isFinal, rejection } from "./answer";
 import { hedged } from "./hedge";
-import { HandshakeError, Http } from "./http";
+import { HandshakeError, Http, type HttpResponse } from "./http";
 import { Nodes } from "./nodes";
 import { Outage, unavailable } from "./outage";
 import { ATTEMPT_MS_MIN, FAILOVER_MS, Failure, PAUSE_MS_MAX, pauseMs } from "./retry";
@@ -32,7 +38,13 @@ const LONE_REQUESTS_MAX = 64;
 const TIMEOUT_FIRST =
   "the call's timeout ended before the cluster responded; slow disks need a longer one";
 
+export interface SentRequest extends Sent {
+  response(signal: Signal): Promise<HttpResponse>;
+}
+
 interface AttemptOptions {
+  /** The same request, if the application's thread has sent it already. */
+  sent?: SentRequest;
   signal?: Signal;
   /** Replaces `RESPONSE_MS`. */
   responseMs?: number;
@@ -77,7 +89,12 @@ export class Sender {
   /** The failures since a node last responded. */
   #failure: { message: string; firstAt: number; lastAt: number } | undefined;
 
-  constructor(connection: Connection) {
+  #route: LeaderRoute | undefined;
+
+  constructor(
+    connection: Connection,
+    private readonly onRoute: (route: LeaderRoute | undefined) => void = () => {},
+  ) {
     this.#connection = connection;
     this.#nodes = new Nodes(connection.urls, (url) => void this.#probeAddress(url));
     this.#http = new Http(connection.caCert);
@@ -182,11 +199,11 @@ export class Sender {
   /** Sends a request once, to the presumed leader. */
   async attempt(
     request: ApiRequest,
-    { signal, responseMs = RESPONSE_MS, onSent, hedgedMs }: AttemptOptions,
+    { signal, responseMs = RESPONSE_MS, onSent, hedgedMs, sent }: AttemptOptions,
   ): Promise<(Answer & { url: string; epoch: number }) | Failure> {
     const attempt: Attempt = {
-      url: this.#nodes.current,
-      sentAt: now(),
+      url: sent?.url ?? this.#nodes.current,
+      sentAt: sent?.sentAt ?? now(),
       signal: new Signal(),
       isLongPoll: responseMs > FAILOVER_MS,
     };
@@ -200,16 +217,20 @@ export class Sender {
     if (!this.#isSeeking && !attempt.isLongPoll) void this.#seekSuccessor();
     const { epoch } = this.#nodes;
     let deliveries = 0;
-    const send = async (url: string, waitMs: number, signal: Signal) => {
+    const send = async (url: string, waitMs: number, signal: Signal, sent?: SentRequest) => {
       this.throwIfReplaced(epoch);
-      const response = await this.#exchange(url, request, waitMs, signal, () => {
+      const noteSent = () => {
         deliveries++;
         onSent?.();
-      });
+      };
+      if (sent) noteSent();
+      const response = await (sent
+        ? within(waitMs, signal, sent.response(signal))
+        : this.#exchange(url, request, waitMs, signal, noteSent));
       return { ...response, url, signal };
     };
     try {
-      let pending = send(url, hedgedMs ?? responseMs, attempt.signal);
+      let pending = send(url, hedgedMs ?? responseMs, attempt.signal, sent);
       if (hedgedMs) {
         const delayMs = Math.min(responseMs, hedgedMs / 2);
         let next = url;
@@ -231,6 +252,7 @@ export class Sender {
       } else this.#nodes.learn(response.url, header);
       if (!isFinal(status, body)) throw new Error(rejection(status, body).message);
       this.#responded();
+      this.#updateRoute(response.url, header);
       if (status === 401 && this.#rereadKey() !== key) throw new Error("the API key was replaced");
       return { status, body, sentAt, epoch, url: response.url };
     } catch (error) {
@@ -243,14 +265,21 @@ export class Sender {
     }
   }
 
-  async #exchange(
+  #exchange(
     url: string,
-    { method, path, body, idempotencyKey, prefer }: ApiRequest,
+    request: ApiRequest,
     timeoutMs: number,
     signal = new Signal(),
     onSent?: () => void,
   ) {
-    const headers = {
+    const { method, path, body } = request;
+    const headers = this.#headers(request, timeoutMs);
+    const response = this.#http.exchange(url, { method, path, body, headers, signal, onSent });
+    return within(timeoutMs, signal, response);
+  }
+
+  #headers({ body, idempotencyKey, prefer }: Partial<ApiRequest>, timeoutMs: number) {
+    return {
       authorization: this.#apiKey && `Bearer ${this.#apiKey}`,
       "content-type": body && "application/json",
       "idempotency-key": idempotencyKey,
@@ -259,12 +288,28 @@ export class Sender {
       // A little shorter, so that a follower of a frozen leader responds before we give up on it.
       "fermata-timeout-ms": String(Math.round(timeoutMs - 100)),
     };
-    const timer = setTimeout(() => signal.abort(TIMED_OUT), timeoutMs);
-    try {
-      return await this.#http.exchange(url, { method, path, body, headers, signal, onSent });
-    } finally {
-      clearTimeout(timer);
-    }
+  }
+
+  /** Lets the application reach a leader directly, if its responses have a length and keep the connection. */
+  #updateRoute(url: string, header: HttpResponse["header"]): void {
+    const isPlain = header("content-length") && header("connection") !== "close";
+    const isLeader = header("fermata-members") && !header("fermata-leader");
+    if (!isPlain || !isLeader || url !== this.#nodes.current || this.outage?.isSuspected)
+      return this.#setRoute(undefined);
+    const view = clusterView(header);
+    if (this.#route?.url === url && this.#route.view === view) return;
+    const headers = this.#headers({ body: "{}", prefer: "return=minimal" }, this.hedgedMs);
+    this.#setRoute({
+      url,
+      headers,
+      view,
+      epoch: this.#nodes.epoch,
+      caCert: this.#connection.caCert,
+    });
+  }
+
+  #setRoute(route: LeaderRoute | undefined): void {
+    if (route !== this.#route) this.onRoute((this.#route = route));
   }
 
   #responded(): void {
@@ -276,6 +321,7 @@ export class Sender {
   /** Records a failure and moves on to another node. An outage would count from `since`. */
   failed(url: string, error: unknown, since: number): Failure {
     const message = `${url}: ${messageOf(error).trim()}`;
+    this.#setRoute(undefined);
     this.#nodes.failed(url, error === TIMED_OUT);
     this.#nodes.probeOthers();
     const { seeds } = this.#nodes;
@@ -379,5 +425,15 @@ export class Sender {
       if (attempt.url !== url) continue;
       attempt.signal.abort(response ? new Error("the node knows no leader") : TIMED_OUT);
     }
+  }
+}
+
+/** Aborts `signal` unless the response arrives in time. */
+async function within<T>(timeoutMs: number, signal: Signal, response: Promise<T>): Promise<T> {
+  const timer = setTimeout(() => signal.abort(TIMED_OUT), timeoutMs);
+  try {
+    return await response;
+  } finally {
+    clearTimeout(timer);
   }
 }

@@ -2,11 +2,11 @@
 import { pick } from "../json";
 import { encodeError, type Outcomes, type RateLeft, TAKE_LISTS_FORMAT } from "../protocol";
 import { now } from "../time";
-import { type Answer, isSuccess, rejection } from "./answer";
+import { type Answer, isSuccess, rateOf, rejection } from "./answer";
 import type { PostOptions } from "./batcher";
 import type { Cluster } from "./cluster";
+import { keyed } from "./post";
 import type { Signal } from "./signal";
-import { keyed } from "./take";
 
 /** The most identical takes that the cluster accepts as one. */
 const COUNT_MAX = 1000;
@@ -174,10 +174,6 @@ function chunks<T>(items: T[], size: number): T[][] {
   const parts = [];
   for (let at = 0; at < items.length; at += size) parts.push(items.slice(at, at + size));
   return parts;
-}
-
-function rateOf({ rate }: Answer): RateLeft | undefined {
-  return rate && [rate.unit, rate.limit, rate.remaining, rate.resets_in_ms];
 }
 
 /** Returns 0 for an error, and for a response that makes no sense. */

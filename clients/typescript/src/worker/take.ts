@@ -1,29 +1,20 @@
 // Takes and charges. Each has an idempotency key, so that a retry is not charged again.
-import { randomUUID } from "node:crypto";
 import { ApiError, FermataError, Unavailable } from "../errors";
 import { pick } from "../json";
 import { type Demand, type JobView, quotaPath } from "../protocol";
 import { now } from "../time";
 import { type Answer, bodyOf } from "./answer";
-import type { Delivery, Post } from "./batcher";
+import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { groupOf } from "./line";
 import type { Wait } from "./long-waits";
+import { keyed } from "./post";
 import { FAILOVER_MS } from "./retry";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until, WITHDRAWAL_WAIT_MS } from "./tasks";
 
 /** The longest wait that the cluster allows. */
 const WAIT_S_MAX = 3600;
-
-const KEY_PREFIX = `${randomUUID()}-`;
-let keys = 0;
-
-export const keyed = (path: string, body: string | undefined): Post => ({
-  path,
-  body,
-  idempotencyKey: KEY_PREFIX + (keys++).toString(36),
-});
 
 export async function charge(cluster: Cluster, path: string, body: string): Promise<void> {
   bodyOf(await cluster.calls.send(keyed(path, body)));

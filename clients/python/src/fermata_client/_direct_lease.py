@@ -1,0 +1,70 @@
+"""The permit of a synchronous caller, whose own thread launches and completes it if no other call is open."""
+
+from . import _costs
+from ._call import path, present
+from ._completion import follow_up
+from ._lease import RELEASE_WAIT_S, Lease
+from ._lending import COUNTED_FORMAT, is_nested
+from ._runtime import is_on_loop, now
+
+# After a later response, as in a process that was paused, the loop checks that enough of the lease is left.
+FRESH_S = 0.25
+
+
+class DirectLease(Lease):
+    def _acquire_directly(self) -> bool:
+        cluster = self.cluster
+        # On an older cluster, the loop keeps track of the borrowers.
+        if not cluster.is_quiet(self.options.quota) or cluster.sender.cluster_format < COUNTED_FORMAT:
+            return False
+        if is_nested():
+            return False
+        call = self._launch = self._launch_call(_costs.checked(self.options.cost), may_queue=True)
+        cluster.releases.add(self._close)
+        if not cluster.sender.send_directly(call) or not call.exchange:
+            # Whether it may queue depends on its turn.
+            self._launch = None
+            return False
+        job = (call.exchange.wait() or {}).get("body") or {}
+        is_fresh = now() < call.sent_at + FRESH_S
+        if job.get("state") != "active" or job.get("cancel") or not is_fresh or self._closing:
+            return False
+        call.exchange, self._is_accepted = None, True
+        self._note_start(job)
+        self._extend(call.sent_at)
+        cluster.new_leases.add(self._adopt)
+        return True
+
+    def _adopt(self) -> None:
+        if self._attempt and not self._closing:
+            self._keep()
+
+    def release(self, failure: str | None = None, wait: float = RELEASE_WAIT_S) -> None:
+        try:
+            is_released = self._release_directly(failure)
+        except BaseException:
+            self.start_release(failure)
+            raise
+        if not is_released:
+            super().release(failure, wait)
+
+    def _release_directly(self, failure: str | None) -> bool:
+        cluster, launch = self.cluster, self._launch
+        has_report = self.retry_after is not None or self.outcome.readings
+        if has_report or not launch or self.is_released or self.is_inherited() or is_on_loop():
+            return False
+        if not (cluster.is_quiet(self.options.quota) and cluster.new_leases.withdraw(self._adopt)):
+            return False
+        self.outcome.fail(failure)
+        report = present(attempt=self._attempt, cost=self.settled or None) | self.outcome.report(None)
+        call = follow_up(launch, path("jobs", self.id, "completed"), report, self.options.lease)
+        if not cluster.sender.send_directly(call) or not call.exchange:
+            return False
+        if (call.exchange.wait() or {}).get("status") != 200:
+            self._sent_completion = call
+            return False
+        self.is_released = True
+        cluster.releases.discard(self._close)
+        if self._as_lender:
+            self._as_lender.end(lambda: None)
+        return True

@@ -1,0 +1,38 @@
+// A request that can be an item of `POST /v1/batch`.
+import { randomUUID } from "node:crypto";
+
+export const ITEM_LENGTH_MAX = 64 * 1024;
+
+/** A POST that is safe to repeat. Its path and key need no escaping in JSON. */
+export interface Post {
+  path: string;
+  /** JSON text. */
+  body?: string;
+  idempotencyKey?: string;
+  /** How many items it counts as, if it is a list of takes. */
+  weight?: number;
+}
+
+let keyPrefix: string | undefined;
+let keys = 0;
+
+export const keyed = (path: string, body: string | undefined): Post => ({
+  path,
+  body,
+  idempotencyKey: (keyPrefix ??= `${randomUUID()}-`) + (keys++).toString(36),
+});
+
+export const needsOwnRoute = ({ path, body = "" }: Post) =>
+  path.length + body.length > ITEM_LENGTH_MAX || hasLoneSurrogate(body);
+
+export const batchBody = (posts: Post[]) => `{"requests":[${posts.map(encode).join()}]}`;
+
+/** `JSON.stringify` writes one as `\ud…`, whose backslash is not itself escaped. */
+function hasLoneSurrogate(json: string): boolean {
+  return json.includes("\\ud") && json.replaceAll("\\\\", "").includes("\\ud");
+}
+
+function encode({ path, body, idempotencyKey }: Post): string {
+  const key = idempotencyKey ? `,"idempotency_key":"${idempotencyKey}"` : "";
+  return body ? `{"path":"${path}","body":${body}${key}}` : `{"path":"${path}"${key}}`;
+}
