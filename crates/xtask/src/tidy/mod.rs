@@ -36,6 +36,14 @@ impl Findings {
     fn note(&mut self, path: &str, line: Option<usize>, message: &str) {
         self.notes.push(finding(path, line, message));
     }
+
+    /// Returns whether there are none.
+    fn print_errors(&self) -> bool {
+        for error in &self.errors {
+            println!("error: {error}");
+        }
+        self.errors.is_empty()
+    }
 }
 
 fn finding(path: &str, line: Option<usize>, message: &str) -> String {
@@ -45,7 +53,21 @@ fn finding(path: &str, line: Option<usize>, message: &str) -> String {
     }
 }
 
+/// Prints the errors and the notes.
 pub(crate) fn run(root: &Path) -> bool {
+    let findings = check(root);
+    for note in &findings.notes {
+        println!("note: {note}");
+    }
+    findings.print_errors()
+}
+
+/// Prints only the errors.
+pub(crate) fn verify(root: &Path) -> bool {
+    check(root).print_errors()
+}
+
+fn check(root: &Path) -> Findings {
     let mut findings = Findings::default();
     match Tree::read(root) {
         Ok(tree) => {
@@ -67,11 +89,5 @@ pub(crate) fn run(root: &Path) -> bool {
         }
         Err(error) => findings.error(&root.display().to_string(), None, &error.to_string()),
     }
-    for note in &findings.notes {
-        println!("note: {note}");
-    }
-    for error in &findings.errors {
-        println!("error: {error}");
-    }
-    findings.errors.is_empty()
+    findings
 }

@@ -17,7 +17,7 @@ mod test_lists;
 
 use std::io;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use build::Build;
 use counts::Counts;
@@ -26,11 +26,15 @@ pub(crate) use selection::Selection;
 
 use crate::{cargo, tidy};
 
+const SLOW_TEST_TIME: Duration = Duration::from_secs(30);
+
 /// The results so far.
 #[derive(Default)]
 struct Report {
     counts: Counts,
     failures: Vec<String>,
+    /// Whether every test that passes gets a line, as when tests are selected by name.
+    lists_tests: bool,
 }
 
 impl Report {
@@ -43,11 +47,23 @@ impl Report {
             self.failures.push(name.to_owned());
         }
     }
+
+    /// There are too many tests to list, so one that passes is named only if it is slow.
+    fn record_test(&mut self, name: &str, started: Instant, counts: Counts) {
+        if self.lists_tests || counts.failed > 0 || started.elapsed() >= SLOW_TEST_TIME {
+            self.record(name, started, counts);
+        } else {
+            self.counts.passed += counts.passed;
+        }
+    }
 }
 
 pub(crate) fn run(root: &Path, selection: &Selection) -> bool {
     let started = Instant::now();
-    let mut report = Report::default();
+    let mut report = Report {
+        lists_tests: !selection.names.is_empty(),
+        ..Report::default()
+    };
     if let Err(error) = run_groups(root, selection, &mut report) {
         report.record(
             &format!("stopped early: {error}"),
@@ -85,7 +101,7 @@ fn run_groups(root: &Path, selection: &Selection, report: &mut Report) -> io::Re
     }
     if groups.contains(&Group::Tidy) {
         let started = Instant::now();
-        report.record("tidy", started, Counts::one(tidy::run(root)));
+        report.record("tidy", started, Counts::one(tidy::verify(root)));
     }
     let build = if groups.iter().any(|group| group.needs_build()) {
         Build::run(root, groups)?

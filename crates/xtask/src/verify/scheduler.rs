@@ -4,22 +4,23 @@
 //! number of slots, and background jobs use the CPU time that they leave.
 
 use std::sync::mpsc::sync_channel;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use super::job::{Job, Load};
+use super::job::{Job, Kind, Load};
 use super::{Report, process};
 
 const SLOTS_PER_CORE: usize = 2;
 /// The tests share one disk, however many cores there are.
 const CORES_MAX: usize = 6;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) fn run(mut pending: Vec<Job>, report: &mut Report) -> io::Result<()> {
     let cores = thread::available_parallelism()
         .map_or(1, usize::from)
         .min(CORES_MAX);
     pending.sort_by_key(|job| job.load);
-    let mut running = Vec::new();
+    let (mut running, total, mut shown_at) = (Vec::new(), pending.len(), Instant::now());
     let (sender, results) = sync_channel(0);
     loop {
         while !process::is_interrupted()
@@ -42,8 +43,17 @@ pub(super) fn run(mut pending: Vec<Job>, report: &mut Report) -> io::Result<()> 
         if let Some(index) = running.iter().position(|load| *load == job.load) {
             running.swap_remove(index);
         }
-        report.record(&job.name, started, counts);
+        if job.kind == Kind::Test {
+            report.record_test(&job.name, started, counts);
+        } else {
+            report.record(&job.name, started, counts);
+        }
         output.lines().for_each(|line| println!("    {line}"));
+        if shown_at.elapsed() >= PROGRESS_INTERVAL {
+            shown_at = Instant::now();
+            let done = total - pending.len() - running.len();
+            println!("== {done} of {total} done, {} failed", report.counts.failed);
+        }
     }
     if process::is_interrupted() {
         return Err(io::Error::other("interrupted"));
