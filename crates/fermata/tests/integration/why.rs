@@ -34,7 +34,10 @@ fn why_explains_each_blocked_gate() {
     why("b")
         .assert_exit(0, "b  queued  next in queue  pool cap:salesforce")
         .assert_exit(0, "slot  blocked (waiting)  -         1 of 1 running: a")
-        .assert_exit(0, "earliest start  unknown");
+        .assert_exit(
+            0,
+            "earliest start  unknown: it waits for a running job to end",
+        );
     why("c").assert_exit(0, "1 ahead, queue head is b");
     why("nothing").assert_exit(3, "unknown_job");
     let json = cluster.json(&["job", "why", "b"]);

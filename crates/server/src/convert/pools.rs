@@ -16,7 +16,7 @@ use super::rejections::reason;
 use super::to_api::{align, millis_until, style, text, time};
 use super::visibility::Visibility;
 use super::window_labels::WindowLabel;
-use super::{pauses, status};
+use super::{names, pauses, status};
 
 /// A pool with its flow and next start, even if only its recent failures are left.
 pub(crate) fn named_pool(
@@ -193,12 +193,35 @@ pub(crate) fn overridden(pool: &Pool, name: &str, r#override: &command::Override
     }
 }
 
-/// What overrides a pool, as text. Its `max` and its rate may expire at different times (S141).
-pub(crate) fn describe_overrides(pool: &Pool, name: &str) -> Option<String> {
+/// A pool's `max` and its rate may be overridden until different times (S141).
+fn overrides_of(pool: &Pool, name: &str) -> Vec<Override> {
     let limits = [pool.override_of_max(name), pool.override_of_rate(name)];
     let limits = limits.into_iter().flatten();
-    let mut texts = Vec::from_iter(limits.map(|it| overridden(pool, name, it).to_string()));
-    texts.dedup();
+    let mut overrides = Vec::from_iter(limits.map(|it| overridden(pool, name, it)));
+    overrides.dedup();
+    overrides
+}
+
+/// What overrides a pool, by the names of its fields.
+pub(crate) fn describe_overrides(pool: &Pool, name: &str) -> Option<String> {
+    let texts = Vec::from_iter(overrides_of(pool, name).iter().map(Override::to_string));
+    (!texts.is_empty()).then(|| texts.join("; "))
+}
+
+/// The same as a sentence, for a caller whose work was refused.
+pub(crate) fn explain_overrides(pool: &Pool, name: &str) -> Option<String> {
+    let explain = |it: &Override| {
+        let limits = [
+            it.amount.map(|amount| format!("a max of {amount}")),
+            it.count.map(|count| format!("a rate of {count}")),
+            it.window_s
+                .map(|seconds| format!("a window of {seconds} s")),
+        ];
+        let limits = Vec::from_iter(limits.into_iter().flatten()).join(" and ");
+        let owner = names::owner(pool, name);
+        format!("an override gives {owner} {limits} {}", it.standing())
+    };
+    let texts = Vec::from_iter(overrides_of(pool, name).iter().map(explain));
     (!texts.is_empty()).then(|| texts.join("; "))
 }
 

@@ -368,7 +368,7 @@ async fn rejection_names_the_override() {
     assert_eq!(rejected.outcome(), (429, "concurrency_limited".to_owned()));
     let detail = rejected.json()["detail"].to_string();
     assert!(
-        detail.contains("cap:k is overridden: amount 0, until it is cleared (vendor is down)"),
+        detail.contains("an override gives cap:k a max of 0 until it is cleared (vendor is down)"),
         "{detail}"
     );
 }

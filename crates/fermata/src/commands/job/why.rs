@@ -44,8 +44,12 @@ fn with_gates(mut text: String, why: &Explanation, printer: Printer) -> String {
         ["GATE", "STATUS", "OPENS AT", "DETAILS"],
         &rows,
     ));
-    let name = printer.paint(Tone::Strong, "earliest start");
-    text.push_str(&format!("\n{name}  {}\n", earliest(why)));
+    text.push('\n');
+    // An estimate says more than "unknown".
+    if why.earliest_at.is_some() || why.aborts_at.is_some() || why.estimated_at.is_none() {
+        let name = printer.paint(Tone::Strong, "earliest start");
+        text.push_str(&format!("{name}  {}\n", earliest(why)));
+    }
     if let Some(at) = why
         .estimated_at
         .filter(|_| why.earliest_is_exact != Some(true))
@@ -94,9 +98,19 @@ fn earliest(why: &Explanation) -> String {
         (None, None) if why.gates.iter().any(|gate| gate.oversized) => {
             "unknown: not before a limit is raised".to_owned()
         }
-        (None, None) => {
-            "unknown: depends on other jobs, servers or a configuration change".to_owned()
-        }
+        (None, None) => format!("unknown: it waits for {}", awaited(why)),
+    }
+}
+
+fn awaited(why: &Explanation) -> &'static str {
+    let closed = why.gates.iter().find(|gate| !gate.open);
+    match closed.map(|gate| &gate.what) {
+        Some(GateDetail::Slot {
+            amount: Some(0), ..
+        }) => "its max to be raised from 0",
+        Some(GateDetail::Slot { .. }) => "a running job to end",
+        Some(GateDetail::Server { .. }) => "a worker that can run it",
+        _ => "the jobs ahead of it, or for a higher rate",
     }
 }
 

@@ -78,7 +78,8 @@ impl Bookkeeper<'_> {
         });
         match owner.filter(|quota| quota.name != request.quota) {
             Some(quota) => {
-                let allowed = format!("{}, which has that rate", quoted(&quota.name));
+                let owner = quoted(&quota.name);
+                let allowed = format!("{owner}, because the budget belongs to that parent quota");
                 Err(InvalidField::new("quota", quoted(&request.quota), allowed))
             }
             None => Ok(()),

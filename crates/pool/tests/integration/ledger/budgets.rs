@@ -178,7 +178,10 @@ fn credit_for_an_ancestors_budget_names_that_ancestor() {
     let Outcome::Refused(Refusal::Invalid(error)) = cluster.apply(request) else {
         panic!("the credit was accepted");
     };
-    assert_eq!(error.allowed, "\"org\", which has that rate");
+    assert_eq!(
+        error.allowed,
+        "\"org\", because the budget belongs to that parent quota"
+    );
 }
 
 #[test]

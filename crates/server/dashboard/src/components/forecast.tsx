@@ -149,9 +149,7 @@ function Outcome({ forecast }: { forecast: Forecast }) {
         </>
       ) : (
         !estimate &&
-        (isPaused
-          ? "It cannot start until the pause ends."
-          : "Its start depends on other jobs, a server or an override.")
+        (isPaused ? "It cannot start until the pause ends." : `It waits for ${awaited(forecast)}.`)
       )}
       {estimate && (
         <>
@@ -215,4 +213,11 @@ export function ForecastView({ forecast }: { forecast: Forecast }) {
       ))}
     </div>
   );
+}
+
+function awaited({ gates }: Forecast): string {
+  const closed = gates.find((gate) => !gate.open);
+  if (closed?.gate === "server") return "a worker that can run it";
+  if (closed?.gate !== "slot") return "the jobs ahead of it, or for a higher rate";
+  return closed.amount === 0 ? "its max to be raised from 0" : "a running job to end";
 }

@@ -28,7 +28,7 @@ export function NewQuota() {
       <PageHeader
         title="New quota"
         parent="quotas"
-        subtitle="Jobs that have its name as their capacity key are held to it at once."
+        subtitle="Its limits also apply to jobs whose capacity key is its name, including waiting ones."
       />
       <CheckedForm
         draft={draft}

@@ -106,14 +106,8 @@ impl AppState {
         let cause = self.replica.read(|pool| {
             let needs = pool.quota_use_rates(request, at);
             let overridden = || {
-                pool.quota_lineage(&request.quota).find_map(|quota| {
-                    let id = pool_of(&quota.name);
-                    let r#override = pools::describe_overrides(pool, &id)?;
-                    Some(format!(
-                        "quota \"{}\" is overridden: {override}",
-                        quota.name
-                    ))
-                })
+                let mut lineage = pool.quota_lineage(&request.quota);
+                lineage.find_map(|quota| pools::explain_overrides(pool, &pool_of(&quota.name)))
             };
             let denial = pool.denial(
                 &needs,
@@ -133,7 +127,9 @@ impl AppState {
         });
         let usage = |pool: &Pool| Some(pool.quota_usage(&request.quota, None, at)?.queued);
         if request.timeout_s == 0 && self.replica.read(usage) > Some(0) {
-            cause.push_str("; other work is waiting, so set timeout_s to get a turn");
+            cause.push_str(
+                ". Other work is waiting and goes first; set timeout_s to wait in the queue",
+            );
         }
         self.denial(request, ErrorCode::RateLimited, &cause)
     }

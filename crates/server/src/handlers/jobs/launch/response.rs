@@ -16,7 +16,7 @@ use serde::{Serialize, Serializer};
 
 use super::list::in_batch;
 use crate::convert::visibility::Visibility;
-use crate::convert::{meta_log, names, pools, reasons, summary, to_api};
+use crate::convert::{meta_log, pools, reasons, summary, to_api};
 use crate::handlers::full_queue::{self, Cause};
 use crate::handlers::operation::Launched;
 use crate::handlers::rate_headers::{self, Rate, with_rate};
@@ -274,11 +274,7 @@ impl AppState {
     fn overridden(&self, job: &str) -> Option<String> {
         self.replica.read(|pool| {
             let name = pool.pool_name(&pool.job(job)?)?;
-            let r#override = pools::describe_overrides(pool, &name)?;
-            Some(format!(
-                "; {} is overridden: {override}",
-                names::owner(pool, &name)
-            ))
+            Some(format!("; {}", pools::explain_overrides(pool, &name)?))
         })
     }
 
