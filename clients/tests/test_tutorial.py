@@ -80,9 +80,9 @@ def test_tutorial_quotas(terminal):
     assert not state.exists()
 
 
-def test_quotas_page(terminal):
+def test_quota_and_billing_pages(terminal):
     terminal.start_node()
-    for script in blocks("docs/quotas.md", "sh"):
+    for script in blocks("docs/quotas.md", "sh") + blocks("docs/billing.md", "sh"):
         print(terminal.run(script))
 
     # Four uses at the default cost, the settled permit, the charge and the tenant's permit.
