@@ -5,6 +5,8 @@ use std::time::Duration;
 use fermata_api::auth::{AuthStatus, Denial};
 use fermata_pool::Pool;
 use fermata_pool::access::ApiKey;
+use fermata_pool::outcome::{Outcome, Refusal};
+use http::header::AUTHORIZATION;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
@@ -148,13 +150,26 @@ impl AppState {
                 .read(|pool| pool.key_with_hash(&key.hash).is_none())
         };
         if principal.replicated_key().is_some_and(is_revoked) {
-            return Err(ApiError::denied(
-                Denial::Unauthenticated,
-                "the API key was revoked",
-            ));
+            return Err(revoked());
         }
         Ok(())
     }
+}
+
+/// Fails if the key was revoked between its check and the apply. Only a 401 makes a client reread its key.
+pub(super) fn check_sender(outcomes: &[Outcome]) -> Result<(), ApiError> {
+    let is_revoked = |outcome: &Outcome| match outcome {
+        Outcome::Refused(Refusal::Invalid(fault)) => fault.field == AUTHORIZATION.as_str(),
+        _ => false,
+    };
+    if outcomes.iter().any(is_revoked) {
+        return Err(revoked());
+    }
+    Ok(())
+}
+
+fn revoked() -> ApiError {
+    ApiError::denied(Denial::Unauthenticated, "the API key was revoked")
 }
 
 /// A 503, because a worker that gets a 401 gives up.

@@ -230,6 +230,7 @@ impl AppState {
         let proposal = self.metrics.time_commit(self.replica.propose_all(commands));
         let proposal = timeout_at(deadline.at, proposal);
         let Proposed { outcomes, .. } = proposal.await.map_err(|_| ApiError::unknown())??;
+        access::check_sender(&outcomes)?;
         Ok(outcomes)
     }
 

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::response::Response;
+use fermata_api::auth::Denial;
 use fermata_api::batch::{REQUESTS_MAX, Requests};
 use fermata_api::decode::parse;
 use fermata_api::headers::IDEMPOTENCY_KEY;
@@ -119,7 +120,8 @@ fn parse_items(parser: &Parser<'_>, body: &[u8]) -> Result<Vec<Item>, ProblemDet
     Ok(items)
 }
 
-/// Fails only if no item had an effect, so that leader forwarding may retry the whole batch.
+/// Fails if the key is revoked meanwhile. Without a leader, it fails only if no item had an effect, so that
+/// leader forwarding may retry the whole batch.
 async fn run(
     app: &AppState,
     principal: &Principal,
@@ -147,8 +149,11 @@ async fn run(
         runner.origin = origin;
         let replies = runner.run(operations).await;
         has_effect |= runner.has_effect;
+        let fails_batch = |error: &&ApiError| {
+            (error.is_no_leader && !has_effect) || error.denial == Some(Denial::Unauthenticated)
+        };
         let mut errors = replies.iter().filter_map(|reply| reply.as_ref().err());
-        if !has_effect && let Some(error) = errors.find(|error| error.is_no_leader) {
+        if let Some(error) = errors.find(fails_batch) {
             return Err(error.clone());
         }
         output.push_segment(routes, replies);

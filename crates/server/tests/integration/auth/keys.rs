@@ -159,6 +159,26 @@ async fn revocation_ends_long_polls_and_streams() {
 }
 
 #[tokio::test]
+async fn write_that_races_a_revocation_succeeds_or_gets_401() {
+    let node = secured().await;
+    node.expect(200, ROOT, "PUT /v1/quotas/q", json!({"max": 1}))
+        .await;
+    let item = json!({"path": "/v1/quotas/q/take", "idempotency_key": "take"});
+    for id in ["a", "b", "c", "d"] {
+        let key = node.create_key(id, json!({"role": "submitter"})).await;
+        let revoke = format!("DELETE /v1/keys/{id}");
+        let (_, launch, batch) = tokio::join!(
+            node.send_as(ROOT, &revoke, json!({})),
+            node.send_as(&key, "POST /v1/jobs", json!({"delay_s": 999})),
+            node.send_as(&key, "POST /v1/batch", json!({"requests": [item]})),
+        );
+        assert!(launch.status == 201 || launch.status == 401, "{launch:?}");
+        let is_granted = batch.json()["responses"][0]["status"] == 200;
+        assert!(is_granted || batch.status == 401, "{batch:?}");
+    }
+}
+
+#[tokio::test]
 async fn expiry_ends_a_long_poll() {
     let node = secured().await;
     node.expect(
