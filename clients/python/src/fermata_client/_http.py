@@ -85,11 +85,8 @@ class Http:
         timeout = hedged_for or call.hold + min(call.response_timeout, self.config.unavailable_timeout)
         request = self._request(call, url, timeout)
         sent, call.exchange = call.exchange, None
-        call.sent_at, call.may_be_applied, call.epoch = (
-            sent.sent_at if sent else now(),
-            True,
-            self.nodes.epoch,
-        )
+        call.sent_at = sent.sent_at if sent else now()
+        call.may_be_applied, call.epoch = True, self.nodes.epoch
         exchange = spawn(sent.response() if sent else self._connections.exchange(request))
         self._exchanges[exchange] = url
         hedge: asyncio.Task[tuple[str, RawResponse] | None] | None = None

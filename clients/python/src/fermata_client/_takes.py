@@ -212,10 +212,8 @@ class Take(Use[None]):
 
 
 async def _wait(cluster: Cluster, options: Options, call: Call, deadline: float, may_queue: bool) -> None:
-    url, call.deadline = (
-        _path("quotas", options.quota, "take"),
-        math.inf if options.timeout == 0 else deadline,
-    )
+    url = _path("quotas", options.quota, "take")
+    call.deadline = math.inf if options.timeout == 0 else deadline
     may_wait = False
     try:
         # A take that was sent directly may be queued already.
