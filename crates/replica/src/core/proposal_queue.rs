@@ -67,7 +67,7 @@ struct Load {
     bytes: AtomicU64,
     /// Notified when the queue grows into a large batch.
     became_large: Notify,
-    /// Results that were sent, and that their proposers have not received yet.
+    /// Results of single commands that were sent, and that their proposers have not received yet.
     unread: AtomicU64,
     became_read: Notify,
 }
@@ -84,8 +84,8 @@ fn is_large(commands: u64, bytes: u64) -> bool {
 impl Pending {
     /// Sends the result, if the proposer still waits.
     pub(crate) fn respond(self, answered: ProposeResult) {
-        // A barrier's result is read only after a round trip to the quorum.
-        let unread = (self.count > 0).then(|| {
+        // Batches fill an entry without a wait, and a barrier's result is read only after a round trip.
+        let unread = (self.count == 1).then(|| {
             self.load.unread.fetch_add(1, Ordering::Relaxed);
             Unread(self.load)
         });
@@ -260,7 +260,7 @@ impl Batcher {
         }
     }
 
-    /// Waits until the proposers have received all results. Cancel safe.
+    /// Waits until the proposers of single commands have received their results. Cancel safe.
     pub(crate) async fn wait_until_read(&self) {
         let became_read = self.load.became_read.notified();
         if self.load.unread.load(Ordering::Relaxed) > 0 {

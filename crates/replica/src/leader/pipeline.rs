@@ -7,7 +7,7 @@
 //! - The link is slow. Entries are then spread over the round trip, but never closer together than
 //!   the time that the nodes need for one.
 //!
-//! An entry waits until the proposers of its predecessor have received their results. That takes time only
+//! An entry waits until the results of its predecessor's single commands are received. That takes time only
 //! while the HTTP threads are behind, and then smaller entries would take CPU from them and gain nothing.
 //!
 //! On slow disks, an entry also waits briefly after its predecessor. Otherwise the first client to react
@@ -187,9 +187,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn entry_waits_briefly_for_unread_results() {
-        for (is_read, expected) in [(true, Duration::ZERO), (false, READ_WAIT_MAX)] {
+        for (count, is_read, expected) in [
+            (1, true, Duration::ZERO),
+            (1, false, READ_WAIT_MAX),
+            (2, false, Duration::ZERO),
+        ] {
             let (queue, mut batcher) = Queue::new();
-            let mut replies = queue.enqueue(vec![Command::ResetStats]).unwrap();
+            let mut replies = queue.enqueue(vec![Command::ResetStats; count]).unwrap();
             let pending = batcher.next_batch().remove(0);
             pending.respond(Err(ProposeError::Unknown));
             let _next = queue.enqueue(vec![Command::ResetStats]).unwrap();
