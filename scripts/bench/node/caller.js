@@ -1,4 +1,4 @@
-// A caller of scripts/bench/lone. Usage: lone.js take|http PORT
+// A caller of scripts/bench/lone. Usage: caller.js take|http PORT
 //
 // For each line that it reads, it makes one call at a time for a second. It then prints the calls a
 // second and its CPU time for each, in microseconds.
