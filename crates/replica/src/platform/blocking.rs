@@ -21,6 +21,10 @@ pub(crate) fn mark_thread() {
 }
 
 /// Runs work that may take long, while Raft goes on.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "only a marked thread calls it, and its runtime is multi-threaded"
+)]
 pub(crate) fn long_work<R>(work: impl FnOnce() -> R) -> R {
     if RUNS_RAFT.get() {
         tokio::task::block_in_place(work)
@@ -55,7 +59,7 @@ mod tests {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         builder.worker_threads(1).on_thread_start(mark_thread);
         let runtime = builder.build().unwrap();
-        let (mutex, (sender, events)) = (Arc::new(Mutex::new(())), mpsc::channel());
+        let (mutex, (sender, events)) = (Arc::new(Mutex::new(())), mpsc::sync_channel(2));
         let (held, shared) = (mutex.lock().unwrap(), Arc::clone(&mutex));
         runtime.spawn(async move {
             let other = sender.clone();
