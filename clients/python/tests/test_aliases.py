@@ -117,8 +117,7 @@ def test_unfinished_stream_is_final_only_if_closed_after_its_usage(
     assert_refused(client, "revealed none" if is_final else "refused for 10 s more")
 
 
-@pytest.mark.parametrize("model", ["gpt-5", "unheard-of"])
-def test_complete_response_ends_the_trials(model, node, quota, advance):
+def client_after_timed_out_trial(node, quota, model):
     replies = [time_out, *[lambda _: httpx2.Response(200, json={"model": model})] * 2]
     metered(node)
     client = quota.http_client(
@@ -126,6 +125,12 @@ def test_complete_response_ends_the_trials(model, node, quota, advance):
     )
     with pytest.raises(httpx2.ReadTimeout):
         client.post(URL, json=REQUEST)
+    return client
+
+
+@pytest.mark.parametrize("model", ["gpt-5", "unheard-of"])
+def test_complete_response_ends_the_trials(model, node, quota, advance):
+    client = client_after_timed_out_trial(node, quota, model)
     advance(10)
     assert client.post(URL, json=REQUEST).status_code == 200
     advance(7200)
@@ -175,13 +180,7 @@ def test_failures_during_a_backoff_do_not_extend_it(node, advance):
 
 
 def test_trial_that_timed_out_is_charged_once_the_price_is_known(node, quota, advance):
-    replies = [time_out, *[lambda _: httpx2.Response(200, json={"model": "gpt-5"})] * 2]
-    metered(node)
-    client = quota.http_client(
-        "openai", inner=httpx2.MockTransport(lambda it: replies.pop(0)(it)), prices="auto"
-    )
-    with pytest.raises(httpx2.ReadTimeout):
-        client.post(URL, json=REQUEST)
+    client = client_after_timed_out_trial(node, quota, "gpt-5")
     advance(10)
     for _ in range(2):
         assert client.post(URL, json=REQUEST).status_code == 200
