@@ -21,11 +21,11 @@ class DirectLease(Lease):
             return False
         call = self._launch = self._launch_call(_costs.checked(self.options.cost), may_queue=True)
         cluster.releases.add(self._close)
-        if not cluster.sender.send_directly(call) or not call.exchange:
+        if not (exchange := cluster.sender.send_directly(call)):
             # Whether it may queue depends on its turn.
             self._launch = None
             return False
-        job = (call.exchange.wait() or {}).get("body") or {}
+        job = (exchange.wait() or {}).get("body") or {}
         is_fresh = now() < call.sent_at + FRESH_S
         if job.get("state") != "active" or job.get("cancel") or not is_fresh or self._closing:
             return False
@@ -58,9 +58,9 @@ class DirectLease(Lease):
         self.outcome.fail(failure)
         report = present(attempt=self._attempt, cost=self.settled or None) | self.outcome.report(None)
         call = follow_up(launch, path("jobs", self.id, "completed"), report, self.options.lease)
-        if not cluster.sender.send_directly(call) or not call.exchange:
+        if not (exchange := cluster.sender.send_directly(call)):
             return False
-        if (call.exchange.wait() or {}).get("status") != 200:
+        if (exchange.wait() or {}).get("status") != 200:
             self._sent_completion = call
             return False
         self.is_released = True

@@ -7,7 +7,7 @@ from collections import defaultdict
 from ._batch import Batcher, Outcome
 from ._call import Call, CallerTimeout, Failure, Json, Response, batch_body, error_of, path
 from ._config import Config
-from ._direct import BODY_BYTES_MAX, Direct
+from ._direct import BODY_BYTES_MAX, Direct, Exchange
 from ._errors import FermataError, Unavailable
 from ._http import Http
 from ._outage import Outage
@@ -50,20 +50,20 @@ class Sender:
     def is_orphan(self, call: Call) -> bool:
         return self._http.is_orphan(call)
 
-    def send_directly(self, call: Call) -> bool:
-        """Sends a call from the caller's thread, and gives it an `exchange`, unless the loop must send it."""
+    def send_directly(self, call: Call) -> Exchange | None:
+        """Sends a call from the caller's thread. Returns None if the loop must send it."""
         route = self.direct.route
         if route is None or route.request.node != self._http.nodes.current or self.outage.is_suspected():
-            return False
+            return None
         if self.is_orphan(call) or not (exchange := self.direct.begin()):
-            return False
+            return None
         if len(body := batch_body(call.batch_item())) > BODY_BYTES_MAX:
-            return False
+            return None
         # Set first, so that an interrupt is followed by a withdrawal.
         call.may_be_applied, call.epoch, call.sent_at = True, exchange.route.epoch, exchange.sent_at
         call.exchange = exchange
         exchange.send(body)
-        return True
+        return exchange
 
     async def send(self, call: Call) -> Json:
         """Returns the body of a successful response."""

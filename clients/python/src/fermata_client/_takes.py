@@ -112,9 +112,9 @@ class Use(ABC, Generic[T]):
     def _send_directly(self) -> Exchange | None:
         if not self._cluster.is_quiet(self._options.quota) or not (call := self._direct_call()):
             return None
+        # Set first, so that an interrupt during the send is followed by a withdrawal.
         self._sent = call
-        self._cluster.sender.send_directly(call)
-        return call.exchange
+        return self._cluster.sender.send_directly(call)
 
     def _take_sent(self) -> Call | None:
         """The call that the caller's thread has sent. A repeat of the operation needs a new one."""
