@@ -14,7 +14,7 @@ import { now } from "./time";
 /** How long a call waits for its response before the worker takes over. */
 const HANDOVER_MS = 50;
 /** How long calls stay with the worker, which can batch them, after two have overlapped. */
-const CALM_MS = 250;
+const OVERLAP_COOLDOWN_MS = 250;
 const CONNECT_MS = 2000;
 const CONNECT_INTERVAL_MS = 1000;
 /** Nodes close a connection after 30 s without a request. */
@@ -129,10 +129,10 @@ export class Direct {
   #connection: Connection | undefined;
   #calledAt = -Infinity;
   #connectedAt = -Infinity;
-  #calmAt = -Infinity;
+  #cooldownEndsAt = -Infinity;
 
   noteOverlap(): void {
-    this.#calmAt = now() + CALM_MS;
+    this.#cooldownEndsAt = now() + OVERLAP_COOLDOWN_MS;
   }
 
   /** Without a usable connection, it opens one for later calls if they are frequent. */
@@ -143,7 +143,7 @@ export class Direct {
     const calledAt = this.#calledAt;
     this.#calledAt = time;
     if (kept?.isBusy) this.noteOverlap();
-    if (!route || time < this.#calmAt || kept?.isBusy || !IS_SUPPORTED) return undefined;
+    if (!route || time < this.#cooldownEndsAt || kept?.isBusy || !IS_SUPPORTED) return undefined;
     if (kept?.isOpen && kept.route === route && time < kept.usedAt + IDLE_MS) return kept;
     if (time < calledAt + IDLE_MS && time >= this.#connectedAt + CONNECT_INTERVAL_MS) {
       this.#connectedAt = time;

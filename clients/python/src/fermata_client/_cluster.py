@@ -92,7 +92,7 @@ class Cluster:
             loop().post(self._cancel, caller)
             raise
 
-    def is_quiet(self, quota: str) -> bool:
+    def may_bypass_loop(self, quota: str) -> bool:
         """Whether a call may bypass the loop: it would overtake no other, and the loop has nothing to add."""
         if self._operations:
             self.sender.direct.note_overlap()

@@ -20,7 +20,7 @@ from ._runtime import now, resolve
 # How long a caller waits for a response before the loop takes over.
 HANDOVER_S = 0.05
 # How long calls stay with the loop, which can batch them, after two have overlapped.
-CALM_S = 0.25
+OVERLAP_COOLDOWN_S = 0.25
 CONNECT_S = 2
 CONNECT_INTERVAL_S = 1
 # It fits the buffer of any idle socket, so sending never waits.
@@ -194,14 +194,14 @@ class Direct:
         """Only the loop sets it."""
         self._tls = tls
         self._idle: list[_Connection] = []
-        self._called_at = self._sent_at = self._connected_at = self._calm_at = -math.inf
+        self._called_at = self._sent_at = self._connected_at = self._cooldown_ends_at = -math.inf
 
     def close(self) -> None:
         self.route = None
         self._idle.clear()
 
     def note_overlap(self) -> None:
-        self._calm_at = now() + CALM_S
+        self._cooldown_ends_at = now() + OVERLAP_COOLDOWN_S
 
     def begin(self) -> Exchange | None:
         """Returns None if the loop must send the call."""
@@ -212,7 +212,7 @@ class Direct:
         """Without a usable one, it opens one for later calls if they are frequent."""
         route, time = self.route, now()
         called_at, self._called_at = self._called_at, time
-        if route is None or time < self._calm_at:
+        if route is None or time < self._cooldown_ends_at:
             return None
         try:
             connection = self._idle.pop()

@@ -15,7 +15,7 @@ class DirectLease(Lease):
     def _acquire_directly(self) -> bool:
         cluster = self.cluster
         # On an older cluster, the loop keeps track of the borrowers.
-        if not cluster.is_quiet(self.options.quota) or cluster.sender.cluster_format < COUNTED_FORMAT:
+        if not cluster.may_bypass_loop(self.options.quota) or cluster.sender.cluster_format < COUNTED_FORMAT:
             return False
         if is_nested():
             return False
@@ -53,7 +53,7 @@ class DirectLease(Lease):
         has_report = self.retry_after is not None or self.outcome.readings
         if has_report or not launch or self.is_released or self.is_inherited() or is_on_loop():
             return False
-        if not (cluster.is_quiet(self.options.quota) and cluster.new_leases.withdraw(self._adopt)):
+        if not (cluster.may_bypass_loop(self.options.quota) and cluster.new_leases.withdraw(self._adopt)):
             return False
         self.outcome.fail(failure)
         report = present(attempt=self._attempt, cost=self.settled or None) | self.outcome.report(None)

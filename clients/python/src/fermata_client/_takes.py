@@ -110,13 +110,13 @@ class Use(ABC, Generic[T]):
         return with_quota(self._cluster, self._options.quota, self._run_on_loop)
 
     def _send_directly(self) -> Exchange | None:
-        if not self._cluster.is_quiet(self._options.quota) or not (call := self._direct_call()):
+        if not self._cluster.may_bypass_loop(self._options.quota) or not (call := self._direct_call()):
             return None
         # Set first, so that an interrupt during the send is followed by a withdrawal.
         self._sent = call
         return self._cluster.sender.send_directly(call)
 
-    def _take_sent(self) -> Call | None:
+    def _pop_sent(self) -> Call | None:
         """The call that the caller's thread has sent. A repeat of the operation needs a new one."""
         call, self._sent = self._sent, None
         return call if call and call.exchange else None
@@ -139,7 +139,7 @@ class Charge(Use[None]):
 
     async def _run_on_loop(self) -> None:
         try:
-            await self._cluster.sender.send(self._take_sent() or _call("charge", self._options))
+            await self._cluster.sender.send(self._pop_sent() or _call("charge", self._options))
         except Unavailable as error:
             self._cluster.fail_open(self._options.quota, error)
 
@@ -160,7 +160,7 @@ class TryTake(Use[TakeResult]):
             cluster.warn_once("try_take() never waits, and ignores timeout; use take() to wait")
         url = _path("quotas", options.quota, "take")
         try:
-            if call := self._take_sent():
+            if call := self._pop_sent():
                 return _result(*await cluster.sender.request(call), call.rate or {})
             return _result(*await cluster.take_lists.take(options.quota, url, _body("take", options)))
         except Unavailable as error:
@@ -182,7 +182,7 @@ class Take(Use[None]):
         await self._cluster.arun(self._on_loop())
 
     def _withdraw_sent(self) -> None:
-        if call := self._take_sent():
+        if call := self._pop_sent():
             call.exchange = None
             _start_withdrawal(self._cluster, self._options.quota, call)
 
@@ -202,7 +202,7 @@ class Take(Use[None]):
         deadline = self._sent.deadline if self._sent else options.deadline()
 
         def wait(may_queue: bool) -> Coroutine[Any, Any, None]:
-            return _wait(cluster, options, self._take_sent() or _call("take", options), deadline, may_queue)
+            return _wait(cluster, options, self._pop_sent() or _call("take", options), deadline, may_queue)
 
         try:
             group = ("take", options.tenant, options.priority or 0)
