@@ -32,16 +32,14 @@ use fermata_pool::command::{Claim, Command, OnFailure, StartAction};
 use fermata_pool::job::State;
 use fermata_pool::outcome::{Applied, JobStatus};
 use fermata_pool::query::JobView;
-use fermata_replica::{CopyEvent, Leadership};
-use futures_util::future::OptionFuture;
-use tokio::sync::broadcast::Receiver;
-use tokio::sync::broadcast::error::RecvError;
+use fermata_replica::Leadership;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 use self::sender::{Failure, Http, endpoint, send};
 use crate::convert::to_api;
 use crate::state::AppState;
+use crate::state::applied_entries::{AppliedEntries, Change};
 use crate::state::start_actions::{Progress, Tracked};
 
 /// Maximum concurrent requests. Further actions are queued.
@@ -93,6 +91,7 @@ impl UrlQueue {
 /// Runs start actions whenever this node is the leader, until the replica closes.
 pub(crate) async fn run(app: AppState) {
     let mut leadership = app.replica.leadership();
+    let mut entries = AppliedEntries::subscribe(&app.replica);
     let mut runner = Runner::new(app);
     loop {
         let claim = match *leadership.borrow_and_update() {
@@ -103,10 +102,11 @@ pub(crate) async fn run(app: AppState) {
         runner.dispatch();
         tokio::select! {
             changed = leadership.changed() => if changed.is_err() { return },
-            Some(event) = OptionFuture::from(runner.events.as_mut().map(Receiver::recv)) => match event {
-                Ok(CopyEvent::Applied(applied)) => runner.follow(&applied),
-                Ok(CopyEvent::Replaced) | Err(RecvError::Lagged(_)) => runner.rescan(),
-                Err(RecvError::Closed) => return,
+            change = entries.next() => match change {
+                Some(_) if claim.is_none() => {}
+                Some(Change::Applied(applied)) => runner.follow(&applied),
+                Some(Change::Missed) => runner.rescan(),
+                None => return,
             },
             // A cancelled request has released its permit.
             Some(joined) = runner.requests.join_next() => if let Ok(finished) = joined {
@@ -120,8 +120,6 @@ struct Runner {
     app: AppState,
     http: Http,
     claim: Option<Claim>,
-    /// Only a leader subscribes, so that entries do not wake a follower's HTTP threads.
-    events: Option<Receiver<CopyEvent>>,
     /// By URL, without the query.
     queues: BTreeMap<Box<str>, UrlQueue>,
     requests: JoinSet<FinishedAction>,
@@ -133,7 +131,6 @@ impl Runner {
             http: Http::new(&app.options),
             app,
             claim: None,
-            events: None,
             queues: BTreeMap::new(),
             requests: JoinSet::new(),
         }
@@ -145,7 +142,6 @@ impl Runner {
             return;
         }
         self.claim = claim;
-        self.events = claim.map(|_| self.app.replica.events());
         self.queues.clear();
         self.requests = JoinSet::new();
         *self.app.start_actions.lock() = Tracked {

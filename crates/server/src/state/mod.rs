@@ -1,6 +1,7 @@
 //! State shared by all requests: the replica, capacity limits and the leader's bookkeeping.
 
 pub(crate) mod access;
+pub(crate) mod applied_entries;
 pub(crate) mod budget;
 pub(crate) mod capacity;
 mod certificates;

@@ -8,11 +8,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fermata_pool::outcome::{Applied, JobStatus};
-use fermata_replica::{CopyEvent, Leadership, Replica};
+use fermata_replica::Replica;
 use tokio::sync::Notify;
-use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::futures::Notified;
 
+use crate::state::applied_entries::{AppliedEntries, Change};
 use crate::state::watches::Watches;
 
 /// All waiters on this node.
@@ -102,34 +102,22 @@ impl Drop for Listener {
     }
 }
 
-/// Whether another node is known to lead. A candidate is no follower, so it is ready for its first entry.
-pub(crate) fn is_follower(leadership: &Leadership) -> bool {
-    matches!(leadership, Leadership::Follower { .. })
-}
-
 impl Notifications {
     /// Sends notifications for applied entries until the replica closes.
-    ///
-    /// A follower without waiters does not subscribe, so that entries do not wake its HTTP threads.
     pub(crate) async fn follow(self, replica: Replica) {
-        let (mut leadership, mut events) = (replica.leadership(), replica.events());
+        let mut entries = AppliedEntries::subscribe(&replica);
         loop {
-            match events.recv().await {
-                Ok(CopyEvent::Applied(applied)) => self.notify_applied(&applied),
-                Ok(CopyEvent::Replaced) | Err(RecvError::Lagged(_)) => self.wake_all(),
-                Err(RecvError::Closed) => return,
-            }
-            let is_unwatched = self.jobs.lock().is_empty() && self.servers.lock().is_empty();
-            if is_unwatched && is_follower(&leadership.borrow()) {
-                drop(events);
+            let has_waiters = !self.jobs.lock().is_empty() || !self.servers.lock().is_empty();
+            let waiter_added = async {
                 tokio::select! {
                     () = self.jobs.0.added.notified() => {}
                     () = self.servers.0.added.notified() => {}
-                    _ = leadership.wait_for(|it| !is_follower(it)) => {}
                 }
-                events = replica.events();
-                // A waiter may have read the state before this subscription.
-                self.wake_all();
+            };
+            match entries.next_if_needed(has_waiters, waiter_added).await {
+                Some(Change::Applied(applied)) => self.notify_applied(&applied),
+                Some(Change::Missed) => self.wake_all(),
+                None => return,
             }
         }
     }

@@ -3,15 +3,13 @@
 use std::time::Duration;
 
 use fermata_pool::outcome::{Applied, JobStatus};
-use fermata_replica::{CopyEvent, Leadership};
-use tokio::sync::broadcast::Receiver;
-use tokio::sync::broadcast::error::RecvError;
+use fermata_replica::Leadership;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::seconds;
 use crate::state::AppState;
-use crate::state::notifications::is_follower;
+use crate::state::applied_entries::{AppliedEntries, Change};
 use crate::telemetry::violations;
 
 const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -20,14 +18,14 @@ const JOBS_PER_READ_MAX: usize = 256;
 
 /// Subscribes at once, so that the first request is not missed, and records until dropped.
 pub(crate) fn follow(app: AppState) -> impl Future<Output = ()> {
-    let events = app.replica.events();
+    let entries = AppliedEntries::subscribe(&app.replica);
     if let Some(disk) = app.replica.disk_monitor() {
         let histogram = app.metrics.fsync_duration.clone();
         disk.observe_syncs(move |time| histogram.observe(time.as_secs_f64()));
     }
     async move {
         tokio::join!(
-            starts(&app, events),
+            starts(&app, entries),
             disk_usage(&app),
             violations::log_first()
         );
@@ -35,23 +33,12 @@ pub(crate) fn follow(app: AppState) -> impl Future<Output = ()> {
 }
 
 /// Only the leader records waits, so that the histograms of all nodes can be summed.
-async fn starts(app: &AppState, mut events: Receiver<CopyEvent>) {
-    let mut leadership = app.replica.leadership();
-    loop {
-        let event = events.recv().await;
+async fn starts(app: &AppState, mut entries: AppliedEntries) {
+    let leadership = app.replica.leadership();
+    while let Some(change) = entries.next().await {
         let is_leader = matches!(*leadership.borrow(), Leadership::Leader { .. });
-        match event {
-            Ok(CopyEvent::Applied(applied)) if is_leader => record_waits(app, &applied),
-            Ok(_) | Err(RecvError::Lagged(_)) => {}
-            Err(RecvError::Closed) => return,
-        }
-        // A subscription would wake a follower's HTTP threads for every entry.
-        if is_follower(&leadership.borrow()) {
-            drop(events);
-            if leadership.wait_for(|it| !is_follower(it)).await.is_err() {
-                return;
-            }
-            events = app.replica.events();
+        if is_leader && let Change::Applied(applied) = change {
+            record_waits(app, &applied);
         }
     }
 }
