@@ -307,7 +307,25 @@ pub enum Refusal {
     },
 }
 
+/// The field that a refusal names if the sender's key was revoked.
+const SENDER_FIELD: &str = "authorization";
+
 impl Refusal {
+    pub(crate) fn revoked_sender() -> Self {
+        Refusal::Invalid(InvalidField::new(
+            SENDER_FIELD,
+            "a revoked key",
+            "a valid key",
+        ))
+    }
+
+    /// Whether the command was refused because its sender's key had been revoked.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_revoked_sender(&self) -> bool {
+        matches!(self, Refusal::Invalid(fault) if fault.field == SENDER_FIELD)
+    }
+
     pub(crate) fn unknown_server(server: &str) -> Self {
         Refusal::UnknownServer {
             server: server.into(),

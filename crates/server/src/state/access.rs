@@ -5,8 +5,7 @@ use std::time::Duration;
 use fermata_api::auth::{AuthStatus, Denial};
 use fermata_pool::Pool;
 use fermata_pool::access::ApiKey;
-use fermata_pool::outcome::{Outcome, Refusal};
-use http::header::AUTHORIZATION;
+use fermata_pool::outcome::Outcome;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
@@ -158,10 +157,7 @@ impl AppState {
 
 /// Fails if the key was revoked between its check and the apply. Only a 401 makes a client reread its key.
 pub(super) fn check_sender(outcomes: &[Outcome]) -> Result<(), ApiError> {
-    let is_revoked = |outcome: &Outcome| match outcome {
-        Outcome::Refused(Refusal::Invalid(fault)) => fault.field == AUTHORIZATION.as_str(),
-        _ => false,
-    };
+    let is_revoked = |it: &Outcome| matches!(it, Outcome::Refused(why) if why.is_revoked_sender());
     if outcomes.iter().any(is_revoked) {
         return Err(revoked());
     }

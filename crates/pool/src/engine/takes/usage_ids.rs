@@ -61,7 +61,10 @@ impl Pool {
         let totals = Vec::from_iter(request.costs.iter().filter(is_recorded).cloned());
         // Its units are probably misspelt, so the reservation waits for a corrected charge.
         let counts_nothing = totals.is_empty() && !request.costs.is_empty();
-        if counts_nothing && usage.has_reservation() && self.features().keeps_unreported_maximum() {
+        if counts_nothing
+            && usage.has_reservation()
+            && self.features().keeps_reservation_for_unknown_units()
+        {
             return Ok(Outcome::Done);
         }
         let is_confined = self.access.is_confined_id(sender, self.features());

@@ -397,8 +397,13 @@ impl Features {
         self.format >= LEDGER_ISOLATION
     }
 
-    /// Work whose cost was never reported keeps its maximum cost charged (S160, S162).
+    /// Work whose cost was never reported keeps its maximum cost charged (S160).
     pub(crate) fn keeps_unreported_maximum(self) -> bool {
+        self.format >= LEDGER_ISOLATION
+    }
+
+    /// A charge that has only unknown units leaves its usage ID's reservation in place (S162).
+    pub(crate) fn keeps_reservation_for_unknown_units(self) -> bool {
         self.format >= LEDGER_ISOLATION
     }
 

@@ -110,8 +110,7 @@ impl Access {
         if id == BOOTSTRAP {
             return Ok(None);
         }
-        let revoked = || InvalidField::new("authorization", "a revoked key", "a valid key");
-        let stored = self.key(id).ok_or_else(revoked).map_err(Refusal::Invalid)?;
+        let stored = self.key(id).ok_or_else(Refusal::revoked_sender)?;
         Ok(Some(&stored.key))
     }
 

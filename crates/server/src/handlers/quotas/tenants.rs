@@ -87,17 +87,6 @@ pub(crate) async fn list(
                 view(pool, it.tenant)
             })?
         }
-        (TenantSort::Assigned, None) => {
-            let tenants = |pool: &Pool, after: &str, most| {
-                let assigned = pool.assigned_tenants(&name, after);
-                let tenants = assigned.filter(|tenant| visibility.sees_tenant(tenant));
-                tenants
-                    .filter_map(|it| view(pool, &it))
-                    .take(most)
-                    .collect()
-            };
-            app.page(&query, tenants, |it: &TenantUsage| it.tenant.clone())
-        }
         (_, Some(text)) => {
             let Page { items, after } =
                 search(&app, &name, &text.to_lowercase(), &visibility, &query).await;
@@ -108,10 +97,19 @@ pub(crate) async fn list(
         }
         (_, None) => {
             let tenants = |pool: &Pool, after: &str, most| {
-                let all = pool.quota_tenants(&name, after);
-                let tenants =
-                    select(visibility.tenants(), after, all, |it| Some(it.into())).take(most);
-                tenants.filter_map(|it| view(pool, &it)).collect()
+                let names: Vec<_> = if sort == TenantSort::Assigned {
+                    let assigned = pool.assigned_tenants(&name, after);
+                    assigned
+                        .filter(|it| visibility.sees_tenant(it))
+                        .take(most)
+                        .collect()
+                } else {
+                    let all = pool.quota_tenants(&name, after);
+                    select(visibility.tenants(), after, all, |it| Some(it.into()))
+                        .take(most)
+                        .collect()
+                };
+                names.iter().filter_map(|it| view(pool, it)).collect()
             };
             app.page(&query, tenants, |it: &TenantUsage| it.tenant.clone())
         }
