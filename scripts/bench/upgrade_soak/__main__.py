@@ -12,7 +12,7 @@ from pathlib import Path
 from random import Random, randrange
 
 from . import health
-from .accounts import Accounts, check_calls
+from .accounts import Accounts, check_calls, check_job_variants
 from .faults import Faults
 from .load import SEND_EVERY_S, Caller, install_callers
 from .nodes import FAKETIME, SoakCluster
@@ -29,7 +29,7 @@ def soak(directory: Path, minutes: float, seed: int, cleanup: ExitStack) -> Iter
     # A build during the run must not change what a restarted node executes.
     new_binary = str(shutil.copy(os.environ["FERMATA_BIN"], directory / "fermata"))
     commands = install_callers(directory / "clients")
-    cluster = SoakCluster(os.environ["FERMATA_0_4_0_BIN"], directory)
+    cluster = SoakCluster(os.environ["FERMATA_0_5_0_BIN"], directory)
     cleanup.callback(cluster.stop)
     cluster.start()
     quotas = Quotas(cluster, Random(f"{seed} edits"), minutes)
@@ -42,7 +42,8 @@ def soak(directory: Path, minutes: float, seed: int, cleanup: ExitStack) -> Iter
         for name, command in commands.items()
     ]
     resources = Resources(cluster)
-    schedule = Schedule(Faults(cluster, workers, callers, Random(f"{seed} faults")), minutes)
+    faults = Faults(cluster, workers, callers, Random(f"{seed} faults"))
+    schedule = Schedule(faults, quotas, minutes)
     with ExitStack() as load:
         load.enter_context(repeating(quotas.edit, EDIT_EVERY_S))
         for caller in callers:
@@ -58,6 +59,7 @@ def soak(directory: Path, minutes: float, seed: int, cleanup: ExitStack) -> Iter
     yield from quotas.failures
     calls, runs = [call for caller in callers for call in caller.calls], workers.runs()
     yield from check_calls(calls, runs)
+    yield from check_job_variants(calls, runs)
     accounts = Accounts(cluster)
     yield from accounts.check_records(calls, runs)
     yield from accounts.check_reports()

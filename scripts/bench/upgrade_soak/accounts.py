@@ -7,10 +7,10 @@ from typing import Any
 
 from .load import COST_MAX, Call
 from .nodes import SoakCluster
-from .quotas import CAPPED, CHILDREN, PARENT, PAYING, TRIAL, Quotas
+from .quotas import CAPPED, CHILDREN, PARENT, PAYING, STRANDED_EVENT, TRIAL, Quotas
 
 UNITS = ("requests", "tokens")
-DENIED = ("denied", "rate_limited", "concurrency_limited", "no_server")
+DENIED = ("denied", "rate_limited", "concurrency_limited", "no_server", "cluster_full")
 OUTCOMES = ("granted", "succeeded", "server_lost", "unknown", *DENIED)
 UNKNOWN_SHARE_MAX = 0.002
 
@@ -65,6 +65,16 @@ def check_calls(calls: list[Call], runs: Counter[str]) -> Iterator[str]:
     print(f"{len(calls)} calls, {unknown} with an unknown outcome; {runs.total()} runs of jobs")
     if unknown > UNKNOWN_SHARE_MAX * len(calls):
         yield f"more than {UNKNOWN_SHARE_MAX:.1%} of the calls have an unknown outcome"
+
+
+def check_job_variants(calls: list[Call], runs: Counter[str]) -> Iterator[str]:
+    jobs = [call for call in calls if call.kind == "job"]
+    succeeded = Counter((job.event, job.action) for job in jobs if job.outcome == "succeeded")
+    print(f"jobs that succeeded, by event and action: {dict(succeeded)}")
+    for event, action in sorted({(job.event, job.action) for job in jobs}):
+        if bool(succeeded[event, action]) == (event == STRANDED_EVENT):
+            yield f"{succeeded[event, action]} jobs of {event} succeeded after {action}"
+    yield from (f"the replaced job {id} ran" for id in runs if id.startswith("replaced-"))
 
 
 class Accounts:

@@ -4,13 +4,14 @@ import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from random import Random
 from signal import SIGCONT, SIGKILL, SIGSTOP
 
 from harness.wait import TIMEOUT_S, wait_for
 
+from .disks import FULL_FILE_SYSTEM, add_torn_write
 from .load import Caller
 from .network import Flow
 from .nodes import NODES, SoakCluster, others
@@ -33,6 +34,7 @@ class Faults:
         return [
             *(self.kill_leader, self.kill_follower, self.kill_all, self.rolling_restart),
             *(self.new_addresses, self.replace_disk, self.full_disk),
+            *(self.power_cut, self.slow_leader_disk),
             *(self.clock_step, self.wrong_date),
         ]
 
@@ -40,7 +42,7 @@ class Faults:
         return [
             *(self.pause_leader, self.move_leadership, self.kill_worker, self.pause_worker),
             *(self.cut_leader, self.cut_follower, self.cut_one_way, self.cut_inbound),
-            *(self.slow_network, self.slow_disk, self.hung_disk),
+            *(self.slow_network, self.slow_disk, self.hung_disk, self.all_disks_full),
         ]
 
     def routine(self) -> list[Fault]:
@@ -60,6 +62,12 @@ class Faults:
 
     def kill_all(self) -> None:
         self.cluster.stop_nodes(SIGKILL, *NODES)
+        self.cluster.start_nodes(*NODES)
+
+    def power_cut(self) -> None:
+        self.cluster.stop_nodes(SIGKILL, *NODES)
+        for node in NODES:
+            add_torn_write(self.cluster.directory / f"n{node}", self.random)
         self.cluster.start_nodes(*NODES)
 
     def rolling_restart(self) -> None:
@@ -83,6 +91,13 @@ class Faults:
         assert code > 0, f"node {node} exited with {code} on a full disk"
         self.wait_for_progress()
         self.cluster.start_nodes(node)
+
+    def all_disks_full(self) -> None:
+        since = time.time()
+        with self._injected(NODES, "statfs", f"poke_exit=@arg2={FULL_FILE_SYSTEM.hex()}"):
+            self._wait_for_problem(self.cluster.leader().id, "disk_almost_full")
+            for caller in self.callers:
+                caller.wait_for_outcome("cluster_full", since)
 
     def pause_leader(self) -> None:
         leader = self.cluster.leader()
@@ -136,6 +151,11 @@ class Faults:
         nodes = self.random.choice([list(NODES), others(self.cluster.leader().id)])
         with self._faulty_syncs(nodes, f"delay_enter={self.random.choice([500, 1000, 2000])}ms"):
             time.sleep(DURATION_S)
+
+    def slow_leader_disk(self) -> None:
+        with self._faulty_syncs([self.cluster.leader().id], "delay_enter=100ms"):
+            time.sleep(DURATION_S)
+            self._kill(self._follower())
 
     def hung_disk(self) -> None:
         node = self.random.choice([self.cluster.leader().id, self._follower()])
@@ -201,10 +221,12 @@ class Faults:
         for node in nodes:
             self.cluster.restart(node)
 
+    def _faulty_syncs(self, nodes: Sequence[int], effect: str) -> AbstractContextManager[None]:
+        return self._injected(nodes, "fdatasync,fsync,sync_file_range", effect)
+
     @contextmanager
-    def _faulty_syncs(self, nodes: Sequence[int], effect: str) -> Iterator[None]:
-        syncs = "fdatasync,fsync,sync_file_range"
-        command = f"strace -f -qq -o /dev/null -e trace={syncs} -e inject={syncs}:{effect}".split()
+    def _injected(self, nodes: Sequence[int], calls: str, effect: str) -> Iterator[None]:
+        command = f"strace -f -qq -o /dev/null -e trace={calls} -e inject={calls}:{effect}".split()
         command += [f"--attach={self.cluster.pids()[node]}" for node in nodes]
         with subprocess.Popen(command) as strace:
             try:

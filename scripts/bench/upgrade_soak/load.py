@@ -14,7 +14,7 @@ from harness.installed import Installed
 from harness.wait import TIMEOUT_S, wait_for
 
 from .nodes import SoakCluster
-from .quotas import CAPPED, CHILDREN, PAYING, TRIAL
+from .quotas import CAPPED, CHILDREN, LANE_EVENTS, PAYING, PLAIN_EVENT, TRIAL
 
 SEND_EVERY_S = 0.4
 COST_MAX = 100
@@ -35,6 +35,9 @@ class Call:
     timeout_s: int
     padding: int
     sent_at: float
+    event: str = PLAIN_EVENT
+    # A job may "replace" a delayed one. With "promote", it is delayed and then promoted.
+    action: str = "submit"
     ended_at: float = 0.0
     outcome: str = "pending"
 
@@ -58,6 +61,7 @@ class Caller:
     def __init__(self, name: str, command: list[str], cluster: SoakCluster, random: Random) -> None:
         self.name = name
         self.job_padding_bytes = 0
+        self.varies_jobs = False
         self.calls: list[Call] = []
         self._pending: dict[str, Call] = {}
         # For each kind, when the call that succeeded last was sent.
@@ -89,6 +93,12 @@ class Caller:
             f"a successful call of each kind from the {self.name} client",
         )
 
+    def wait_for_outcome(self, outcome: str, since: float) -> None:
+        wait_for(
+            lambda: any(call.outcome == outcome for call in self.calls if call.sent_at > since),
+            f"a call of the {self.name} client that ends as {outcome}",
+        )
+
     def slowest_take_s(self, since: float) -> float:
         """Covers the takes that never queue, whose duration shows an outage."""
         takes = (call for call in self.calls if call.sent_at > since and call.kind == "try_take")
@@ -116,6 +126,9 @@ class Caller:
         padding = self.job_padding_bytes if kind == "job" else 0
         id = f"{self.name}-{len(self.calls)}-{actual}"
         call = Call(id, kind, quota, tenant, estimate, actual, timeout_s, padding, time.time())
+        if kind == "job" and self.varies_jobs:
+            call.event = random.choice([PLAIN_EVENT] * len(LANE_EVENTS) + list(LANE_EVENTS))
+            call.action = random.choice(["submit", "submit", "replace", "promote"])
         self.calls.append(call)
         self._pending[id] = call
         return call

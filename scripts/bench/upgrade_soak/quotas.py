@@ -16,6 +16,19 @@ PAYING = [f"paying-{number}" for number in range(300)]
 TRIAL = [f"trial-{number}" for number in range(20)]
 AMPLE_TOKENS = 10**10
 
+PLAIN_EVENT = "soak"
+# No worker is in its group, so its jobs time out, and must delay no others meanwhile.
+STRANDED_EVENT = "stranded"
+# The jobs of each event wait in a lane of their own.
+LANE_EVENTS: dict[str, dict[str, object]] = {
+    "east": {"targets": ["east"]},
+    "limited": {"max": 2},
+    "rated": {
+        "limits": [{"type": "rate", "key": "mail", "count": 2, "per_seconds": 1, "mode": "wait"}]
+    },
+    STRANDED_EVENT: {"targets": ["north"]},
+}
+
 SETTINGS = (
     "retention_s=60 failed_retention_s=60 params_bytes_max=65536 "
     "server_timeout_s=10 job_timeout_s=15"
@@ -29,13 +42,14 @@ class Quotas:
         self.edits: Counter[str] = Counter()
         self.failures: list[str] = []
         self._cluster, self._random = cluster, random
+        self._can_pause = False
         # No billing month may end during the run.
         self._starts_on = (datetime.now(timezone.utc) - timedelta(days=10)).day
 
     def define(self) -> None:
         run, ample = self._cluster.run, self._budget(AMPLE_TOKENS)
         run(f"settings set {SETTINGS}")
-        self._cluster.api("PUT", "/v1/events/soak", {})
+        self._cluster.api("PUT", f"/v1/events/{PLAIN_EVENT}", {})
         per_tenant = "--tenant-max 4 --tenant-rate 20/5s --tenant-rate"
         run(f"quota set {PARENT} --max 30 --rate {ample} --rate 300/1s {per_tenant} {ample}")
         plans = {"gold": ample, "silver": ample, "trial": self._budget(self.trial_budget)}
@@ -46,6 +60,11 @@ class Quotas:
             budget = self._budget(self.capped_budget) if child == CAPPED else ample
             limits = f"--max 10 --rate {budget} --rate 100/1s --tenant-rate {ample}"
             run(f"quota set {child} --parent {PARENT} {limits}")
+
+    def use_new_format(self) -> None:
+        for event, definition in LANE_EVENTS.items():
+            self._cluster.api("PUT", f"/v1/events/{event}", definition)
+        self._can_pause = True
 
     def edit(self) -> None:
         expiry_s, start = self._random.randint(1, 5), time.monotonic()
@@ -82,6 +101,13 @@ class Quotas:
             f"override set {pick([child, PARENT])} --rate {number(20, 200)}/1s {expiry}",
             f"override set {PARENT} --tenant {pick(PAYING)} --rate {number(1, 50)}/5s {expiry}",
         ]
+        if self._can_pause:
+            scopes = [child, f"{PARENT} --tenant {pick(PAYING[:20])}", "event:east", "rate:mail"]
+            edits += [
+                f"pause {pick(scopes)} {expiry}",
+                f"resume {pick(scopes)}",
+                f"event set limited --max {number(1, 3)}",
+            ]
         return pick(edits)
 
     def _budget(self, tokens: int) -> str:

@@ -13,6 +13,7 @@ from harness.wait import wait_for
 from .faults import Fault, Faults
 from .health import check_invariants
 from .nodes import others
+from .quotas import Quotas
 from .resources import SAMPLE_EVERY_S, Resources
 from .workers import WORKERS
 
@@ -48,19 +49,21 @@ def timestamp() -> str:
 
 
 class Schedule:
-    def __init__(self, faults: Faults, minutes: float) -> None:
+    def __init__(self, faults: Faults, quotas: Quotas, minutes: float) -> None:
         self.fault_periods: list[tuple[str, str]] = []
-        self._faults, self._cluster = faults, faults.cluster
+        self._faults, self._quotas, self._cluster = faults, quotas, faults.cluster
         self._length_s = minutes * 60
         self._started = time.monotonic()
 
     def run(self, new_binary: str, resources: Resources) -> None:
         faults = self._faults
-        with self._step("load on 0.4.0"):
+        with self._step("load on 0.5.0"):
             time.sleep(OLD_RELEASE_UNTIL * self._length_s)
         self._upgrade(new_binary)
-        # Not earlier, because the old release is a slow debug build.
+        self._quotas.use_new_format()
         for caller in faults.callers:
+            caller.varies_jobs = True
+            # Not earlier, because the old release is a slow debug build.
             caller.job_padding_bytes = JOB_PADDING_BYTES
         kinds = faults.with_restarts() + faults.without_restarts()
         injected = self._inject(kinds, until=RESTARTS_UNTIL, pause_s=2)
@@ -86,10 +89,10 @@ class Schedule:
                 cluster.start_nodes(node)
                 cluster.wait_until_healthy()
                 time.sleep(UPGRADE_STEP * self._length_s)
-        with self._step("raise the format from 4 to 5"):
-            assert cluster.api("GET", "/v1/cluster")["format"] == 4, "the format is not 4"
+        with self._step("raise the format from 5 to 6"):
+            assert cluster.api("GET", "/v1/cluster")["format"] == 5, "the format is not 5"
             cluster.run("cluster upgrade")
-            wait_for(lambda: cluster.api("GET", "/v1/cluster")["format"] == 5, "format 5")
+            wait_for(lambda: cluster.api("GET", "/v1/cluster")["format"] == 6, "format 6")
             time.sleep(UPGRADE_STEP * self._length_s)
         with self._step("upgrade the workers"):
             for name in WORKERS:

@@ -8,7 +8,8 @@ from harness.wait import TIMEOUT_S
 
 from .nodes import SoakCluster
 
-WORKERS = ("w1", "w2", "w3")
+GROUPS = {"w1": "east", "w2": "east", "w3": "west"}
+WORKERS = tuple(GROUPS)
 # A job's ID ends with its actual cost.
 COMMAND = r"""
 echo "$FERMATA_JOB" >> runs.txt
@@ -27,6 +28,7 @@ class Workers:
     def start(self, name: str) -> None:
         cluster, directory = self._cluster, self._cluster.directory
         command = [cluster.binary, "worker", "--server", name, "--max-jobs", "4"]
+        command += ["--group", GROUPS[name]]
         env = cluster.env(name) | {"PATH": "/usr/bin:/bin", "TMPDIR": str(directory)}
         with (directory / f"{name}.log").open("ab") as log:
             self.processes[name] = subprocess.Popen(

@@ -5,8 +5,10 @@ import { Fermata, LeaseLost, QuotaTimeout, Unavailable } from "fermata-client";
 
 /**
  * @typedef {{id: string, kind: string, quota: string, tenant: string, estimate: number,
- *   actual: number, timeout_s: number, padding: number}} Call
+ *   actual: number, timeout_s: number, padding: number, event: string, action: string}} Call
  */
+
+const DAY_MS = 86_400_000;
 
 const fermata = new Fermata();
 
@@ -30,19 +32,28 @@ async function perform(call) {
         { ...options, timeoutMs },
       );
       break;
-    case "job": {
-      const submitted = await fermata.submit("soak", {
-        ...options,
-        id: call.id,
-        quota: call.quota,
-        queueTimeoutMs: timeoutMs,
-        params: { padding: "x".repeat(call.padding) },
-      });
-      const job = await submitted.wait();
-      return job.reason ?? job.result;
-    }
+    case "job":
+      return runJob(call, { ...options, quota: call.quota, queueTimeoutMs: timeoutMs });
   }
   return "granted";
+}
+
+/** @type {(call: Call, options: import("fermata-client").SubmitOptions) => Promise<string>} */
+async function runJob({ event, id, action, padding }, options) {
+  let replaced;
+  if (action === "replace") {
+    options.dedupKey = id;
+    replaced = await fermata.submit(event, { ...options, id: `replaced-${id}`, delayMs: DAY_MS });
+    options.replace = true;
+  } else if (action === "promote") {
+    options.delayMs = DAY_MS;
+  }
+  const params = { padding: "x".repeat(padding) };
+  const submitted = await fermata.submit(event, { ...options, id, params });
+  if (action === "promote") await submitted.promote();
+  if (replaced && (await replaced.wait()).replacedBy !== id) return "not replaced";
+  const job = await submitted.wait();
+  return job.reason ?? job.result;
 }
 
 /** @type {(call: Call) => Promise<void>} */
@@ -50,7 +61,8 @@ async function report(call) {
   const outcome = await perform(call).catch((error) => {
     if (error instanceof QuotaTimeout) return "denied";
     console.warn(`${new Date().toISOString()} ${call.id}: ${error}`);
-    return error instanceof Unavailable || error instanceof LeaseLost ? "unknown" : String(error);
+    if (error instanceof Unavailable || error instanceof LeaseLost) return "unknown";
+    return error.code ?? String(error);
   });
   console.log(JSON.stringify([call.id, outcome]));
 }

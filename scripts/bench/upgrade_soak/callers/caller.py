@@ -8,6 +8,8 @@ from typing import Any
 
 from fermata_client import AsyncFermata, LeaseLost, QuotaTimeout, Unavailable
 
+DAY_S = 86_400
+
 fermata = AsyncFermata()
 
 
@@ -24,13 +26,26 @@ async def perform(call: dict[str, Any]) -> str:
                 await asyncio.sleep(0.2)
                 permit.settle(tokens=call["actual"])
         case "job":
-            options |= {"id": call["id"], "params": {"padding": "x" * call["padding"]}}
-            job = await fermata.submit(
-                "soak", quota=call["quota"], queue_timeout=timeout, **options
-            )
-            job = await job.wait()
-            return str(job.data.get("reason") or job.result)
+            options |= {"quota": call["quota"], "queue_timeout": timeout}
+            return await run_job(call, options)
     return "granted"
+
+
+async def run_job(call: dict[str, Any], options: dict[str, Any]) -> str:
+    event, id, replaced = call["event"], call["id"], None
+    if call["action"] == "replace":
+        options["dedup_key"] = id
+        replaced = await fermata.submit(event, id=f"replaced-{id}", delay=DAY_S, **options)
+        options["replace"] = True
+    elif call["action"] == "promote":
+        options["delay"] = DAY_S
+    job = await fermata.submit(event, id=id, params={"padding": "x" * call["padding"]}, **options)
+    if call["action"] == "promote":
+        await job.promote()
+    if replaced and (await replaced.wait()).replaced_by != id:
+        return "not replaced"
+    job = await job.wait()
+    return str(job.data.get("reason") or job.result)
 
 
 async def report(call: dict[str, Any]) -> None:
@@ -42,7 +57,7 @@ async def report(call: dict[str, Any]) -> None:
         logging.warning("%s: %r", call["id"], error)
         outcome = "unknown"
     except Exception as error:
-        outcome = repr(error)
+        outcome = getattr(error, "code", None) or repr(error)
     print(json.dumps([call["id"], outcome]), flush=True)
 
 
