@@ -80,7 +80,7 @@ export class Declared {
       const fields = differences(limits, stored as Limits);
       if (fields.length === 0) return;
       this.warn(
-        `quota "${quota}" is stored with another ${fields.join(" and ")} than the code declares; ` +
+        `quota "${quota}" is stored with a different ${fields.join(" and ")} than the code declares; ` +
           "the stored limits apply, and `fermata quota set` changes them",
       );
     } catch {

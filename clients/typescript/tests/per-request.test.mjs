@@ -146,6 +146,6 @@ test("stored quota is kept, and a difference is logged once", async (t) => {
   await fermata.quota("same", { max: 5, rate: "100/1m" }).take();
   for (let round = 0; round < 3; round++) await fermata.quota("q", { max: 5, rate: "9/1m" }).take();
   await eventually(() => warnings.length);
-  assert.match(warnings.join(), /^fermata: quota "q" is stored with another rate than[^"]*$/);
+  assert.match(warnings.join(), /^fermata: quota "q" is stored with a different rate than[^"]*$/);
   assert.ok(cluster.requests.every(({ method }) => method !== "PUT"));
 });

@@ -78,7 +78,7 @@ enum Command {
     Override(overrides::OverrideArgs),
     /// Hold back a pool, quota or tenant for a while, for example after a 429
     Backoff(backoff::BackoffArgs),
-    /// Manage the servers that execute jobs
+    /// Manage servers: the names under which workers register
     Server(server::ServerArgs),
     /// Show the conductors and recent failovers, and manage membership
     Cluster(cluster::ClusterArgs),

@@ -25,11 +25,12 @@ pub fn number(unit: &str, count: u64) -> String {
     }
 }
 
-/// Such as `$5` or `90000 tokens`.
+/// Such as `$5`, `1 request` or `90000 tokens`. The singular of a user's own unit is unknown.
 #[must_use]
 pub fn with_unit(unit: &str, count: u64) -> String {
     match unit {
         MONEY => number(unit, count),
+        "requests" | "starts" | "tokens" | "units" => plural(count, unit.trim_end_matches('s')),
         _ => format!("{count} {unit}"),
     }
 }
@@ -73,5 +74,12 @@ mod tests {
             assert_eq!(number(MONEY, count), text);
         }
         assert_eq!(part("usd", 4_566, 5_000), "4566 of 5000 usd");
+    }
+
+    #[test]
+    fn only_known_units_have_a_singular() {
+        assert_eq!(with_unit("requests", 1), "1 request");
+        assert_eq!(with_unit("requests", 0), "0 requests");
+        assert_eq!(with_unit("sms", 1), "1 sms");
     }
 }

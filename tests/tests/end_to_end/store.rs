@@ -151,7 +151,7 @@ async fn full_disk_stops_the_node_without_data_loss() {
     let exit = cluster.wait_for_exit(1).await;
     assert!(!exit.status.success(), "{}", exit.status);
     assert!(
-        exit.output.contains("No space left on device"),
+        exit.output.contains("No space left on device") && exit.output.contains("grow the volume"),
         "{}",
         exit.output
     );

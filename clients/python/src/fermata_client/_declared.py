@@ -59,7 +59,7 @@ async def _compare(cluster: Cluster, quota: str) -> None:
         return
     if fields := _differences(cluster.declared[quota], stored):
         cluster.warn_once(
-            f"quota {quota!r} is stored with another {' and '.join(fields)} than the code declares; the "
+            f"quota {quota!r} is stored with a different {' and '.join(fields)} than the code declares; the "
             "stored limits apply, and `fermata quota set` changes them"
         )
 

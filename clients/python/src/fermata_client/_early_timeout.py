@@ -70,5 +70,5 @@ def _obstacle(why: Json, gate: Json) -> str:
     closed_rates = [each for each in why["gates"] if each.get("gate") == "rate" and not each["open"]]
     if (cause := why.get("cause")) and len(closed_rates) == 1:
         return f"{cause['message']}; the call cannot start"
-    is_paused = gate.get("backoff_until") == gate["opens_at"]
-    return f"{rate_name(gate)} {'is paused' if is_paused else 'has no room'}"
+    backs_off = gate.get("backoff_until") == gate["opens_at"]
+    return f"{rate_name(gate)} {'backs off' if backs_off else 'has no room'}"

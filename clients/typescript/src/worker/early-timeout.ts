@@ -86,5 +86,5 @@ function obstacle({ cause, gates = [] }: Why, gate: Gate): string {
   // With several closed rates, the cause may be about one that opens in time.
   const closedRates = gates.filter((each) => each.gate === "rate" && !each.open);
   if (cause && closedRates.length === 1) return `${cause.message}; the call cannot start`;
-  return `${rateName(gate)} ${gate.backoff_until === gate.opens_at ? "is paused" : "has no room"}`;
+  return `${rateName(gate)} ${gate.backoff_until === gate.opens_at ? "backs off" : "has no room"}`;
 }

@@ -7,6 +7,7 @@ use fermata_client::Client;
 use fermata_ids as ids;
 
 use super::batch::for_each;
+use super::export::all_pages;
 use super::holds;
 use super::impact::Impact;
 use super::names::{Target, quota_or_id};
@@ -88,6 +89,7 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
                 for_each(id, printer.format, async |id| {
                     let tenant = tenant.as_deref();
                     let id = &quota_or_id(&client, id, tenant, Target::Backoff).await?;
+                    let had_none = is_absent(&client, id, tenant).await;
                     if is_quota(id, tenant)? {
                         client.clear_quota_backoff(id, tenant).await?;
                     } else {
@@ -100,7 +102,12 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
                     let holds = holds::of(&client, id, tenant).await;
                     let response = holds::added_to(serde_json::json!({ "cleared": id }), &holds);
                     printer.show_next(&response, |_| {
-                        format!("{} cleared\n{}", name(id, tenant), holds::lines(&holds))
+                        let result = if had_none {
+                            "had no backoff"
+                        } else {
+                            "cleared"
+                        };
+                        format!("{} {result}\n{}", name(id, tenant), holds::lines(&holds))
                     })
                 })
                 .await
@@ -112,6 +119,17 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
 
 fn name(given: &str, tenant: Option<&str>) -> String {
     ids::prefix(given).map_or_else(|| subject(given, tenant), |_| given.to_owned())
+}
+
+/// Whether a quota's name or an ID is known to have no backoff.
+async fn is_absent(client: &Client, id: &str, tenant: Option<&str>) -> bool {
+    let is_own = |backoff: &BackoffView| {
+        let is_of_quota =
+            backoff.quota.as_deref() == Some(id) && backoff.tenant.as_deref() == tenant;
+        backoff.id == id || is_of_quota
+    };
+    let backoffs = all_pages(async |page| client.backoffs(&page).await).await;
+    backoffs.is_ok_and(|all| !all.iter().any(is_own))
 }
 
 /// Points out a mistyped id. The change has succeeded, so a failed lookup is ignored.

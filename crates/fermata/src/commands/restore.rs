@@ -141,14 +141,13 @@ fn report(
     let at = Timestamp::from_unix_ms(rebuilt.state_at_us / 1_000);
     let waiting = jobs.delayed + jobs.queued + jobs.starting;
     let mut warnings = vec![
-        format!("Launches, results and edits after {at} are lost."),
+        format!("Jobs, results and edits after {at} are lost."),
         format!("Waiting jobs ({waiting}) that have run since then will run and be counted again."),
         format!(
             "Active jobs ({}) will end as server_lost or lease_expired, and may be retried.",
             jobs.active
         ),
-        "Starts since then are missing from the rate windows, so that quota can be used twice."
-            .to_owned(),
+        "Starts since then are no longer counted, so rates and budgets can be exceeded.".to_owned(),
         "Jobs started since then hold no slot, but can run until their leases expire.".to_owned(),
         "API keys revoked since then are valid again.".to_owned(),
     ];

@@ -72,13 +72,13 @@ pub(crate) enum CommandError {
         one: String,
         source: Box<ClientError>,
     },
-    #[error("job {id} may or may not have been launched; retry with --id {id}")]
+    #[error("job {id} may or may not have been submitted; retry with --id {id}")]
     LaunchUnknown {
         id: String,
         source: Box<ClientError>,
     },
     #[error(
-        "some of the jobs {id}-1 to {id}-{count} may not have been launched; retry with --id \
+        "some of the jobs {id}-1 to {id}-{count} may not have been submitted; retry with --id \
          {id}, which creates no duplicates"
     )]
     SomeNotLaunched {

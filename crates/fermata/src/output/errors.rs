@@ -38,9 +38,10 @@ impl CommandError {
                 }
                 _ => {
                     let error = printer.paint(Tone::Bad, "error");
-                    let hint = self
-                        .access_failure()
-                        .map(|(_, hint)| format!("  hint    {hint}\n"));
+                    let hint = self.access_failure().map(|(_, hint)| hint);
+                    let hint = hint
+                        .or_else(|| self.full_disk_hint())
+                        .map(|hint| format!("  hint    {hint}\n"));
                     let more = hint.unwrap_or_else(|| self.job_description());
                     let message = match self {
                         // It quotes the log of its own process.
@@ -51,6 +52,13 @@ impl CommandError {
                 }
             },
         }
+    }
+
+    /// Raft and sled pass an I/O error on only as text.
+    fn full_disk_hint(&self) -> Option<&'static str> {
+        let no_space = io::Error::from(rustix::io::Errno::NOSPC).to_string();
+        let hint = "grow the volume or delete other files, never those in the data directory; then start again";
+        (matches!(self, Self::Replica(_)) && error_chain(self).contains(&no_space)).then_some(hint)
     }
 
     /// The description of a failed job, usually the tail of its output.

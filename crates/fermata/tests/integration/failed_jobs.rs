@@ -143,7 +143,7 @@ fn dedup_key_returns_the_waiting_job() {
     );
     cluster
         .run_line("job submit e --dedup-key k --dry-run")
-        .assert_exit(0, "nothing would be launched");
+        .assert_exit(0, "nothing would be submitted");
     cluster
         .run_line("job cancel --tenant acme --dry-run")
         .assert_exit(0, "1 job would be cancelled");

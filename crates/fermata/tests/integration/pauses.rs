@@ -109,3 +109,25 @@ fn override_names_the_one_that_it_replaces() {
     let outcome = ok(&cluster, "override set vendor --max 9 --for 8h", "");
     assert!(outcome.stderr.contains("outage"), "{outcome:?}");
 }
+
+#[test]
+fn event_shows_an_override_that_stops_its_jobs() {
+    let cluster = cluster();
+    ok(&cluster, "event set alone", "");
+    for (event, target, pool) in [
+        ("stock", "vendor", "cap:vendor"),
+        ("alone", "event:alone", "event:alone"),
+    ] {
+        ok(
+            &cluster,
+            &format!("override set {target} --max 0 --note incident-7"),
+            "",
+        );
+        ok(&cluster, "event list", " paused ");
+        let status =
+            format!("an override of {pool} allows no starts until it is cleared (incident-7)");
+        ok(&cluster, &format!("event show {event}"), &status);
+        ok(&cluster, &format!("override set {target} --max 1"), "");
+        assert!(!ok(&cluster, "event list", "").stdout.contains("paused"));
+    }
+}

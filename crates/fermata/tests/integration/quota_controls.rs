@@ -217,6 +217,7 @@ fn backoff_pauses_a_quota_or_one_tenant() {
     take("b").assert_exit(4, "backing off");
     ok(&cluster, "backoff clear q", "cleared");
     take("a").assert_exit(4, "backing off");
+    ok(&cluster, "backoff clear q", "quota q had no backoff");
     ok(&cluster, "backoff clear q --tenant a", "cleared");
     take("a").assert_exit(0, "took");
 }

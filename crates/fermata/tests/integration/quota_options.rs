@@ -64,7 +64,7 @@ fn assignment_applies_at_once_and_is_audited() {
     let cluster = cluster();
     let take = || cluster.run_line("quota take big --tenant a/b");
     take().assert_exit(0, "");
-    take().assert_exit(4, "used all 1");
+    take().assert_exit(4, "used its 1 request");
     ok(
         &cluster,
         "quota assign big a/b --plan gold",
@@ -77,7 +77,7 @@ fn assignment_applies_at_once_and_is_audited() {
         .run_line("quota set big --remove-plan gold")
         .assert_exit(4, "unassign");
     ok(&cluster, "quota assign big a/b --no-plan", "has no plan");
-    take().assert_exit(4, "used all 1");
+    take().assert_exit(4, "used its 1 request");
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn plan_that_lifts_a_tenant_limit_gets_a_warning() {
             .assert_exit(0, "")
             .stderr
     };
-    let lifted = "has no limit in place of the rate requests/month";
+    let lifted = "lacks the rate requests/month";
     assert!(warnings("--tenant-rate 9/month").contains(lifted));
 
     assert_eq!(warnings("--queue 5"), "");

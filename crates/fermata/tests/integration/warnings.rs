@@ -108,7 +108,7 @@ fn exec_warns_inside_a_job_of_the_same_quota() {
                 .args(words("exec --quota org -- true")),
         );
         assert_eq!(
-            outcome.assert_exit(0, "").stderr.contains("waits forever"),
+            outcome.assert_exit(0, "").stderr.contains("can deadlock"),
             warns
         );
     }

@@ -1,6 +1,6 @@
 //! `job why`, dry runs and overrides.
 
-use crate::harness::{Cluster, capture};
+use crate::harness::{Cluster, capture, ok};
 
 /// A concurrency limit of 1 on a shared key.
 const ONE: &str =
@@ -46,6 +46,11 @@ fn why_explains_each_blocked_gate() {
     let rate = r#"[{"type": "rate", "key": "mail", "count": 1, "per_seconds": 600, "style": "sliding", "mode": "wait"}]"#;
     cluster.run(&submit("d", rate)).assert_exit(0, "starting");
     cluster.run(&submit("e", rate)).assert_exit(0, "queued");
+    ok(
+        &cluster,
+        "job list --pool rate:mail",
+        "rate:mail is a rate bucket",
+    );
     let outcome = why("e")
         .assert_exit(0, "rate rate:mail")
         .assert_exit(0, "1 of 1 starts in 600 s (sliding)");
@@ -64,13 +69,29 @@ fn why_explains_each_blocked_gate() {
     let skip = r#"[{"type": "rate", "key": "mail", "count": 1, "per_seconds": 600, "style": "sliding", "mode": "skip"}]"#;
     let later = [&submit("h", skip)[..], &["--delay-s", "60"]].concat();
     cluster.run(&later).assert_exit(0, "delayed");
-    why("h").assert_exit(0, "earliest start  never: it will be aborted at ");
+    why("h")
+        .assert_exit(0, "earliest start  never: it will be aborted at ")
+        .assert_exit(0, "held because    it was submitted with a delay");
 
     let nobody =
         r#"[{"type": "job", "amount": 9, "cap_key": "n"}, {"type": "queue", "amount": 2}]"#;
     let submit = ["job", "submit", "--id", "f", "--limits", nobody];
     cluster.run(&submit).assert_exit(0, "queued");
-    why("f").assert_exit(0, "no server matches the job's targets");
+    why("f").assert_exit(0, "no worker matches the job's targets");
+}
+
+#[test]
+fn why_names_the_failed_attempt_before_a_retry() {
+    let cluster = Cluster::start();
+    let _worker = cluster.worker("w", &[], "false");
+    ok(&cluster, "event set sync --retries 1 --retry-delay 1h", "");
+    ok(&cluster, "job submit sync --id j", "");
+    cluster.wait_for_state("j", "delayed");
+    ok(
+        &cluster,
+        "job why j",
+        "attempt 1 failed, and its retry is due at ",
+    );
 }
 
 #[test]

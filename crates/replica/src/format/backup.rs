@@ -47,7 +47,7 @@ impl Header {
 
     fn from_bytes(bytes: &[u8]) -> Result<Header, FormatError> {
         match bytes.strip_prefix(MAGIC) {
-            None => return Err(damaged("it does not begin like a fermata backup")),
+            None => return Err(damaged("it is not a fermata backup")),
             Some(&[given, ..]) if given > VERSION => {
                 return Err(FormatError::Version {
                     what: WHAT,

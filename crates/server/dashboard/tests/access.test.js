@@ -102,9 +102,9 @@ pageTest("a submitter is offered only its own events", {}, async (page, open) =>
   await cluster.event("mine", {});
   await cluster.event("theirs", {});
   await open("events", { key: await cluster.key("app", "submitter", { events: ["mine"] }) });
-  await hasTexts(page.locator("main button"), ["Launch"]);
-  await button(row(page, "mine"), "Launch").click();
-  await confirm(page, "Launch");
+  await hasTexts(page.locator("main button"), ["Submit job"]);
+  await button(row(page, "mine"), "Submit job").click();
+  await confirm(page, "Submit");
   await see(page, "Succeeded");
 });
 
@@ -233,10 +233,10 @@ pageTest(
     await cluster.api("PUT", "overrides/cap:secret-pool", { amount: 9 });
     const fields = { read: "own", events: ["report"], tenants: ["blue", "green"], priority_max: 0 };
     await open("events", { key: await cluster.key("blue", "submitter", fields) });
-    await button(page, "Launch").click();
+    await button(page, "Submit job").click();
     await field(page, "Tenant").selectOption("green");
-    await confirm(page, "Launch");
-    await see(card(page, "Launch"), "green");
+    await confirm(page, "Submit");
+    await see(card(page, "Submission"), "green");
     await button(page, "Cancel job").waitFor();
     const job = new URL(page.url()).hash.slice(2);
     for (const [path, text] of Object.entries({
@@ -272,10 +272,10 @@ pageTest("actions that a key lacks are hidden", {}, async (page, open) => {
   await open("events", {
     key: await cluster.key("bound", "submitter", { capacity_keys: ["granted"] }),
   });
-  await button(row(page, "listed"), "Launch").waitFor();
-  await hasTexts(page.locator("main button"), ["Launch"]);
+  await button(row(page, "listed"), "Submit job").waitFor();
+  await hasTexts(page.locator("main button"), ["Submit job"]);
   await visit(page, "jobs/foreign");
-  await card(page, "Launch").waitFor();
+  await card(page, "Submission").waitFor();
   await hasTexts(page.locator("main button"), []);
 
   await button(page, "Log out").click();
@@ -388,7 +388,7 @@ pageTest(
       events: "Select New event",
       cluster: "fermata worker",
       "system/keys": "FERMATA_BOOTSTRAP_KEY",
-      "pools/cap:idle": "Launch an event",
+      "pools/cap:idle": "Submit a job",
       "jobs/%": "Page not found",
     })) {
       await visit(page, path);

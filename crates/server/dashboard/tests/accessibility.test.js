@@ -30,9 +30,9 @@ const PAGES = {
   ],
   administration: [
     ["events", /^sync$/, "New event"],
-    ["events/sync", "Job limit", "Pause", "Resume", "Launch"],
+    ["events/sync", "Job limit", "Pause", "Resume", "Submit job"],
     ["cluster", /^echo$/, "Make leader", "Drain"],
-    ["system", "Launched", "Reset statistics", "Reset all windows"],
+    ["system", "Submitted", "Reset statistics", "Reset all windows"],
     ["system/settings", /^Save$/, "Change budget", "Change retention"],
     ["system/audit", "Save quota"],
     ["system/keys", /^wall$/, "New key", "Revoke"],

@@ -56,7 +56,7 @@ pageTest("failed jobs are found and retried once", {}, async (page, open) => {
   await hasTexts(cells(page, "Job"), ["first"]);
   await link(page, "first").click();
   await see(card(page, "Output"), "database is down");
-  await see(card(page, "Launch"), "order-1001");
+  await see(card(page, "Submission"), "order-1001");
   await button(page, "Retry").click();
   await confirm(page, "Retry");
   await see(page, "Succeeded");

@@ -175,8 +175,8 @@ pageTest("a job explains its tenant's slots, reserve and timeout", {}, async (pa
   await see(why, "This job costs 30 tokens");
   await see(why, "a reserve of 200 tokens");
   await see(why, /queue timeout ends in (29|30)m/);
-  await see(card(page, "Launch"), /^Queue timeout\s*30m$/);
-  await see(card(page, "Launch"), /^Cost\s*30 tokens$/);
+  await see(card(page, "Submission"), /^Queue timeout\s*30m$/);
+  await see(card(page, "Submission"), /^Cost\s*30 tokens$/);
   await link(why, rate).click();
   await see(row(page, "acme"), "1 / 900 tokens");
 });
@@ -220,12 +220,12 @@ pageTest("a launch names a quota, and has one cost field per unit", {}, async (p
   await define("chat", { rates: [tokens(1000), tokens(5000, 86400)] });
   await cluster.api("PUT", "events/ask", {});
   await open("events/ask");
-  await button(page, "Launch").click();
+  await button(page, "Submit job").click();
   await field(page.getByRole("dialog"), "Quota").fill("chat");
   await field(page, "Cost in tokens").fill("600");
   await see(page, "This job costs 600 tokens");
-  await confirm(page, "Launch");
-  await link(card(page, "Launch"), "chat").click();
+  await confirm(page, "Submit");
+  await link(card(page, "Submission"), "chat").click();
   await hasTexts(card(page, "Rates").locator(".usage"), [
     "600 / 1,000 tokens per hour",
     "600 / 5,000 tokens per day",

@@ -208,13 +208,13 @@ pageTest("a new event is previewed and launched with exact parameters", {}, asyn
   await field(page, "ID").fill("fresh");
   await confirm(page, "Create");
   await card(page, "Definition").waitFor();
-  await button(page, "Launch").click();
+  await button(page, "Submit job").click();
   await field(page, "Parameters (JSON)").fill("{");
   await see(page, "Not valid JSON");
   await field(page, "Parameters (JSON)").fill(PARAMS);
   await see(page, "The job starts now on echo");
   assert.deepEqual((await cluster.api("GET", "jobs?event=fresh")).items, []);
-  await confirm(page, "Launch");
+  await confirm(page, "Submit");
   await see(card(page, "Output"), PARAMS);
   await see(card(page, "Parameters"), "12345678901234567890123");
   await see(card(page, "Meta log"), "attempt 1 started on echo");

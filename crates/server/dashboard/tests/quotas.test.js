@@ -79,7 +79,7 @@ pageTest(
     await check(tenants);
     await tenants.getByRole("link", { name: "marked" }).click();
     await check(card(page, "Why it waits"));
-    await check(card(page, "Launch"));
+    await check(card(page, "Submission"));
     await visit(page, "jobs?event=turns");
     await check(cells(page, "Tenant"));
   },
@@ -131,23 +131,23 @@ pageTest(
   async (page, open) => {
     await cluster.api("PUT", "events/chat", { limits: [bucket("chat", 1000)] });
     await open("events/chat");
-    await button(page, "Launch").click();
+    await button(page, "Submit job").click();
     await field(page, "Tenant").fill("acme");
     const cost = field(page, "Cost in rate:chat");
     await cost.fill("1001");
     await page.locator("[name='cost.rate:chat'][aria-invalid=true]").waitFor();
     await cost.fill("600");
     await see(page, "This job costs 600");
-    await confirm(page, "Launch");
-    await see(card(page, "Launch"), "acme");
-    await see(card(page, "Launch"), "600 in rate:chat");
+    await confirm(page, "Submit");
+    await see(card(page, "Submission"), "acme");
+    await see(card(page, "Submission"), "600 in rate:chat");
 
     await visit(page, "events/chat");
-    await button(page, "Launch").click();
+    await button(page, "Submit job").click();
     await cost.waitFor();
     await field(page.getByRole("dialog"), "Inherited shared rates").selectOption("Drop");
     await gone(cost);
-    await confirm(page, "Launch");
+    await confirm(page, "Submit");
     await see(card(page, "Limits"), "Drops inherited shared rates");
   },
 );

@@ -1,6 +1,7 @@
 //! Renders stored audit records. Nothing here enters the state or its digest.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use fermata_api::audit::{self, AuditAction, AuditEntry, FieldValues};
 use fermata_ids::amount;
@@ -157,10 +158,17 @@ pub(crate) fn description(pool: &Pool, action: Action, values: &AuditValues) -> 
     let mut filter: serde_json::Value = serde_json::from_slice(filter).ok()?;
     let id = filter.as_object_mut()?.remove("pool")?;
     filter["quota"] = (*pool.quota_of_pool(id.as_str()?)?.name).into();
-    Some(format!(
-        "{} matching {filter}",
-        json(&values.fields.last()?.after)?
-    ))
+    bulk_summary(values, filter)
+}
+
+/// A bulk action is recorded before it changes a job, so a count of 0 means that none is known yet.
+fn bulk_summary(values: &AuditValues, filter: impl Display) -> Option<String> {
+    let jobs = json(&values.fields.last()?.after)?;
+    Some(if jobs.get() == "0" {
+        format!("jobs matching {filter}")
+    } else {
+        format!("{jobs} matching {filter}")
+    })
 }
 
 fn amount_of((rate, count): &(Box<str>, u64), words: Words) -> String {
@@ -187,10 +195,7 @@ fn summary(action: Action, values: &AuditValues, words: Words) -> Option<String>
         (
             Action::RetryJobs | Action::CancelJobs | Action::DismissJobs,
             Some((_, Value::Json(filter))),
-        ) => {
-            let jobs = json(&values.fields.last()?.after)?;
-            format!("{jobs} matching {}", String::from_utf8_lossy(filter))
-        }
+        ) => bulk_summary(values, String::from_utf8_lossy(filter))?,
         (Action::Reset | Action::ResetAll, Some(_)) => reset_summary(values, words)?,
         (Action::AssignPlan, Some(_)) => assignment_summary(values)?,
         (Action::CreditQuota, _) => credit_summary("credited", values, AFTER, words),

@@ -23,7 +23,7 @@ pub(super) fn line(pool: &Pool, line: &MetaLine, visibility: &Visibility) -> job
 
 fn note(pool: &Pool, note: &Note, visibility: &Visibility) -> String {
     match note {
-        Note::Delayed => "launched with a delay".to_owned(),
+        Note::Delayed => "submitted with a delay".to_owned(),
         Note::Queued(why) => format!("queued: {}", why.code()),
         Note::QueuedBehind => "queued behind others".to_owned(),
         Note::Started { attempt, server } => match server {
@@ -35,8 +35,8 @@ fn note(pool: &Pool, note: &Note, visibility: &Visibility) -> String {
             let cause = match cause {
                 RequeueCause::StartTimeout => "it was not confirmed in time",
                 RequeueCause::Takeover => "a new leader took over",
-                RequeueCause::ServerOffline => "its server went offline",
-                RequeueCause::ServerDraining => "its server is draining",
+                RequeueCause::ServerOffline => "its worker went offline",
+                RequeueCause::ServerDraining => "its worker is draining",
                 RequeueCause::Throttled => "it was throttled",
                 RequeueCause::Interrupted => "its worker interrupted it",
             };

@@ -123,7 +123,8 @@ pub(crate) fn convert(
             && visibility.is_all()
             && let Some(server) = dedicated_to_others(pool, event)
         {
-            shown.message += &format!("; server {server:?} runs only other events than {event:?}");
+            shown.message +=
+                &format!("; worker {server:?} does not take the jobs of event {event:?}");
         }
     }
     (status, shown)
@@ -218,17 +219,17 @@ pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
         Cause::Denials(1) => "1 request was denied in the last minute".to_owned(),
         Cause::Denials(count) => format!("{count} requests were denied in the last minute"),
         Cause::TenantMemoryFull => {
-            "tenants have filled their memory, so some are rejected; raise the memory budget"
+            "tenants have filled their share of memory, so new ones are rejected; raise the memory budget"
                 .to_owned()
         }
         Cause::TenantMemory(percent) => {
-            format!("tenants use {percent}% of their memory; raise the memory budget")
+            format!("tenants use {percent}% of their share of memory; raise the memory budget")
         }
         Cause::Insufficient(short) => insufficient_message(pool, short, rate),
         Cause::Reserved(_) => limit() + " is reserved for another job",
         Cause::Paced(Some(count)) => {
             let count = with_unit(unit, *count);
-            format!("{} is paced at {count}, which its vendor allows", limit())
+            format!("{} is slowed to {count}, because the vendor allows no more", limit())
         }
         _ => limit() + " spreads its starts evenly while tenants compete for it",
     }
@@ -272,10 +273,10 @@ fn stalled(pool: &Pool, id: &str, stall: &Stall) -> String {
             owner() + " spaces out its starts to stay within its vendor's limit"
         }
         Stall::TooHeavy { weight } => {
-            format!("the next job's weight of {weight} exceeds the capacity of every server")
+            format!("the next job's weight of {weight} exceeds the capacity of every worker")
         }
-        Stall::NoServer => "no server that could run the next job is available".to_owned(),
-        Stall::BusyServers => "the servers are full".to_owned(),
+        Stall::NoServer => "no worker is available for the next job".to_owned(),
+        Stall::BusyServers => "the workers are full".to_owned(),
         _ if owner() == *id => "all slots are taken".to_owned(),
         _ => format!("all slots of {} are taken", owner()),
     }
@@ -297,7 +298,8 @@ fn insufficient_message(pool: &Pool, short: &JobRate, defined: Option<&QuotaRate
     }
     if (short.cost, short.remaining) == (1, 0) {
         let all = with_unit(unit.unwrap_or("starts"), rate.count);
-        return format!("{name} has used all {all} {per}");
+        let which = if rate.count == 1 { "its" } else { "all" };
+        return format!("{name} has used {which} {all} {per}");
     }
     let all = unit.map_or_else(
         || rate.count.to_string(),
@@ -309,7 +311,7 @@ fn insufficient_message(pool: &Pool, short: &JobRate, defined: Option<&QuotaRate
     let may_settle = defined.and_then(QuotaRate::period).is_some()
         && pool.may_open_on_settlement(&short.window, short.cost, pool.stamp().at);
     match short.reserve {
-        0 if may_settle => text + "; running work may return enough",
+        0 if may_settle => text + "; running work may use less than it reserved",
         0 => text,
         _ => format!("{text}, and a negative priority must leave {reserve}"),
     }

@@ -85,7 +85,7 @@ pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
         Refusal::EventMissing { event } => (Some("event"), format!("event \"{event}\" not found")),
         Refusal::EventDisabled { event } => (
             Some("event"),
-            format!("event \"{event}\" is disabled; enable it to launch jobs"),
+            format!("event \"{event}\" is disabled; enable it to submit jobs"),
         ),
         Refusal::UnknownParent { job } => (
             Some("workflow.job"),
@@ -126,7 +126,7 @@ pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
             let cause = code.title().to_lowercase();
             (
                 None,
-                format!("{cause}, so no rerun was launched; retry the job later"),
+                format!("{cause}, so no rerun was created; retry the job later"),
             )
         }
         Refusal::InUse { by } => (None, format!("still in use by {by}")),

@@ -61,7 +61,7 @@ impl Joiner {
         };
         (!is_same).then(|| {
             format!(
-                "joined job \"{}\", which has other params, so this submission's params are not used; \
+                "joined job \"{}\", which has different params, so this submission's params are not used; \
                  to run them instead, submit with replace",
                 job.job.id
             )

@@ -232,8 +232,8 @@ fn dropped_limits(quota: &Quota) -> impl Iterator<Item = EditWarning> {
             .map(|limit| {
                 let (plan, quota) = (&plan.name, &quota.name);
                 let message = format!(
-                    "plan \"{plan}\" of quota \"{quota}\" has no limit in place of {limit} of \
-                     other tenants, so its tenants are exempt"
+                    "plan \"{plan}\" of quota \"{quota}\" lacks {limit} that other tenants \
+                     have, so its tenants are exempt from it"
                 );
                 EditWarning::new("plan_drops_limit", message)
             })
@@ -257,7 +257,7 @@ fn other_months(quota: &Quota) -> Vec<EditWarning> {
         monthly_calendar(rate).filter(|own| Some(*own) != governing)?;
         let (zone, day) = split_calendar_name(governing?);
         let message = format!(
-            "the tenant rate {} has other months than the quota's reports; to align them, \
+            "the months of the tenant rate {} differ from those of the reports; to align them, \
              give it time_zone={zone},starts_on={day}",
             rate.name()
         );

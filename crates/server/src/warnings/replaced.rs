@@ -11,7 +11,8 @@ const CODE: &str = "replaces_override";
 /// `before` and `after` describe the overrides of the pool or bucket `id`.
 pub(crate) fn of_scope(id: &str, before: Option<&str>, after: Option<&str>) -> Option<EditWarning> {
     let old = before.filter(|_| before != after)?;
-    let message = format!("this replaced an override of {id}: {old}; that one will not come back");
+    let message =
+        format!("this replaced an override of {id}: {old}; it is not restored afterwards");
     Some(EditWarning::new(CODE, message))
 }
 
@@ -43,7 +44,7 @@ fn describe(old: &LimitOverride) -> String {
     let by = old.author.as_ref().map(|author| format!(" by {author}"));
     let end = old.expires_at.map(|at| at.to_string());
     format!(
-        "this replaced an override{}: {value}, until {}{}; that one will not come back",
+        "this replaced an override{}: {value}, until {}{}; it is not restored afterwards",
         by.unwrap_or_default(),
         end.as_deref().unwrap_or("it is cleared"),
         noted(old.note.as_deref().unwrap_or_default())

@@ -52,7 +52,7 @@ async fn draining_worker_gets_no_offers_and_unconfirmed_jobs_requeue() {
     assert_eq!(server(&node).await, json!([true, true, true]));
     let job = node.get("/v1/jobs/starting").await.json();
     let meta = job["meta"].to_string();
-    assert!(meta.contains("its server is draining"), "{meta}");
+    assert!(meta.contains("its worker is draining"), "{meta}");
 
     // Repeating it changes nothing, and a confirmation that was in flight is rejected.
     let stale = json!([{"job": "starting", "attempt": 1}]);

@@ -281,7 +281,7 @@ async fn exhausted_rate_sets_retry_after() {
     let rejected = response.json();
     assert_eq!(
         rejected["detail"],
-        "job \"b\" was aborted: rate_limited; rate:mail has used all 1 starts per 604800 s"
+        "job \"b\" was aborted: rate_limited; rate:mail has used its 1 start per 604800 s"
     );
     assert!((604_000..=604_800).contains(&after), "{after}");
     assert!(

@@ -119,7 +119,7 @@ async fn quota_warns_before_it_rejects_new_tenants() {
     );
     assert_eq!(
         usage["status_detail"],
-        "tenants use 84% of their memory; raise the memory budget"
+        "tenants use 84% of their share of memory; raise the memory budget"
     );
     let metrics = node.get("/metrics").await;
     assert!(String::from_utf8_lossy(&metrics.bytes).contains("\nfermata_tenant_memory_ratio 0.84"));

@@ -103,7 +103,7 @@ async fn join_warns_about_other_params_or_another_tenant() {
                 .json();
             let warning = response.pointer(pointer).and_then(Value::as_str);
             assert!(
-                warning.is_some_and(|it| it.contains("other params")),
+                warning.is_some_and(|it| it.contains("different params")),
                 "{target}: {response}"
             );
         }

@@ -1,16 +1,18 @@
-//! The quotas and pauses that apply to an event, which its own definition does not show.
+//! The quotas, pauses and overrides that apply to an event, which its own definition does not show.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use fermata_api::events::EventDefinition;
 use fermata_api::limits::Limit;
 use fermata_api::pauses::PauseView;
+use fermata_api::pools::Override;
 use fermata_client::{Client, ClientError};
 use fermata_ids as ids;
 
-use crate::commands::export::for_each_quota;
+use crate::commands::export::{all_pages, for_each_quota};
 use crate::commands::holds::all_pauses;
 use crate::commands::impact::unless_refused;
+use crate::output::pauses;
 
 #[derive(Default)]
 pub(super) struct Scopes {
@@ -18,6 +20,8 @@ pub(super) struct Scopes {
     quotas: BTreeMap<String, Vec<String>>,
     /// By scope ID.
     pauses: BTreeMap<String, PauseView>,
+    /// The overrides that allow no starts, by scope ID.
+    zero_overrides: BTreeMap<String, Override>,
 }
 
 impl Scopes {
@@ -29,8 +33,17 @@ impl Scopes {
         });
         unless_refused(listed.await)?;
         let pauses = all_pauses(client).await?.into_iter();
+        let overrides =
+            unless_refused(all_pages(async |page| client.overrides(&page).await).await)?;
+        let overrides = overrides
+            .into_iter()
+            .flatten()
+            .map(|it| (it.id, it.r#override));
         Ok(Self {
             quotas,
+            zero_overrides: overrides
+                .filter(|(_, it)| it.amount == Some(0) || it.count == Some(0))
+                .collect(),
             pauses: pauses.map(|it| (it.id.clone(), it)).collect(),
         })
     }
@@ -40,9 +53,25 @@ impl Scopes {
         named.or_else(|| capacity_key(limits).filter(|key| self.quotas.contains_key(*key)))
     }
 
-    /// The event's own pause, then those of its pool, the pool's parent quotas and its buckets.
-    pub(super) fn pauses<'a>(&'a self, event: &'a EventDefinition) -> Vec<&'a PauseView> {
-        let key = event.quota.as_deref().or(capacity_key(&event.limits));
+    /// One sentence for each pause or override that stops all of the event's jobs.
+    pub(super) fn holds(&self, event: &EventDefinition) -> Vec<String> {
+        let shared = self.shared_by(event);
+        let paused = event
+            .pause
+            .iter()
+            .chain(shared.iter().filter_map(|id| self.pauses.get(id)));
+        let own_pool = event.id.as_ref().filter(|_| pool_key(event).is_none());
+        let own_pool = own_pool.map(|id| ids::join(ids::EVENT, id));
+        let overridden = own_pool.iter().chain(&shared).filter_map(|id| {
+            let standing = self.zero_overrides.get(id)?.standing();
+            Some(format!("an override of {id} allows no starts {standing}"))
+        });
+        paused.map(pauses::sentence).chain(overridden).collect()
+    }
+
+    /// The IDs of the event's shared pool, of that pool's parent quotas and of its buckets.
+    fn shared_by(&self, event: &EventDefinition) -> Vec<String> {
+        let key = pool_key(event);
         let (mut keys, mut unvisited) = (BTreeSet::new(), Vec::from_iter(key));
         while let Some(key) = unvisited.pop() {
             if keys.insert(key) {
@@ -55,9 +84,12 @@ impl Scopes {
             Limit::Rate(rate) if rate.enabled => Some(ids::join(ids::RATE, &rate.key)),
             _ => None,
         });
-        let shared = pools.chain(buckets).filter_map(|id| self.pauses.get(&id));
-        event.pause.iter().chain(shared).collect()
+        pools.chain(buckets).collect()
     }
+}
+
+fn pool_key(event: &EventDefinition) -> Option<&str> {
+    event.quota.as_deref().or(capacity_key(&event.limits))
 }
 
 fn capacity_key(limits: &[Limit]) -> Option<&str> {

@@ -77,7 +77,7 @@ fn row(event: &EventDefinition, scopes: &Scopes) -> [Cell; 11] {
         let (tone, text) = outcome(it);
         Cell::new(tone, format!("{text} at {}", it.ended_at))
     });
-    let is_paused = !scopes.pauses(event).is_empty();
+    let is_paused = !scopes.holds(event).is_empty();
     [
         maybe(event.id.as_ref()),
         enabled(event.enabled),
@@ -199,7 +199,7 @@ fn details(event: &EventDefinition, scopes: &Scopes, printer: Printer) -> String
 }
 
 fn status_lines(event: &EventDefinition, scopes: &Scopes) -> Vec<Line> {
-    let held = scopes.pauses(event).into_iter().map(pauses::sentence);
+    let held = scopes.holds(event).into_iter();
     let mut lines = Vec::from_iter(held.map(|it| ("status", Some(Cell::new(Tone::Busy, it)))));
     let last_result = event.last_result.as_ref().map(|it| {
         let (tone, text) = outcome(it);

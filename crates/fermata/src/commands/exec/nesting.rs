@@ -83,7 +83,7 @@ pub(super) fn warn_inside_job(quota: Option<&str>) {
     {
         warn!(
             quota,
-            "this job already runs under the quota, and waits forever if such jobs hold all its slots; \
+            "this job already holds a slot of the quota, so waiting for another can deadlock; \
              use `fermata quota take`, which needs no slot"
         );
     }

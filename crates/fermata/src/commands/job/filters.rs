@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::commands::impact::Impact;
 use crate::config::arguments::key;
 use crate::config::time::past;
+use crate::output::logging::warn;
 use crate::output::printer::{Format, Printer};
 
 #[derive(Debug, clap::Args)]
@@ -86,7 +87,12 @@ pub(super) async fn warn_of_unknown(
     event: Option<&str>,
     printer: Printer,
 ) -> Result<(), ClientError> {
-    if let Some(pool) = pool {
+    if let Some(bucket) = pool.filter(|id| fermata_ids::prefix(id) == Some(fermata_ids::RATE)) {
+        let message = format!(
+            "{bucket} is a rate bucket, and jobs belong to pools; filter by a pool or by --event"
+        );
+        warn(printer.format, &message);
+    } else if let Some(pool) = pool {
         Impact::read(client, pool).await?.warn(printer);
     }
     if let Some(event) = event

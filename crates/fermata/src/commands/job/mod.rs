@@ -40,7 +40,7 @@ pub(crate) struct JobArgs {
 
 const WHY_HELP: &str = "\
 A job starts when all its gates are open: its event's max and pause, a slot in its pool, the pool's
-rate, each of its rate buckets, and a server with free capacity. The head of a queue waits on one gate
+rate, each of its rate buckets, and a worker with free capacity. The head of a queue waits on one gate
 at a time, the first blocked one, but all gates are shown. To check in advance, use `fermata job
 submit --dry-run`.
 
@@ -173,10 +173,7 @@ pub(crate) fn run(args: &JobArgs, printer: Printer) -> Result<(), CommandError> 
                 printer.show(&job, |printer| view::details(&job, printer))
             }
             JobAction::Logs(logs) => logs::run(&client, logs, printer).await,
-            JobAction::Why { id } => {
-                let why = client.explain_job(id).await?;
-                printer.show(&why, |printer| why::details(&why, printer))
-            }
+            JobAction::Why { id } => why::show(&client, id, printer).await,
             JobAction::Watch(watch) => watch::run(&client, watch, printer).await,
             JobAction::Promote { id, priority } => {
                 let job = client.promote_job(id, *priority).await?;

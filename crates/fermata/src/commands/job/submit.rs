@@ -207,7 +207,7 @@ async fn dry_run(
             true => "A waiting job has this dedup key",
             false => "This job already exists",
         };
-        printer.aside(&format!("{cause}, so nothing would be launched.\n"));
+        printer.aside(&format!("{cause}, so nothing would be submitted.\n"));
         printer.show(&why, |printer| why::details(&why, printer))?;
     } else {
         printer.show(&why, |printer| why::prediction(&why, printer))?;

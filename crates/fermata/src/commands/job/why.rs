@@ -1,15 +1,44 @@
 //! Formats `job why` and dry runs: the job's status, its gates and its earliest start.
 
-use fermata_api::jobs::{AbortReason, JobState};
+use fermata_api::jobs::{AbortReason, Job, JobState};
 use fermata_api::pools::{Override, Window};
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom};
+use fermata_client::Client;
 use fermata_ids::amount::{number, part};
 
 use crate::config::time::after_s;
-use crate::output::printer::{Printer, Tone};
+use crate::error::CommandError;
+use crate::output::printer::{Format, Printer, Tone};
 use crate::output::table::{Cell, cell, maybe, table};
 use crate::output::{flow, limits, pauses};
 use crate::text::{json_name, printable};
+
+pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
+    let why = client.explain_job(id).await?;
+    // All gates of a delayed job may be open, so they do not say why it waits.
+    let mut delay = None;
+    if printer.format == Format::Text && why.state == JobState::Delayed {
+        delay = delay_cause(&client.get_job(id).await?);
+    }
+    printer.show(&why, |printer| {
+        let mut text = details(&why, printer);
+        text.extend(delay.map(|cause| held_because(&cause, printer)));
+        text
+    })
+}
+
+fn delay_cause(job: &Job) -> Option<String> {
+    let due = job.due_at.filter(|_| job.state == JobState::Delayed)?;
+    Some(match job.attempt {
+        0 => format!("it was submitted with a delay, until {due}"),
+        attempt => format!("attempt {attempt} failed, and its retry is due at {due}"),
+    })
+}
+
+fn held_because(cause: &str, printer: Printer) -> String {
+    let name = printer.paint(Tone::Strong, "held because");
+    format!("{name}    {}\n", printable(cause))
+}
 
 pub(super) fn details(why: &Explanation, printer: Printer) -> String {
     with_gates(status_line(why, printer), why, printer)
@@ -58,8 +87,7 @@ fn with_gates(mut text: String, why: &Explanation, printer: Printer) -> String {
         text.push_str(&format!("{name} {}\n", flow::estimate(at, after_s(0))));
     }
     if let Some(cause) = &why.cause {
-        let name = printer.paint(Tone::Strong, "held because");
-        text.push_str(&format!("{name}    {}\n", printable(&cause.message)));
+        text.push_str(&held_because(&cause.message, printer));
     }
     if let Some(at) = why.times_out_at {
         let name = printer.paint(Tone::Strong, "queue timeout");
@@ -78,7 +106,7 @@ fn earliest(why: &Explanation) -> String {
     let awaits_resume = pauses.any(|pause| pause.until.is_none());
     match (why.earliest_at, why.aborts_at) {
         _ if awaits_budget => {
-            "unknown: once running work has returned enough of the budget".to_owned()
+            "unknown: running jobs have reserved the rest of the budget".to_owned()
         }
         (Some(at), _) if why.earliest_is_exact == Some(true) => at.to_string(),
         (Some(at), _) => format!("not before {at}"),
@@ -206,9 +234,9 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
         GateDetail::Server { weight, servers } => {
             let rooms: Vec<_> = servers.iter().map(room).collect();
             let details = if rooms.is_empty() {
-                "no server matches the job's targets and takes its event".to_owned()
+                "no worker matches the job's targets and takes its event".to_owned()
             } else if gate.oversized {
-                format!("needs capacity {weight}, more than any matching server has in total")
+                format!("needs capacity {weight}, more than any matching worker has in total")
             } else {
                 format!("needs capacity {weight}: {}", rooms.join(", "))
             };
@@ -236,7 +264,7 @@ fn quota(gate: &GateStatus) -> String {
         gate.oversized
             .then(|| "; the cost exceeds the capacity".to_owned()),
         gate.awaits_settlement
-            .then(|| "; running jobs may return enough sooner".to_owned()),
+            .then(|| "; it opens sooner if running jobs use less than they reserved".to_owned()),
         gate.backoff_until.map(|at| format!("; backoff until {at}")),
         gate.paced_until
             .map(|at| format!("; starts are spread evenly, and its turn is at {at}")),

@@ -111,7 +111,9 @@ fn describe(remaining: &Remaining) -> String {
     let owner = &remaining.owner;
     let keys = match &remaining.valid_keys[..] {
         [] => {
-            format!("Owner {owner} has no valid key left, so none of its takes or permits wait.\n")
+            format!(
+                "Owner {owner} has no valid key left, so any waiting takes and permits were cancelled.\n"
+            )
         }
         keys => format!("Owner {owner} can still use: {}.\n", keys.join(", ")),
     };

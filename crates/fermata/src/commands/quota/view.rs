@@ -221,7 +221,7 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
             usage.tenant_memory.map(|memory| {
                 let percent = memory.used_bytes * 100 / memory.limit_bytes.max(1);
                 cell(format!(
-                    "{} loaded, in {percent}% of their memory",
+                    "{} in memory, which fill {percent}% of the space for tenants",
                     memory.tenants
                 ))
             }),
@@ -276,7 +276,7 @@ fn further_lines(quota: &Quota, usage: &QuotaUsage) -> impl Iterator<Item = Line
     if let count @ 1.. = usage.unsettled_usage {
         lines.push((
             "unread results",
-            format!("{count}; budgets hold their worst case until they are read"),
+            format!("{count} batches or background calls; budgets reserve their maximum cost until they are read"),
         ));
     }
     if usage.rates.iter().all(|rate| rate.vendor.is_none()) {

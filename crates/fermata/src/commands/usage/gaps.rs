@@ -15,17 +15,19 @@ pub(super) fn lines(gaps: &[UsageGap]) -> Vec<Line> {
 pub(super) fn explain(gap: UsageGap) -> String {
     match gap {
         UsageGap::Expired => {
-            "part of the range is no longer kept in this form, so the total is too \
-                              low; a quota's --month is kept longest"
+            "part of the range is older than the history that this report reads, so the total is \
+             too low; for a quota, --month reaches back furthest"
                 .to_owned()
         }
         UsageGap::LedgerFull => {
             "the ledger was at one of its limits, so some tenants or units are too low or missing"
                 .to_owned()
         }
-        UsageGap::LargestOnly => "outside a quota's whole days, only the largest tenants of each \
-                                  period are known; the rest count as other"
-            .to_owned(),
+        UsageGap::LargestOnly => {
+            "only the largest tenants of each period are known, and the rest count \
+                                  as other; whole days of a quota have all tenants"
+                .to_owned()
+        }
         UsageGap::Limit => format!(
             "only the largest {USAGE_TENANTS_MAX} tenants are listed, and the rest count as other; \
              --by tenant --csv lists all"

@@ -150,7 +150,7 @@ fn bad_input_changes_nothing() {
     for (bytes, message) in [
         (&good[..good.len() - 1], "truncated to"),
         (&good[..30], "truncated header"),
-        (&[], "does not begin like a fermata backup"),
+        (&[], "is not a fermata backup"),
         (&flipped, "checksum mismatch"),
         (&good.repeat(2), "after its end"),
     ] {

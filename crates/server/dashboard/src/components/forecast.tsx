@@ -14,7 +14,7 @@ import { PauseText } from "./pause";
 import { conditionOf, Status } from "./status";
 import { Badge, Countdown, Link, WindowLink } from "./values";
 
-const serverName = (id: string) => (id === REDACTED ? "a hidden server" : id);
+const serverName = (id: string) => (id === REDACTED ? "a hidden worker" : id);
 
 function gateTitle({ name, tenant }: Gate, kind: string) {
   if (name) return name;
@@ -108,8 +108,8 @@ function GateUsage({ gate, quota }: { gate: Gate; quota?: string | null }) {
       });
       return (
         <>
-          <b>Server</b>: {servers.join(", ") || "none matches the job's targets"}
-          {gate.oversized && <small>The job's weight exceeds the capacity of each server</small>}
+          <b>Worker</b>: {servers.join(", ") || "none matches the job's targets"}
+          {gate.oversized && <small>The job's weight exceeds the capacity of each worker</small>}
         </>
       );
     }

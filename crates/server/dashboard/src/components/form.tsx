@@ -322,5 +322,5 @@ export const EXPIRIES: Options = [
 export const QUEUE_TIMEOUT = integer(
   "Queue timeout (seconds)",
   "None",
-  "Aborts a job that has not started; 0 is now or never",
+  "Aborts a job that has not started; with 0, it never waits",
 );

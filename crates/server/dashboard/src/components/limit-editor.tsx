@@ -70,7 +70,7 @@ function specs(limit: Limit): Specs {
           placeholder: "None",
           hint: "Jobs with the same key share a pool",
         },
-        weight: integer("Weight", "1", "Server capacity that each job takes"),
+        weight: integer("Weight", "1", "Worker capacity that each job takes"),
       };
     case "queue":
       return { amount: integer("Max queued jobs") };

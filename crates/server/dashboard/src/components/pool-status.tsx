@@ -17,7 +17,7 @@ export function FailuresNotice({ count }: { count?: number }) {
 export function NoPools() {
   return (
     <Empty title="No active pools" command="fermata exec --key demo --rate 10/60 -- echo hello">
-      A pool appears when a job uses it. <a href="#/events">Launch an event</a>, or run:
+      A pool appears when a job uses it. <a href="#/events">Submit a job</a>, or run:
     </Empty>
   );
 }

@@ -45,7 +45,7 @@ export function AssignPlanDialog({
       onSubmit={save}
     >
       <p class="muted">
-        The change applies at once, also to queued jobs. What was used stays used.
+        The change applies at once, also to queued jobs. Usage so far still counts.
       </p>
       {!plan && !initial.tenant && (
         <p class="notice warn">Unassigning also removes the tenant's own billing day.</p>

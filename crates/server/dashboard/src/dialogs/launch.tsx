@@ -99,9 +99,9 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
   }
   return (
     <FormDialog
-      title={`Launch ${event.id}`}
-      submit="Launch"
-      done="Job launched"
+      title={`Submit a job of ${event.id}`}
+      submit="Submit"
+      done="Job submitted"
       onSubmit={launch}
       error={settled === draft ? preview.error : undefined}
     >
@@ -133,7 +133,7 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
         onChange={(cost) => setDraft({ ...draft, cost })}
       />
       <div class="preview stack">
-        <h3>Dry run: if you launch now</h3>
+        <h3>Dry run: if you submit now</h3>
         {preview.data && !preview.error ? (
           <ForecastView forecast={preview.data.data} />
         ) : (
@@ -146,7 +146,7 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
 
 export function LaunchButton({ event }: { event: EventDefinition }) {
   return useCanLaunch(event) && event.enabled ? (
-    <DialogButton label="Launch">
+    <DialogButton label="Submit job">
       <LaunchDialog event={event} />
     </DialogButton>
   ) : null;

@@ -134,7 +134,7 @@ function identitySpecs(identity: Identity, restrictions: Restrictions): Specs {
         ? { label: "Quotas", hint: many.hint, required: true }
         : bound && { label: "Quotas and capacity keys", ...many },
     server: role === "worker" && { label: "Server", placeholder: "Any" },
-    limits: role === "submitter" && { label: "May set limits on a launch", kind: "checkbox" },
+    limits: role === "submitter" && { label: "May set the limits of its jobs", kind: "checkbox" },
     isolated: isRestrictable(role) && { label: "Isolated from other teams", kind: "checkbox" },
   };
 }

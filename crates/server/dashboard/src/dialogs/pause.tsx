@@ -104,7 +104,7 @@ export function PauseButtons({ paused, ...target }: PauseTarget & { paused: bool
 function StillHeld({ title, reasons }: { title: string; reasons: Reason[] }) {
   return (
     <ResultDialog title={title}>
-      <p>This still holds its work:</p>
+      <p>Its work is still stopped:</p>
       <Status condition={{ ...reasons[0]!, reasons }} scope={{}} />
     </ResultDialog>
   );

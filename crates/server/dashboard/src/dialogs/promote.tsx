@@ -20,7 +20,7 @@ export function PromoteDialog({ job }: { job: Job }) {
       <Fields
         value={draft}
         onChange={setDraft}
-        specs={{ priority: integer("Priority", "That of the first job", `Now ${job.priority}`) }}
+        specs={{ priority: integer("Priority", "Same as the first job", `Now ${job.priority}`) }}
       />
     </FormDialog>
   );

@@ -40,7 +40,7 @@ const NODE_ACTIONS: Column<ClusterNode> = {
         done="Leadership transferred"
         onSubmit={() => request("POST", "cluster/transfer", { to: id })}
       >
-        Launches pause briefly. Running jobs continue.
+        New jobs wait briefly. Running jobs continue.
       </Confirm>
     ),
 };

@@ -34,7 +34,7 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
               max: integer("Max running jobs", "Unlimited", "On top of the quota and all limits"),
               queue_timeout_s: QUEUE_TIMEOUT,
               enabled: {
-                label: "Launches",
+                label: "New jobs",
                 options: [
                   [true, "Enabled"],
                   [false, "Disabled"],
@@ -49,8 +49,8 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
           <ListField
             name="targets"
             label="Targets"
-            placeholder="Any server"
-            hint="Servers and groups that may run its jobs, separated by commas"
+            placeholder="Any worker"
+            hint="Workers and groups that may run its jobs, separated by commas"
             value={event.targets}
             onChange={(targets) => onChange({ ...event, targets })}
           />

@@ -24,7 +24,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
   return (
     <>
       <div class="columns">
-        <Card title="Launch">
+        <Card title="Submission">
           <Facts
             items={{
               Event: <Link to="events" id={job.event} />,
@@ -36,7 +36,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
               Tenant: job.tenant && <TenantLink quota={job.quota} tenant={job.tenant} />,
               "Deduplication key": job.dedup_key,
               Cost: job.cost && <Costs cost={job.cost} quota={job.quota} />,
-              Launched: <Time at={job.launched_at} />,
+              Submitted: <Time at={job.launched_at} />,
               Due: <Time at={job.due_at} />,
               "Queue timeout":
                 job.queue_timeout_s == null ? undefined : describeQueueTimeout(job.queue_timeout_s),

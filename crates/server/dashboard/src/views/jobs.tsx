@@ -84,7 +84,7 @@ const COLUMNS: Column<Job>[] = [
   { title: "Attempts", kind: "numeric", cell: (job) => job.attempt },
   { title: "Throttles", kind: "numeric", optional: true, cell: (job) => job.throttles },
   { title: "Duration", kind: "numeric", cell: (job) => <JobDuration job={job} /> },
-  { title: "Launched", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },
+  { title: "Submitted", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },
   {
     title: "Ended",
     kind: "numeric",
@@ -219,7 +219,7 @@ export function JobsView() {
     </Empty>
   ) : (
     <Empty title="No jobs yet">
-      <a href="#/events">Launch an event</a> to create one.
+      <a href="#/events">Choose an event</a> to submit one.
     </Empty>
   );
   return (

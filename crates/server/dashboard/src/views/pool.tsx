@@ -118,7 +118,7 @@ function Overview({
       ) : (
         <p class="notice info">
           This pool has no window, jobs, override, pause or backoff now.{" "}
-          <a href="#/events">Launch an event</a> that uses it.
+          <a href="#/events">Submit a job</a> that uses it.
         </p>
       )}
     </>
@@ -143,7 +143,7 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
             // Tenants take turns, so their jobs have no fixed position in the pool.
             !row?.tenants && { title: "Position", kind: "numeric", cell: (_, index) => index + 1 },
             { title: "Priority", kind: "numeric", cell: (job) => job.priority },
-            { title: "Launched", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },
+            { title: "Submitted", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },
           ]}
         />
       </Card>

@@ -122,12 +122,12 @@ function Editor({ name }: { name: string }) {
     <>
       <div class="page-header">
         <p class="muted">
-          Edits apply at once, also to queued jobs. What was used stays used, and an override still
-          wins.
+          Edits apply at once, also to queued jobs. Usage so far still counts, and an override takes
+          precedence.
         </p>
         {admin && (
           <Confirm label="Delete" title={`Delete ${name}?`} done="Quota deleted" onSubmit={remove}>
-            Launches and takes that name this quota will fail. Jobs with its capacity key will
+            New jobs and takes that name this quota will fail. Jobs with its capacity key will
             follow their own limits.
           </Confirm>
         )}

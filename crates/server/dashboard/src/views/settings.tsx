@@ -25,7 +25,7 @@ const GROUPS = {
   "Retention and size": {
     retention_s: setting("Retention (seconds)", "How long finished jobs and their IDs are kept"),
     finished_max: setting("Max finished jobs", "Older ones are removed"),
-    unfinished_max: setting("Max unfinished jobs", "Further launches are rejected"),
+    unfinished_max: setting("Max unfinished jobs", "Further jobs are rejected"),
     params_bytes_max: setting("Max parameters (bytes)", "For each job"),
   },
 };
@@ -68,7 +68,7 @@ function BudgetDialog({ bytes }: { bytes: number }) {
       onSubmit={() => request("PUT", "settings/memory", draft)}
     >
       <p>
-        Above the budget, the oldest finished jobs are removed. Launches are rejected once
+        Above the budget, the oldest finished jobs are removed. New jobs are rejected once
         unfinished jobs fill it.
       </p>
       <Fields

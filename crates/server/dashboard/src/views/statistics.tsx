@@ -49,7 +49,7 @@ export function StatisticsView() {
   return (
     <>
       <div class="tiles">
-        <Tile label="Launched" value={stats.launched}>
+        <Tile label="Submitted" value={stats.launched}>
           {number(stats.queued_by_rate)} queued by a rate
         </Tile>
         <Tile label="Started" value={stats.started}>

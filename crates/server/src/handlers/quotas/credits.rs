@@ -75,7 +75,8 @@ async fn commit(
     let committed = app.propose_by(actor, deadline, command).await;
     committed.map_err(|mut error| {
         if error.problem.code == ErrorCode::IdConflict {
-            error.problem.detail = "the key was already used for a different credit".into();
+            error.problem.detail =
+                "the idempotency key was already used for a different credit".into();
             error.problem.field = Some(IDEMPOTENCY_KEY.to_owned());
         } else if error.problem.code == ErrorCode::UnknownPool {
             error.problem.detail = app.unknown_quota(&request.quota, &Visibility::ALL).detail;

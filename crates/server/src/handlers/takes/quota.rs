@@ -283,7 +283,7 @@ impl Runner<'_> {
     pub(super) fn rejection_of_use(&mut self, refusal: Refusal) -> ApiError {
         let mut problem = self.rejection(refusal);
         if problem.code == ErrorCode::IdConflict {
-            problem.detail = "the key was already used for a different request".into();
+            problem.detail = "the idempotency key was already used for a different request".into();
             problem.field = Some(IDEMPOTENCY_KEY.to_owned());
         }
         problem.into()

@@ -259,7 +259,7 @@ impl AppState {
                     format!(" matching {targets}")
                 };
                 Some(format!(
-                    "no server{of} is online and enabled with enough free capacity"
+                    "no worker{of} is online and enabled with enough free capacity"
                 ))
             })?,
             _ => return None,

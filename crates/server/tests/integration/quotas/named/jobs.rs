@@ -100,7 +100,7 @@ async fn a_quota_governs_a_job_that_carries_its_own_numbers() {
     let rejected = launch(&node, "b", json!({"limits": [limit]})).await;
     assert_says(
         &rejected.json()["detail"],
-        "has used all 1 requests per 3600 s",
+        "has used its 1 request per 3600 s",
     );
     serde_json::from_slice::<fermata_api::problem::Problem>(&rejected.bytes)
         .expect("a released problem");
