@@ -14,7 +14,7 @@ FULL_FILE_SYSTEM = struct.pack("=5Q", EXT4_MAGIC, PAGE_BYTES, 1 << 20, 256, 256)
 
 
 def add_torn_write(data: Path, random: Random) -> None:
-    """Appends an entry of which one page never reached the disk, as tests/src/chaos/power.rs does."""
+    """Appends an entry with one page missing, as tests/src/chaos/power.rs does."""
     log = max(data.rglob("r-*.wal"))
     header = b"P" + struct.pack("<I", PAYLOAD_BYTES)
     record = bytearray(b"\0\0\0\1L" + b"\1" * 16 + header + struct.pack("<I", zlib.crc32(header)))

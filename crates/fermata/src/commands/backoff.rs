@@ -105,7 +105,7 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
                         let result = if had_none {
                             "had no backoff"
                         } else {
-                            "cleared"
+                            "no longer backs off"
                         };
                         format!("{} {result}\n{}", name(id, tenant), holds::lines(&holds))
                     })

@@ -301,7 +301,7 @@ async fn clear(client: &Client, args: &ClearArgs, printer: Printer) -> Result<()
         let holds = holds::of(client, id, None).await;
         let response = holds::added_to(serde_json::json!({ "cleared": id }), &holds);
         printer.show_next(&response, |_| {
-            format!("{id} cleared\n{}", holds::lines(&holds))
+            format!("{id} is no longer overridden\n{}", holds::lines(&holds))
         })
     })
     .await
@@ -330,7 +330,8 @@ async fn clear_quota(
         let result = match (cleared.is_empty(), args.names_limits()) {
             (true, true) => "had no such override",
             (true, false) => "had no override",
-            (false, _) => "cleared",
+            (false, _) if kept.is_empty() => "is no longer overridden",
+            (false, _) => "keeps some overrides",
         };
         format!(
             "{} {result}\n{}{}{}",

@@ -15,7 +15,12 @@ pub(crate) fn limit(limit: &Limit) -> String {
         Limit::Rate(limit) => (limit.enabled, rate(limit)),
         Limit::Time(limit) => (limit.enabled, format!("time limit {} s", limit.duration)),
         Limit::Retry(limit) => {
-            let text = format!("{} retries after {} s", limit.amount, limit.duration);
+            let noun = if limit.amount == 1 {
+                "retry"
+            } else {
+                "retries"
+            };
+            let text = format!("{} {noun} after {} s", limit.amount, limit.duration);
             let text = match limit.backoff {
                 Some(backoff) => format!("{text} (backoff factor {backoff})"),
                 None => text,

@@ -25,16 +25,19 @@ fn unambiguous_names_work() {
             "override set salesforce --max 2",
             "cap:salesforce overridden",
         ),
-        ("override clear salesforce", "cap:salesforce cleared"),
+        (
+            "override clear salesforce",
+            "cap:salesforce is no longer overridden",
+        ),
         ("override set report --max 2", "event:report overridden"),
         ("backoff set mail --for 1h", "rate:mail backs off"),
-        ("backoff clear mail", "rate:mail cleared"),
+        ("backoff clear mail", "rate:mail no longer backs off"),
         ("pool show mail", "rate:mail"),
         ("pool reset mail", "rate:mail reset: discarded 1 start"),
         ("job list --pool report", "event:report"),
         // Only one of the two has what the flags change, and then the override.
         ("override set sms --count 3", "rate:sms overridden"),
-        ("override clear sms", "rate:sms cleared"),
+        ("override clear sms", "rate:sms is no longer overridden"),
         ("override set sms --max 1", "event:sms overridden"),
     ] {
         cluster.run_line(line).assert_exit(0, output);
@@ -84,7 +87,7 @@ fn override_of_an_idle_key_is_cleared_by_name() {
     cluster.json(&words("override set cap:idle --max 0"));
     cluster
         .run_line("override clear idle")
-        .assert_exit(0, "cap:idle cleared");
+        .assert_exit(0, "cap:idle is no longer overridden");
 }
 
 #[test]

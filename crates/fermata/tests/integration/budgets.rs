@@ -132,7 +132,7 @@ fn controls_say_what_they_changed_and_what_still_holds() {
     }
     assert_eq!(
         cluster.run_line("backoff clear org").stdout,
-        "quota org cleared\n"
+        "quota org no longer backs off\n"
     );
 }
 

@@ -45,7 +45,7 @@ fn retry_reports_a_full_queue_and_waits_for_room() {
     );
     cluster
         .run_line("job retry --failed")
-        .assert_exit(0, "0 jobs rerun\n4 jobs already rerun\n");
+        .assert_exit(0, "0 jobs rerun\n4 jobs skipped: rerun earlier\n");
     let first = failed["items"][0]["id"].as_str().expect("an id");
     cluster
         .run(&["job", "retry", first])

@@ -215,10 +215,14 @@ fn backoff_pauses_a_quota_or_one_tenant() {
     take("b").assert_exit(0, "took");
     ok(&cluster, "backoff set q --for 1h", "quota q backs off");
     take("b").assert_exit(4, "backing off");
-    ok(&cluster, "backoff clear q", "cleared");
+    ok(&cluster, "backoff clear q", "no longer backs off");
     take("a").assert_exit(4, "backing off");
     ok(&cluster, "backoff clear q", "quota q had no backoff");
-    ok(&cluster, "backoff clear q --tenant a", "cleared");
+    ok(
+        &cluster,
+        "backoff clear q --tenant a",
+        "no longer backs off",
+    );
     take("a").assert_exit(0, "took");
 }
 

@@ -266,7 +266,7 @@ fn a_backoff_holds_tenants_until_it_is_cleared() {
 
     cluster
         .run_line("backoff clear rate:tokens")
-        .assert_exit(0, "cleared");
+        .assert_exit(0, "no longer backs off");
     for id in ["a-1", "a-2", "b"] {
         cluster.wait_for_state(id, "complete");
     }

@@ -1,6 +1,8 @@
 //! `job why`, dry runs and overrides.
 
-use crate::harness::{Cluster, capture, ok};
+use rustix::process::Signal;
+
+use crate::harness::{Cluster, capture, ok, wait_for};
 
 /// A concurrency limit of 1 on a shared key.
 const ONE: &str =
@@ -52,7 +54,7 @@ fn why_explains_each_blocked_gate() {
         "rate:mail is a rate bucket",
     );
     let outcome = why("e")
-        .assert_exit(0, "rate rate:mail")
+        .assert_exit(0, "\nrate:mail ")
         .assert_exit(0, "1 of 1 starts in 600 s (sliding)");
     let reported = cluster.json(&["job", "why", "e"]);
     let earliest = reported["earliest_at"].as_str().expect("an instant");
@@ -77,7 +79,9 @@ fn why_explains_each_blocked_gate() {
         r#"[{"type": "job", "amount": 9, "cap_key": "n"}, {"type": "queue", "amount": 2}]"#;
     let submit = ["job", "submit", "--id", "f", "--limits", nobody];
     cluster.run(&submit).assert_exit(0, "queued");
-    why("f").assert_exit(0, "no worker matches the job's targets");
+    why("f")
+        .assert_exit(0, "no worker matches the job's targets")
+        .assert_exit(0, "not before a worker is available");
 }
 
 #[test]
@@ -150,7 +154,7 @@ fn override_pauses_a_key_until_it_is_cleared() {
         .assert_exit(0, "amount 0, until 2");
     cluster
         .run(&["override", "clear", "cap:salesforce"])
-        .assert_exit(0, "cap:salesforce cleared");
+        .assert_exit(0, "cap:salesforce is no longer overridden");
     for not_set in ["cap:salesforce", "cap:salseforce"] {
         cluster
             .run(&["override", "clear", not_set])
@@ -167,7 +171,7 @@ fn override_pauses_a_key_until_it_is_cleared() {
         .assert_exit(0, "count 3, window 60 s, until it is cleared");
     cluster
         .run(&["override", "clear", "rate:mail"])
-        .assert_exit(0, "rate:mail cleared");
+        .assert_exit(0, "rate:mail is no longer overridden");
     let until = "2999-01-01T00:00:00+01:00";
     set(&["cap:k", "--amount", "7", "--until", until])
         .assert_exit(0, "until 2998-12-31T23:00:00.000Z");
@@ -194,4 +198,28 @@ fn limits_that_differ_within_a_pool_log_warnings() {
         .assert_exit(0, "warning: rate is ")
         .assert_exit(0, "warning: queue amount is 5 here and 2 in job a")
         .assert_exit(0, "attempt 1 started on the caller");
+}
+
+#[test]
+fn running_job_of_an_offline_worker_is_explained() {
+    let cluster = Cluster::start();
+    ok(
+        &cluster,
+        "settings set server_timeout_s=3 job_timeout_s=1h",
+        "",
+    );
+    ok(&cluster, "event set sync", "");
+    let worker = cluster.worker("w", &["--event", "sync", "--event", "typo"], "sleep 600");
+    ok(&cluster, "job submit sync --id j", "");
+    cluster.wait_for_state("j", "active");
+    ok(&cluster, "job cancel --event sync", "running jobs continue");
+    worker.wait_for_log("the event does not exist yet");
+    worker.signal(Signal::STOP);
+    wait_for("the worker to be offline", || {
+        let why = cluster.run_line("job why j");
+        why.stdout
+            .contains("held because    worker w is offline")
+            .then_some(())
+    });
+    worker.signal(Signal::CONT);
 }

@@ -116,28 +116,28 @@ pub(crate) fn convert(
     if let Some(job) = job.filter(|job| visibility.sees_job(pool, job)) {
         shown.job = Some(job.job.id.to_string());
         shown.targets = Vec::from_iter(job.terms.targets.iter().map(ToString::to_string));
-        if !shown.targets.is_empty() || reason.holds_up_others {
-            shown.message = lacks_worker(reason, &job.job.id, &shown.targets);
-        }
+        shown.message = lacks_worker(reason, &job.job.id, &shown.targets);
         if let (Cause::Stalled(Stall::NoServer), Some(event)) = (&reason.cause, &job.terms.event)
             && visibility.is_all()
-            && let Some(server) = dedicated_to_others(pool, event)
+            && are_all_dedicated_to_others(pool, event)
         {
-            shown.message +=
-                &format!("; worker {server:?} does not take the jobs of event {event:?}");
+            shown.message += &format!("; the online workers do not take event {event:?}");
         }
     }
     (status, shown)
 }
 
-/// An online server whose filter excludes an event. A user who sees it idle would expect it to run the job.
-fn dedicated_to_others<'a>(pool: &'a Pool, event: &str) -> Option<&'a str> {
-    let servers = pool.servers("").take(SERVERS_SEARCHED_MAX);
-    let mut online = servers.filter(|it| it.online).map(|it| &*it.definition.id);
-    online.find(|id| {
-        let events = pool.server_events(id);
-        !events.is_empty() && events.iter().all(|it| **it != *event)
-    })
+/// Whether servers are online, but their filters exclude an event. A user who sees them idle would
+/// expect them to run the job.
+fn are_all_dedicated_to_others(pool: &Pool, event: &str) -> bool {
+    let servers = Vec::from_iter(pool.servers("").take(SERVERS_SEARCHED_MAX + 1));
+    let mut online = servers.iter().filter(|it| it.online).peekable();
+    servers.len() <= SERVERS_SEARCHED_MAX
+        && online.peek().is_some()
+        && online.all(|server| {
+            let events = pool.server_events(&server.definition.id);
+            !events.is_empty() && events.iter().all(|it| **it != *event)
+        })
 }
 
 /// The pause that a reason stands for, and its scope. An override of 0 has the same cause, and no pause.

@@ -165,7 +165,10 @@ async fn server_with_a_filter_gets_only_those_events() {
     assert_eq!(job(&node, "stock").await["server"], "s1");
     let why = node.get("/v1/jobs/invoices/why").await.json();
     let cause = why["cause"]["message"].to_string();
-    assert!(cause.contains("does not take the jobs of event"), "{why}");
+    assert!(
+        cause.contains("the online workers do not take event"),
+        "{why}"
+    );
     node.call(200, "PUT /v1/servers/s1", json!({"events": []}))
         .await;
     assert_eq!(job(&node, "invoices").await["server"], "s1");

@@ -1,7 +1,7 @@
 // Makes the calls on each line of stdin concurrently, and prints their outcomes.
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Fermata, LeaseLost, QuotaTimeout, Unavailable } from "fermata-client";
+import { ApiError, Fermata, LeaseLost, QuotaTimeout, Unavailable } from "fermata-client";
 
 /**
  * @typedef {{id: string, kind: string, quota: string, tenant: string, estimate: number,
@@ -9,6 +9,8 @@ import { Fermata, LeaseLost, QuotaTimeout, Unavailable } from "fermata-client";
  */
 
 const DAY_MS = 86_400_000;
+// Short, because a queue timeout counts from the original due time.
+const PROMOTED_DELAY_MS = 5000;
 
 const fermata = new Fermata();
 
@@ -38,6 +40,19 @@ async function perform(call) {
   return "granted";
 }
 
+/**
+ * Returns whether the delay has ended, which a slow request can outlast.
+ * @type {(job: import("fermata-client").Job) => Promise<boolean>}
+ */
+async function promote(job) {
+  try {
+    return (await job.promote()).state !== "delayed";
+  } catch (error) {
+    if (error instanceof ApiError && error.code === "final") return true;
+    throw error;
+  }
+}
+
 /** @type {(call: Call, options: import("fermata-client").SubmitOptions) => Promise<string>} */
 async function runJob({ event, id, action, padding }, options) {
   let replaced;
@@ -46,11 +61,11 @@ async function runJob({ event, id, action, padding }, options) {
     replaced = await fermata.submit(event, { ...options, id: `replaced-${id}`, delayMs: DAY_MS });
     options.replace = true;
   } else if (action === "promote") {
-    options.delayMs = DAY_MS;
+    options.delayMs = PROMOTED_DELAY_MS;
   }
   const params = { padding: "x".repeat(padding) };
   const submitted = await fermata.submit(event, { ...options, id, params });
-  if (action === "promote") await submitted.promote();
+  if (action === "promote" && !(await promote(submitted))) return "not promoted";
   if (replaced && (await replaced.wait()).replacedBy !== id) return "not replaced";
   const job = await submitted.wait();
   return job.reason ?? job.result;

@@ -6,9 +6,11 @@ import logging
 import sys
 from typing import Any
 
-from fermata_client import AsyncFermata, LeaseLost, QuotaTimeout, Unavailable
+from fermata_client import ApiError, AsyncFermata, AsyncJob, LeaseLost, QuotaTimeout, Unavailable
 
 DAY_S = 86_400
+# Short, because a queue timeout counts from the original due time.
+PROMOTED_DELAY_S = 5
 
 fermata = AsyncFermata()
 
@@ -31,6 +33,16 @@ async def perform(call: dict[str, Any]) -> str:
     return "granted"
 
 
+async def promote(job: AsyncJob) -> bool:
+    """Returns whether the delay has ended, which a slow request can outlast."""
+    try:
+        return (await job.promote()).state != "delayed"
+    except ApiError as error:
+        if error.code != "final":
+            raise
+        return True
+
+
 async def run_job(call: dict[str, Any], options: dict[str, Any]) -> str:
     event, id, replaced = call["event"], call["id"], None
     if call["action"] == "replace":
@@ -38,10 +50,10 @@ async def run_job(call: dict[str, Any], options: dict[str, Any]) -> str:
         replaced = await fermata.submit(event, id=f"replaced-{id}", delay=DAY_S, **options)
         options["replace"] = True
     elif call["action"] == "promote":
-        options["delay"] = DAY_S
+        options["delay"] = PROMOTED_DELAY_S
     job = await fermata.submit(event, id=id, params={"padding": "x" * call["padding"]}, **options)
-    if call["action"] == "promote":
-        await job.promote()
+    if call["action"] == "promote" and not await promote(job):
+        return "not promoted"
     if replaced and (await replaced.wait()).replaced_by != id:
         return "not replaced"
     job = await job.wait()

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use clap::ArgGroup;
 use fermata_api::incidents::CancelRequest;
+use fermata_api::jobs::JobState;
 use fermata_client::Client;
 use fermata_ids::amount::plural;
 
@@ -13,7 +14,7 @@ use crate::commands::batch::for_each;
 use crate::commands::names::pool_filter;
 use crate::config::arguments::{id, name_or_id};
 use crate::error::CommandError;
-use crate::output::printer::Printer;
+use crate::output::printer::{Format, Printer};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -114,8 +115,27 @@ async fn cancel_matching(
     if cancelled == 0 {
         warn_of_unknown(client, pool.as_deref(), args.event.as_deref(), printer).await?;
     }
+    if args.state.is_none() {
+        hint_at_running(client, request, printer).await;
+    }
     let response = serde_json::json!({ "cancelled": cancelled });
     printer.show(&response, |_| {
         format!("{} {verb}\n", plural(cancelled, "job"))
     })
+}
+
+/// Points out the running jobs, which a cancellation without --state leaves alone.
+async fn hint_at_running(client: &Client, mut request: CancelRequest, printer: Printer) {
+    if printer.format != Format::Text {
+        return;
+    }
+    (request.state, request.before, request.dry_run) = (Some(JobState::Active), None, true);
+    // A hint is no reason to fail the command.
+    if client
+        .cancel_matching(&request)
+        .await
+        .is_ok_and(|step| step.cancelled > 0)
+    {
+        printer.aside("note: running jobs continue; cancel them with --state active\n");
+    }
 }

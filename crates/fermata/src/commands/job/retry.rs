@@ -224,7 +224,7 @@ fn summary(total: &RetryProgress, is_preview: bool) -> String {
     };
     let mut text = format!("{} {verb}\n", plural(total.retried, "job"));
     let others = [
-        (total.already_retried, "job", "already rerun"),
+        (total.already_retried, "job", "skipped: rerun earlier"),
         (
             total.failed_again,
             "rerun",

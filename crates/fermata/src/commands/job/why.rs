@@ -3,9 +3,11 @@
 use fermata_api::jobs::{AbortReason, Job, JobState};
 use fermata_api::pools::{Override, Window};
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom};
-use fermata_client::Client;
+use fermata_client::{Client, ClientError};
+use fermata_ids as ids;
 use fermata_ids::amount::{number, part};
 
+use crate::commands::impact::unless_refused;
 use crate::config::time::after_s;
 use crate::error::CommandError;
 use crate::output::printer::{Format, Printer, Tone};
@@ -15,15 +17,31 @@ use crate::text::{json_name, printable};
 
 pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
     let why = client.explain_job(id).await?;
-    // All gates of a delayed job may be open, so they do not say why it waits.
-    let mut delay = None;
-    if printer.format == Format::Text && why.state == JobState::Delayed {
-        delay = delay_cause(&client.get_job(id).await?);
+    let mut cause = None;
+    if printer.format == Format::Text {
+        cause = cause_outside_gates(client, &why).await?;
     }
     printer.show(&why, |printer| {
         let mut text = details(&why, printer);
-        text.extend(delay.map(|cause| held_because(&cause, printer)));
+        text.extend(cause.map(|cause| held_because(&cause, printer)));
         text
+    })
+}
+
+/// A delay, or a worker that has gone silent during the attempt.
+async fn cause_outside_gates(
+    client: &Client,
+    why: &Explanation,
+) -> Result<Option<String>, ClientError> {
+    Ok(match (why.state, &why.server) {
+        (JobState::Delayed, _) => delay_cause(&client.get_job(&why.id).await?),
+        (JobState::Active, Some(id)) => {
+            let server = unless_refused(client.get_server(id).await)?;
+            server.filter(|it| !it.online).map(|_| {
+                format!("worker {id} is offline; the job keeps its slot until the lease expires, or until `fermata job cancel --force`")
+            })
+        }
+        _ => None,
     })
 }
 
@@ -109,6 +127,9 @@ fn earliest(why: &Explanation) -> String {
             "unknown: running jobs have reserved the rest of the budget".to_owned()
         }
         (Some(at), _) if why.earliest_is_exact == Some(true) => at.to_string(),
+        (_, None) if why.reason.is_none() && !awaits_resume && lacks_worker(why) => {
+            "unknown: not before a worker is available".to_owned()
+        }
         (Some(at), _) => format!("not before {at}"),
         (None, Some(at)) => {
             let reason = why
@@ -130,6 +151,18 @@ fn earliest(why: &Explanation) -> String {
     }
 }
 
+/// Whether no worker could run a queued job, or the one that it waits behind.
+fn lacks_worker(why: &Explanation) -> bool {
+    let has_none = |gate: &GateStatus| match &gate.what {
+        GateDetail::Server { servers, .. } => {
+            !gate.open && !servers.iter().any(|it| it.online && it.enabled)
+        }
+        _ => false,
+    };
+    let is_cause = why.cause.as_ref().is_some_and(|it| it.code == "no_server");
+    why.state == JobState::Queued && (is_cause || why.gates.iter().any(has_none))
+}
+
 fn awaited(why: &Explanation) -> &'static str {
     let closed = why.gates.iter().find(|gate| !gate.open);
     match closed.map(|gate| &gate.what) {
@@ -137,7 +170,7 @@ fn awaited(why: &Explanation) -> &'static str {
             amount: Some(0), ..
         }) => "its max to be raised from 0",
         Some(GateDetail::Slot { .. }) => "a running job to end",
-        Some(GateDetail::Server { .. }) => "a worker that can run it",
+        Some(GateDetail::Server { .. }) => "a worker with enough free capacity",
         _ => "the jobs ahead of it, or for a higher rate",
     }
 }
@@ -229,7 +262,15 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
             if !ahead.is_empty() {
                 details.push_str(&format!("; behind {}", ahead.join(", ")));
             }
-            (format!("rate {id}"), details)
+            let is_bucket = ids::prefix(id) == Some(ids::RATE);
+            (
+                if is_bucket {
+                    id.clone()
+                } else {
+                    format!("rate {id}")
+                },
+                details,
+            )
         }
         GateDetail::Server { weight, servers } => {
             let rooms: Vec<_> = servers.iter().map(room).collect();
@@ -325,18 +366,12 @@ fn counted(window: &Window, gate: &GateStatus) -> String {
         Some(at) => format!(", until {at}"),
         None => String::new(),
     };
-    // An override of `amount` alone does not affect the rate.
-    let of_rate = |sizes: &Override| sizes.count.is_some() || sizes.window_s.is_some();
-    let overridden = match &window.r#override {
-        Some(sizes) if of_rate(sizes) => ", overridden",
-        _ => "",
-    };
     let style = json_name(&window.style);
     let length = match window.period {
         Some(period) => format!("this {}", period.as_str()),
         None => format!("{window_s} s ({style})"),
     };
-    format!("{count} in {length}{expires}{overridden}")
+    format!("{count} in {length}{expires}")
 }
 
 fn room(server: &ServerRoom) -> String {
@@ -347,6 +382,8 @@ fn room(server: &ServerRoom) -> String {
         format!("{id} is offline")
     } else if !server.enabled {
         format!("{id} is disabled")
+    } else if *room == Some(0) {
+        format!("{id} is full")
     } else if *missing > 0 {
         format!("{id} needs {missing} more")
     } else {

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use fermata_api::bounds::{DURATION_S_MAX, WEIGHT_MAX};
+use fermata_api::problem::ErrorCode;
 use fermata_api::servers::ServerDefinition;
 use fermata_client::Client;
 use fermata_client::worker::{Departure, Worker, WorkerOptions};
@@ -318,6 +319,12 @@ async fn register(
     let view = client.register_worker(server, &body).await?;
     if !view.enabled {
         warn!(server, "the server is disabled and will receive no jobs");
+    }
+    for event in &view.events {
+        let found = client.get_event(event).await;
+        if found.is_err_and(|error| error.code() == Some(ErrorCode::EventMissing)) {
+            warn!(event, "the event does not exist yet; check its spelling");
+        }
     }
     Ok(body)
 }

@@ -217,7 +217,11 @@ export function ForecastView({ forecast }: { forecast: Forecast }) {
 
 function awaited({ gates }: Forecast): string {
   const closed = gates.find((gate) => !gate.open);
-  if (closed?.gate === "server") return "a worker that can run it";
+  const lacksWorker = gates.some(
+    (gate) =>
+      gate.gate === "server" && !gate.open && !gate.servers?.some((it) => it.online && it.enabled),
+  );
+  if (lacksWorker || closed?.gate === "server") return "a worker that can run it";
   if (closed?.gate !== "slot") return "the jobs ahead of it, or for a higher rate";
   return closed.amount === 0 ? "its max to be raised from 0" : "a running job to end";
 }

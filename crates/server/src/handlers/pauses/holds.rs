@@ -1,6 +1,6 @@
 //! What a resume ends, and what holds the work afterwards.
 
-use fermata_api::condition::Reason;
+use fermata_api::condition::{Reason, Severity};
 use fermata_pool::Pool;
 use fermata_pool::condition::Cause;
 use fermata_pool::id::QuotaWindow;
@@ -43,7 +43,9 @@ pub(super) fn others(pool: &Pool, id: &str, at: Instant) -> Vec<Reason> {
         let own = holding.filter(|it| {
             event.is_none() || pauses::event_of(&it.scope).is_none_or(|it| Some(it) == event)
         });
-        found.extend(own.map(|it| reasons::convert(pool, &it, &Visibility::ALL).1));
+        let own = own.map(|it| reasons::convert(pool, &it, &Visibility::ALL).1);
+        // A backlog that starts again fills its slots and rates, which is no hold.
+        found.extend(own.filter(|it| it.severity != Severity::Info));
     }
     let all = pool.pauses_after("", at).take(PAUSES_SEARCHED_MAX);
     let inner = all.filter(|(paused, _)| is_part_of(pool, paused, id));
