@@ -125,20 +125,6 @@ impl EventDefinition {
             ..Self::default()
         }
     }
-
-    /// Removes the fields that describe its state, so that definitions can be compared.
-    #[must_use]
-    pub fn without_status(self) -> Self {
-        Self {
-            running: None,
-            queued: None,
-            pause: None,
-            last_result: None,
-            last_success: None,
-            warnings: Vec::new(),
-            ..self
-        }
-    }
 }
 
 /// The query of `GET` and `PUT /v1/events/{id}`.

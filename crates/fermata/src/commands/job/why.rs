@@ -262,15 +262,11 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
             if !ahead.is_empty() {
                 details.push_str(&format!("; behind {}", ahead.join(", ")));
             }
-            let is_bucket = ids::prefix(id) == Some(ids::RATE);
-            (
-                if is_bucket {
-                    id.clone()
-                } else {
-                    format!("rate {id}")
-                },
-                details,
-            )
+            let name = match ids::prefix(id) {
+                Some(ids::RATE) => id.clone(),
+                _ => format!("rate {id}"),
+            };
+            (name, details)
         }
         GateDetail::Server { weight, servers } => {
             let rooms: Vec<_> = servers.iter().map(room).collect();
