@@ -125,5 +125,5 @@ def test_stored_quota_is_kept_and_a_difference_logged_once(node, caplog, rate, w
     with Fermata() as fermata:
         for _ in range(3):
             fermata.quota("q", max=5, rate=rate).take()
-    assert ["another rate" in message for message in caplog.messages] == [True] * warnings
+    assert ["a different rate" in message for message in caplog.messages] == [True] * warnings
     assert sorted(request.method for request, _ in node.requests) == ["GET"] + ["POST"] * 3
