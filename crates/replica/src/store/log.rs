@@ -57,6 +57,8 @@ pub const READ_BYTES_MAX: u64 = 1 << 20;
 const REPLAY_BUFFER_BYTES: usize = 1 << 20;
 /// From this sync time on, handing writes to another thread costs nothing in comparison.
 const SLOW_SYNC_MIN: Duration = Duration::from_millis(20);
+/// More than a record takes, apart from an entry's payload.
+const RECORD_BYTES_MAX: u64 = 1 << 10;
 
 /// A shared handle to the Raft log.
 #[derive(Clone, Debug)]
@@ -171,8 +173,22 @@ impl LogStore {
         &self,
         write: impl FnOnce(&mut RaftLog<LogTypes>) -> io::Result<()> + Send + 'static,
     ) -> io::Result<()> {
-        self.log
-            .write(self.syncs.sync_time() >= SLOW_SYNC_MIN, write)
+        self.write_sized(RECORD_BYTES_MAX, write)
+    }
+
+    fn write_sized(
+        &self,
+        bytes_max: u64,
+        write: impl FnOnce(&mut RaftLog<LogTypes>) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<()> {
+        let may_block = self.syncs.sync_time() >= SLOW_SYNC_MIN || self.may_fill_file(bytes_max);
+        self.log.write(may_block, write)
+    }
+
+    /// The write that fills a file begins the next one, and syncs the directory.
+    fn may_fill_file(&self, bytes_max: u64) -> bool {
+        let size = self.log.try_read().map(|log| log.stat().open_chunk.size);
+        size.is_none_or(|size| size + bytes_max >= CHUNK_BYTES as u64)
     }
 }
 
@@ -314,7 +330,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let request = self.request(Recipient::Raft(callback, self.monitor.start_sync()));
         let stored = |entry: LogEntry| (entry.log_id.into(), StoredPayload(entry.payload));
         let entries = Vec::from_iter(entries.into_iter().map(stored));
-        self.write(|log| log.append(entries).map(drop))?;
+        let sizes = entries
+            .iter()
+            .map(|(_, payload)| payload_bytes(&payload.0) + RECORD_BYTES_MAX);
+        self.write_sized(sizes.sum(), |log| log.append(entries).map(drop))?;
         self.sync(request)
     }
 

@@ -1,8 +1,8 @@
 //! Keeps a slow disk from blocking the Raft task.
 //!
 //! A write to the log normally only fills a buffer. The write that begins a new file, however, syncs
-//! the directory before it returns, and no heartbeat would be sent or answered meanwhile. While the
-//! disk is slow, writes are therefore queued for another thread, and reads wait for the queue.
+//! the directory before it returns, and no heartbeat would be sent or answered meanwhile. That write,
+//! and all writes while the disk is slow, are therefore queued for another thread. Reads wait for the queue.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
@@ -43,17 +43,17 @@ impl<T: Send + Sync + 'static> WriteBehind<T> {
         })
     }
 
-    /// Writes at once, unless the disk `is_slow` or earlier writes are still queued.
+    /// Writes at once, unless the write `may_block` or earlier writes are still queued.
     pub(super) fn write(
         self: &Arc<Self>,
-        is_slow: bool,
+        may_block: bool,
         write: impl FnOnce(&mut T) -> io::Result<()> + Send + 'static,
     ) -> io::Result<()> {
         let mut queue = self.queue();
         if let Some(failure) = &queue.failure {
             return Err(io::Error::other(failure.clone()));
         }
-        if !is_slow && !queue.is_draining {
+        if !may_block && !queue.is_draining {
             drop(queue);
             return write(&mut self.value.write().expect("log lock poisoned"));
         }

@@ -1,11 +1,17 @@
 //! The log against a naive model, reopened after every operation.
 
 use super::{append, entries, entry, id, membership, open, run, save_vote};
-use fermata_replica::raft::{LogEntry, LogId, Vote};
+use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::time::Stamp;
+use fermata_replica::raft::{LogEntry, LogId, Proposal, Vote};
 use fermata_replica::store::{LogStore, Store, log};
-use openraft::storage::{LogState, RaftLogReader, RaftLogStorage};
+use futures_util::FutureExt;
+use openraft::EntryPayload;
+use openraft::entry::RaftEntry;
+use openraft::storage::{LogState, RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use std::pin::pin;
 use tempfile::TempDir;
 
 /// The expected state of the log.
@@ -160,30 +166,15 @@ fn commit_index_beyond_log_is_ignored() {
 fn replication_read_is_bounded_and_never_empty() {
     let directory = TempDir::new().unwrap();
     let mut log = open(directory.path()).log;
-    let large = |index, bytes: usize| {
-        use fermata_pool::command::{Claim, Command, Entry};
-        let proposal = fermata_replica::raft::Proposal::new(Entry {
-            claim: Claim(1),
-            stamp: fermata_pool::time::Stamp::default(),
-            commands: vec![Command::Cancel {
-                job: "x".repeat(bytes).into(),
-            }],
-        })
-        .unwrap();
-        <LogEntry as openraft::entry::RaftEntry>::new(
-            id(1, index),
-            openraft::EntryPayload::Normal(proposal),
-        )
-    };
     let bytes_max = log::READ_BYTES_MAX as usize;
     append(
         &mut log,
         vec![
-            large(0, bytes_max / 3),
-            large(1, bytes_max / 3),
-            large(2, bytes_max / 3),
-            large(3, bytes_max + 10),
-            large(4, 10),
+            large_entry(0, bytes_max / 3),
+            large_entry(1, bytes_max / 3),
+            large_entry(2, bytes_max / 3),
+            large_entry(3, bytes_max + 10),
+            large_entry(4, 10),
         ],
     );
     let mut read = |from, to| -> Vec<u64> {
@@ -200,6 +191,49 @@ fn replication_read_is_bounded_and_never_empty() {
     assert_eq!(read(0, 1), [0]);
 }
 
+fn large_entry(index: u64, bytes: usize) -> LogEntry {
+    let proposal = Proposal::new(Entry {
+        claim: Claim(1),
+        stamp: Stamp::default(),
+        commands: vec![Command::Cancel {
+            job: "x".repeat(bytes).into(),
+        }],
+    });
+    LogEntry::new(id(1, index), EntryPayload::Normal(proposal.unwrap()))
+}
+
+/// Beginning a file syncs the directory, which would stop Raft's thread if the disk hung just then.
+#[test]
+fn new_log_file_is_not_created_on_the_callers_thread() {
+    let directory = TempDir::new().unwrap();
+    let mut log = open(directory.path()).log;
+    let files = || {
+        let files = std::fs::read_dir(directory.path().join("log")).unwrap();
+        let is_log = |path: &std::path::PathBuf| path.extension().is_some_and(|end| end == "wal");
+        files
+            .map(|file| file.unwrap().path())
+            .filter(is_log)
+            .count()
+    };
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder
+        .enable_time()
+        .max_blocking_threads(1)
+        .build()
+        .unwrap();
+    runtime.block_on(async {
+        let (release, released) = tokio::sync::oneshot::channel::<()>();
+        tokio::task::spawn_blocking(|| released.blocking_recv());
+        let entries = (0..17).map(|index| large_entry(index, log::CHUNK_BYTES / 16));
+        let mut appended = pin!(log.blocking_append(entries));
+        assert!(appended.as_mut().now_or_never().is_none());
+        assert_eq!(files(), 1, "the only other thread is busy");
+        drop(release);
+        appended.await.unwrap();
+        assert_eq!(files(), 2);
+    });
+}
+
 #[test]
 fn purge_deletes_log_files() {
     let directory = TempDir::new().unwrap();
@@ -207,23 +241,7 @@ fn purge_deletes_log_files() {
     let per_entry = 64 << 10;
     let count = 3 * log::CHUNK_BYTES / per_entry;
     for index in 0..count as u64 {
-        use fermata_pool::command::{Claim, Command, Entry};
-        let proposal = fermata_replica::raft::Proposal::new(Entry {
-            claim: Claim(1),
-            stamp: fermata_pool::time::Stamp::default(),
-            commands: vec![Command::Cancel {
-                job: "x".repeat(per_entry).into(),
-            }],
-        })
-        .unwrap();
-        let payload = openraft::EntryPayload::Normal(proposal);
-        append(
-            &mut log,
-            vec![<LogEntry as openraft::entry::RaftEntry>::new(
-                id(1, index),
-                payload,
-            )],
-        );
+        append(&mut log, vec![large_entry(index, per_entry)]);
     }
     let before = log.bytes_on_disk();
     assert!(before > 3 * log::CHUNK_BYTES as u64);
