@@ -72,7 +72,8 @@ def check_job_variants(calls: list[Call], runs: Counter[str]) -> Iterator[str]:
     succeeded = Counter((job.event, job.action) for job in jobs if job.outcome == "succeeded")
     print(f"jobs that succeeded, by event and action: {dict(succeeded)}")
     for event, action in sorted({(job.event, job.action) for job in jobs}):
-        if bool(succeeded[event, action]) == (event == STRANDED_EVENT):
+        has_worker = event != STRANDED_EVENT
+        if (succeeded[event, action] > 0) != has_worker:
             yield f"{succeeded[event, action]} jobs of {event} succeeded after {action}"
     yield from (f"the replaced job {id} ran" for id in runs if id.startswith("replaced-"))
 

@@ -41,7 +41,7 @@ async function perform(call) {
 }
 
 /**
- * Returns whether the delay has ended, which a slow request can outlast.
+ * Returns whether the job is no longer delayed. During a fault, it may finish first.
  * @type {(job: import("fermata-client").Job) => Promise<boolean>}
  */
 async function promote(job) {

@@ -34,7 +34,7 @@ async def perform(call: dict[str, Any]) -> str:
 
 
 async def promote(job: AsyncJob) -> bool:
-    """Returns whether the delay has ended, which a slow request can outlast."""
+    """Returns whether the job is no longer delayed. During a fault, it may finish first."""
     try:
         return (await job.promote()).state != "delayed"
     except ApiError as error:
