@@ -7,7 +7,6 @@ use fermata_client::Client;
 use fermata_ids as ids;
 
 use super::batch::for_each;
-use super::export::all_pages;
 use super::holds;
 use super::impact::Impact;
 use super::names::{Target, quota_or_id};
@@ -89,7 +88,7 @@ pub(crate) fn run(args: &BackoffArgs, printer: Printer) -> Result<(), CommandErr
                 for_each(id, printer.format, async |id| {
                     let tenant = tenant.as_deref();
                     let id = &quota_or_id(&client, id, tenant, Target::Backoff).await?;
-                    let had_none = is_absent(&client, id, tenant).await;
+                    let had_none = has_no_backoff(&client, id, tenant).await;
                     if is_quota(id, tenant)? {
                         client.clear_quota_backoff(id, tenant).await?;
                     } else {
@@ -122,13 +121,13 @@ fn name(given: &str, tenant: Option<&str>) -> String {
 }
 
 /// Whether a quota's name or an ID is known to have no backoff.
-async fn is_absent(client: &Client, id: &str, tenant: Option<&str>) -> bool {
+async fn has_no_backoff(client: &Client, id: &str, tenant: Option<&str>) -> bool {
     let is_own = |backoff: &BackoffView| {
         let is_of_quota =
             backoff.quota.as_deref() == Some(id) && backoff.tenant.as_deref() == tenant;
         backoff.id == id || is_of_quota
     };
-    let backoffs = all_pages(async |page| client.backoffs(&page).await).await;
+    let backoffs = holds::all_backoffs(client).await;
     backoffs.is_ok_and(|all| !all.iter().any(is_own))
 }
 

@@ -2,6 +2,7 @@
 
 use fermata_api::condition::{ConditionState, Reason, Severity};
 use fermata_api::pauses::PauseView;
+use fermata_api::quotas::BackoffView;
 use fermata_client::{Client, ClientError};
 use fermata_ids as ids;
 
@@ -53,6 +54,10 @@ async fn status_reasons(client: &Client, id: &str, tenant: Option<&str>) -> Opti
         _ => client.get_pool(id).await.ok()?.condition,
     };
     Some(condition?.reasons)
+}
+
+pub(super) async fn all_backoffs(client: &Client) -> Result<Vec<BackoffView>, ClientError> {
+    all_pages(async |page| client.backoffs(&page).await).await
 }
 
 /// Finds none on an older cluster.

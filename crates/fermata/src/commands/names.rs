@@ -5,7 +5,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
 use fermata_ids as ids;
 
-use super::export::all_pages;
+use super::holds::all_backoffs;
 use super::impact::unless_refused;
 use crate::config::arguments::pool_id;
 use crate::error::CommandError;
@@ -135,9 +135,15 @@ async fn overridden(client: &Client, name: &str) -> Result<Vec<String>, ClientEr
 /// The IDs of this name that have a backoff.
 async fn backing_off(client: &Client, name: &str) -> Result<Vec<String>, ClientError> {
     let named = PREFIXES.map(|prefix| ids::join(prefix, name));
-    let backoffs = unless_refused(all_pages(async |page| client.backoffs(&page).await).await)?;
+    let backoffs = unless_refused(all_backoffs(client).await)?;
     let ids = backoffs.into_iter().flatten().map(|backoff| backoff.id);
     Ok(ids.filter(|id| named.contains(id)).collect())
+}
+
+/// Whether the leader says that no event has this ID. A key that may not read events cannot tell.
+pub(super) async fn event_is_missing(client: &Client, event: &str) -> bool {
+    let found = client.get_event(event).await;
+    found.is_err_and(|error| error.code() == Some(ErrorCode::EventMissing))
 }
 
 async fn not_found(

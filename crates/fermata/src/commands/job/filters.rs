@@ -7,6 +7,7 @@ use fermata_client::{Client, ClientError};
 use serde_json::Value;
 
 use crate::commands::impact::Impact;
+use crate::commands::names::event_is_missing;
 use crate::config::arguments::key;
 use crate::config::time::past;
 use crate::output::logging::warn;
@@ -96,9 +97,7 @@ pub(super) async fn warn_of_unknown(
         Impact::read(client, pool).await?.warn(printer);
     }
     if let Some(event) = event
-        && let Err(error) = client.get_event(event).await
-        && error.is_refused()
-        && !error.is_forbidden()
+        && event_is_missing(client, event).await
     {
         printer.aside(&format!(
             "warning: event {event:?} not found; see `fermata event list`\n"

@@ -1,6 +1,5 @@
 //! `fermata pool show` for a rate bucket or a quota's window.
 
-use fermata_api::bounds::PAGE_ITEMS_MAX;
 use fermata_api::pauses::PauseView;
 use fermata_api::pools::{Gate, Override, Window};
 use fermata_api::query::PageQuery;
@@ -9,7 +8,7 @@ use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
 use super::view::next_at;
-use crate::commands::holds::pause_of;
+use crate::commands::holds::{all_backoffs, pause_of};
 use crate::commands::impact::unless_refused;
 use crate::error::CommandError;
 use crate::output::flow;
@@ -64,13 +63,6 @@ pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<
     })
 }
 
-fn largest_page() -> PageQuery {
-    PageQuery {
-        limit: Some(PAGE_ITEMS_MAX),
-        ..PageQuery::default()
-    }
-}
-
 /// `None` if nothing uses the rate.
 async fn closed<'a>(
     client: &Client,
@@ -79,8 +71,8 @@ async fn closed<'a>(
 ) -> Result<Option<Closed<'a>>, ClientError> {
     let is_used = unless_refused(client.impact(id).await)?.is_some_and(|it| it.in_use);
     let set = unless_refused(client.override_of(id).await)?;
-    let backoffs = unless_refused(client.backoffs(&largest_page()).await)?;
-    let backoff = backoffs.and_then(|page| page.items.into_iter().find(|it| it.id == id));
+    let backoffs = unless_refused(all_backoffs(client).await)?;
+    let backoff = backoffs.into_iter().flatten().find(|it| it.id == id);
     let exists = is_used || set.is_some() || backoff.is_some() || pause.is_some();
     Ok(exists.then(|| Closed {
         id,

@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use fermata_api::bounds::{DURATION_S_MAX, WEIGHT_MAX};
-use fermata_api::problem::ErrorCode;
 use fermata_api::servers::ServerDefinition;
 use fermata_client::Client;
 use fermata_client::worker::{Departure, Worker, WorkerOptions};
@@ -29,6 +28,7 @@ use fermata_supervisor::{
 use tokio::sync::watch;
 use tracing::{info, warn};
 
+use crate::commands::names::event_is_missing;
 use crate::config::arguments::{id, number};
 use crate::config::duration::seconds;
 use crate::config::grace::GraceArgs;
@@ -321,8 +321,7 @@ async fn register(
         warn!(server, "the server is disabled and will receive no jobs");
     }
     for event in &view.events {
-        let found = client.get_event(event).await;
-        if found.is_err_and(|error| error.code() == Some(ErrorCode::EventMissing)) {
+        if event_is_missing(client, event).await {
             warn!(event, "the event does not exist yet; check its spelling");
         }
     }
