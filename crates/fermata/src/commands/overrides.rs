@@ -331,7 +331,7 @@ async fn clear_quota(
             (true, true) => "had no such override",
             (true, false) => "had no override",
             (false, _) if kept.is_empty() => "is no longer overridden",
-            (false, _) => "keeps some overrides",
+            (false, _) => "still has other overrides",
         };
         format!(
             "{} {result}\n{}{}{}",

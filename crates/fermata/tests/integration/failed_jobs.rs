@@ -43,9 +43,10 @@ fn retry_reports_a_full_queue_and_waits_for_room() {
         ],
         [3, 1, 0]
     );
-    cluster
-        .run_line("job retry --failed")
-        .assert_exit(0, "0 jobs rerun\n4 jobs skipped: rerun earlier\n");
+    cluster.run_line("job retry --failed").assert_exit(
+        0,
+        "0 jobs rerun\n4 jobs skipped, because a rerun already exists\n",
+    );
     let first = failed["items"][0]["id"].as_str().expect("an id");
     cluster
         .run(&["job", "retry", first])

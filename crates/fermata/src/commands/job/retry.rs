@@ -224,7 +224,11 @@ fn summary(total: &RetryProgress, is_preview: bool) -> String {
     };
     let mut text = format!("{} {verb}\n", plural(total.retried, "job"));
     let others = [
-        (total.already_retried, "job", "skipped: rerun earlier"),
+        (
+            total.already_retried,
+            "job",
+            "skipped, because a rerun already exists",
+        ),
         (
             total.failed_again,
             "rerun",

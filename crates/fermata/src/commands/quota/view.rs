@@ -221,7 +221,7 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
             usage.tenant_memory.map(|memory| {
                 let percent = memory.used_bytes * 100 / memory.limit_bytes.max(1);
                 cell(format!(
-                    "{} in memory, which fill {percent}% of the space for tenants",
+                    "{} active, using {percent}% of the memory for tenants",
                     memory.tenants
                 ))
             }),

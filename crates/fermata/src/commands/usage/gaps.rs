@@ -24,8 +24,8 @@ pub(super) fn explain(gap: UsageGap) -> String {
                 .to_owned()
         }
         UsageGap::LargestOnly => {
-            "only the largest tenants of each period are known, and the rest count \
-                                  as other; whole days of a quota have all tenants"
+            "only the largest tenants of each period are known, and the rest count as other; \
+             to see all tenants, report whole days of a quota"
                 .to_owned()
         }
         UsageGap::Limit => format!(
