@@ -185,7 +185,8 @@ impl LogStore {
         self.log.write(may_block, write)
     }
 
-    /// The write that fills a file begins the next one, and syncs the directory.
+    /// The write that fills a file begins the next one, and syncs the directory. `stat` also lists
+    /// the closed files, which are few because each snapshot purges them.
     fn may_fill_file(&self, bytes_max: u64) -> bool {
         let size = self.log.try_read().map(|log| log.stat().open_chunk.size);
         size.is_none_or(|size| size + bytes_max >= CHUNK_BYTES as u64)

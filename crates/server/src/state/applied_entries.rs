@@ -32,19 +32,19 @@ impl AppliedEntries {
 
     /// The next change, or `None` once the replica has closed. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<Change> {
-        self.next_if_needed(false, pending()).await
+        self.next_for_waiters(false, pending()).await
     }
 
-    /// Like [`Self::next`], but a follower stays subscribed if `is_needed`, and subscribes again
-    /// when `needed` resolves.
-    pub(crate) async fn next_if_needed(
+    /// Like [`Self::next`], but a follower stays subscribed while it has waiters, and subscribes
+    /// again when one is added.
+    pub(crate) async fn next_for_waiters(
         &mut self,
-        is_needed: bool,
-        needed: impl Future<Output = ()>,
+        has_waiters: bool,
+        waiter_added: impl Future<Output = ()>,
     ) -> Option<Change> {
         // A candidate is no follower, so it is subscribed before its first entry as the leader.
         let is_follower = |it: &Leadership| matches!(it, Leadership::Follower { .. });
-        if !is_needed && is_follower(&self.leadership.borrow()) {
+        if !has_waiters && is_follower(&self.leadership.borrow()) {
             self.events = None;
         }
         if let Some(events) = &mut self.events {
@@ -54,9 +54,9 @@ impl AppliedEntries {
                 Err(RecvError::Closed) => None,
             };
         }
-        if !is_needed {
+        if !has_waiters {
             tokio::select! {
-                () = needed => {}
+                () = waiter_added => {}
                 changed = self.leadership.wait_for(|it| !is_follower(it)) => {
                     changed.ok()?;
                 }

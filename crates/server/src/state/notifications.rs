@@ -114,7 +114,7 @@ impl Notifications {
                     () = self.servers.0.added.notified() => {}
                 }
             };
-            match entries.next_if_needed(has_waiters, waiter_added).await {
+            match entries.next_for_waiters(has_waiters, waiter_added).await {
                 Some(Change::Applied(applied)) => self.notify_applied(&applied),
                 Some(Change::Missed) => self.wake_all(),
                 None => return,

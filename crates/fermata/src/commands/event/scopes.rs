@@ -55,7 +55,7 @@ impl Scopes {
 
     /// One sentence for each pause or override that stops all of the event's jobs.
     pub(super) fn holds(&self, event: &EventDefinition) -> Vec<String> {
-        let shared = self.shared_by(event);
+        let shared = self.shared_scopes(event);
         let paused = event
             .pause
             .iter()
@@ -70,7 +70,7 @@ impl Scopes {
     }
 
     /// The IDs of the event's shared pool, of that pool's parent quotas and of its buckets.
-    fn shared_by(&self, event: &EventDefinition) -> Vec<String> {
+    fn shared_scopes(&self, event: &EventDefinition) -> Vec<String> {
         let key = pool_key(event);
         let (mut keys, mut unvisited) = (BTreeSet::new(), Vec::from_iter(key));
         while let Some(key) = unvisited.pop() {

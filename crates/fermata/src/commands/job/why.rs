@@ -151,7 +151,8 @@ fn earliest(why: &Explanation) -> String {
     }
 }
 
-/// Whether no worker could run a queued job, or the one that it waits behind.
+/// Whether no worker could run a queued job, or the one that it waits behind. `cause` alone cannot
+/// tell, because it names a closed rate first.
 fn lacks_worker(why: &Explanation) -> bool {
     let has_none = |gate: &GateStatus| match &gate.what {
         GateDetail::Server { servers, .. } => {

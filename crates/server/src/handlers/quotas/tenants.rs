@@ -97,19 +97,16 @@ pub(crate) async fn list(
         }
         (_, None) => {
             let tenants = |pool: &Pool, after: &str, most| {
-                let names: Vec<_> = if sort == TenantSort::Assigned {
+                let names: Box<dyn Iterator<Item = Arc<str>>> = if sort == TenantSort::Assigned {
                     let assigned = pool.assigned_tenants(&name, after);
-                    assigned
-                        .filter(|it| visibility.sees_tenant(it))
-                        .take(most)
-                        .collect()
+                    Box::new(assigned.filter(|it| visibility.sees_tenant(it)))
                 } else {
                     let all = pool.quota_tenants(&name, after);
-                    select(visibility.tenants(), after, all, |it| Some(it.into()))
-                        .take(most)
-                        .collect()
+                    Box::new(select(visibility.tenants(), after, all, |it| {
+                        Some(it.into())
+                    }))
                 };
-                names.iter().filter_map(|it| view(pool, it)).collect()
+                names.take(most).filter_map(|it| view(pool, &it)).collect()
             };
             app.page(&query, tenants, |it: &TenantUsage| it.tenant.clone())
         }
