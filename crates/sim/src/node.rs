@@ -171,9 +171,9 @@ async fn watch(replica: Replica, node: Node) {
     let mut events = replica.events();
     loop {
         let status = replica.status();
-        node.observer
-            .format(node.number, status.format, node.binary.format_max());
         let stamp = replica.read(|pool| pool.stamp().at.us());
+        node.observer
+            .format(node.number, status.format, node.binary.format_max(), stamp);
         if let Some(index) = status.applied {
             let message = format!("{index} {:016x} {stamp}", status.digest);
             node.network

@@ -62,6 +62,8 @@ pub(crate) struct Observations {
     format: u32,
     /// A timestamp from before the rise to format 3, once that has happened.
     backfills_since_us: Option<i64>,
+    /// Bounds on the timestamp of the rise to format 6, once that has happened.
+    lane_migration: Option<quota::Span>,
     statuses: BTreeMap<u64, Status>,
     elected_term: u64,
     isolated: honest_health::Isolated,
@@ -96,9 +98,9 @@ impl Observer {
         timestamps::observe(&mut observed, index, stamp_us, clock::true_us());
     }
 
-    /// Records a node's format, and the newest one that its binary supports.
-    pub(crate) fn format(&self, node: u64, format: u32, format_max: u32) {
-        formats::observe(&mut self.lock(), node, format, format_max);
+    /// Records a node's format, the newest one that its binary supports, and its state's timestamp.
+    pub(crate) fn format(&self, node: u64, format: u32, format_max: u32, stamp_us: i64) {
+        formats::observe(&mut self.lock(), node, format, format_max, stamp_us);
     }
 
     /// The newest format that any node has applied.
