@@ -118,7 +118,8 @@ impl Caller {
             Attribute::QueueTimeout(2),
         ];
         if let Some(inner) = self.launch(quota, self.tenant, nesting).await {
-            self.release(&inner).await;
+            // A throttle would requeue it, and a job that has been active has no queue timeout.
+            self.release_with(&inner, Vec::new).await;
         }
     }
 
@@ -176,10 +177,14 @@ impl Caller {
 
     /// Uses a permit and completes it, again if a throttle requeues it.
     async fn release(&self, permit: &str) {
+        self.release_with(permit, || self.report(permit)).await;
+    }
+
+    async fn release_with(&self, permit: &str, report: impl Fn() -> Vec<Attribute>) {
         let client = &self.client;
         while let Some(attempt) = client.wait_for_start(permit).await {
             client.pause(30..300).await;
-            let command = completed(permit, attempt, 0, None).with(self.report(permit));
+            let command = completed(permit, attempt, 0, None).with(report());
             client.commit(command).await;
         }
     }
