@@ -32,7 +32,7 @@ const JOINT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type Changed<T> = Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
-/// Runs a change within [`CHANGE_TIMEOUT`], retrying while another is in progress.
+/// Runs a change within [`CHANGE_TIMEOUT`], retrying while the leader is not ready for it.
 pub(super) async fn change<T, F>(
     core: &Core,
     mut change: impl FnMut() -> F,
@@ -50,26 +50,31 @@ where
             Err(RaftError::Fatal(_)) => return Err(MembershipError::Unknown),
             Err(RaftError::APIError(error)) => error,
         };
-        match error {
-            ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_))
-                if Instant::now() < until =>
-            {
+        match to_membership_error(core, &error) {
+            MembershipError::UnderWay if Instant::now() < until => {
                 sleep(core.timers.heartbeat()).await;
             }
-            error => return Err(to_membership_error(core, &error)),
+            error => return Err(error),
         }
     }
 }
 
+/// `Invalid` stops a joining node for good, so a temporary error must not become one.
 fn to_membership_error(core: &Core, error: &ClientWriteError<TypeConfig>) -> MembershipError {
     match error {
         ClientWriteError::ForwardToLeader(_) => not_leader(core),
-        ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
-            MembershipError::UnderWay
-        }
-        ClientWriteError::ChangeMembershipError(error) => {
-            MembershipError::Invalid(error.to_string())
-        }
+        ClientWriteError::ChangeMembershipError(error) => match error {
+            // A new leader must commit an entry of its own term before it changes the members.
+            ChangeMembershipError::InProgress(_)
+            | ChangeMembershipError::UncommittedLeaderLog(_) => MembershipError::UnderWay,
+            ChangeMembershipError::EmptyMembership(_)
+            | ChangeMembershipError::LearnerNotFound(_)
+            | ChangeMembershipError::UnsupportedMembershipTransition(_)
+            | ChangeMembershipError::NodeMetadataChanged(_)
+            | ChangeMembershipError::UnprovenReadWriteIntersection(_)
+            | ChangeMembershipError::WriteVoterWithoutReceiveLogs(_)
+            | ChangeMembershipError::UserDefined(_) => MembershipError::Invalid(error.to_string()),
+        },
         ClientWriteError::LogEntryDiscarded(_) | ClientWriteError::PreconditionFailed(_) => {
             MembershipError::Unknown
         }

@@ -29,6 +29,12 @@ fn f27_deposed_leader_serves_no_stale_read() {
     assert_passes("stale-leader", 2);
 }
 
+/// In this seed, two nodes announce themselves before a new leader has committed its first entry.
+#[test]
+fn nodes_join_right_after_an_election() {
+    assert_passes("formation", 38);
+}
+
 /// The seeds start on the newest format, format 1 and format 3, so two cross an upgrade.
 #[test]
 fn costs_settlements_backoffs_and_turns_survive_failovers() {
