@@ -64,7 +64,7 @@ fn to_membership_error(core: &Core, error: &ClientWriteError<TypeConfig>) -> Mem
     match error {
         ClientWriteError::ForwardToLeader(_) => not_leader(core),
         ClientWriteError::ChangeMembershipError(error) => match error {
-            // A new leader must commit an entry of its own term before it changes the members.
+            // Both end when the leader commits: the earlier change, or the first entry of its term.
             ChangeMembershipError::InProgress(_)
             | ChangeMembershipError::UncommittedLeaderLog(_) => MembershipError::UnderWay,
             ChangeMembershipError::EmptyMembership(_)

@@ -86,8 +86,8 @@ pub enum MembershipError {
         /// The leader, if known.
         leader: Option<Member>,
     },
-    /// Another change is in progress; the leader will complete it.
-    #[error("another membership change is in progress")]
+    /// The leader has yet to commit an earlier change, or the first entry of its term.
+    #[error("another membership change or an election is still in progress; try again")]
     UnderWay,
     /// Invalid input. The message names the field, its value and the allowed values.
     #[error("{0}")]

@@ -220,10 +220,7 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
             "tenants",
             usage.tenant_memory.map(|memory| {
                 let percent = memory.used_bytes * 100 / memory.limit_bytes.max(1);
-                cell(format!(
-                    "{} active, using {percent}% of the memory for tenants",
-                    memory.tenants
-                ))
+                cell(format!("use {percent}% of their memory limit"))
             }),
         ),
     ];
