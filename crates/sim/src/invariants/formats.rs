@@ -5,10 +5,7 @@
 
 use super::Observations;
 use fermata_audit::quota::Span;
-use fermata_pool::format::FAIR_SCHEDULING;
-
-/// The first format with lanes.
-const LANES: u32 = 6;
+use fermata_pool::format::{FAIR_SCHEDULING, LANES};
 
 pub(super) fn observe(
     observed: &mut Observations,

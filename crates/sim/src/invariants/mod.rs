@@ -60,9 +60,9 @@ pub(crate) struct Observations {
     progress: fresh_reads::ProgressLog,
     /// The newest format that any node has applied.
     format: u32,
-    /// A timestamp from before the rise to format 3, once that has happened.
+    /// A timestamp from before the upgrade to format 3, once that has happened.
     backfills_since_us: Option<i64>,
-    /// Bounds on the timestamp of the rise to format 6, once that has happened.
+    /// Bounds on the timestamp of the upgrade to format 6, once that has happened.
     lane_migration: Option<quota::Span>,
     statuses: BTreeMap<u64, Status>,
     elected_term: u64,

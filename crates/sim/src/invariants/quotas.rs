@@ -4,19 +4,19 @@
 
 use super::Observations;
 use crate::quotas::{expected_quotas, is_metered, reruns};
+use fermata_audit::LogPlace;
 use fermata_audit::quota::{self, Job, JobEnd, Start};
-use fermata_audit::{LaunchPlace, LogPlace};
 use fermata_pool::outcome::JobStatus;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 pub(super) fn check(observed: &mut Observations) {
     observed.quotas.quotas = expected_quotas();
     observed.quotas.starts = starts(observed);
     let own_starts = observed.quotas.starts.len();
     add_other_turns(observed);
-    add_lost_turns(observed);
     let since_us = observed.backfills_since_us.unwrap_or(i64::MAX);
-    let mut report = quota::check_with_backfilling(&observed.quotas, since_us);
+    let mut report =
+        quota::check_with_upgrades(&observed.quotas, since_us, observed.lane_migration);
     // The added starts must not help to reach the minimum of starts.
     report.counts.starts -= (observed.quotas.starts.len() - own_starts) as u64;
     observed.coverage.add(&report.counts);
@@ -79,32 +79,5 @@ fn add_other_turns(observed: &mut Observations) {
                 is_confirmed: true,
             });
         }
-    }
-}
-
-/// The migration to lanes discards all turns (S173), and the heads then start in launch order. Each
-/// tenant gets a job with an unobserved start at that time, which the checker counts as its turn.
-fn add_lost_turns(observed: &mut Observations) {
-    let Some(migration) = observed.lane_migration else {
-        return;
-    };
-    let jobs = &mut observed.quotas.jobs;
-    let tenants: BTreeSet<_> = jobs.values().filter_map(|it| it.tenant.clone()).collect();
-    for tenant in tenants {
-        let id = format!("migration@{tenant}");
-        let job = Job {
-            pool: id.clone(),
-            tenant: Some(tenant),
-            launched: Some(LaunchPlace {
-                number: 0,
-                at_us: migration.earliest_us,
-            }),
-            end: Some(JobEnd {
-                attempts: 1,
-                at_us: migration.latest_us,
-            }),
-            ..Job::default()
-        };
-        jobs.insert(id, job);
     }
 }

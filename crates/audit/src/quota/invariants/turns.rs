@@ -20,6 +20,7 @@ pub(super) fn check(
     history: &History,
     attempts: &Attempts<'_>,
     backfills_since_us: i64,
+    lane_migration: Option<Span>,
     report: &mut Report,
 ) {
     for (position, first) in attempts.observed.iter().enumerate() {
@@ -34,6 +35,10 @@ pub(super) fn check(
             continue;
         }
         let span = Span::new(first.start.at_us, second.start.at_us);
+        // The migration discards all turns, and the heads then start in launch order.
+        if lane_migration.is_some_and(|migration| migration.overlaps(span)) {
+            continue;
+        }
         let may_backfill = second.start.at_us >= backfills_since_us;
         for (tenant, waiting) in waiting_tenants(first, &later[distance + 1..]) {
             if needs_other_windows(history, tenant, second.job)

@@ -133,7 +133,8 @@ pub const BATCHES: u32 = 5;
 
 /// From this format on, jobs wait in lanes, and a job with a mode or a `rate` limit waits for a worker
 /// (S169–S175).
-pub(crate) const LANES: u32 = 6;
+#[doc(hidden)]
+pub const LANES: u32 = 6;
 
 /// From this format on, the state records refunds, changes of leader and the limit that aborted a job
 /// (S178–S180).
