@@ -39,6 +39,9 @@ const COPY: &str = "target/faults/tree";
 const COPY_TARGET: &str = "target/faults/target";
 /// Intermediate artifacts, shared with the main tree.
 const BUILD_DIRECTORY: &str = "target";
+/// The number of the pool's tests from which the baseline optimizes it. The build then takes minutes,
+/// but so does each of its random tests without optimization.
+const OPTIMIZED_TESTS_MIN: usize = 10;
 
 /// One known fault.
 struct Fault {
@@ -63,6 +66,13 @@ struct CargoTest {
     name: String,
 }
 
+/// How the pool is compiled for a test.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PoolBuild {
+    Incremental,
+    Optimized,
+}
+
 impl Test {
     fn parse(line: &str) -> Option<Self> {
         match line.split_once(' ')? {
@@ -79,9 +89,13 @@ impl Test {
         }
     }
 
-    fn run(&self, root: &Path, copy: &Path) -> io::Result<(Verdict, Output)> {
+    fn is_pool_integration_test(&self) -> bool {
+        matches!(self, Self::Cargo(test) if test.package == "fermata-pool" && test.target != ["--lib"])
+    }
+
+    fn run(&self, root: &Path, copy: &Path, build: PoolBuild) -> io::Result<(Verdict, Output)> {
         match self {
-            Self::Cargo(test) => run_cargo_test(root, copy, test),
+            Self::Cargo(test) => run_cargo_test(root, copy, test, build),
             Self::Client(test) => test.run(root, copy),
         }
     }
@@ -233,8 +247,15 @@ fn check_baseline(root: &Path, faults: &[&Fault]) -> io::Result<()> {
     let copy = copy(root)?;
     let mut tests: Vec<&Test> = faults.iter().map(|fault| &fault.test).collect();
     tests.dedup_by_key(|test| test.to_string());
+    let pool_tests = tests.iter().filter(|test| test.is_pool_integration_test());
+    let optimizes = pool_tests.count() >= OPTIMIZED_TESTS_MIN;
     for test in tests {
-        if let (Verdict::Failed, output) = test.run(root, &copy)? {
+        let build = if optimizes && test.is_pool_integration_test() {
+            PoolBuild::Optimized
+        } else {
+            PoolBuild::Incremental
+        };
+        if let (Verdict::Failed, output) = test.run(root, &copy, build)? {
             return Err(failed(&format!("{test} fails without a fault"), &output));
         }
         println!("passes without a fault: {test}");
@@ -248,14 +269,19 @@ fn check_fault(root: &Path, fault: &Fault) -> io::Result<()> {
     let (path, text) = patched(&copy, fault)?;
     // The next call of `copy` restores the file.
     fs::write(path, text)?;
-    match fault.test.run(root, &copy)?.0 {
+    // This build runs one test until it fails, so optimizing the pool costs more than it saves.
+    match fault.test.run(root, &copy, PoolBuild::Incremental)?.0 {
         Verdict::Failed => Ok(()),
         Verdict::Passed => Err(io::Error::other(format!("{} still passes", fault.test))),
     }
 }
 
-fn run_cargo_test(root: &Path, copy: &Path, test: &CargoTest) -> io::Result<(Verdict, Output)> {
-    // Most builds run one test until it fails, so optimizing the pool costs more than it saves.
+fn run_cargo_test(
+    root: &Path,
+    copy: &Path,
+    test: &CargoTest,
+    build: PoolBuild,
+) -> io::Result<(Verdict, Output)> {
     let mut arguments = vec!["test", "--locked", "--profile=dev"];
     // Cargo hashes paths relative to the workspace. Without a distinct profile, faulty artifacts
     // would overwrite those of the main tree in the shared build directory.
@@ -263,6 +289,18 @@ fn run_cargo_test(root: &Path, copy: &Path, test: &CargoTest) -> io::Result<(Ver
         .map(|package| format!("--config=profile.dev.package.{package}.codegen-units=255"))
         .collect();
     arguments.extend(profiles.iter().map(String::as_str));
+    let incremental = match build {
+        // A fault changes a few lines, so incremental builds pay off even in CI.
+        PoolBuild::Incremental => "1",
+        PoolBuild::Optimized => {
+            arguments.extend([
+                "--config=profile.dev.package.fermata-pool.opt-level=2",
+                // The test profile has 2, and its artifacts must not be overwritten either.
+                "--config=profile.dev.package.fermata-pool.codegen-units=3",
+            ]);
+            "0"
+        }
+    };
     // Every crate has a target named `integration`, so `--workspace` would rebuild them all.
     arguments.extend(["--package", &test.package]);
     arguments.extend(test.target.iter().map(String::as_str));
@@ -270,8 +308,7 @@ fn run_cargo_test(root: &Path, copy: &Path, test: &CargoTest) -> io::Result<(Ver
         let mut command = cargo(copy, &arguments);
         command
             .env("CARGO_TARGET_DIR", root.join(COPY_TARGET))
-            // A fault changes a few lines, so incremental builds pay off even in CI.
-            .env("CARGO_INCREMENTAL", "1")
+            .env("CARGO_INCREMENTAL", incremental)
             // Only the verdict matters, so a minimal example is not needed.
             .env("PROPTEST_MAX_SHRINK_TIME", "1")
             .env("CARGO_BUILD_BUILD_DIR", root.join(BUILD_DIRECTORY));
