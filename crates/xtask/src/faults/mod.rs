@@ -39,8 +39,8 @@ const COPY: &str = "target/faults/tree";
 const COPY_TARGET: &str = "target/faults/target";
 /// Intermediate artifacts, shared with the main tree.
 const BUILD_DIRECTORY: &str = "target";
-/// The number of the pool's tests from which the baseline optimizes it. The build then takes minutes,
-/// but so does each of its random tests without optimization.
+/// The baseline optimizes the pool if it runs at least this many of the pool's integration tests.
+/// That build takes minutes, but so does each random test without it.
 const OPTIMIZED_TESTS_MIN: usize = 10;
 
 /// One known fault.
@@ -295,7 +295,7 @@ fn run_cargo_test(
         PoolBuild::Optimized => {
             arguments.extend([
                 "--config=profile.dev.package.fermata-pool.opt-level=2",
-                // The test profile has 2, and its artifacts must not be overwritten either.
+                // Differs from the test profile's 2, so that the main tree's artifacts are kept.
                 "--config=profile.dev.package.fermata-pool.codegen-units=3",
             ]);
             "0"
