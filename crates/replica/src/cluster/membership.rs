@@ -64,7 +64,7 @@ fn to_membership_error(core: &Core, error: &ClientWriteError<TypeConfig>) -> Mem
     match error {
         ClientWriteError::ForwardToLeader(_) => not_leader(core),
         ClientWriteError::ChangeMembershipError(error) => match error {
-            // Both end when the leader commits: the earlier change, or the first entry of its term.
+            // Temporary: the leader has yet to commit an earlier change, or its first entry.
             ChangeMembershipError::InProgress(_)
             | ChangeMembershipError::UncommittedLeaderLog(_) => MembershipError::UnderWay,
             ChangeMembershipError::EmptyMembership(_)

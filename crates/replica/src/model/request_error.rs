@@ -87,7 +87,7 @@ pub enum MembershipError {
         leader: Option<Member>,
     },
     /// The leader has yet to commit an earlier change, or the first entry of its term.
-    #[error("another membership change or an election is still in progress; try again")]
+    #[error("the leader was just elected, or another membership change is in progress; try again")]
     UnderWay,
     /// Invalid input. The message names the field, its value and the allowed values.
     #[error("{0}")]
