@@ -12,8 +12,8 @@ from .nodes import SoakCluster
 
 SAMPLE_EVERY_S = 5
 MIB = 1 << 20
-# Each third of the samples must cover a truncation of the log.
-THIRD_MIN_S = 270
+# Memory rises with a node's first five or six snapshots, which the first two thirds must cover.
+THIRD_MIN_S = 600
 GROWTH_MAX = 1.1
 # The log grows until it is truncated, so only the disk's peaks are comparable.
 SUMMARIES: dict[str, Callable[[list[float]], float]] = {
@@ -53,20 +53,33 @@ class Resources:
                 print(json.dumps(vars(self._samples[-1])), file=file)
 
     def check(self) -> Iterator[str]:
-        """The first third is the warm-up after the restarts."""
+        """Compares each node's last third with the highest earlier third of any node.
+
+        A node's memory can step up by a tenth at a snapshot, because sled evicts pages late and the
+        allocator keeps freed ones. The nodes take such steps at different times, but share a leak.
+        """
         third_s = (self._samples[-1].at - self._samples[0].at) / 3 if self._samples else 0
         if third_s < THIRD_MIN_S:
             print("NOT CHECKED: the run is too short to show that memory and disk level off")
             return
         print(f"resources in three periods of {third_s:.0f} s without a restart:")
-        for node in self._cluster.nodes:
-            samples = [sample for sample in self._samples if sample.node == node]
+        by_node = {
+            node: [sample for sample in self._samples if sample.node == node]
+            for node in self._cluster.nodes
+        }
+        for node, samples in by_node.items():
             if len({sample.pid for sample in samples}) > 1:
                 yield f"node {node} restarted, which could hide a leak"
-            for name, summarize in SUMMARIES.items():
-                values, size = [sample.values[name] for sample in samples], len(samples) // 3
-                first, second, last = (summarize(values[i * size :][:size]) for i in range(3))
+        for name in SUMMARIES:
+            thirds = {node: summarize_thirds(samples, name) for node, samples in by_node.items()}
+            earlier = max(max(first, second) for first, second, _ in thirds.values())
+            for node, (first, second, last) in thirds.items():
                 line = f"node {node}, {name}: {first:.1f}, {second:.1f}, {last:.1f}"
                 print(f"  {line}")
-                if last > GROWTH_MAX * max(first, second):
+                if last > GROWTH_MAX * earlier:
                     yield f"still growing: {line}"
+
+
+def summarize_thirds(samples: list[Sample], name: str) -> list[float]:
+    values, size = [sample.values[name] for sample in samples], len(samples) // 3
+    return [SUMMARIES[name](values[i * size :][:size]) for i in range(3)]
