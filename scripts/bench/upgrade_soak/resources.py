@@ -53,10 +53,11 @@ class Resources:
                 print(json.dumps(vars(self._samples[-1])), file=file)
 
     def check(self) -> Iterator[str]:
-        """Compares each node's last third with the highest earlier third of any node.
+        """Compares each node's use in the last period with any node's highest use before it.
 
-        A node's memory can step up by a tenth at a snapshot, because sled evicts pages late and the
-        allocator keeps freed ones. The nodes take such steps at different times, but share a leak.
+        A node's memory can rise by 10% at one snapshot, because sled evicts pages late and the
+        allocator keeps freed ones. That happens to each node at a different time, whereas a leak
+        in shared code also raises the node that uses the most.
         """
         third_s = (self._samples[-1].at - self._samples[0].at) / 3 if self._samples else 0
         if third_s < THIRD_MIN_S:
