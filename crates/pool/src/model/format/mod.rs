@@ -22,7 +22,7 @@ pub use features::Features;
 pub const FORMAT_FIRST: u32 = 1;
 
 /// The newest format that this binary supports.
-pub const FORMAT_LATEST: u32 = 6;
+pub const FORMAT_LATEST: u32 = 7;
 
 /// From this format on, audit records hold before and after values instead of text.
 pub const AUDIT_VALUES: u32 = 2;
