@@ -7,8 +7,8 @@ use super::history::Model;
 use super::proposer::Proposer;
 use super::scenarios::Scenario;
 use super::{
-    contention, fair_scenarios, family_scenarios, named_quota_scenarios, quota_scenario, scenarios,
-    workers,
+    contention, event_scenarios, fair_scenarios, family_scenarios, named_quota_scenarios,
+    quota_scenario, scenarios, workers,
 };
 use fermata_pool::command::{Command, Entry};
 use fermata_pool::format::FORMAT_FIRST;
@@ -31,6 +31,7 @@ pub(super) fn generators() -> Vec<(&'static str, BoxedStrategy<Scenario>)> {
         ("fair", fair_scenarios::scenario().boxed()),
         ("families", family_scenarios::scenario().boxed()),
         ("retries", workers::failing_jobs().boxed()),
+        ("events", event_scenarios::scenario().boxed()),
     ]
 }
 
