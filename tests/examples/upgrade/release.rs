@@ -12,7 +12,7 @@ pub(crate) struct Release {
     pub(crate) newer_snapshot_error: &'static str,
 }
 
-static RELEASES: [Release; 5] = [
+static RELEASES: [Release; 6] = [
     Release {
         version: "0.1.0",
         format: 1,
@@ -44,6 +44,13 @@ static RELEASES: [Release; 5] = [
     Release {
         version: "0.5.0",
         format: 5,
+        rollback_flags: &["--hold-format"],
+        newer_log_error: "has format FORMAT",
+        newer_snapshot_error: "has format FORMAT",
+    },
+    Release {
+        version: "0.6.0",
+        format: 6,
         rollback_flags: &["--hold-format"],
         newer_log_error: "has format FORMAT",
         newer_snapshot_error: "has format FORMAT",
