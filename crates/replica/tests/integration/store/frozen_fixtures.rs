@@ -12,6 +12,7 @@ const FROZEN: &[(u32, u32)] = &[
     (3, 0x183b_1178),
     (4, 0x3dbe_0370),
     (5, 0xb8f0_4625),
+    (6, 0x6dac_cbd6),
 ];
 
 fn checksum(directory: &Path) -> u32 {

@@ -35,6 +35,7 @@ mod release_0_2;
 mod release_0_3;
 mod release_0_4;
 mod release_0_5;
+mod release_0_6;
 mod released_data;
 mod snapshots;
 
