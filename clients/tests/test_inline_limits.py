@@ -14,8 +14,8 @@ ONE_AT_A_TIME = [{"type": "job", "amount": 1}, {"type": "queue", "amount": 5}]
 
 @pytest.fixture(autouse=True)
 def skip_released(request):
-    if request.config.getoption("--released"):
-        pytest.skip("0.5.0 has neither option")
+    if request.config.getoption("--released") in ("0.3.0", "0.4.0", "0.5.0"):
+        pytest.skip("releases up to 0.5.0 have neither option")
 
 
 def every_field(key):

@@ -182,3 +182,15 @@ def test_budgets_in_dollars(cluster, installed, node_examples, vendor):
     for calls, (command, directory) in enumerate(examples, start=1):
         assert output(command, directory, variables) == f"{TEXT}\n"
         assert cluster.used("llm")["microusd"] == before + calls * price
+
+
+def test_jobs_with_inline_limits(cluster, installed, node_examples, tmp_path):
+    cluster.api("PUT", "/v1/events/sync", {})
+    examples = [
+        ([installed.python, "-B", "submit.py"], RELEASED / "0.6.0/python"),
+        (["node", "submit.mjs"], node_examples["0.6.0"]),
+    ]
+    (tmp_path / "fermata").symlink_to(cluster.binary)
+    with Shell(tmp_path, cluster).start("./fermata worker --server w2 -- grep 42"):
+        for command, directory in examples:
+            assert output(command, directory, cluster.env()) == "succeeded\n"

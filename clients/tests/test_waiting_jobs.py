@@ -8,8 +8,8 @@ from harness.wait import wait_for
 
 @pytest.fixture(autouse=True)
 def skip_released(request):
-    if request.config.getoption("--released"):
-        pytest.skip("0.5.0 cannot replace or promote a job")
+    if request.config.getoption("--released") in ("0.3.0", "0.4.0", "0.5.0"):
+        pytest.skip("releases up to 0.5.0 cannot replace or promote a job")
 
 
 def blocked_event(case: Case) -> str:

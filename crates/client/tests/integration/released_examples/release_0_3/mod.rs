@@ -1,4 +1,4 @@
-//! The examples of 0.3.0 to 0.5.0, which shipped the same files.
+//! The examples of 0.3.0 to 0.6.0, which shipped the same files.
 
 #[rustfmt::skip]
 mod launch;
