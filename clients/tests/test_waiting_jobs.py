@@ -45,6 +45,24 @@ def test_replace_cancels_only_the_tenants_waiting_job(each: Each, cluster):
         assert error["status"] == 400 and "dedup_key" in error["message"]
 
 
+def test_delay_max_bounds_a_debounce(each: Each, cluster, request):
+    if request.config.getoption("--released") == "0.6.0":
+        pytest.skip("0.6.0 has no delay_max")
+
+    @each
+    def _(case: Case):
+        driver = case.driver()
+        update = {"event": blocked_event(case), "dedup_key": "a7", "replace": True, "delay": 600}
+
+        def due(delay_max: float) -> str:
+            return cluster.job(driver.call("submit", **update, delay_max=delay_max)["id"])["due_at"]
+
+        first = due(600)
+        assert due(599.5) <= first < due(900)
+        error = driver.fails("ApiError", "submit", **update, delay_max=5)
+        assert error["status"] == 400 and "delay_max_s" in error["message"]
+
+
 def test_waiter_learns_of_the_replacement(each: Each, cluster):
     @each
     def _(case: Case):

@@ -135,9 +135,10 @@ const operations = {
     return { rate: [take.ok, take.unit, take.limit, take.remaining], s: seconds(take.resetAfterMs) };
   },
   charge: (command) => fermata.quota(command.quota).charge(chargeOptions(command)),
-  submit: async ({ event, id, params, dedup_key, replace, tenant, limits, workflow }) => {
+  submit: async ({ event, id, params, dedup_key, replace, tenant, limits, workflow, ...rest }) => {
     const options = { id, params, dedupKey: dedup_key, replace, tenant, limits, workflow };
-    return jobReply(await fermata.submit(event, options));
+    const [delayMs, delayMaxMs] = [rest.delay, rest.delay_max].map((s) => s && s * 1000);
+    return jobReply(await fermata.submit(event, { ...options, delayMs, delayMaxMs }));
   },
   wait_job: async ({ id }) => jobReply(await (await fermata.job(id)).wait(current)),
   cancel_job: async ({ id }) => jobReply(await (await fermata.job(id)).cancel()),

@@ -30,12 +30,17 @@ export interface SubmitOptions {
   priority?: number;
   /** Rounded up to whole seconds. */
   delayMs?: number;
+  /**
+   * Shortens `delayMs`, so that the job is due at most this long after the first submission that
+   * `replace` has kept from running. Rounded up to whole seconds.
+   */
+  delayMaxMs?: number;
   /** Aborts the job if it has not started by then. Rounded up to whole seconds. */
   queueTimeoutMs?: number;
 }
 
 const SUBMIT_OPTIONS =
-  "id dedupKey replace params limits workflow quota cost tenant priority delayMs queueTimeoutMs".split(
+  "id dedupKey replace params limits workflow quota cost tenant priority delayMs delayMaxMs queueTimeoutMs".split(
     " ",
   );
 /** The other fields of the HTTP API's launch, which are passed on. */
@@ -143,11 +148,12 @@ export class Job {
 
 /** @internal */
 export function encodeLaunch(id: string, event: string, options: SubmitOptions) {
-  const { cost, dedupKey, delayMs, queueTimeoutMs, ...rest } = options;
+  const { cost, dedupKey, delayMs, delayMaxMs, queueTimeoutMs, ...rest } = options;
   const seconds = (name: string, ms?: number) => ms && Math.ceil(checkMs(name, ms) / 1000);
   return {
     dedup_key: dedupKey,
     delay_s: seconds("delayMs", delayMs),
+    delay_max_s: seconds("delayMaxMs", delayMaxMs),
     queue_timeout_s: seconds("queueTimeoutMs", queueTimeoutMs),
     ...rest,
     id,

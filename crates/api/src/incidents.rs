@@ -196,6 +196,9 @@ pub struct RetryProgress {
     pub rejected: u64,
     /// The jobs that cannot be rerun, for example because their event is disabled.
     pub not_retryable: u64,
+    /// How many of `not_retryable` were skipped because a later submission replaced their dedup key (S192).
+    #[serde(default)]
+    pub superseded: u64,
     /// How many of `retried` are queued and have a queue timeout, which may abort them. A dry run
     /// counts all that have one.
     #[serde(default)]
@@ -218,6 +221,7 @@ impl RetryProgress {
         self.failed_again += step.failed_again;
         self.rejected += step.rejected;
         self.not_retryable += step.not_retryable;
+        self.superseded += step.superseded;
         self.may_time_out += step.may_time_out;
         (self.after, self.through) = (step.after, step.through);
         for problem in step.problems {

@@ -43,6 +43,9 @@ class SubmitOptions(TypedDict, total=False):
     targets: Sequence[str]
     delay: float
     """Seconds before the job becomes due."""
+    delay_max: float
+    """Shortens `delay`, so that the job is due at most this many seconds after the first submission that
+    `replace` has kept from running."""
     queue_timeout: float
     """Aborts the job if it has not started this many seconds after it is due."""
 
@@ -66,7 +69,7 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
         body["limits"] = encode_limits(body["limits"])
     if "workflow" in body:
         body["workflow"] = _encode_step(body["workflow"])
-    for name in ("delay", "queue_timeout"):
+    for name in ("delay", "delay_max", "queue_timeout"):
         if name in body:
             body[f"{name}_s"] = math.ceil(body.pop(name))
     try:

@@ -125,8 +125,18 @@ pub struct Launch {
     pub cost_max: BTreeMap<String, u64>,
     /// Cancels the waiting jobs with the same `dedup_key`, event, owner and tenant instead of joining one.
     /// Running ones continue, but are not retried. If the launch is refused, they all stay (S186).
+    /// Without a delay, the new job takes the place of a queued one of its pool and priority (S189).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replace: bool,
+    /// Shortens `delay_s`, so that the job is due at most this many seconds after the first of the
+    /// launches that have replaced each other without running. Needs `replace`, and must be at least
+    /// `delay_s` (S190).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 0, { bounds::DURATION_S_MAX }>"
+    )]
+    pub delay_max_s: Option<u64>,
 }
 
 /// The body of `POST /v1/jobs`: one job, or a batch.

@@ -10,6 +10,7 @@ use fermata_api::time::Timestamp;
 use fermata_api::why::Explanation;
 use http::Method;
 
+use super::submit::log_warnings;
 use crate::error::ClientError;
 use crate::formats::EVENT_CONTROLS;
 use crate::transport::Client;
@@ -57,7 +58,7 @@ impl Client {
     /// `queue_full`, `rate_limited` and the like, the job can be retried later.
     pub async fn retry_job(&self, id: &str) -> Result<Job, ClientError> {
         let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_RETRY, id));
-        self.send(&call).await?.value()
+        self.send(&call).await?.value().inspect(log_warnings)
     }
 
     /// Moves a waiting job to the front of its queue, and ends its delay (S187). Without `priority`,

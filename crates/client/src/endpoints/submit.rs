@@ -175,6 +175,13 @@ impl SubmitBuilder {
         self
     }
 
+    /// Shortens the [delay](Self::delay) of a [replacement](Self::replace), so that the job is due at most
+    /// this long after the first submission that it succeeds (S190). Rounded up to seconds. Needs format 7.
+    pub fn delay_max(mut self, delay_max: Duration) -> Self {
+        self.launch.delay_max_s = Some(seconds_rounded_up(delay_max));
+        self
+    }
+
     /// If false, drops the `rate` limits of the event and all later sources (S73).
     pub fn inherit_rates(mut self, inherit: bool) -> Self {
         self.launch.inherit_rates = Some(inherit);

@@ -103,6 +103,51 @@ fn mistyped_target_pauses_nothing() {
 }
 
 #[test]
+fn override_that_misses_a_workflows_steps_warns_and_is_no_pause() {
+    let cluster = Cluster::start();
+    cluster.apply_yaml(
+        "events:
+  - {id: fetch}
+  - {id: alone}
+  - {id: nightly, type: workflow, nodes: [{id: first, event: fetch}]}
+",
+    );
+    let outcome = ok(&cluster, "override set fetch --max 0", "");
+    assert_eq!(
+        outcome
+            .stderr
+            .matches("`fermata pause event:fetch`")
+            .count(),
+        1,
+        "{outcome:?}"
+    );
+    assert!(
+        !ok(&cluster, "event list", "runs only as a step")
+            .stdout
+            .contains("paused")
+    );
+    ok(
+        &cluster,
+        "event show fetch",
+        "still runs as a step of workflow nightly",
+    );
+
+    assert!(
+        !ok(&cluster, "override set alone --max 0", "")
+            .stderr
+            .contains("step")
+    );
+    ok(&cluster, "pause event:fetch", "");
+    assert_eq!(
+        ok(&cluster, "event list", "")
+            .stdout
+            .matches(" paused ")
+            .count(),
+        2
+    );
+}
+
+#[test]
 fn override_names_the_one_that_it_replaces() {
     let cluster = cluster();
     ok(&cluster, "override set vendor --max 0 --note outage", "");

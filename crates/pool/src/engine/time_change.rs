@@ -95,6 +95,8 @@ macro_rules! unshifted_row {
             | Row::LeaderChange(..)
             | Row::ServerEvents(..)
             | Row::Promotion(..)
+            | Row::Ticket(..)
+            | Row::LastReplacement(..)
             | Row::BillingDay(..)
     };
 }
@@ -261,7 +263,7 @@ fn rewind_job(job: &mut Job, rewind: Rewind) {
 
 fn rewind_attributes(attributes: &mut [Attribute], rewind: Rewind) {
     for attribute in attributes {
-        if let Attribute::QueueDeadline(at) = attribute {
+        if let Attribute::QueueDeadline(at) | Attribute::WaitingSince(at) = attribute {
             rewind.shift([at]);
         }
     }

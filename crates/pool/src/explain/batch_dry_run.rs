@@ -181,7 +181,8 @@ impl DryRunner<'_> {
                 self.pool.jobs.number_of_job(&launch.id),
                 joined.ok().flatten(),
             ];
-            for known in earlier.into_iter().flatten() {
+            let replaced = self.pool.resolver().jobs_to_replace(submission);
+            for known in earlier.into_iter().flatten().chain(replaced) {
                 touched.jobs.insert(known);
                 let pool = self.pool.jobs.get(known).and_then(|job| job.pool);
                 touched.pools.extend(pool);
@@ -348,7 +349,7 @@ impl DryRunner<'_> {
             {
                 return Err(RehearsalError::TooLarge);
             }
-            let waiting = || self.pool.waiters.queued_in(pool);
+            let waiting = || self.pool.waiters.queued_in(pool, &self.pool.jobs);
             touched.jobs.extend(waiting());
             touched.jobs.extend(running());
             let managed = waiting().filter(|job| self.pool.waiters.managed().get(*job).is_some());

@@ -16,7 +16,6 @@ use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::job_spec::Bucket;
 use crate::model::limits::Mode;
-use crate::model::queue_order::job_of;
 use crate::model::rate::RateOverride;
 use crate::model::scope::Gate;
 use crate::model::server::{Server, is_targeted};
@@ -114,7 +113,7 @@ impl<'a> Contention<'a> {
                     .any(|need| need.units(RateOverride::default()).is_none())
         };
         front
-            .filter_map(|order| self.gates.applicant(job_of(order)))
+            .filter_map(|order| self.gates.applicant(self.gates.jobs.job_at(order)))
             .any(|other| may_exceed(&other) || may_exceed(job))
     }
 
@@ -248,7 +247,7 @@ impl<'a> Contention<'a> {
             .states()
             .deadlines(Timer::Delay)
             .range(..=(until, JobNumber(u64::MAX)));
-        let others = due.filter(|(_, number)| *number != job_of(contender.order));
+        let others = due.filter(|(_, number)| *number != self.gates.jobs.job_at(contender.order));
         let mut others = others.enumerate();
         others.any(|(seen, &(due, number))| {
             seen >= SCANNED_JOBS_MAX
@@ -357,7 +356,7 @@ impl<'a> Contention<'a> {
         let heads: BTreeSet<u64> = heads.collect();
         let heads = heads.into_iter().take(SHOWN_MAX);
         heads
-            .filter_map(|order| self.gates.jobs.get(job_of(order)))
+            .filter_map(|order| self.gates.jobs.get(self.gates.jobs.job_at(order)))
             .map(|job| &*job.id)
             .collect()
     }

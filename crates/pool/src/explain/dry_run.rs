@@ -65,6 +65,9 @@ impl<'a> DryRunner<'a> {
                 .why(&job.id, at, calendar)
                 .ok_or(Refusal::IdConflict);
         }
+        let bounded = self.pool.resolver().with_bounded_delay(submission, at);
+        let launch = bounded.as_ref().unwrap_or(launch);
+        let submission = &Submission::new(launch, submission.attributes);
         let resolved = self.pool.resolver().resolve_launch(submission, None)?;
         let name = &*resolved.pool_name;
         let delay_s = launch.delay_s.filter(|delay_s| *delay_s > 0);

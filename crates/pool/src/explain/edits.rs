@@ -15,7 +15,6 @@ use crate::model::ledger::RateChange;
 use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
 use crate::model::outcome::Refusal;
 use crate::model::queue::QueueKey;
-use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::parts::gates::Gates;
@@ -187,7 +186,7 @@ impl<'a> EditPreview<'a> {
     ) -> Vec<(&'a str, &'a QuotaRate, u64)> {
         let firsts = queues.filter_map(|queue| self.waiters.jobs_in(&queue)?.first());
         let oversized = firsts.take(POOLS_MAX * SCANNED_MAX).filter_map(|order| {
-            let job = self.gates.applicant(job_of(order))?;
+            let job = self.gates.applicant(self.gates.jobs.job_at(order))?;
             let owners = [None]
                 .into_iter()
                 .chain(job.queue.tenant.as_deref().map(Some));

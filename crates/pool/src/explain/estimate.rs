@@ -15,7 +15,6 @@ use crate::explain::stall::Stalls;
 use crate::explain::supply::{Supply, Unused};
 use crate::explain::workload::{Load, Workload};
 use crate::model::job::ScopeNumber;
-use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant, SECOND_US};
 use crate::parts::gates::{Applicant, Gates};
@@ -264,7 +263,10 @@ impl<'a> Estimator<'a> {
         let size = count.saturating_sub(reserve);
         let queue = self.waiters.jobs_in(&head.queue).into_iter();
         let costs = queue.flat_map(|jobs| jobs.iter()).map(|order| {
-            let options = self.gates.jobs.launch_options(job_of(order));
+            let options = self
+                .gates
+                .jobs
+                .launch_options(self.gates.jobs.job_at(order));
             options.cost_of_rate(&window.name, window.unit().unwrap_or_default())
         });
         // A short queue is repeated, since other queues and new jobs fill the windows too.

@@ -13,7 +13,6 @@ use crate::explain::workload::POOLS_MAX;
 use crate::model::id::is_bucket_name;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::TenantLimits;
-use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant};
@@ -309,7 +308,7 @@ impl<'a> Estimator<'a> {
         calendar: Calendar<'_>,
     ) -> JobOutlook<'a> {
         let head = self.query.waiters_view().first_ahead(job);
-        let head = head.and_then(|order| self.gates.applicant(job_of(order)));
+        let head = head.and_then(|order| self.gates.applicant(self.gates.jobs.job_at(order)));
         let head = head.as_ref().unwrap_or(job);
         let shortage = self.stalls().server_shortage(job);
         let work = self.backlog().workload_before(job, pool, at);
@@ -352,7 +351,7 @@ impl<'a> Estimator<'a> {
             }),
             is_too_heavy: matches!(shortage, Some(Stall::TooHeavy { .. })),
             lacks_server: lacks_server
-                .and_then(|order| Some(&*self.gates.jobs.get(job_of(order))?.id)),
+                .and_then(|order| Some(&*self.gates.jobs.get(self.gates.jobs.job_at(order))?.id)),
         }
     }
 }

@@ -10,7 +10,6 @@ use crate::explain::reason::{Cause, Reason};
 use crate::model::command::Executor;
 use crate::model::id::{QuotaWindow, ScopeId, is_bucket_name};
 use crate::model::job::{JobNumber, ScopeNumber};
-use crate::model::queue_order::job_of;
 use crate::model::resource::Resource;
 use crate::model::scope::Gate;
 use crate::model::slowdown::Slowdown;
@@ -233,11 +232,17 @@ impl<'a> Stalls<'a> {
         let mut firsts = heads.filter_map(|head| self.waiters.jobs_in(&head.job.queue)?.first());
         firsts
             .find(|order| self.query.waiters_view().is_passed_over(*order))
-            .map(job_of)
+            .map(|order| self.gates.jobs.job_at(order))
     }
 
     pub(super) fn first_waiter_at(self, scope: ScopeNumber) -> Option<JobNumber> {
-        let plain = || Some(job_of(self.waiters.first_rate_waiter(scope)?.0));
+        let plain = || {
+            Some(
+                self.gates
+                    .jobs
+                    .job_at(self.waiters.first_rate_waiter(scope)?.0),
+            )
+        };
         self.waiters
             .managed()
             .rate_waiters(scope)

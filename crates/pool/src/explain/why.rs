@@ -7,7 +7,6 @@ use crate::explain::prediction::{Predictor, Subject};
 use crate::explain::report::Why;
 use crate::model::interned_spec::pool_name_of;
 use crate::model::job::State;
-use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant};
 use crate::parts::gates::Applicant;
@@ -61,7 +60,7 @@ impl<'a> Predictor<'a> {
         let ahead = queue.map_or(0, |jobs| jobs.rank(applicant.order));
         why.position = waits.then(|| ahead as u64 + u64::from(in_other_lane.is_some()));
         why.behind = (in_other_lane.or(in_own_lane))
-            .and_then(|first| self.gates.jobs.get(job_of(first)))
+            .and_then(|first| self.gates.jobs.get(self.gates.jobs.job_at(first)))
             .map(|job| &*job.id);
         let head = self
             .query

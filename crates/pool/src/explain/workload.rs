@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use crate::explain::backlog::{Backlog, SCANNED_MAX};
 use crate::model::job::ScopeNumber;
 use crate::model::queue::{QueueKey, QueueOwner};
-use crate::model::queue_order::{first_order, job_of};
+use crate::model::queue_order::{first_order, ticket_of};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::parts::definitions::RateRef;
@@ -268,7 +268,7 @@ impl Backlog<'_> {
                     inflow_at.map_or(0.0, |at| cost * self.arrivals_per_s(*pool, at));
             }
             // Pools are numbered as they are created, so the unread ones have later jobs.
-            let number = |order: u64| job_of(order).0 as f64;
+            let number = |order: u64| ticket_of(order).0 as f64;
             let last = demand.orders.last().map_or(0, |(order, _)| *order);
             let length = (number(last) - number(last_read)).max(1.0);
             let share = ((number(until) - number(last_read)) / length).clamp(0.0, 1.0);

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
-    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, EVENT_CONTROLS, FAILED_JOBS, KEPT_BUDGETS, LEDGER,
-    NAMED_QUOTAS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS,
-    SHARED_CLUSTERS, VENDOR_CALLS, WORKER_CHURN,
+    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, EVENT_CONTROLS, FAILED_JOBS, INHERITED_PLACES,
+    KEPT_BUDGETS, LEDGER, NAMED_QUOTAS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
+    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
@@ -121,6 +121,12 @@ pub enum Attribute {
     ReplacedBy(JobLink),
     /// A completed attempt must be the job's last. The job then keeps this (S188).
     NoRetry,
+    /// A replacement is due at most this many seconds after the first launch that it replaces (S190).
+    DelayMax(u64),
+    /// When the first of the waiting jobs that this one succeeds was launched. Only stored jobs have it.
+    WaitingSince(Instant),
+    /// A rerun is rejected if a replacement has superseded its job (S192).
+    UnlessSuperseded,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -219,6 +225,9 @@ impl Attribute {
             Self::Replace => ("replace", EVENT_CONTROLS, &[Launch]),
             Self::ReplacedBy(_) => ("replaced_by", EVENT_CONTROLS, &[]),
             Self::NoRetry => ("retry", EVENT_CONTROLS, &[Completion]),
+            Self::DelayMax(_) => ("delay_max_s", INHERITED_PLACES, &[Launch]),
+            Self::WaitingSince(_) => ("waiting since", INHERITED_PLACES, &[]),
+            Self::UnlessSuperseded => ("unless superseded", INHERITED_PLACES, &[Launch]),
         }
     }
 
@@ -237,6 +246,8 @@ impl Attribute {
                 | Self::Tenant(_)
                 | Self::NoInheritedRates
                 | Self::Replace
+                | Self::DelayMax(_)
+                | Self::UnlessSuperseded
         )
     }
 

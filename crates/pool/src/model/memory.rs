@@ -47,6 +47,11 @@ const TARGET_BYTES: usize = 256;
 const OPTION_BYTES: usize = 256;
 /// The queue and head that an unfinished job with options may need.
 const QUEUE_BYTES: usize = 1_024;
+/// A lane with its head, and the head's index entries. Counted from format 7, like the next two.
+pub(crate) const LANE_BYTES: u64 = 2_048;
+/// The indexes of the heads that wait for one target, and for one bucket.
+const AWAITED_TARGET_BYTES: usize = 2_304;
+const AWAITED_BUCKET_BYTES: usize = 1_024;
 
 /// A receipt with its index entries.
 pub(crate) const RECEIPT_BYTES: u64 = 96;
@@ -201,6 +206,11 @@ pub(crate) fn spec_bytes(spec: &JobSpec) -> u64 {
     let items = spec.limits.len() + spec.nodes.iter().map(node_items).sum::<usize>();
     let action = spec.on_start.as_deref().map_or(0, action_bytes);
     (SPEC_BYTES + items * ITEM_BYTES + spec.targets.len() * TARGET_BYTES + action) as u64
+}
+
+/// What the lanes of a spec share.
+pub(crate) fn awaited_bytes(spec: &JobSpec, rules: &Rules) -> u64 {
+    (spec.targets.len() * AWAITED_TARGET_BYTES + rules.buckets.len() * AWAITED_BUCKET_BYTES) as u64
 }
 
 fn action_bytes(action: &StartAction) -> usize {

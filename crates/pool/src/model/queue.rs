@@ -8,7 +8,7 @@ use core::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, SpecNumber};
-use crate::model::queue_order::{Age, job_of, order, priority_of};
+use crate::model::queue_order::{Age, order, priority_of, ticket_of};
 use crate::model::scope::Gate;
 
 /// Identifies a queue.
@@ -269,7 +269,7 @@ impl Place {
     /// The turn that gives a head this place, unless it is a job's own order.
     pub(crate) fn turn(self) -> Option<Turn> {
         (self.sequence > 0).then(|| Turn {
-            after: job_of(self.position),
+            after: ticket_of(self.position),
             sequence: self.sequence,
         })
     }
@@ -293,7 +293,7 @@ impl Rank {
             position: turn.map_or(queue_order, |it| order(priority_of(queue_order), it.after)),
             sequence: turn.map_or(0, |it| it.sequence),
         };
-        Rank::tagged(Tagged { place, tag: 0 }, job_of(queue_order))
+        Rank::tagged(Tagged { place, tag: 0 }, ticket_of(queue_order))
     }
 
     pub(crate) fn tagged(Tagged { place, tag }: Tagged, job: JobNumber) -> Rank {
@@ -314,7 +314,7 @@ impl Rank {
     /// Whether the head keeps its rank after a start of its flow. A promoted one is first in its flow
     /// anyway, and must not use its age against other tenants.
     pub(crate) fn is_older_than(self, last_start: JobNumber) -> bool {
-        self.age == Age::of(self.job) && self.job <= last_start
+        self.age == Age::of(self.age.ticket) && self.age.ticket <= last_start
     }
 
     pub(crate) fn position(self) -> Tagged {
@@ -339,7 +339,7 @@ impl Rank {
     /// Jobs without a turn precede this rank if their queue order is below the result.
     pub(crate) fn order_bound(self) -> u64 {
         // The place of a promoted job may be that of an older one, which goes first.
-        let is_own = self.place.sequence == 0 && job_of(self.place.position) == self.job;
+        let is_own = self.place.sequence == 0 && ticket_of(self.place.position) == self.age.ticket;
         self.place.position + u64::from(!is_own)
     }
 }

@@ -7,11 +7,14 @@
 //! |---|---|---|
 //! | 63–56 | Its priority, inverted | One less |
 //! | 55–48 | 0 | 256 minus its level, which puts it just before the ordinary jobs of its priority |
-//! | 47–0 | Its number | Its number |
+//! | 47–0 | Its ticket | Its ticket |
+//!
+//! A job's *ticket* is its number, or the ticket of the queued job that it replaced (S189). `Jobs::job_at`
+//! finds the job that has an order.
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::job::{Job, JobNumber};
+use crate::model::job::JobNumber;
 
 /// Bits for the job number: enough for 100,000 launches per second for 89 years.
 const NUMBER_BITS: u32 = 48;
@@ -20,22 +23,34 @@ const PRIORITY_SHIFT: u32 = 56;
 /// Beyond this many promoted jobs in one lane, the older one goes first.
 const LEVEL_MAX: u8 = 127;
 
-/// The launch number with which a job competes with other lanes. A promotion lowers it, which among a
-/// cluster's first jobs takes it below 0.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Age(i64);
+/// The launch number with which a job competes with other lanes, and its ticket to break ties. A promotion
+/// lowers that number, which among a cluster's first jobs takes it below 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Age {
+    number: i64,
+    pub(crate) ticket: JobNumber,
+}
 
 impl Age {
-    pub(crate) const MIN: Age = Age(i64::MIN);
+    pub(crate) const MIN: Age = Age {
+        number: i64::MIN,
+        ticket: JobNumber(0),
+    };
 
     /// The age of a job that was not promoted.
-    pub(crate) fn of(job: JobNumber) -> Age {
-        Age(job.0.cast_signed())
+    pub(crate) fn of(ticket: JobNumber) -> Age {
+        let number = ticket.0.cast_signed();
+        Age { number, ticket }
     }
 
     /// Its place in launch order. Ages below 0 share the first place, where the lower age wins.
     pub(crate) fn number(self) -> JobNumber {
-        JobNumber(self.0.max(0).cast_unsigned())
+        JobNumber(self.number.max(0).cast_unsigned())
+    }
+
+    /// Whether it goes first without a tie.
+    pub(crate) fn is_before(self, other: Age) -> bool {
+        self.number < other.number
     }
 }
 
@@ -45,7 +60,7 @@ impl Age {
 pub struct Promotion {
     /// From 1. In its lane, a higher level goes first.
     level: u8,
-    pub(crate) age: Age,
+    age: i64,
 }
 
 impl Promotion {
@@ -53,7 +68,7 @@ impl Promotion {
     pub(crate) fn ahead_of(first: u64, age: Age) -> Promotion {
         Promotion {
             level: (level_of(first) + 1).min(LEVEL_MAX),
-            age: Age(age.0 - 1),
+            age: age.number - 1,
         }
     }
 
@@ -61,17 +76,18 @@ impl Promotion {
     pub(crate) fn apply(self, order: u64) -> u64 {
         order - (u64::from(self.level) << NUMBER_BITS)
     }
-}
 
-/// The order of a job that was not promoted.
-pub(crate) fn order_of(number: JobNumber, job: &Job) -> u64 {
-    order(job.priority, number)
+    /// The age of its job, which has this ticket.
+    pub(crate) fn age(self, ticket: JobNumber) -> Age {
+        let number = self.age;
+        Age { number, ticket }
+    }
 }
 
 /// Higher priorities get lower values.
-pub(crate) fn order(priority: i8, number: JobNumber) -> u64 {
+pub(crate) fn order(priority: i8, ticket: JobNumber) -> u64 {
     let by_priority = (127 - i64::from(priority)).unsigned_abs();
-    (by_priority << PRIORITY_SHIFT) | number.0
+    (by_priority << PRIORITY_SHIFT) | ticket.0
 }
 
 /// The lowest order that a job of this priority can have.
@@ -91,7 +107,7 @@ pub(crate) fn priority_of(order: u64) -> i8 {
     (127 - (order >> PRIORITY_SHIFT) as i16 - i16::from(is_promoted(order))) as i8
 }
 
-pub(crate) fn job_of(order: u64) -> JobNumber {
+pub(crate) fn ticket_of(order: u64) -> JobNumber {
     JobNumber(order & ((1 << NUMBER_BITS) - 1))
 }
 
@@ -107,7 +123,7 @@ mod tests {
         for priority in [-100, 0, 100] {
             assert_eq!(priority_of(order(priority, JobNumber(77))), priority);
         }
-        assert_eq!(job_of(order(-100, JobNumber(77))), JobNumber(77));
+        assert_eq!(ticket_of(order(-100, JobNumber(77))), JobNumber(77));
     }
 
     #[test]
@@ -119,7 +135,7 @@ mod tests {
                 let promoted = promotion.apply(order(priority, number));
                 assert!((first_order(priority)..first).contains(&promoted));
                 assert_eq!(
-                    (priority_of(promoted), job_of(promoted)),
+                    (priority_of(promoted), ticket_of(promoted)),
                     (priority, number)
                 );
                 first = promoted;

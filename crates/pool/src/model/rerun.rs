@@ -25,6 +25,17 @@ impl JobLink {
     }
 }
 
+/// What the jobs that replace each other have in common (S186). Stored since format 7.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReplacedKey {
+    pub(crate) owner: Option<Box<str>>,
+    pub(crate) event: Box<str>,
+    pub(crate) dedup_key: Box<str>,
+    pub(crate) tenant: Option<Box<str>>,
+}
+
 /// What a bulk action does to each job. Stored by position: only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

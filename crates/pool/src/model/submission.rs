@@ -1,5 +1,7 @@
 //! A launch with its attributes: the only form of a launch that the engine knows.
 
+use alloc::format;
+
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
 use crate::model::id::{check_id, check_key};
@@ -68,6 +70,9 @@ impl<'a> Submission<'a> {
             let allowed = "false unless the launch has a `dedup_key`";
             return Err(InvalidField::new("replace", true, allowed));
         }
+        if let Some(max_s) = find_attribute!(self.attributes, DelayMax) {
+            self.check_delay_max(*max_s)?;
+        }
         if let Some(lender) = find_attribute!(self.attributes, Borrows) {
             check_id("borrows", lender)?;
         }
@@ -75,6 +80,18 @@ impl<'a> Submission<'a> {
             check_units("cost_max", costs)?;
         }
         self.options.check()
+    }
+
+    fn check_delay_max(&self, max_s: u64) -> Result<(), InvalidField> {
+        let Some(delay_s) = self.launch.delay_s.filter(|_| self.replaces()) else {
+            let allowed = "no value unless the launch has `replace` and a `delay_s`";
+            return Err(InvalidField::new("delay_max_s", max_s, allowed));
+        };
+        if max_s < delay_s {
+            let allowed = format!("at least {delay_s}, the launch's `delay_s`");
+            return Err(InvalidField::new("delay_max_s", max_s, allowed));
+        }
+        within("delay_max_s", max_s, 0, DURATION_S_MAX)
     }
 
     fn check_dedup_key(&self, key: &str) -> Result<(), InvalidField> {

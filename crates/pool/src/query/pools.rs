@@ -93,7 +93,7 @@ impl Pool {
         let number = self.windows.number(name);
         let queued = number
             .into_iter()
-            .flat_map(|pool| self.waiters.queued_in(pool));
+            .flat_map(|pool| self.waiters.queued_in(pool, &self.jobs));
         queued
             .filter_map(|job| self.jobs.get(job))
             .map(|job| &*job.id)

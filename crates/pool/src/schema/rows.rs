@@ -13,10 +13,10 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, COMPACT_TENANTS, EVENT_CONTROLS, FAILED_JOBS,
-    FAIR_SCHEDULING, FORMAT_FIRST, LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET,
-    NAMED_QUOTAS, PARENT_LIMITS, PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS,
-    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY,
-    VENDOR_CALLS, WORKER_CHURN,
+    FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, LANES, LEDGER, LEDGER_ISOLATION,
+    LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS, PAUSES, QUOTA_CONTROLS,
+    QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS,
+    SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ScopeNumber,
@@ -36,6 +36,7 @@ use crate::model::queue::{
 use crate::model::quota::LaunchOptions;
 use crate::model::receipt::{Grants, Receipt};
 use crate::model::refund::{LeaderChange, RefundCause};
+use crate::model::rerun::{JobLink, ReplacedKey};
 use crate::model::scope::{Gate, Pause, Scope, SplitOverride};
 use crate::model::series::{
     Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
@@ -254,7 +255,7 @@ rows! {
     LaneMigration(LaneMigration) since LANES;
     /// The last start and the position of a flow that has several lanes (S171).
     Flow(FlowKey, FlowState) since LANES;
-    /// A head whose rank follows its flow's position (S171).
+    /// The ticket of a head whose rank follows its flow's position (S171).
     Follower(FlowKey, JobNumber) since LANES;
     /// How many starts were refunded for this cause since the counters were reset (S178).
     Refunds(RefundCause, u64) since REFUND_RECORDS;
@@ -270,4 +271,8 @@ rows! {
     Promotion(JobNumber, Promotion) since EVENT_CONTROLS;
     /// The ancestors that gained a segment of the ledger after it was written (S150).
     Adoptions((u32, u64), Vec<Adoption>) since LEDGER_ISOLATION;
+    /// The ticket that an unfinished job has inherited from one that it replaced (S189).
+    Ticket(JobNumber, JobNumber) since INHERITED_PLACES;
+    /// The last replacement with a key, while jobs with that key that did not succeed are retained (S192).
+    LastReplacement(ReplacedKey, JobLink) since INHERITED_PLACES;
 }

@@ -130,6 +130,7 @@ fn take_attributes(request: &mut jobs::Launch) -> Vec<Attribute> {
     if request.replace {
         attributes.push(Attribute::Replace);
     }
+    attributes.extend(request.delay_max_s.map(Attribute::DelayMax));
     attributes.extend(
         request
             .borrows

@@ -68,6 +68,7 @@ pub(super) enum Pending {
         /// Describes a launch that may join another job.
         joiner: Option<Box<Joiner>>,
         has_cost_max: bool,
+        replaces: bool,
     },
     /// Has the count of a counted take.
     UseQuota(Arc<SharedUse>, Option<u32>),
@@ -302,7 +303,8 @@ impl<'a> Runner<'a> {
             Pending::Launch {
                 joiner,
                 has_cost_max,
-            } => self.finish_launch(joiner.as_deref(), has_cost_max, outcome()?),
+                replaces,
+            } => self.finish_launch(joiner.as_deref(), has_cost_max, replaces, outcome()?),
             Pending::UseQuota(shared, count) => self.finish_use(shared, count, outcome()?),
             Pending::Withdrawal(shared, id) => {
                 outcome().and_then(|_| self.finish_withdrawal(shared, &id))

@@ -9,4 +9,5 @@ pub(crate) mod limits;
 pub(crate) mod overrides;
 pub(crate) mod quotas;
 pub(crate) mod replaced;
+pub(crate) mod superseded;
 pub(crate) mod tenants;

@@ -1,6 +1,7 @@
 //! Why an override, reset or backoff will not do what the operator wants.
 
 use fermata_api::incidents::{ImpactQuery, ImpactView};
+use fermata_api::warnings::EditWarning;
 use fermata_pool::Pool;
 use fermata_pool::condition::Cause;
 use fermata_pool::id::{ScopeId, is_bucket_name};
@@ -8,10 +9,15 @@ use fermata_pool::limits::Style;
 use fermata_pool::named_quota::QuotaRate;
 use fermata_pool::outlook::Stall;
 use fermata_pool::time::Instant;
+use fermata_replica::Replica;
+use tokio::task::yield_now;
 
 use super::limits::{below_usage, tiny_amount};
 use crate::convert::names;
 use crate::convert::reasons::message;
+
+/// How many events are searched under one lock of the state.
+const EVENTS_PER_STEP: usize = 1_000;
 
 pub(crate) fn warnings(
     pool: &Pool,
@@ -30,6 +36,34 @@ pub(crate) fn warnings(
         .chain(forgotten_count(pool, id, proposed, at))
         .chain(low_budget(pool, id, impact, proposed))
         .collect()
+}
+
+/// The steps of a workflow have pools of their own (S9), so an override of their event's pool misses them.
+pub(crate) async fn missed_steps(replica: &Replica, id: &str) -> Option<EditWarning> {
+    let event = ScopeId::parse(id)?.event()?;
+    let mut after = Box::<str>::default();
+    loop {
+        let (last, has_step) = replica.read(|pool| {
+            let mut last = None;
+            let has_step = pool.events(&after).take(EVENTS_PER_STEP).any(|it| {
+                last = Some(&it.definition.id);
+                it.definition
+                    .nodes
+                    .iter()
+                    .any(|node| node.event.as_deref() == Some(event))
+            });
+            Some((last?.clone(), has_step))
+        })?;
+        if has_step {
+            let message = format!(
+                "this override does not apply when \"{event}\" runs as a step of workflow \"{last}\"; to stop \
+                 all its jobs, use `fermata pause {id}`, and to limit them, `fermata event set {event} --max N`"
+            );
+            return Some(EditWarning::new("misses_steps", message));
+        }
+        after = last;
+        yield_now().await;
+    }
 }
 
 fn no_rate(pool: &Pool, id: &str) -> String {

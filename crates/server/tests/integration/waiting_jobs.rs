@@ -1,4 +1,4 @@
-//! Joining, replacing and promoting waiting jobs, and declining a retry (S101, S186-S188).
+//! Joining, replacing and promoting waiting jobs, and declining a retry (S101, S186-S192).
 
 use http::Method;
 use serde_json::{Value, json};
@@ -152,6 +152,70 @@ async fn replace_cancels_the_waiting_job_of_its_own_tenant() {
         .call(400, "POST /v1/jobs", json!({"replace": true}))
         .await;
     assert_eq!(problem["field"], "replace");
+}
+
+#[tokio::test]
+async fn delay_max_bounds_the_due_time_of_a_debounce() {
+    let node = busy().await;
+    let debounce = |delay_max_s: u64| {
+        let mut launch = deploy(1, true);
+        (launch["delay_s"], launch["delay_max_s"]) = (json!(600), json!(delay_max_s));
+        launch
+    };
+    let due = |job: Value| job["due_at"].as_str().expect("a time").to_owned();
+    let first = due(launch(&node, "a", debounce(600)).await);
+    assert!(due(launch(&node, "b", debounce(600)).await) <= first);
+    assert!(due(launch(&node, "c", debounce(900)).await) > first);
+    let problem = node.call(400, "POST /v1/jobs", debounce(599)).await;
+    assert_eq!(problem["field"], "delay_max_s");
+}
+
+#[tokio::test]
+async fn replacing_a_running_job_warns_unless_the_event_runs_one_at_a_time() {
+    for (max, warns) in [(None, true), (Some(1), false)] {
+        let node = with_stock(max).await;
+        node.call(200, "PUT /v1/servers/s1", json!({})).await;
+        node.poll(json!({})).await;
+        assert_eq!(
+            launch(&node, "v1", deploy(1, true)).await.get("warnings"),
+            None
+        );
+        let warnings = launch(&node, "v2", deploy(2, true)).await["warnings"].to_string();
+        let parts = ["v1", "fermata event set stock --max 1"];
+        assert_eq!(
+            parts.map(|part| warnings.contains(part)),
+            [warns; 2],
+            "{warnings}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn bulk_rerun_skips_a_superseded_failure_and_a_single_one_warns() {
+    let node = with_stock(None).await;
+    let failure = json!({"job": "worker", "attempt": 1, "code": 1, "retry": false});
+    run_on_worker(&node, failure).await;
+    launch(
+        &node,
+        "v2",
+        json!({"event": "stock", "dedup_key": "k", "replace": true}),
+    )
+    .await;
+    for dry_run in [true, false] {
+        let progress = node
+            .call(200, "POST /v1/retry", json!({"dry_run": dry_run}))
+            .await;
+        let counts = ["retried", "not_retryable", "superseded"].map(|it| &progress[it]);
+        assert_eq!(json!(counts), json!([0, 1, 1]), "{progress}");
+        assert_eq!(
+            progress["problems"][0]["detail"],
+            "job \"v2\" replaced its dedup key later"
+        );
+    }
+    let rerun = node
+        .call(201, "POST /v1/jobs/worker/retry", json!({}))
+        .await;
+    assert!(rerun["warnings"].to_string().contains("v2"), "{rerun}");
 }
 
 #[tokio::test]

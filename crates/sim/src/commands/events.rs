@@ -1,5 +1,5 @@
 //! A dedicated worker, and an operator who pauses its event and replaces and promotes its jobs
-//! (S182–S188).
+//! (S182–S192).
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Holder, Launch, ServerDefinition};
@@ -37,6 +37,7 @@ pub(super) async fn run(client: Client) {
         for key in ["a", "b", "a", "c"] {
             jobs.push(submit(&client, EVENTS[0], key).await);
         }
+        debounce(&client, &jobs[0]).await;
         let (job, priority) = (jobs[3].as_str().into(), client.pick(&[None, Some(5)]));
         let promote = client.audited(Command::Promote { job, priority });
         client.commit(promote).await;
@@ -99,6 +100,38 @@ async fn submit(client: &Client, event: &str, key: &str) -> String {
     let command = Command::Launch(Box::new(launch)).with(attributes);
     client.commit_audited(command).await;
     id
+}
+
+/// Debounces a key, and reruns a cancelled job unless something has superseded it.
+async fn debounce(client: &Client, replaced: &str) {
+    let mut last = String::new();
+    for _ in 0..2 {
+        last = client.new_id();
+        let launch = Launch {
+            id: last.as_str().into(),
+            event: Some(EVENTS[0].into()),
+            delay_s: Some(2),
+            ..Launch::default()
+        };
+        let attributes = vec![
+            Attribute::DedupKey("debounced".into()),
+            Attribute::Replace,
+            Attribute::DelayMax(2),
+            Attribute::Tenant(EVENTS[0].into()),
+        ];
+        let command = Command::Launch(Box::new(launch)).with(attributes);
+        client.commit(client.audited(command)).await;
+    }
+    let job = last.as_str().into();
+    client.commit(Command::Cancel { job }).await;
+    let id = client.new_id();
+    let original = client.pick(&[replaced, &last, &last]);
+    let rerun = client.read(|pool| pool.rerun_of(pool.job(original)?.number, &id).ok());
+    if let Some((launch, mut attributes)) = rerun {
+        attributes.push(Attribute::UnlessSuperseded);
+        let command = Command::Launch(Box::new(launch)).with(attributes);
+        client.try_commit(command).await;
+    }
 }
 
 /// Runs the jobs that the worker is given, until it gets no more.

@@ -22,6 +22,15 @@ pub(super) struct Scopes {
     pauses: BTreeMap<String, PauseView>,
     /// The overrides that allow no starts, by scope ID.
     zero_overrides: BTreeMap<String, Override>,
+    /// A workflow for each event that is one's step. Read only if an event's own pool has such an override.
+    workflows: BTreeMap<String, String>,
+}
+
+/// A pause or override that stops an event's jobs.
+pub(super) struct Hold {
+    pub(super) sentence: String,
+    /// Whether the event still runs as a workflow's step, which has a pool of its own (S9).
+    pub(super) spares_steps: bool,
 }
 
 impl Scopes {
@@ -39,11 +48,21 @@ impl Scopes {
             .into_iter()
             .flatten()
             .map(|it| (it.id, it.r#override));
+        let zero_overrides = BTreeMap::from_iter(
+            overrides.filter(|(_, it)| it.amount == Some(0) || it.count == Some(0)),
+        );
+        let mut workflows = BTreeMap::new();
+        if zero_overrides.keys().any(|id| id.starts_with(ids::EVENT)) {
+            let events = all_pages(async |page| client.list_events(&page).await).await;
+            for workflow in unless_refused(events)?.into_iter().flatten() {
+                let steps = workflow.nodes.into_iter().filter_map(|node| node.event);
+                workflows.extend(steps.filter_map(|step| Some((step, workflow.id.clone()?))));
+            }
+        }
         Ok(Self {
             quotas,
-            zero_overrides: overrides
-                .filter(|(_, it)| it.amount == Some(0) || it.count == Some(0))
-                .collect(),
+            zero_overrides,
+            workflows,
             pauses: pauses.map(|it| (it.id.clone(), it)).collect(),
         })
     }
@@ -53,20 +72,35 @@ impl Scopes {
         named.or_else(|| capacity_key(limits).filter(|key| self.quotas.contains_key(*key)))
     }
 
-    /// One sentence for each pause or override that stops all of the event's jobs.
-    pub(super) fn holds(&self, event: &EventDefinition) -> Vec<String> {
+    pub(super) fn holds(&self, event: &EventDefinition) -> Vec<Hold> {
         let shared = self.shared_scopes(event);
         let paused = event
             .pause
             .iter()
             .chain(shared.iter().filter_map(|id| self.pauses.get(id)));
-        let own_pool = event.id.as_ref().filter(|_| pool_key(event).is_none());
-        let own_pool = own_pool.map(|id| ids::join(ids::EVENT, id));
-        let overridden = own_pool.iter().chain(&shared).filter_map(|id| {
-            let standing = self.zero_overrides.get(id)?.standing();
-            Some(format!("an override of {id} allows no starts {standing}"))
+        let paused = paused.map(|pause| Hold {
+            sentence: pauses::sentence(pause),
+            spares_steps: false,
         });
-        paused.map(pauses::sentence).chain(overridden).collect()
+        let own_pool = event.id.as_ref().filter(|_| pool_key(event).is_none());
+        let own_pool = own_pool
+            .and_then(|id| self.overridden(&ids::join(ids::EVENT, id), self.workflows.get(id)));
+        let shared = shared.iter().filter_map(|id| self.overridden(id, None));
+        paused.chain(own_pool).chain(shared).collect()
+    }
+
+    /// `workflow` has a step that the scope does not cover.
+    fn overridden(&self, id: &str, workflow: Option<&String>) -> Option<Hold> {
+        let standing = self.zero_overrides.get(id)?.standing();
+        let exception =
+            workflow.map(|it| format!(", but the event still runs as a step of workflow {it}"));
+        Some(Hold {
+            spares_steps: exception.is_some(),
+            sentence: format!(
+                "an override of {id} allows no starts {standing}{}",
+                exception.unwrap_or_default()
+            ),
+        })
     }
 
     /// The IDs of the event's shared pool, of that pool's parent quotas and of its buckets.

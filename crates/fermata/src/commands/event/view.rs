@@ -77,11 +77,18 @@ fn row(event: &EventDefinition, scopes: &Scopes) -> [Cell; 11] {
         let (tone, text) = outcome(it);
         Cell::new(tone, format!("{text} at {}", it.ended_at))
     });
-    let is_paused = !scopes.holds(event).is_empty();
+    let holds = scopes.holds(event);
+    let status = if holds.is_empty() {
+        Cell::default()
+    } else if holds.iter().all(|hold| hold.spares_steps) {
+        Cell::new(Tone::Busy, "runs only as a step")
+    } else {
+        pauses::paused()
+    };
     [
         maybe(event.id.as_ref()),
         enabled(event.enabled),
-        is_paused.then(pauses::paused).unwrap_or_default(),
+        status,
         running(event).unwrap_or_default(),
         maybe(event.queued),
         last_result.unwrap_or_default(),
@@ -200,7 +207,8 @@ fn details(event: &EventDefinition, scopes: &Scopes, printer: Printer) -> String
 
 fn status_lines(event: &EventDefinition, scopes: &Scopes) -> Vec<Line> {
     let held = scopes.holds(event).into_iter();
-    let mut lines = Vec::from_iter(held.map(|it| ("status", Some(Cell::new(Tone::Busy, it)))));
+    let mut lines =
+        Vec::from_iter(held.map(|it| ("status", Some(Cell::new(Tone::Busy, it.sentence)))));
     let last_result = event.last_result.as_ref().map(|it| {
         let (tone, text) = outcome(it);
         Cell::new(tone, format!("{text} at {}, job {}", it.ended_at, it.job))

@@ -16,6 +16,7 @@ use crate::commands::batch::for_each;
 use crate::commands::names::pool_filter;
 use crate::config::arguments::{id, name_or_id};
 use crate::error::CommandError;
+use crate::output::logging::warn;
 use crate::output::printer::Printer;
 use crate::text::printable;
 
@@ -84,6 +85,9 @@ pub(super) async fn run(
             },
             _ => CommandError::for_item("job", id, error),
         })?;
+        for warning in &job.warnings {
+            warn(printer.format, warning);
+        }
         printer.show_next(&job, |printer| view::line(&job, printer))
     })
     .await
@@ -235,7 +239,16 @@ fn summary(total: &RetryProgress, is_preview: bool) -> String {
             "failed too; add --again to include such jobs",
         ),
         (total.rejected, "job", "not rerun for lack of room"),
-        (total.not_retryable, "job", "cannot be rerun"),
+        (
+            total.superseded,
+            "job",
+            "skipped, because a later submission replaced the dedup key",
+        ),
+        (
+            total.not_retryable.saturating_sub(total.superseded),
+            "job",
+            "cannot be rerun",
+        ),
     ];
     for (number, noun, what) in others.into_iter().filter(|it| it.0 > 0) {
         text.push_str(&format!("{} {what}\n", plural(number, noun)));

@@ -33,6 +33,7 @@ Examples:
   fermata job submit salesforce --id import-2026-03-02   # safe to retry
   fermata job submit salesforce --count 200
   fermata job submit deploy --dedup-key prod --replace   # the latest wins; add --delay to debounce
+  fermata job submit index --dedup-key a7 --replace --delay 5s --delay-max 1m
   fermata job submit summarize --quota openai --tenant acme --cost tokens=1200
   fermata job submit salesforce --dry-run                # only show what would happen
   fermata job submit fetch --node fetch --wait end       # a step, under `fermata exec --event`
@@ -63,8 +64,8 @@ pub(super) struct SubmitArgs {
     /// If a job of the event with this key is waiting, return it instead of submitting another
     #[arg(long, value_name = "KEY", value_parser = key, requires = "event")]
     dedup_key: Option<String>,
-    /// Cancel the waiting jobs with this key and tenant instead of returning one. Running ones
-    /// continue, but are not retried
+    /// Cancel the waiting jobs with this key and tenant instead of returning one, and take a queued
+    /// one's place. Running ones continue, but are not retried
     #[arg(long, requires = "dedup_key", conflicts_with = "count")]
     replace: bool,
     /// Submit a step of a running workflow, under the limits of this node. With --wait, interrupting
@@ -82,6 +83,16 @@ pub(super) struct SubmitArgs {
         value_parser = seconds(0..=DURATION_S_MAX)
     )]
     delay_s: Option<u64>,
+    /// Shorten --delay, so that the job is due at most this long after the first submission that
+    /// --replace has kept from running
+    #[arg(
+        long,
+        visible_alias = "delay-max-s",
+        value_name = "DURATION",
+        value_parser = seconds(0..=DURATION_S_MAX),
+        requires_all = ["replace", "delay_s"]
+    )]
+    delay_max: Option<u64>,
     /// Run the job on a server (the default) or in the caller. A caller must send heartbeats, which
     /// this command does not do
     #[arg(long, value_enum, value_name = "EXECUTOR")]
@@ -292,6 +303,7 @@ fn launch(args: &SubmitArgs) -> Result<Launch, CommandError> {
         .map(|node| step(args, node))
         .transpose()?;
     launch.delay_s = args.delay_s;
+    launch.delay_max_s = args.delay_max;
     launch.dedup_key.clone_from(&args.dedup_key);
     launch.replace = args.replace;
     launch.executor = args.executor.map(|executor| match executor {

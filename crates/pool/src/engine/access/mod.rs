@@ -1,6 +1,7 @@
 //! Decides what an API key may do.
 
 mod authorization;
+mod departures;
 pub(super) mod derived_ids;
 mod ownership;
 mod restrictions;

@@ -1,15 +1,13 @@
-//! Keeps launches within the restrictions and pools of their key (S106, S107).
+//! Keeps launches within the restrictions of their key (S106).
 //!
 //! The HTTP server fills in what a launch omits, so that a dry run sees the same launch. `apply`
 //! only checks.
 
 use super::Authorizer;
 use crate::engine::resolver::{Definition, PendingSpecs};
-use crate::model::access::ApiKey;
+use crate::model::access::{ApiKey, Role};
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::{Launch, Parent};
-use crate::model::interned_spec::{InternedSpec, pool_name};
-use crate::model::job_spec::{JobSpec, SourcedLimit};
+use crate::model::command::Launch;
 use crate::model::limits::InvalidField;
 use crate::model::outcome::Refusal;
 use crate::model::quota::Cost;
@@ -17,7 +15,6 @@ use crate::model::restrictions::{check_listed, one_of};
 use crate::model::submission::Submission;
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// The longest lease that a key with `unfinished_max` may choose (S117).
@@ -129,7 +126,13 @@ impl Authorizer<'_> {
         pending: Option<&PendingSpecs>,
     ) -> Result<(), InvalidField> {
         let (launch, restrictions) = (submission.launch, self.access.restrictions(key));
-        if (restrictions.is_none() && !key.limits)
+        // A key needs no right to name a quota for an event that has no `job` limit (S79).
+        let names_quota = key.role != Role::Admin
+            && !launch.limits.is_empty()
+            && (launch.event.is_some() || launch.parent.is_some())
+            && self.gates.features().guards_inherited_scopes();
+        let may_leave = key.limits || names_quota;
+        if (restrictions.is_none() && !may_leave)
             || self
                 .gates
                 .jobs
@@ -149,7 +152,7 @@ impl Authorizer<'_> {
                 authorize_targets(allowed, launch, &definition)?;
             }
         }
-        if key.limits {
+        if may_leave {
             self.authorize_departure(key, submission, &definition)
         } else {
             Ok(())
@@ -182,79 +185,6 @@ impl Authorizer<'_> {
                 ))
             }
             _ => Ok(()),
-        }
-    }
-
-    /// Checks a launch whose own limits may take it out of the pool or buckets that it inherits.
-    fn authorize_departure(
-        self,
-        key: &ApiKey,
-        submission: &Submission<'_>,
-        definition: &Definition<'_>,
-    ) -> Result<(), InvalidField> {
-        let Submission {
-            launch, options, ..
-        } = submission;
-        let (event, node) = (definition.event, definition.node);
-        let is_plain = launch.limits.is_empty() && node.is_none() && !options.drops_inherited_rates;
-        if is_plain || (event.is_none() && node.is_none()) {
-            return Ok(());
-        }
-        let event_id = event.map(|event| event.id.clone());
-        let place = |limits: Vec<SourcedLimit>, parent: Option<&Parent>| {
-            let event = event_id.clone();
-            let spec = InternedSpec::of(Arc::new(JobSpec {
-                event,
-                limits,
-                ..JobSpec::default()
-            }));
-            (
-                pool_name(&spec, parent, &launch.id).into_owned(),
-                spec.rules,
-            )
-        };
-        let own_node = node.filter(|node| node.event == event_id);
-        let (home, inherited) = place(
-            self.gates.definitions.resolve(
-                &[],
-                event,
-                own_node.map_or(&[][..], |node| &node.limits),
-                self.gates.header,
-            ),
-            own_node.and(launch.parent.as_ref()),
-        );
-        let node_limits = node.map_or(&[][..], |node| &node.limits);
-        let (pool, rules) = place(
-            self.gates.definitions.resolve_for(
-                options,
-                &launch.limits,
-                event,
-                node_limits,
-                self.gates.header,
-            ),
-            launch.parent.as_ref(),
-        );
-        let is_listed = rules.cap_key.as_deref().is_some_and(|it| key.lists_key(it));
-        let is_unbinding = key.is_bound() && inherited.cap_key.is_some() && !is_listed;
-        if pool != home && (is_unbinding || self.gates.windows.override_of(&home).is_some()) {
-            let given = format!("limits that move the job to pool \"{pool}\"");
-            let allowed = if is_unbinding {
-                format!("a `cap_key` that the key is bound to, or the limits of \"{home}\"")
-            } else {
-                format!("limits that keep it in \"{home}\", which has an override")
-            };
-            return Err(InvalidField::new("limits", given, allowed));
-        }
-        let mut buckets = inherited.buckets.iter().map(|it| &it.name);
-        let is_dropped = |name: &str| rules.buckets.iter().all(|it| *it.name != *name);
-        match buckets
-            .find(|name| is_dropped(name) && self.gates.windows.override_of(name).is_some())
-        {
-            Some(name) => {
-                let allowed = format!("true, because \"{name}\" has an override");
-                Err(InvalidField::new("inherit_rates", false, allowed))
-            }
-            None => Ok(()),
         }
     }
 

@@ -33,7 +33,11 @@ impl Pool {
         let launch = submission.launch;
         let resolver = self.resolver();
         let definition = resolver.check_launch(submission, None)?;
-        self.authorizer().check_sender_room(submission.attributes)?;
+        if let Err(refusal) = self.authorizer().check_sender_room(submission.attributes)
+            && !resolver.replaces_waiting_job(submission)
+        {
+            return Err(refusal);
+        }
         let resolve = || resolver.resolve_unchecked(submission, &definition, context.spec.as_ref());
         let resolved = self
             .needs_limit_check(submission)
@@ -135,12 +139,17 @@ impl Pool {
             let arrival = gates.new_applicant(pool, interned, options, own_pool_spec, order);
             let mut arrival = gates.with_costs_max(arrival, submission.attributes);
             arrival.may_wait = timeout_s != Some(0);
-            let arrival = self.resolver().with_replaced_place(arrival, submission);
+            let replaced = self
+                .resolver()
+                .claim_replaced_place(&mut arrival, submission);
             if arrival.is_requeued {
                 // Otherwise `skip` could abort it as soon as the old job is cancelled, and lose both.
                 self.jobs.exempt_from_skip(number);
             }
-            self.admit(&arrival, context);
+            match replaced {
+                Some(old) => self.take_place(&old, number, context),
+                None => self.admit(&arrival, context),
+            }
         } else {
             self.jobs
                 .delay(number, self.now().plus_s(delay_s), self.now());

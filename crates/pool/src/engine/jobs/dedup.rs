@@ -1,4 +1,4 @@
-//! Lets a launch join a waiting job that has the same `dedup_key`, or replace it (S101, S186).
+//! Lets a launch join a waiting job that has the same `dedup_key`, or replace it (S101, S186, S189–S192).
 //!
 //! A launch that joins leaves a finished row under its own id, so that a retry or a read by that id finds the
 //! job that it joined, even after that has started.
@@ -9,9 +9,10 @@ use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
 use crate::model::command::Launch;
 use crate::model::job::{Attempt, End, Job, JobNumber, Note, State};
-use crate::model::outcome::Reason;
+use crate::model::outcome::{Reason, Refusal};
 use crate::model::rerun::JobLink;
 use crate::model::submission::Submission;
+use crate::parts::gates::Applicant;
 use crate::parts::jobs::NewJob;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -59,48 +60,104 @@ impl Pool {
         }
     }
 
-    /// Cancels the waiting jobs that `new` replaces, and lets the running ones have no further attempt.
-    pub(super) fn replace_duplicates(
+    /// Creates the job of a launch with `replace`, which then replaces the others with its key.
+    pub(super) fn replace(
         &mut self,
         submission: &Submission<'_>,
-        new: JobNumber,
+        fingerprint: u64,
+        owner: Option<Arc<str>>,
         actor: &str,
         context: &mut ApplyContext,
-    ) {
+    ) -> Result<JobNumber, Refusal> {
+        let resolver = self.resolver();
+        let (replaced, since) = (
+            resolver.jobs_to_replace(submission),
+            resolver.waiting_since(submission),
+        );
+        let bounded = resolver.with_bounded_delay(submission, self.now());
+        let submission = Submission::new(
+            bounded.as_ref().unwrap_or(submission.launch),
+            submission.attributes,
+        );
+        let new = self.create_job(&submission, fingerprint, owner, context)?;
         // If admission has aborted the new job, the old ones are all that is left of the work.
         let admitted = self
             .jobs
             .get(new)
             .filter(|job| !matches!(job.state, State::Ended(_)));
         let Some(link) = admitted.map(|job| JobLink::new(new, Arc::clone(&job.id))) else {
+            return Ok(new);
+        };
+        if let Some(since) = since.filter(|_| self.jobs.is_waiting(new)) {
+            self.jobs.add_attribute(new, Attribute::WaitingSince(since));
+        }
+        for old in replaced {
+            self.mark_replaced(old, &link, actor, context);
+        }
+        if self.features().supersedes_failures() {
+            self.jobs.supersede_with(link);
+        }
+        Ok(new)
+    }
+
+    /// Queues a new job in the place of one that it replaces, which leaves its queue (S189).
+    pub(super) fn take_place(
+        &mut self,
+        old: &Applicant,
+        new: JobNumber,
+        context: &mut ApplyContext,
+    ) {
+        self.jobs.inherit_place(old.number(), new);
+        let Some(job) = self.gates().applicant(new).required() else {
             return;
         };
-        for old in self.resolver().jobs_to_replace(submission, new) {
-            if let Some(job) = self.jobs.get(old).required() {
-                let draft = self.auditor().draft_replacement_record(&job.id, &link.id);
-                self.access
-                    .store_audit_record(actor, draft, None, context.index, &mut self.header);
-            }
-            self.jobs
-                .add_attribute(old, Attribute::ReplacedBy(link.clone()));
-            self.jobs
-                .log(old, Note::Replaced(Arc::clone(&link.id)), self.now());
-            if self.jobs.is_waiting(old) {
-                self.end(old, Err(Reason::Cancelled), "".into(), context);
-            }
+        if job.queue == old.queue {
+            self.scheduler().swap_queued(old.number(), &job);
+        } else {
+            self.scopes().dequeue(old.number(), old.pool);
+            self.scopes().enqueue(new, job.pool);
+        }
+        let blocked = self.waiters_view().closed_gate(&job);
+        let note = blocked.map_or(Note::QueuedBehind, |blocked| Note::Queued(blocked.reason()));
+        self.jobs.log(new, note, self.now());
+        self.notify(new, context);
+    }
+
+    /// Cancels a waiting job, or lets a running one have no further attempt.
+    fn mark_replaced(
+        &mut self,
+        old: JobNumber,
+        new: &JobLink,
+        actor: &str,
+        context: &mut ApplyContext,
+    ) {
+        if let Some(job) = self.jobs.get(old).required() {
+            let draft = self.auditor().draft_replacement_record(&job.id, &new.id);
+            self.access
+                .store_audit_record(actor, draft, None, context.index, &mut self.header);
+        }
+        self.jobs
+            .add_attribute(old, Attribute::ReplacedBy(new.clone()));
+        self.jobs
+            .log(old, Note::Replaced(Arc::clone(&new.id)), self.now());
+        if self.jobs.has_heir(old) {
+            self.cancel_replaced(old, None, context);
+        } else if self.jobs.is_waiting(old) {
+            self.end(old, Err(Reason::Cancelled), "".into(), context);
         }
     }
 
-    /// Ends a replaced job whose start was undone. It could otherwise run after its replacement.
+    /// Ends a replaced job that is in no queue: its place was taken, or its start was undone. It could
+    /// otherwise run after its replacement.
     pub(super) fn cancel_replaced(
         &mut self,
         number: JobNumber,
-        attempt: Box<Attempt>,
+        attempt: Option<Box<Attempt>>,
         context: &mut ApplyContext,
     ) {
         if let Some(interned) = self.jobs.get(number).map(|job| self.jobs.interned(job)) {
             let result = Err(Reason::Cancelled);
-            self.finish(number, &interned, result, "".into(), Some(attempt), context);
+            self.finish(number, &interned, result, "".into(), attempt, context);
         }
     }
 

@@ -32,10 +32,11 @@ impl Pool {
             self.expedite(joined, submission.launch, context);
             return Ok(PendingOutcome::first(joined));
         }
-        let number = self.create_job(submission, fingerprint, owner, context)?;
-        if submission.replaces() {
-            self.replace_duplicates(submission, number, actor, context);
-        }
+        let number = if submission.replaces() {
+            self.replace(submission, fingerprint, owner, actor, context)?
+        } else {
+            self.create_job(submission, fingerprint, owner, context)?
+        };
         Ok(PendingOutcome::first(number))
     }
 

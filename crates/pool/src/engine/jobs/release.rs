@@ -45,7 +45,7 @@ impl Pool {
             return;
         };
         if self.jobs.is_replaced(number) {
-            return self.cancel_replaced(number, attempt, context);
+            return self.cancel_replaced(number, Some(attempt), context);
         }
         self.header.stats.put_back += 1;
         self.jobs.mark_requeued(number, cause, self.now());

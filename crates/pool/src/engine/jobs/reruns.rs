@@ -33,6 +33,23 @@ impl Pool {
         self.jobs.get(link.number).map_or(&link.id, |job| &job.id)
     }
 
+    /// The replacement that makes a rerun of this job outdated (S186, S192).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn superseded_by(&self, number: JobNumber) -> Option<&str> {
+        Some(self.linked_id(self.jobs.superseded_by(number)?))
+    }
+
+    fn check_not_superseded(&self, number: JobNumber) -> Result<(), Refusal> {
+        match self.jobs.superseded_by(number) {
+            Some(_) => Err(not_retryable(
+                "a superseded job",
+                "the latest job of its dedup key",
+            )),
+            None => Ok(()),
+        }
+    }
+
     fn retryable(&self, number: JobNumber) -> Result<&Job, Refusal> {
         let job = self.jobs.get(number).ok_or(Refusal::UnknownJob)?;
         let allowed = "a job that failed or was aborted";
@@ -136,6 +153,9 @@ impl Pool {
         if let Some(earlier) = find_attribute!(self.jobs.attributes(original), RetriedAs) {
             let retained = self.jobs.get(earlier.number).ok_or(Refusal::Final);
             return retained.map(|_| PendingOutcome::repeated(earlier.number));
+        }
+        if submission.attributes.contains(&Attribute::UnlessSuperseded) {
+            self.check_not_superseded(original)?;
         }
         // It joins no job with its dedup key, since that one may have other params or another tenant.
         self.check_admission(submission, context)?;

@@ -8,7 +8,6 @@ use crate::engine::Pool;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::Mode;
 use crate::model::queue::{LaneMigration, QueueKey};
-use crate::model::queue_order::job_of;
 
 /// More than one entry can launch, so that the migration ends under any load. Part of the format.
 const JOBS_PER_STEP: usize = 2_000;
@@ -43,7 +42,7 @@ pub(in crate::engine) fn migrate_lanes(state: &mut Pool) {
 }
 
 fn move_into_lane(state: &mut Pool, mut next: LaneMigration, pool: ScopeNumber) {
-    let number = job_of(next.order);
+    let number = state.jobs.job_at(next.order);
     state.scheduler().split_off(number, pool);
     next.order += 1;
     state.jobs.set_lane_migration(Some(next.clone()));

@@ -63,7 +63,7 @@ impl JobQuotas<'_> {
             self.jobs
                 .states()
                 .running_in(pool)
-                .chain(self.waiters.queued_in(pool))
+                .chain(self.waiters.queued_in(pool, self.jobs))
         });
         let mut lenders = BTreeSet::from([&job.id]);
         // A borrower is launched after its lender, so one pass finds all.

@@ -143,11 +143,10 @@ impl<'a> Resolver<'a> {
             .check(settings.params_bytes_max)
             .and_then(|()| submission.check_attributes())
             .map_err(Refusal::Invalid)?;
-        let is_full = self
-            .gates
-            .jobs
-            .check_cluster_room(self.gates.header)
-            .is_err();
+        let (jobs, header) = (self.gates.jobs, self.gates.header);
+        // A replacement adds no job, but may be larger than the one that it replaces.
+        let is_full = jobs.check_cluster_room(header).is_err()
+            && (jobs.is_memory_full(header.features()) || !self.replaces_waiting_job(submission));
         if is_full && !self.may_use_headroom(submission) {
             return Err(Refusal::ClusterFull);
         }
@@ -302,8 +301,10 @@ impl<'a> Resolver<'a> {
                 .gates
                 .new_applicant(pool.unwrap_or_default(), interned, options, spec, order)
         };
-        let job = self.gates.with_costs_max(job, submission.attributes);
-        let job = self.with_replaced_place(job, submission);
+        let mut job = self.gates.with_costs_max(job, submission.attributes);
+        if let Some(old) = self.claim_replaced_place(&mut job, submission) {
+            job = job.in_place_of(&old);
+        }
         self.gates.with_lender(job, submission.attributes)
     }
 

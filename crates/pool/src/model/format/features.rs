@@ -8,7 +8,8 @@ use super::{
     USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
-    EVENT_CONTROLS, LEDGER_ISOLATION, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS,
+    CLOSED_LEAKS, EVENT_CONTROLS, INHERITED_PLACES, LEDGER_ISOLATION, PACING_MARGIN, PARENT_LIMITS,
+    QUOTA_OPTIONS,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -375,6 +376,29 @@ impl Features {
     #[must_use]
     pub fn has_event_controls(self) -> bool {
         self.format >= EVENT_CONTROLS
+    }
+
+    /// A replacement continues the wait of the job that it replaces, and needs no room of its own
+    /// (S189–S191).
+    pub(crate) fn continues_replaced_waits(self) -> bool {
+        self.format >= INHERITED_PLACES
+    }
+
+    /// A replacement supersedes the earlier jobs of its key that did not succeed (S192).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn supersedes_failures(self) -> bool {
+        self.format >= INHERITED_PLACES
+    }
+
+    /// Lanes count toward the memory budget (S57).
+    pub(crate) fn budgets_lanes(self) -> bool {
+        self.format >= CLOSED_LEAKS
+    }
+
+    /// A key's launch escapes no pause, and no override of a parent, a tenant or a further rate (S107).
+    pub(crate) fn guards_inherited_scopes(self) -> bool {
+        self.format >= CLOSED_LEAKS
     }
 
     /// A slowdown stays 5% below the quota's rates, and does not make up for late starts (S158).

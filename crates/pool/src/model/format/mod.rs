@@ -160,6 +160,13 @@ pub(crate) const LEDGER_ISOLATION: u32 = 6;
 #[doc(hidden)]
 pub const PAUSES: u32 = 6;
 
+/// From this format on, a replacement takes the place of a queued job, can bound its delay and supersedes
+/// failures (S189–S192).
+pub(crate) const INHERITED_PLACES: u32 = 7;
+
+/// From this format on, lanes count toward the memory budget, and a key leaves no paused pool (S57, S107).
+pub(crate) const CLOSED_LEAKS: u32 = 7;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

@@ -9,7 +9,7 @@ use crate::model::job::{Job, JobNumber, ScopeNumber, SpecNumber};
 use crate::model::named_quota::QuotaRate;
 use crate::model::nesting::Slot;
 use crate::model::queue::{FlowKey, QueueKey, QueueOwner, Rank, Tagged, Turn};
-use crate::model::queue_order::{Age, job_of, order, priority_of};
+use crate::model::queue_order::{Age, order, priority_of, ticket_of};
 use crate::model::quota::{Cost, LaunchOptions};
 use crate::parts::gates::Gates;
 use crate::schema::header::StoredQuota;
@@ -17,6 +17,7 @@ use crate::schema::header::StoredQuota;
 /// A real or hypothetical job whose limits are resolved.
 #[derive(Clone, Debug)]
 pub(crate) struct Applicant {
+    pub(crate) number: JobNumber,
     /// A pool that does not exist yet has number 0.
     pub(crate) pool: ScopeNumber,
     pub(crate) interned: Arc<InternedSpec>,
@@ -26,7 +27,7 @@ pub(crate) struct Applicant {
     pub(crate) needs_slot: bool,
     /// The job's sort key in its queue.
     pub(crate) order: u64,
-    /// The number with which it competes with other lanes: its own, or a lower one if it was promoted.
+    /// The number with which it competes with other lanes: its ticket, or a lower one if it was promoted.
     pub(crate) age: Age,
     /// Whether the job was requeued or retried, which exempts it from queue limits and `skip` (S15).
     pub(crate) is_requeued: bool,
@@ -60,7 +61,27 @@ pub(crate) struct Ancestor {
 
 impl Applicant {
     pub(crate) fn number(&self) -> JobNumber {
-        job_of(self.order)
+        self.number
+    }
+
+    pub(crate) fn ticket(&self) -> JobNumber {
+        self.age.ticket
+    }
+
+    /// Describes a launch in the place of the queued job that it would replace, for a dry run (S189).
+    pub(crate) fn in_place_of(self, old: &Applicant) -> Applicant {
+        let is_same_lane = self.queue == old.queue;
+        Applicant {
+            // The rows of a head are kept under its number.
+            number: if is_same_lane {
+                old.number
+            } else {
+                self.number
+            },
+            order: old.order,
+            age: old.age,
+            ..self
+        }
     }
 
     /// The order with which it competes with other lanes.
@@ -175,6 +196,7 @@ impl Gates<'_> {
             })
         });
         let mut job = Applicant {
+            number: ticket_of(order),
             plan: None,
             ancestors: ancestors.collect(),
             pool,
@@ -183,7 +205,7 @@ impl Gates<'_> {
             options,
             queue: QueueKey { owner, tenant },
             order,
-            age: Age::of(job_of(order)),
+            age: Age::of(ticket_of(order)),
             is_requeued: false,
             quota: self.definitions.quota_at(pool).cloned(),
             may_wait: true,
@@ -248,6 +270,7 @@ impl Gates<'_> {
             .then_some(job.terms);
         let attributes = self.jobs.attributes(number);
         let job = Applicant {
+            number,
             age: self.jobs.age_of(number),
             is_requeued: job.put_back,
             may_wait: !attributes.contains(&Attribute::QueueTimeout(0)),

@@ -1,12 +1,25 @@
-//! Finds the jobs that a launch joins or replaces through its `dedup_key` (S101, S186).
+//! Finds the jobs that a launch joins, replaces or supersedes through its `dedup_key` (S101, S186, S192).
 
 use crate::collections::digest::hash_of;
 use crate::model::attribute::find_attribute;
 use crate::model::job::{JobNumber, State};
+use crate::model::rerun::{JobLink, ReplacedKey};
+use crate::model::retention::JobResult;
 use crate::parts::jobs::Jobs;
 
 /// The owner, event and key that duplicates share.
 pub(crate) type Identity<'a> = (Option<&'a str>, &'a str, &'a str);
+
+/// What a job is to a later replacement with its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Version {
+    /// Unfinished, and not replaced.
+    Current,
+    /// Unfinished, although it was replaced.
+    Outdated,
+    /// Finished without success, and not replaced before that.
+    Unsuccessful,
+}
 
 impl Jobs {
     /// The oldest queued or delayed job with this identity.
@@ -23,14 +36,80 @@ impl Jobs {
         identity: Identity<'a>,
         tenant: Option<&'a str>,
     ) -> impl Iterator<Item = JobNumber> {
+        self.versions_with(identity, tenant, Version::Current)
+    }
+
+    fn versions_with<'a>(
+        &'a self,
+        identity: Identity<'a>,
+        tenant: Option<&'a str>,
+        version: Version,
+    ) -> impl Iterator<Item = JobNumber> {
         let hash = hash_of(&(identity, tenant));
-        let alike = (hash, JobNumber(0))..=(hash, JobNumber(u64::MAX));
-        let numbers = self
-            .tenant_dedup_keys
-            .range(alike)
-            .map(|(_, number)| *number);
-        numbers.filter(move |number| {
+        let alike = (hash, version, JobNumber(0))..=(hash, version, JobNumber(u64::MAX));
+        let numbers = self.tenant_dedup_keys.range(alike);
+        numbers.map(|(.., number)| *number).filter(move |number| {
             self.dedup_identity(*number) == Some(identity) && self.tenant_of(*number) == tenant
+        })
+    }
+
+    /// The oldest such version among the jobs that have this one's identity and tenant.
+    fn first_version_of(&self, number: JobNumber, version: Version) -> Option<JobNumber> {
+        self.versions_with(
+            self.dedup_identity(number)?,
+            self.tenant_of(number),
+            version,
+        )
+        .next()
+    }
+
+    /// The oldest replaced job with this one's key that still runs.
+    pub(crate) fn outdated_beside(&self, number: JobNumber) -> Option<JobNumber> {
+        self.first_version_of(number, Version::Outdated)
+    }
+
+    /// Lets a replacement supersede the jobs with its key that did not succeed. One row stands for them
+    /// all, since there may be very many.
+    pub(crate) fn supersede_with(&mut self, new: JobLink) {
+        if self
+            .first_version_of(new.number, Version::Unsuccessful)
+            .is_some()
+            && let Some(key) = self.replaced_key(new.number)
+        {
+            self.tables.last_replacements.insert(key, new);
+        }
+    }
+
+    /// The job that replaced this one, or else the last replacement of its key after it had ended.
+    pub(crate) fn superseded_by(&self, number: JobNumber) -> Option<&JobLink> {
+        find_attribute!(self.attributes(number), ReplacedBy).or_else(|| {
+            let last = self
+                .tables
+                .last_replacements
+                .get(&self.replaced_key(number)?);
+            last.filter(|last| last.number > number)
+        })
+    }
+
+    /// Call this when a job is evicted, once it is out of the indexes.
+    pub(super) fn forget_last_replacement(&mut self, number: JobNumber) {
+        if self.tables.last_replacements.len() > 0
+            && self
+                .first_version_of(number, Version::Unsuccessful)
+                .is_none()
+            && let Some(key) = self.replaced_key(number)
+        {
+            self.tables.last_replacements.remove(&key);
+        }
+    }
+
+    fn replaced_key(&self, number: JobNumber) -> Option<ReplacedKey> {
+        let (owner, event, dedup_key) = self.dedup_identity(number)?;
+        Some(ReplacedKey {
+            owner: owner.map(Into::into),
+            event: event.into(),
+            dedup_key: dedup_key.into(),
+            tenant: self.tenant_of(number).map(Into::into),
         })
     }
 
@@ -63,10 +142,17 @@ impl Jobs {
             hash_of(&(identity, self.tenant_of(number))),
         ];
         let is_waiting = is_listed && self.is_waiting(number);
-        let is_running = is_listed && self.get(number).is_some_and(|job| job.current().is_some());
-        let may_be_replaced = (is_waiting || is_running) && !self.is_replaced(number);
         self.dedup_keys.toggle((hashes[0], number), is_waiting);
+        let version = match (
+            self.get(number).and_then(JobResult::of),
+            self.is_replaced(number),
+        ) {
+            (None, false) => Version::Current,
+            (None, true) => Version::Outdated,
+            (Some(JobResult::Succeeded), _) | (Some(_), true) => return,
+            (Some(_), false) => Version::Unsuccessful,
+        };
         self.tenant_dedup_keys
-            .toggle((hashes[1], number), may_be_replaced);
+            .toggle((hashes[1], version, number), is_listed);
     }
 }

@@ -1,12 +1,13 @@
 //! Tracks the size of jobs and enforces the memory budget (S57).
 
+use crate::collections::digest::hash_of;
 use crate::collections::sorted::SortedMap;
 use crate::model::format::Features;
-use crate::model::job::{JobNumber, State};
+use crate::model::job::{Job, JobNumber, State};
 use crate::model::limits::within;
 use crate::model::memory::{
-    BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, MemoryUsage, PERMIT_HEADROOM_DIVISOR,
-    attributes_bytes, job_bytes, options_bytes,
+    BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, LANE_BYTES, MemoryUsage,
+    PERMIT_HEADROOM_DIVISOR, attributes_bytes, awaited_bytes, job_bytes, options_bytes,
 };
 use crate::model::outcome::{Outcome, Refusal};
 use crate::parts::jobs::Jobs;
@@ -26,12 +27,24 @@ impl Jobs {
     ) -> MemoryUsage {
         MemoryUsage {
             budget_bytes: self.budget_bytes(features),
-            used_bytes: self.sizes.all.bytes + tenant_bytes + receipt_bytes + ledger_bytes,
+            used_bytes: self.all_bytes(features) + tenant_bytes + receipt_bytes + ledger_bytes,
             ledger_bytes,
             tenant_bytes,
             receipt_bytes,
-            unfinished_bytes: self.sizes.unfinished.bytes,
+            unfinished_bytes: self.unfinished_bytes(features),
         }
+    }
+
+    fn lane_bytes(&self, features: Features) -> u64 {
+        self.sizes.lanes.bytes * u64::from(features.budgets_lanes())
+    }
+
+    pub(super) fn all_bytes(&self, features: Features) -> u64 {
+        self.sizes.all.bytes + self.lane_bytes(features)
+    }
+
+    fn unfinished_bytes(&self, features: Features) -> u64 {
+        self.sizes.unfinished.bytes + self.lane_bytes(features)
     }
 
     pub(crate) fn budget_bytes(&self, features: Features) -> Option<u64> {
@@ -90,16 +103,17 @@ impl Jobs {
     /// Whether there is room for a permit, which may exceed the budget a little.
     pub(crate) fn has_permit_headroom(&self, header: &Header) -> bool {
         let features = header.features();
-        let fits = |budget| self.sizes.unfinished.bytes < budget + budget / PERMIT_HEADROOM_DIVISOR;
+        let fits =
+            |budget| self.unfinished_bytes(features) < budget + budget / PERMIT_HEADROOM_DIVISOR;
         features.has_permit_headroom()
             && header.unfinished < u64::from(header.settings.unfinished_max)
             && self.budget_for_jobs(features).is_some_and(fits)
     }
 
     /// Whether launches must be rejected, because eviction cannot make room.
-    fn is_memory_full(&self, features: Features) -> bool {
+    pub(crate) fn is_memory_full(&self, features: Features) -> bool {
         self.budget_for_jobs(features)
-            .is_some_and(|budget| self.sizes.unfinished.bytes >= budget)
+            .is_some_and(|budget| self.unfinished_bytes(features) >= budget)
     }
 
     /// Counts and indexes a job. Call after creating it, or changing its size, pool or result.
@@ -135,7 +149,8 @@ impl Jobs {
                 .map(|(spec, _)| SharedRow::Spec(*spec)),
         );
         let omitted = self.omitted_params.insert(SortedMap::default());
-        for (number, _) in self.tables.jobs.iter() {
+        for (number, job) in self.tables.jobs.iter() {
+            rows.push(whole.lane_row(number, job));
             omitted.extend(
                 whole
                     .params_of(number)
@@ -150,6 +165,7 @@ impl Jobs {
         self.sizes = Sizes {
             all: whole.sizes.all.partial(&rows),
             unfinished: whole.sizes.unfinished.partial(&rows),
+            lanes: whole.sizes.lanes.partial(&rows),
             ..Sizes::default()
         };
         if let Some(bytes) = whole.tables.memory_budget.get(&()) {
@@ -183,6 +199,11 @@ impl Jobs {
         usage
     }
 
+    fn lane_row(&self, number: JobNumber, job: &Job) -> SharedRow {
+        let tenant = self.launch_options(number).tenant.as_deref();
+        SharedRow::Lane(job.terms, tenant.map_or(0, hash_of))
+    }
+
     fn footprint(&self, number: JobNumber) -> Option<Footprint> {
         let job = self.get(number)?;
         let interned = self.interner.get(job.terms)?;
@@ -201,13 +222,19 @@ impl Jobs {
         };
         let options = self.options(number).map_or(0, |it| options_bytes(job, it))
             + attributes_bytes(self.attributes(number));
+        let is_finished = matches!(job.state, State::Ended(_));
+        let awaited = awaited_bytes(&interned.spec, &interned.rules);
         Some(Footprint {
             own_bytes: job_bytes(job, &interned.spec, &interned.rules) + own_params + options,
             shared: [
                 Some((SharedRow::Spec(job.terms), interned.bytes)),
                 shared_params,
             ],
-            group: matches!(job.state, State::Ended(_)).then(|| interned.group.clone()),
+            lane: [
+                (!is_finished).then(|| (self.lane_row(number, job), LANE_BYTES)),
+                (!is_finished && awaited > 0).then_some((SharedRow::Spec(job.terms), awaited)),
+            ],
+            group: is_finished.then(|| interned.group.clone()),
             owner: self
                 .tables
                 .job_origins

@@ -26,7 +26,7 @@ mod memory;
 mod nesting;
 mod params;
 mod past_attempts;
-mod promotions;
+mod places;
 mod retention;
 mod tables;
 #[cfg(test)]
@@ -86,8 +86,10 @@ pub(crate) struct Jobs {
     worker_failures: OpenFailures,
     /// Waiting jobs by the hash of their owner, event and `dedup_key`.
     dedup_keys: SortedSet<(u64, JobNumber)>,
-    /// Unfinished jobs that were not replaced, by the hash of the same and their tenant.
-    tenant_dedup_keys: SortedSet<(u64, JobNumber)>,
+    /// The jobs that a replacement concerns, by the hash of the same and their tenant.
+    tenant_dedup_keys: SortedSet<(u64, dedup_keys::Version, JobNumber)>,
+    /// The unfinished job that has inherited each ticket.
+    heirs: SortedMap<JobNumber, JobNumber>,
     /// The number of starting and active jobs of each event that has any.
     running_by_event: SortedMap<Arc<str>, u32>,
     sizes: Sizes,
@@ -107,6 +109,9 @@ impl Jobs {
             self.index_job(number);
         }
         self.nestings = self.derive_nestings();
+        let tickets = self.tables.tickets.iter();
+        self.heirs
+            .extend(tickets.map(|(job, ticket)| (*ticket, *job)));
     }
 
     /// Checks that the rows which a snapshot row refers to have been loaded.
@@ -132,6 +137,8 @@ impl Jobs {
             attributes.map(|list| Row::JobAttributes(number, Arc::clone(list))),
             past.map(|past| Row::PastAttempts(number, Cow::Borrowed(past))),
             self.promotion(number).map(|it| Row::Promotion(number, it)),
+            self.inherited_ticket(number)
+                .map(|it| Row::Ticket(number, it)),
             self.nesting(number)
                 .map(|it| Row::Nesting(number, Cow::Borrowed(it))),
         ];
@@ -165,6 +172,13 @@ impl Jobs {
         }
         if !states.matches(&self.states) {
             return Err("the index of states does not match the jobs".into());
+        }
+        let heirs = self
+            .heirs
+            .iter()
+            .filter(|(ticket, job)| self.ticket(**job) == **ticket);
+        if heirs.count() != self.tables.tickets.len() {
+            return Err("the heirs do not match the inherited tickets".into());
         }
         self.check_running_by_event()?;
         self.check_nestings()?;

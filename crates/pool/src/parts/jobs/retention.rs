@@ -108,6 +108,7 @@ impl Jobs {
     /// Removes a finished job.
     pub(crate) fn evict(&mut self, number: JobNumber) {
         self.uncount_and_unlist(number);
+        self.forget_last_replacement(number);
         self.remove_params(number);
         self.tables.job_origins.remove(&number);
         self.tables.job_options.remove(&number);
@@ -140,7 +141,7 @@ impl Jobs {
         if self.omitted_params.is_some()
             || self
                 .budget_for_jobs(header.features())
-                .is_none_or(|budget| all.bytes <= budget)
+                .is_none_or(|budget| self.all_bytes(header.features()) <= budget)
         {
             return false;
         }

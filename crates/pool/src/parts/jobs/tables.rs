@@ -9,6 +9,7 @@ use crate::model::nesting::Nesting;
 use crate::model::queue::LaneMigration;
 use crate::model::queue_order::Promotion;
 use crate::model::quota::LaunchOptions;
+use crate::model::rerun::{JobLink, ReplacedKey};
 use crate::parts::jobs::Jobs;
 use crate::schema::tables::tables;
 use alloc::borrow::Cow;
@@ -76,4 +77,12 @@ tables! {
     promotions: Table<JobNumber, Promotion> as Promotion(job, promotion),
         write |job, promotion| (*job, *promotion),
         read (job, promotion);
+
+    tickets: Table<JobNumber, JobNumber> as Ticket(job, ticket),
+        write |job, ticket| (*job, *ticket),
+        read (job, ticket);
+
+    last_replacements: Table<ReplacedKey, JobLink> as LastReplacement(key, job),
+        write |key, job| (key.clone(), job.clone()),
+        read (key, job);
 }

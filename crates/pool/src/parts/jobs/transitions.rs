@@ -252,7 +252,7 @@ impl Jobs {
         })?;
         self.count_and_list(number);
         self.forget_past_attempts(number);
-        self.set_promotion(number, None);
+        self.forget_place(number);
         self.finished.insert(tier, (now, number));
         self.finished_groups
             .insert(&interned.group, tier, (now, number));

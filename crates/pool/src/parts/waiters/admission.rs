@@ -8,7 +8,6 @@ use crate::model::job::{ScopeNumber, ServerNumber};
 use crate::model::limits::Mode;
 use crate::model::named_quota::QUEUE_DEFAULT;
 use crate::model::outcome::Reason;
-use crate::model::queue_order::job_of;
 use crate::model::reached_limit::Allowance;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
@@ -59,7 +58,7 @@ impl WaitersView<'_> {
             found => found.err(),
         };
         let mut head_blocker = || {
-            let head = self.gates.applicant(job_of(ahead?))?;
+            let head = self.gates.applicant(self.gates.jobs.job_at(ahead?))?;
             // A head whose own gates are open waits for another lane's first job to get a server (S170).
             let behind = || self.first_lacking_server(&head);
             head_blocker(&head)
@@ -127,7 +126,9 @@ impl WaitersView<'_> {
             let job = Cow::Borrowed(job);
             return Some(Blocker { job, blocked });
         }
-        let head = self.gates.applicant(job_of(self.first_ahead(job)?))?;
+        let head = self
+            .gates
+            .applicant(self.gates.jobs.job_at(self.first_ahead(job)?))?;
         let blocked = self.closed_gate(&head)?;
         let job = Cow::Owned(head);
         Some(Blocker { job, blocked })

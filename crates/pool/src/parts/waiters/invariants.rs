@@ -7,7 +7,6 @@ use alloc::string::String;
 use super::managed::oversized::Passed;
 use crate::collections::sorted::SortedSet;
 use crate::model::job::{ClassNumber, ScopeNumber, State};
-use crate::model::queue_order::job_of;
 use crate::model::scope::{Gate, Waits};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::lanes::listed_queue;
@@ -53,7 +52,11 @@ impl WaitersView<'_> {
                 .windows
                 .scope(*pool)
                 .ok_or("a queue outlived its scope")?;
-            listed.extend(waiters.queued_in(*pool).map(|job| (*pool, job)));
+            listed.extend(
+                waiters
+                    .queued_in(*pool, self.gates.jobs)
+                    .map(|job| (*pool, job)),
+            );
         }
         if listed != queued || waiters.queued_total != queued.len() as u64 {
             return Err("the queues do not match the queued jobs".into());
@@ -80,8 +83,15 @@ impl WaitersView<'_> {
             .as_ref()
             .and_then(|it| Some((it, self.first_of_sole(it)?)))
         {
-            Some((sole, (_, true))) => (None, self.find_head(sole, &mut Passed::new()).map(job_of)),
-            first => (first.map(|(_, (first, _))| job_of(first)), None),
+            Some((sole, (_, true))) => (
+                None,
+                self.find_head(sole, &mut Passed::new())
+                    .map(|order| self.gates.jobs.job_at(order)),
+            ),
+            first => (
+                first.map(|(_, (first, _))| self.gates.jobs.job_at(first)),
+                None,
+            ),
         };
         // A dormant head is chosen again when it wakes.
         let is_dormant = sole.is_some_and(|it| self.waiters.is_dormant(&it));
@@ -172,7 +182,7 @@ impl WaitersView<'_> {
                 let head = managed.get(queue.head).map(|it| (it.rank, &it.status));
                 return Err(format!(
                     "{key:?} begins at {:?}, but has {queue:?} and {head:?}",
-                    first.map(job_of)
+                    first.map(|order| self.gates.jobs.job_at(order))
                 ));
             };
             let mut holds = head.holds();
@@ -196,10 +206,11 @@ impl WaitersView<'_> {
         {
             return Err(format!("{flow:?} outlived its queued jobs"));
         }
-        for ((flow, job), ()) in tables.followers.iter() {
-            let queue = self.gates.queue_of(*job);
+        for ((flow, ticket), ()) in tables.followers.iter() {
+            let job = self.gates.jobs.ticket_holder(*ticket);
+            let queue = self.gates.queue_of(job);
             let head = queue.and_then(|queue| self.head_of(&queue));
-            if head != Some((*job, Gate::Due)) || tables.flows.get(flow).is_none() {
+            if head != Some((job, Gate::Due)) || tables.flows.get(flow).is_none() {
                 return Err(format!("{job:?} must not follow {flow:?}"));
             }
         }

@@ -12,9 +12,10 @@ use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{
     FlowKey, Lane, ManagedQueue, QueueKey, QueueOwner, Reservation, queues_before_lanes,
 };
-use crate::model::queue_order::{first_order, is_promoted, job_of, order_of, priority_of};
+use crate::model::queue_order::{first_order, is_promoted, priority_of};
 use crate::model::scope::{Gate, Head, Waits};
 use crate::model::time::Instant;
+use crate::parts::jobs::Jobs;
 use crate::parts::waiters::lanes::listed_queue;
 use crate::parts::waiters::managed::index::{ManagedHead, ManagedHeads};
 use crate::parts::waiters::{Waiters, WaitersView};
@@ -138,8 +139,12 @@ impl Waiters {
     }
 
     /// The queued jobs of a pool, of all tenants, by priority and launch order.
-    pub(crate) fn queued_in(&self, pool: ScopeNumber) -> impl Iterator<Item = JobNumber> {
-        merge(self.orders_in(pool).map(Ranked::iter)).map(job_of)
+    pub(crate) fn queued_in<'a>(
+        &'a self,
+        pool: ScopeNumber,
+        jobs: &'a Jobs,
+    ) -> impl Iterator<Item = JobNumber> {
+        merge(self.orders_in(pool).map(Ranked::iter)).map(|order| jobs.job_at(order))
     }
 
     /// The non-empty queues of the same owner, for tenants with a greater name.
@@ -267,7 +272,10 @@ impl WaitersView<'_> {
         match managed.first_in(pool) {
             Some(head) => Some((head.rank.job, managed.awaited_gate(head))),
             // A tenant's one-job pools share a queue, so its head may be in another pool (S69).
-            None => Some((self.waiters.queued_in(pool).next()?, Gate::Due)),
+            None => Some((
+                self.waiters.queued_in(pool, self.gates.jobs).next()?,
+                Gate::Due,
+            )),
         }
     }
 
@@ -277,7 +285,7 @@ impl WaitersView<'_> {
             Waits::Alone(gate) => gate,
             Waits::InKind(class) => {
                 let job = self.gates.jobs.get(head.job);
-                let order = job.map(|job| order_of(head.job, job));
+                let order = job.map(|job| self.gates.jobs.queue_order(head.job, job));
                 let segment = order.and_then(|order| self.waiters.segment_of(class, order));
                 segment.required().map_or(Gate::Due, |(_, gate)| gate)
             }
@@ -288,12 +296,15 @@ impl WaitersView<'_> {
     pub(super) fn first_of_sole(self, queue: &QueueKey) -> Option<(u64, bool)> {
         let (gates, pool) = (self.gates, queue.owner.pool()?);
         let first = self.waiters.jobs_in(queue)?.first()?;
-        let options = gates.jobs.options(job_of(first));
+        let options = gates.jobs.options(self.gates.jobs.job_at(first));
         let has_costs = options.is_some_and(|options| !options.costs.is_empty());
         // Only a managed head can reserve a server against lighter jobs. A waiter class mixes events,
         // so it cannot wait for the gate or the servers of one.
         let needs_holds = || {
-            let spec = gates.jobs.get(job_of(first)).map(|job| job.terms);
+            let spec = gates
+                .jobs
+                .get(self.gates.jobs.job_at(first))
+                .map(|job| job.terms);
             let spec = spec.and_then(|spec| gates.jobs.interner().get(spec));
             spec.is_some_and(|spec| {
                 (queue.owner.is_lane() && spec.is_heavy())

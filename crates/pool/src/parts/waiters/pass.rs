@@ -6,7 +6,6 @@
 
 use crate::collections::violations::Required;
 use crate::model::queue::Rank;
-use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::Scheduler;
@@ -67,7 +66,7 @@ impl Scheduler<'_> {
                 }
             } else if let Some((order, pool, source)) = self.waiters.candidates.pop_first() {
                 if self.is_first_at(source, order, pool)
-                    && let Some(job) = self.gates().applicant(job_of(order)).required()
+                    && let Some(job) = self.gates().applicant(self.jobs.job_at(order)).required()
                 {
                     self.visit(budget);
                     pass.reached = order + 1;

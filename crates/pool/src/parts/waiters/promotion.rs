@@ -4,7 +4,7 @@
 //! keeps its turn and its account, so other tenants lose nothing.
 
 use crate::model::job::JobNumber;
-use crate::model::queue_order::{Promotion, first_order, job_of, order, priority_of};
+use crate::model::queue_order::{Promotion, first_order, order, priority_of};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::WaitersView;
 
@@ -39,10 +39,12 @@ impl WaitersView<'_> {
         let firsts = own
             .into_iter()
             .chain(heads.next().map(|head| head.job.order));
-        let others = firsts.map(job_of).filter(|first| *first != job.number());
+        let others = firsts
+            .map(|order| self.gates.jobs.job_at(order))
+            .filter(|first| *first != job.number());
         let age = others.map(|first| self.gates.jobs.age_of(first)).min()?;
-        let is_first = own == Some(job.order) && job.age < age;
-        let first = own.unwrap_or(order(priority, job.number()));
+        let is_first = own == Some(job.order) && job.age.is_before(age);
+        let first = own.unwrap_or(order(priority, job.ticket()));
         (!is_first).then(|| Promotion::ahead_of(first, age.min(job.age)))
     }
 }

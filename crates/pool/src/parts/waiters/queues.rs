@@ -4,7 +4,7 @@ use crate::collections::violations::Required;
 use crate::model::attribute::find_attribute;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{QueueKey, QueueOwner};
-use crate::model::queue_order::{job_of, priority_of};
+use crate::model::queue_order::priority_of;
 use crate::model::scope::{Gate, Head, Waits};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::{Scheduler, Waiters};
@@ -15,7 +15,7 @@ impl Scheduler<'_> {
         let Some((queue, first)) = self.index_queued(number, pool, true).required() else {
             return false;
         };
-        let is_first = first.map(job_of) == Some(number);
+        let is_first = first.map(|order| self.jobs.job_at(order)) == Some(number);
         if is_first && self.waiters.jobs_in(&queue).is_some_and(|it| it.len() == 1) {
             self.lane_changed(&queue);
         }
@@ -50,6 +50,16 @@ impl Scheduler<'_> {
             self.close_accounts(number, &(pool, priority, tenant));
         }
         left.is_some()
+    }
+
+    /// Swaps a queued job for one of the same queue that has inherited its place. The queue is never
+    /// without it, so its turn, flow and account last (S189).
+    pub(crate) fn swap_queued(&mut self, old: JobNumber, new: &Applicant) {
+        self.index_queued(old, new.pool, false).required();
+        if let Some((queue, first)) = self.index_queued(new.number(), new.pool, true).required() {
+            self.pass_rows_on(old, new);
+            self.refresh_heads(new.pool, &queue, first);
+        }
     }
 
     /// Takes a job out of a queue that is being split into lanes. That queue has no head to replace.
@@ -166,14 +176,14 @@ impl Scheduler<'_> {
             self.refresh_managed(sole, managed, has_turns);
         }
         let head = self.windows.head(pool);
-        if head.map(|head| head.job) == first.map(job_of) {
+        if head.map(|head| head.job) == first.map(|order| self.jobs.job_at(order)) {
             return;
         }
         if let Some(head) = head {
             self.register(pool, head, false);
         }
         let new = first.map(|order| Head {
-            job: job_of(order),
+            job: self.jobs.job_at(order),
             waits: Waits::Alone(Gate::Due),
         });
         self.windows.set_head(pool, new);

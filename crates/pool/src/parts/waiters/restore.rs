@@ -72,11 +72,14 @@ impl Waiters {
             rows.extend(accounts.map(|(key, balance)| Row::ShareAccount(key.clone(), *balance)));
         }
         for &job in jobs {
-            if let Some(flow) = self.managed.get(job).map(|head| head.job.flow())
+            if let Some((flow, ticket)) = self
+                .managed
+                .get(job)
+                .map(|head| (head.job.flow(), head.job.ticket()))
                 && let Some(state) = tables.flows.get(&flow)
             {
-                let follows = tables.followers.get(&(flow.clone(), job));
-                rows.extend(follows.map(|()| Row::Follower(flow.clone(), job)));
+                let follows = tables.followers.get(&(flow.clone(), ticket));
+                rows.extend(follows.map(|()| Row::Follower(flow.clone(), ticket)));
                 if flows.insert(flow.clone()) {
                     rows.push(Row::Flow(flow, *state));
                 }

@@ -5,7 +5,6 @@
 use crate::collections::sorted::SortedSet;
 use crate::model::change::Change;
 use crate::model::job::{ScopeNumber, ServerNumber};
-use crate::model::queue_order::job_of;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::model::window::Opening;
@@ -163,7 +162,7 @@ impl WaitersView<'_> {
     /// When a rate opens for the plain head with this order and pool, apart from any hold.
     fn waiter_opening(self, scope: ScopeNumber, (order, pool): (u64, ScopeNumber)) -> Opening {
         // A backoff stops every job of the pool, including jobs that have no rate (S66).
-        let own = (scope == pool).then(|| self.gates.applicant(job_of(order)));
+        let own = (scope == pool).then(|| self.gates.applicant(self.gates.jobs.job_at(order)));
         match own.flatten() {
             Some(head) => self.gates.opening_for(&head, scope, self.now()),
             None => self.gates.windows.rate_opening(scope, 1, self.now()),

@@ -1,8 +1,9 @@
-//! The gate, workers and results of events, pauses, and changes to single jobs (S182–S188).
+//! The gate, workers and results of events, pauses, and changes to single jobs (S182–S192).
 
 mod gates;
 mod laws;
 mod pauses;
+mod progress;
 mod promotion;
 mod replacement;
 mod results;

@@ -163,6 +163,8 @@ impl Model {
         if !is_valid(launch) {
             return Err("invalid_request");
         }
+        let wait = self.wait_to_continue(launch, options, attributes);
+        let (request, launch) = (launch, &self.with_bounded_delay(launch, attributes, wait));
         let plan = self.plan(launch, options).map(|plan| Plan {
             attributes: attributes.to_vec(),
             ..plan
@@ -175,7 +177,8 @@ impl Model {
             self.join(launch, plan, joined);
             return Ok((joined, false));
         }
-        if self.unfinished().len() >= self.settings().unfinished_max as usize {
+        let is_full = self.unfinished().len() >= self.settings().unfinished_max as usize;
+        if is_full && wait.is_none() {
             return Err("cluster_full");
         }
         let mut plan = plan?;
@@ -202,23 +205,13 @@ impl Model {
         self.free_id(&launch.id);
         self.push(Fact::Launched {
             job: number,
-            request: Box::new(launch.clone()),
+            request: Box::new(request.clone()),
             plan: Box::new(plan),
         });
         if resolves_now {
             self.resolve_limits(number);
         }
-        match launch.delay_s.unwrap_or(0) {
-            0 => {
-                self.inherit_place(number);
-                self.consider_new(number);
-            }
-            delay_s => {
-                let due = self.now().plus_s(delay_s);
-                self.push(Fact::Delayed { job: number, due });
-            }
-        }
-        self.replace_duplicates(number);
+        self.arrive(number, launch.delay_s.unwrap_or(0), wait);
         Ok((number, false))
     }
 
@@ -445,13 +438,18 @@ impl Model {
 
 /// Whether a launch's plan keeps the attribute. The others become its options.
 fn is_planned(attribute: &Attribute) -> bool {
-    use Attribute::{Confirm, DedupKey, QueueTimeout, Replace};
-    matches!(attribute, Confirm | QueueTimeout(_) | DedupKey(_) | Replace)
+    use Attribute::{Confirm, DedupKey, DelayMax, QueueTimeout, Replace};
+    matches!(
+        attribute,
+        Confirm | QueueTimeout(_) | DedupKey(_) | Replace | DelayMax(_)
+    )
 }
 
 /// The attributes in which a repeated launch must not differ.
 fn job_data(attributes: &[Attribute]) -> impl Iterator<Item = &Attribute> {
-    attributes.iter().filter(|it| **it != Attribute::Replace)
+    attributes
+        .iter()
+        .filter(|it| !matches!(it, Attribute::Replace | Attribute::DelayMax(_)))
 }
 
 fn is_valid(launch: &Launch) -> bool {

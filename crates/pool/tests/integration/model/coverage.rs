@@ -47,6 +47,10 @@ pub(crate) enum Case {
     PromotedWhileDelayed,
     ReplacedWhileWaiting,
     ReplacedWhileRunning,
+    /// A replacement inherits the rank and holds of a head (S189).
+    ReplacedManagedHead,
+    /// `delay_max_s` shortens a delay (S190).
+    DelayShortened,
     Joined,
     JoinKeptBackoff,
     RetryDeclined,
@@ -77,7 +81,7 @@ pub(crate) const FAIR_CASES: [Case; 18] = [
     Case::SkipDuringBackoff,
 ];
 
-pub(crate) const EVENT_CASES: [Case; 21] = [
+pub(crate) const EVENT_CASES: [Case; 23] = [
     Case::WaitAtEventMax,
     Case::WaitAtEventPause,
     Case::WaitAtPoolPause,
@@ -94,6 +98,8 @@ pub(crate) const EVENT_CASES: [Case; 21] = [
     Case::PromotedWhileDelayed,
     Case::ReplacedWhileWaiting,
     Case::ReplacedWhileRunning,
+    Case::ReplacedManagedHead,
+    Case::DelayShortened,
     Case::Joined,
     Case::JoinKeptBackoff,
     Case::RetryDeclined,

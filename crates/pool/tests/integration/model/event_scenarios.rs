@@ -87,7 +87,7 @@ fn launch_of(job: &Job<'_>, duplicate: Option<(usize, bool)>) -> Command {
     let (mut launch, mut attributes) = (job.request.clone(), job.plan.attributes.clone());
     if let Some((next, replaces)) = duplicate {
         (launch.id, launch.delay_s) = (format!("j{next}").into(), None);
-        attributes.retain(|it| *it != Attribute::Replace);
+        attributes.retain(|it| !matches!(it, Attribute::Replace | Attribute::DelayMax(_)));
         attributes.extend(replaces.then_some(Attribute::Replace));
     }
     let options = job.plan.options.clone();
@@ -95,6 +95,20 @@ fn launch_of(job: &Job<'_>, duplicate: Option<(usize, bool)>) -> Command {
     attributes.extend(options.tenant.map(Attribute::Tenant));
     attributes.extend((options.drops_inherited_rates).then_some(Attribute::NoInheritedRates));
     Command::Launch(Box::new(launch)).with(attributes)
+}
+
+/// Gives a replacement a delay, and a bound that is this much longer.
+fn debounced(mut command: Command, slack_s: u64) -> Command {
+    if let Command::With {
+        command,
+        attributes,
+    } = &mut command
+        && let Command::Launch(launch) = &mut **command
+    {
+        launch.delay_s = Some(3);
+        attributes.push(Attribute::DelayMax(3 + slack_s));
+    }
+    command
 }
 
 impl Extras {
@@ -191,7 +205,11 @@ impl EventOperation {
                 let fits = |job: &Job<'_>| has_dedup_key(job) && !job.is_final();
                 let retried = job_where(model, *choice, |job| fits(job) && job.retries > 0);
                 let job = retried.or_else(|| job_where(model, *choice, fits))?;
-                launch_of(&job, Some((next, *replaces)))
+                let duplicate = launch_of(&job, Some((next, *replaces)));
+                if *replaces && choice % 3 == 0 && model.has_format(7) {
+                    return Some(debounced(duplicate, u64::from(choice % 4)));
+                }
+                duplicate
             }
         })
     }

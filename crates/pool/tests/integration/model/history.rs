@@ -65,7 +65,7 @@ pub(crate) struct Plan {
     pub(crate) workflow: bool,
     pub(crate) lease_s: u32,
     pub(crate) options: LaunchOptions,
-    /// The launch's `Confirm`, `QueueTimeout`, `DedupKey` and `Replace`, or the take's `Lease`.
+    /// The launch's `Confirm`, `QueueTimeout`, `DedupKey`, `Replace` and `DelayMax`, or the take's `Lease`.
     pub(crate) attributes: Vec<Attribute>,
     pub(crate) queue_timeout_s: Option<u64>,
     /// The request, if this is a take or a charge (S86).
@@ -254,6 +254,17 @@ pub(crate) enum Fact {
         joined: Number,
     },
     Replaced(Number),
+    /// A new job continues a wait that began at `since`, with the delay that is left of its own (S190).
+    Continues {
+        job: Number,
+        since: Instant,
+        delay_s: u64,
+    },
+    /// A new job took the ticket and promotion of another, and its place in a queue if it was in one (S189).
+    Inherited {
+        old: Number,
+        new: Number,
+    },
     /// A job left its queue, to enter it again with another sort key.
     Dequeued(Number),
     /// A join or a promotion gave a job this priority and place (S101, S187).
@@ -274,6 +285,9 @@ pub(crate) enum Phase {
 #[derive(Clone, Debug)]
 pub(crate) struct Job<'a> {
     pub(crate) number: Number,
+    /// What stands for its launch order (S189).
+    pub(crate) ticket: Number,
+    pub(crate) waiting_since: Instant,
     pub(crate) request: &'a Launch,
     pub(crate) plan: &'a Plan,
     pub(crate) limits: Option<&'a [Limit]>,
@@ -351,6 +365,8 @@ impl<'a> Job<'a> {
         let due = lease.heard_at.plus_s(request.delay_s.unwrap_or(0));
         Job {
             number,
+            ticket: number,
+            waiting_since: lease.heard_at,
             request,
             plan,
             limits: None,
@@ -434,7 +450,7 @@ impl<'a> Job<'a> {
     /// The sort key in the queue (S19).
     pub(crate) fn order(&self) -> (i16, i16, Number) {
         let level = self.level_of_promotion();
-        (-i16::from(self.priority), -level, self.number)
+        (-i16::from(self.priority), -level, self.ticket)
     }
 
     pub(crate) fn level_of_promotion(&self) -> i16 {
@@ -446,9 +462,14 @@ impl<'a> Job<'a> {
         usize::try_from(self.signed_age()).unwrap_or(0)
     }
 
+    /// Its age, and what breaks ties.
+    pub(crate) fn seniority(&self) -> (isize, Number) {
+        (self.signed_age(), self.ticket)
+    }
+
     /// Promotions among the first jobs take it below 0, where it only breaks ties.
     pub(crate) fn signed_age(&self) -> isize {
-        let own = self.number.cast_signed() + 1;
+        let own = self.ticket.cast_signed() + 1;
         self.promotion.map_or(own, |it| it.age)
     }
 }
@@ -812,6 +833,19 @@ fn note_change<'a>(jobs: &mut [Job<'a>], fact: &'a Fact, now: Instant) {
         }
         Fact::Replaced(job) => (jobs[*job].is_replaced, jobs[*job].is_last_attempt) = (true, true),
         Fact::RetryDeclined(job) => jobs[*job].is_last_attempt = true,
+        Fact::Continues {
+            job,
+            since,
+            delay_s,
+        } => {
+            let job = &mut jobs[*job];
+            job.waiting_since = *since;
+            job.queue_deadline = job.plan.queue_timeout_s.map(|it| now.plus_s(delay_s + it));
+        }
+        Fact::Inherited { old, new } => {
+            (jobs[*new].ticket, jobs[*new].promotion) = (jobs[*old].ticket, jobs[*old].promotion);
+            jobs[*new].in_queue = std::mem::take(&mut jobs[*old].in_queue);
+        }
         Fact::Dequeued(job) => jobs[*job].in_queue = false,
         Fact::Reordered(job, priority, promotion) => {
             (jobs[*job].priority, jobs[*job].promotion) = (*priority, *promotion);

@@ -352,7 +352,7 @@ impl Model {
             let flow = flow_of(head);
             (&flow.0, &flow.1, flow.3) == (&pool, &tenant, priority) && lane_of(head).is_some()
         }));
-        heads.sort_by_key(|(head, _)| (head.signed_age(), head.number));
+        heads.sort_by_key(|(head, _)| head.seniority());
         heads
     }
 
@@ -501,7 +501,7 @@ impl Model {
                 let mut older = waits
                     .iter()
                     .map(|it| &jobs[it.0.job])
-                    .filter(|it| (it.signed_age(), it.number) < (job.signed_age(), job.number));
+                    .filter(|it| it.seniority() < job.seniority());
                 has_room && !older.any(|it| flow_of(it) == flow_of(job) && names(it).contains(name))
             })
         };

@@ -15,8 +15,8 @@ pub(crate) type Queue = (Scope, Option<Arc<str>>, bool, Option<Lane>);
 /// itself.
 pub(crate) type Place = (usize, usize);
 
-/// Priority, place, tag (S95), age (S187) and launch order.
-pub(crate) type Rank = (i16, Place, i64, isize, Number);
+/// Priority, place, tag (S95), age (S187) with ticket (S189), and number.
+pub(crate) type Rank = (i16, Place, i64, (isize, Number), Number);
 
 /// A queue's turn at a priority.
 type Turn = (Queue, i8, Place);
@@ -116,6 +116,7 @@ impl Model {
             fact,
             Fact::Queued(_)
                 | Fact::Dequeued(_)
+                | Fact::Inherited { .. }
                 | Fact::Requeued { .. }
                 | Fact::Started(_)
                 | Fact::Retried { .. }
@@ -215,7 +216,7 @@ impl Model {
                     job.order().0,
                     placement.place,
                     placement.tag,
-                    job.signed_age(),
+                    job.seniority(),
                     job.number,
                 )
             }
@@ -228,7 +229,7 @@ impl Model {
             Some(_) => self.place_and_tag(job, turn),
             None => (turn, 0),
         };
-        (job.order().0, place, tag, job.signed_age(), job.number)
+        (job.order().0, place, tag, job.seniority(), job.number)
     }
 
     fn turns(&self) -> Vec<Turn> {

@@ -1,8 +1,10 @@
-//! The model's joins, replacements and promotions (S101, S186, S187).
+//! The model's joins, replacements and promotions (S101, S186, S187, S189–S191).
 
-use fermata_pool::attribute::find_attribute;
+use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::Launch;
 use fermata_pool::outcome::Reason;
+use fermata_pool::quota::LaunchOptions;
+use fermata_pool::time::Instant;
 
 use super::commands::JobResult;
 use super::coverage::Case;
@@ -78,20 +80,130 @@ impl Model {
         jobs
     }
 
-    /// Lets a new job wait whatever its limits say, if it replaces one that is queued in its pool.
-    pub(crate) fn inherit_place(&mut self, new: Number) {
-        let job = self.job(new);
-        if job.limits.is_none() || job.plan.queue_timeout_s == Some(0) {
-            return;
+    /// If a launch replaces waiting jobs, when the first launch was made that they kept from running.
+    pub(crate) fn wait_to_continue(
+        &self,
+        launch: &Launch,
+        options: &LaunchOptions,
+        attributes: &[Attribute],
+    ) -> Option<Instant> {
+        if !attributes.contains(&Attribute::Replace) || !self.has_format(7) {
+            return None;
         }
-        let pool = job_spec::pool_of(&job);
-        let has_place = |old: &Job<'_>| old.in_queue && job_spec::pool_of(old) == pool;
-        if self.replaced_by(new).iter().any(has_place) {
-            self.facts.push(Fact::Exempted(new));
-        }
+        let key = find_attribute!(attributes, DedupKey);
+        let mut jobs = self.jobs();
+        jobs.retain(|old| {
+            let has_key = find_attribute!(&old.plan.attributes, DedupKey) == key;
+            let is_same_work =
+                old.plan.event == launch.event && old.plan.options.tenant == options.tenant;
+            has_key && is_same_work && !old.is_running() && !old.is_final()
+        });
+        let since = |old: &Job<'_>| {
+            if old.retries == 0 {
+                old.waiting_since
+            } else {
+                self.now()
+            }
+        };
+        jobs.iter().map(since).min()
     }
 
-    pub(crate) fn replace_duplicates(&mut self, new: Number) {
+    pub(crate) fn with_bounded_delay(
+        &self,
+        launch: &Launch,
+        attributes: &[Attribute],
+        since: Option<Instant>,
+    ) -> Launch {
+        let mut launch = launch.clone();
+        if let Some((since, max_s)) = since.zip(find_attribute!(attributes, DelayMax)) {
+            let is_in_time = |delay_s: &u64| self.now().plus_s(*delay_s) <= since.plus_s(*max_s);
+            launch.delay_s = (0..=launch.delay_s.unwrap_or(0)).rfind(is_in_time);
+        }
+        launch
+    }
+
+    /// Admits or delays a new job, and lets it replace others.
+    pub(crate) fn arrive(&mut self, job: Number, delay_s: u64, since: Option<Instant>) {
+        let is_shortened = delay_s < self.job(job).request.delay_s.unwrap_or(0);
+        self.reach_if(is_shortened, Case::DelayShortened);
+        self.facts.extend(since.map(|since| Fact::Continues {
+            job,
+            since,
+            delay_s,
+        }));
+        if delay_s > 0 {
+            let due = self.now().plus_s(delay_s);
+            self.push(Fact::Delayed { job, due });
+        } else if let Some(old) = self.claim_place(job) {
+            self.take_place(old, job);
+        } else {
+            self.consider_new(job);
+        }
+        self.replace_duplicates(job);
+    }
+
+    /// Lets a new job wait whatever its limits say, if it replaces one that is queued in its pool.
+    /// Returns the one whose place it takes.
+    fn claim_place(&mut self, new: Number) -> Option<Number> {
+        let job = self.job(new);
+        if job.limits.is_none() || job.plan.queue_timeout_s == Some(0) {
+            return None;
+        }
+        let (pool, mut queued) = (job_spec::pool_of(&job), self.replaced_by(new));
+        queued.retain(|old| old.in_queue && job_spec::pool_of(old) == pool);
+        let exempted = (!queued.is_empty()).then_some(Fact::Exempted(new));
+        queued.retain(|old| old.priority == job.priority && self.has_format(7));
+        let old = queued
+            .iter()
+            .min_by_key(|old| old.order())
+            .map(|old| old.number);
+        self.facts.extend(exempted);
+        old
+    }
+
+    fn take_place(&mut self, old: Number, new: Number) {
+        if queue_of(&self.job(old)) != queue_of(&self.job(new)) {
+            self.push(Fact::Dequeued(old));
+            self.facts.push(Fact::Inherited { old, new });
+            return self.push(Fact::Queued(new));
+        }
+        let is_managed_head = |model: &Model, job| {
+            model
+                .heads()
+                .iter()
+                .any(|it| it.job == job && it.is_managed)
+        };
+        let was_managed = is_managed_head(self, old);
+        let fits_differently = self.waits_for(old).is_some_and(|gate| {
+            self.is_oversized(&self.job(old), &gate) != self.is_oversized(&self.job(new), &gate)
+        });
+        // What happened to the old job since it was queued has now happened to the new one.
+        for fact in self.facts.iter_mut().rev() {
+            match fact {
+                Fact::Queued(job) | Fact::Requeued { job, .. } if *job == old => break,
+                Fact::Blocked(job, _)
+                | Fact::Cleared(job, _)
+                | Fact::Due(job)
+                | Fact::Deposed(job)
+                    if *job == old =>
+                {
+                    *job = new
+                }
+                Fact::Placed(placement) if placement.job == old => placement.job = new,
+                _ => {}
+            }
+        }
+        self.push(Fact::Inherited { old, new });
+        let is_managed = is_managed_head(self, new);
+        if !was_managed || !is_managed || fits_differently {
+            self.facts.push(Fact::Due(new));
+        }
+        self.facts
+            .extend((was_managed && !is_managed).then_some(Fact::Deposed(new)));
+        self.reach_if(was_managed, Case::ReplacedManagedHead);
+    }
+
+    fn replace_duplicates(&mut self, new: Number) {
         if self.job(new).is_final() {
             return;
         }
@@ -156,9 +268,7 @@ impl Model {
         own.retain(|other| other.priority == priority);
         heads.retain(|other| other.priority == priority);
         let first = own.into_iter().min_by_key(|it| it.order());
-        let oldest = heads
-            .into_iter()
-            .min_by_key(|it| (it.signed_age(), it.number));
+        let oldest = heads.into_iter().min_by_key(|it| it.seniority());
         let rivals = first.into_iter().chain(oldest);
         let age = rivals
             .filter(|it| it.number != number)

@@ -2193,7 +2193,7 @@ export interface components {
             /**
              * @description `below_usage`, `tiny_amount`, `similar_unit`, `plan_drops_limit`, `unprotected_budget`, `overridden`,
              *     `override_ends`, `leaves_parent`, `parent_queue`, `oversized_job`, `calendar`, `still_held`, `targets`,
-             *     `unknown_name`, `replaces_override` or `too_many_units`. More may follow.
+             *     `unknown_name`, `replaces_override`, `too_many_units` or `misses_steps`. More may follow.
              */
             code: string;
             /** @description For humans. The wording may change. */
@@ -3046,6 +3046,13 @@ export interface components {
             dedup_key?: string | null;
             /**
              * Format: int64
+             * @description Shortens `delay_s`, so that the job is due at most this many seconds after the first of the
+             *     launches that have replaced each other without running. Needs `replace`, and must be at least
+             *     `delay_s` (S190).
+             */
+            delay_max_s?: number | null;
+            /**
+             * Format: int64
              * @description Seconds for which the job is `delayed` before it is first considered.
              */
             delay_s?: number | null;
@@ -3079,6 +3086,7 @@ export interface components {
             /**
              * @description Cancels the waiting jobs with the same `dedup_key`, event, owner and tenant instead of joining one.
              *     Running ones continue, but are not retried. If the launch is refused, they all stay (S186).
+             *     Without a delay, the new job takes the place of a queued one of its pool and priority (S189).
              */
             replace?: boolean;
             /**
@@ -4370,6 +4378,11 @@ export interface components {
              * @description The jobs that this step reran.
              */
             retried: number;
+            /**
+             * Format: int64
+             * @description How many of `not_retryable` were skipped because a later submission replaced their dedup key (S192).
+             */
+            superseded?: number;
             /**
              * Format: int64
              * @description The last launch number to consider, so that the action does not reach its own reruns.

@@ -33,6 +33,7 @@ use crate::protocol::extract::{EmptyBody, Id, Json, OptionalJson, Query};
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json};
 use crate::state::{AppState, unexpected};
+use crate::warnings::superseded::of_rerun;
 
 /// A step ends once its launches have this many bytes of parameters.
 const PARAMS_BYTES_MAX: usize = 2 << 20;
@@ -66,7 +67,7 @@ pub(crate) async fn one(
     let confirmation = &mut runner.confirmation;
     confirmation.wait(&app).await?;
     app.authorize_cancel(&principal, confirmation, &id).await?;
-    let (earlier, job) = app.replica.read(|pool| {
+    let (earlier, job, warning) = app.replica.read(|pool| {
         let view = pool.job(&id).filter(|it| visibility.sees_job(pool, it));
         let view = view.ok_or_else(|| unknown_job(&id))?;
         let earlier = find_attribute!(pool.job_attributes(view.number), RetriedAs);
@@ -75,7 +76,8 @@ pub(crate) async fn one(
             let is_retained = pool.job(id).is_some_and(|it| it.number == link.number);
             is_retained.then(|| id.to_owned())
         };
-        Ok::<_, ProblemDetails>((earlier.map(retained), rerun(pool, &view)))
+        let warning = of_rerun(pool, view.number);
+        Ok::<_, ProblemDetails>((earlier.map(retained), rerun(pool, &view), warning))
     })?;
     // A repeat succeeds even if the event or the key's room has changed since.
     if let Some(earlier) = earlier {
@@ -93,7 +95,8 @@ pub(crate) async fn one(
         Outcome::Job(outcome) => outcome,
         outcome => return Err(unexpected(&outcome)),
     };
-    let job = app.job(&outcome.job, visibility)?;
+    let mut job = app.job(&outcome.job, visibility)?;
+    job.warnings.extend(warning);
     if outcome.repeated {
         return Ok(json(StatusCode::OK, &job));
     }
@@ -129,10 +132,14 @@ pub(crate) async fn step(
         progress.may_time_out = has_timeout.into_iter().map(u64::from).sum();
         return Ok(json(StatusCode::OK, &progress));
     }
-    let sender = app.owning_key(&principal).map(Attribute::Key);
+    let mut attributes = Vec::from_iter(app.owning_key(&principal).map(Attribute::Key));
+    // A replacement may be applied between the plan and these commands.
+    if app.replica.read(Pool::features).supersedes_failures() {
+        attributes.push(Attribute::UnlessSuperseded);
+    }
     let (originals, commands): (Vec<_>, Vec<_>) = reruns
         .into_iter()
-        .map(|(original, job)| (original, job.into_command(sender.as_slice())))
+        .map(|(original, job)| (original, job.into_command(&attributes)))
         .unzip();
     let continues = body.after.is_some();
     (body.after, body.through) = (None, None);
@@ -196,6 +203,16 @@ fn plan(
         let has_run_again = find_attribute!(attributes, RetryOf).is_some() && view.job.attempt > 0;
         if find_attribute!(attributes, RetriedAs).is_some() {
             progress.already_retried += 1;
+        } else if let Some(newer) = pool.superseded_by(view.number) {
+            progress.not_retryable += 1;
+            progress.superseded += 1;
+            let detail = format!("job \"{newer}\" replaced its dedup key later");
+            let original = String::from(&*view.job.id);
+            progress.add_problem(RetryProblem::new(
+                original,
+                ErrorCode::InvalidRequest,
+                detail,
+            ));
         } else if has_run_again && !body.again {
             progress.failed_again += 1;
         } else {

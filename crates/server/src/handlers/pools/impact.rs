@@ -18,7 +18,7 @@ use crate::convert::window_labels::WindowLabel;
 use crate::protocol::extract::{Query, Scope};
 use crate::protocol::response::json;
 use crate::state::AppState;
-use crate::warnings::overrides::warnings;
+use crate::warnings::overrides::{missed_steps, warnings};
 
 const NAMES_PER_STEP: usize = 200;
 const GROUPS_PER_STEP: usize = 1_000;
@@ -49,6 +49,15 @@ pub(crate) async fn get(
     }
     let at = replica.now();
     impact.warnings = replica.read(|pool| warnings(pool, &id, &impact, &proposed, at));
+    if proposed
+        .amount
+        .or(proposed.count)
+        .or(proposed.window_s)
+        .is_some()
+    {
+        let missed = missed_steps(replica, &id).await;
+        impact.warnings.extend(missed.map(|it| it.message));
+    }
     json(StatusCode::OK, &impact)
 }
 

@@ -18,6 +18,7 @@ use crate::protocol::extract::{Query, Scope};
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::protocol::round_trip::PutBody;
 use crate::state::AppState;
+use crate::warnings::overrides::missed_steps;
 use crate::warnings::replaced;
 
 pub(crate) async fn put(
@@ -41,6 +42,9 @@ pub(crate) async fn put(
     let after = app.replica.read(describe);
     let warning = replaced::of_scope(&change.id, before.as_deref(), after.as_deref());
     change.warnings.extend(warning);
+    change
+        .warnings
+        .extend(missed_steps(&app.replica, &change.id).await);
     Ok(json(StatusCode::OK, &change))
 }
 

@@ -143,6 +143,95 @@ async fn own_limits_cannot_leave_an_overridden_pool() {
 }
 
 #[tokio::test]
+async fn launch_escapes_no_pause_or_override_above_its_pool() {
+    let node = secured().await;
+    let (child, max) = (json!({"parents": ["org"]}), json!({"amount": 0}));
+    for (path, body) in [
+        ("quotas/org", json!({})),
+        ("quotas/ours", child.clone()),
+        ("quotas/sibling", child),
+        ("quotas/spare", json!({})),
+        (
+            "events/e",
+            json!({"quota": "ours", "limits": [rate("shared")]}),
+        ),
+        ("events/bare", json!({})),
+    ] {
+        put(&node, path, body).await;
+    }
+    let free = submitter(&node, "free", json!({"limits": true})).await;
+    let plain = submitter(&node, "plain", json!({})).await;
+    let into = |quota: &str| json!({"event": "e", "quota": quota, "tenant": "acme"});
+    let keyed = json!({"event": "e", "limits": [cap("other")]});
+    let drops = json!({"event": "e", "inherit_rates": false});
+    let bare = json!({"event": "bare", "quota": "spare"});
+    for (path, key, launch, field) in [
+        ("pauses/cap:ours", &free, into("spare"), Some("limits")),
+        ("pauses/cap:ours", &free, keyed, Some("limits")),
+        ("pauses/cap:org", &free, into("spare"), Some("limits")),
+        ("overrides/cap:org", &free, into("spare"), Some("limits")),
+        (
+            "pauses/quota:ours%2F*%2F*%2Facme",
+            &free,
+            into("sibling"),
+            Some("limits"),
+        ),
+        ("pauses/rate:shared", &free, drops, Some("inherit_rates")),
+        ("overrides/event:bare", &plain, bare.clone(), Some("limits")),
+        // These pauses still stop the job.
+        ("pauses/cap:org", &free, into("sibling"), None),
+        ("pauses/event:bare", &plain, bare, None),
+    ] {
+        let dry_run = async |status| {
+            node.expect(status, key, "POST /v1/jobs?dry_run=true", launch.clone())
+                .await
+        };
+        dry_run(200).await;
+        put(
+            &node,
+            path,
+            if path.starts_with("pauses") {
+                json!({})
+            } else {
+                max.clone()
+            },
+        )
+        .await;
+        let response = node
+            .expect(field.map_or(201, |_| 403), key, LAUNCH, launch.clone())
+            .await;
+        assert_eq!(response["field"], json!(field), "{path}");
+        node.send_as(ROOT, &format!("DELETE /v1/{path}"), json!({}))
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn replacing_a_waiting_job_needs_no_room_under_unfinished_max() {
+    let node = secured().await;
+    put(&node, "events/e", json!({"limits": queued()})).await;
+    let key = submitter(&node, "k", json!({"unfinished_max": 1})).await;
+    let replace = |key: &str| json!({"event": "e", "dedup_key": key, "replace": true});
+    let dry_run = "POST /v1/jobs?dry_run=true";
+    for (status, request, dedup_key) in [
+        (201, LAUNCH, "a"),
+        (200, dry_run, "a"),
+        (201, LAUNCH, "a"),
+        (429, dry_run, "b"),
+        (429, LAUNCH, "b"),
+    ] {
+        node.expect(status, &key, request, replace(dedup_key)).await;
+    }
+    let batch = json!({"jobs": [replace("a"), replace("a"), replace("b")]});
+    for request in [dry_run, LAUNCH] {
+        let response = node.expect(200, &key, request, batch.clone()).await;
+        let refused =
+            [0, 1, 2].map(|item| response["results"][item].to_string().contains("queue_full"));
+        assert_eq!(refused, [false, false, true], "{response}");
+    }
+}
+
+#[tokio::test]
 async fn workflow_steps_inherit_targets() {
     let node = secured().await;
     put(&node, "events/anywhere", json!({"limits": queued()})).await;

@@ -11,13 +11,20 @@ use alloc::sync::Arc;
 pub(crate) enum SharedRow {
     Spec(SpecNumber),
     Params(u64),
+    /// The lane of a spec's jobs whose tenant has this hash.
+    Lane(SpecNumber, u64),
 }
+
+type SharedRows = [Option<(SharedRow, u64)>; 2];
 
 /// The bytes that one job owns, and the rows that it shares with their sizes.
 #[derive(Clone, Debug)]
 pub(crate) struct Footprint {
     pub(crate) own_bytes: u64,
-    pub(crate) shared: [Option<(SharedRow, u64)>; 2],
+    pub(crate) shared: SharedRows,
+    /// Its lane, and what the lanes of its spec share, until it has finished. They count from the launch,
+    /// because a job that comes to wait later cannot be rejected then.
+    pub(crate) lane: SharedRows,
     /// Set once it has finished.
     pub(crate) group: Option<RetentionGroup>,
     pub(crate) owner: Option<Arc<str>>,
@@ -31,9 +38,9 @@ pub(crate) struct Total {
 }
 
 impl Total {
-    fn add(&mut self, job: &Footprint) {
-        self.bytes += job.own_bytes;
-        for (row, bytes) in job.shared.into_iter().flatten() {
+    fn add(&mut self, own_bytes: u64, shared: SharedRows) {
+        self.bytes += own_bytes;
+        for (row, bytes) in shared.into_iter().flatten() {
             let references = self.references.entry(row).or_default();
             *references += 1;
             if *references == 1 {
@@ -42,9 +49,9 @@ impl Total {
         }
     }
 
-    fn remove(&mut self, job: &Footprint) {
-        self.bytes = self.bytes.saturating_sub(job.own_bytes);
-        for (row, bytes) in job.shared.into_iter().flatten() {
+    fn remove(&mut self, own_bytes: u64, shared: SharedRows) {
+        self.bytes = self.bytes.saturating_sub(own_bytes);
+        for (row, bytes) in shared.into_iter().flatten() {
             match self.references.get_mut(&row) {
                 Some(references) if *references > 1 => *references -= 1,
                 _ => {
@@ -73,6 +80,8 @@ impl Total {
 pub(crate) struct Sizes {
     pub(crate) all: Total,
     pub(crate) unfinished: Total,
+    /// In neither of those, since older formats do not count it.
+    pub(crate) lanes: Total,
     /// The own bytes of the finished jobs.
     pub(crate) finished: Tally<RetentionGroup>,
     /// The number of unfinished jobs of each owner that has any (S106).
@@ -81,11 +90,12 @@ pub(crate) struct Sizes {
 
 impl Sizes {
     pub(crate) fn add(&mut self, job: &Footprint) {
-        self.all.add(job);
+        self.all.add(job.own_bytes, job.shared);
         if let Some(group) = &job.group {
             self.finished.add(group, job.own_bytes.cast_signed());
         } else {
-            self.unfinished.add(job);
+            self.unfinished.add(job.own_bytes, job.shared);
+            self.lanes.add(0, job.lane);
             if let Some(owner) = &job.owner {
                 *self.owners.entry(Arc::clone(owner)).or_default() += 1;
             }
@@ -93,11 +103,12 @@ impl Sizes {
     }
 
     pub(crate) fn remove(&mut self, job: &Footprint) {
-        self.all.remove(job);
+        self.all.remove(job.own_bytes, job.shared);
         if let Some(group) = &job.group {
             self.finished.add(group, -job.own_bytes.cast_signed());
         } else {
-            self.unfinished.remove(job);
+            self.unfinished.remove(job.own_bytes, job.shared);
+            self.lanes.remove(0, job.lane);
             if let Some(owner) = &job.owner {
                 match self.owners.get_mut(owner) {
                     Some(count) if *count > 1 => *count -= 1,

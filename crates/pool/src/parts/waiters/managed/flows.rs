@@ -45,7 +45,7 @@ impl Scheduler<'_> {
         };
         let job = head.job.clone();
         // A head needs a rank of its own to hold a gate.
-        if self.waiters.is_follower(&flow, number) {
+        if self.waiters.is_follower(&flow, job.ticket()) {
             self.move_head(&job, state.position, false);
         }
         let Some(position) = self.view().position_to_take(&job, &state) else {
@@ -67,7 +67,8 @@ impl Scheduler<'_> {
     /// Leaves the oldest follower at the flow's old position, if a younger job has passed it.
     fn release_passed_follower(&mut self, flow: &FlowKey, state: &FlowState) {
         let oldest = self.waiters.oldest_follower(flow);
-        let passed = oldest.filter(|job| *job < state.last_start);
+        let passed = oldest.filter(|ticket| *ticket < state.last_start);
+        let passed = passed.map(|ticket| self.jobs.ticket_holder(ticket));
         if let Some(job) = passed.and_then(|job| self.gates().applicant(job)) {
             self.move_head(&job, state.position, false);
         }
@@ -76,7 +77,7 @@ impl Scheduler<'_> {
     /// Gives a due head a position of its flow as its own rank.
     fn move_head(&mut self, job: &Applicant, position: FlowPosition, follows: bool) {
         self.unindex_head(job.number());
-        let (tables, follower) = (&mut self.waiters.tables, (job.flow(), job.number()));
+        let (tables, follower) = (&mut self.waiters.tables, (job.flow(), job.ticket()));
         if follows {
             tables.followers.insert(follower, ());
         } else {
@@ -109,7 +110,7 @@ impl Scheduler<'_> {
         if followers.len() > 0
             && let Some(flow) = self.jobs.get(job).and_then(|it| queue.flow(it.priority))
         {
-            followers.remove(&(flow, job));
+            followers.remove(&(flow, self.jobs.ticket(job)));
         }
     }
 }
@@ -156,9 +157,9 @@ impl Waiters {
         flows.next().is_some()
     }
 
-    fn is_follower(&self, flow: &FlowKey, job: JobNumber) -> bool {
+    fn is_follower(&self, flow: &FlowKey, ticket: JobNumber) -> bool {
         let followers = &self.tables.followers;
-        followers.len() > 0 && followers.get(&(flow.clone(), job)).is_some()
+        followers.len() > 0 && followers.get(&(flow.clone(), ticket)).is_some()
     }
 
     fn oldest_follower(&self, flow: &FlowKey) -> Option<JobNumber> {
@@ -167,14 +168,14 @@ impl Waiters {
             .followers
             .range(all)
             .next()
-            .map(|((_, job), ())| *job)
+            .map(|((_, ticket), ())| *ticket)
     }
 
     /// The position of a head's flow, if the head follows it.
     pub(super) fn followed_position(&self, job: &Applicant) -> Option<Tagged> {
         let flow = (self.tables.followers.len() > 0).then(|| job.flow())?;
         let state = self.tables.flows.get(&flow)?;
-        self.is_follower(&flow, job.number())
+        self.is_follower(&flow, job.ticket())
             .then_some(state.position.tagged)
     }
 

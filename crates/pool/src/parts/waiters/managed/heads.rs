@@ -8,7 +8,7 @@
 use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
 use crate::model::queue::{ManagedQueue, QueueKey};
-use crate::model::queue_order::{job_of, priority_of};
+use crate::model::queue_order::priority_of;
 use crate::model::scope::Gate;
 
 use crate::parts::gates::{Applicant, Level};
@@ -39,11 +39,12 @@ impl Scheduler<'_> {
         if key.owner.is_lane() {
             // A job launched after the lane's last turn ranks by its own age, not by that earlier turn.
             turns.retain(|(at, turn)| {
-                *at != priority_of(first) || self.jobs.age_of(job_of(first)).number() <= turn.after
+                *at != priority_of(first)
+                    || self.jobs.age_of(self.jobs.job_at(first)).number() <= turn.after
             });
         }
         let queue = ManagedQueue {
-            head: job_of(first),
+            head: self.jobs.job_at(first),
             gate: Gate::Due,
             turns,
         };

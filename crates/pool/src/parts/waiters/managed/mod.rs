@@ -27,7 +27,7 @@
 //!
 //! A tenant has a head in each of its lanes. `flows` keeps them in launch order, and within one tenant's share.
 //!
-//! `heads` stores the heads, `index` finds them, `lines` skips those that are held back, and `dormant`
+//! `heads` stores the heads, `heirs` replaces one, `index` finds them, `lines` skips those that are held back, and `dormant`
 //! keeps most of a large backlog out of the index during an edit.
 
 mod accounts;
@@ -35,6 +35,7 @@ mod backfill;
 pub(super) mod dormant;
 mod flows;
 mod heads;
+mod heirs;
 pub(super) mod holds;
 pub(super) mod index;
 mod lines;

@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::queue::{QueueKey, QueueOwner};
-use crate::model::queue_order::{job_of, priority_of};
+use crate::model::queue_order::priority_of;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
 
@@ -44,11 +44,11 @@ impl WaitersView<'_> {
     }
 
     pub(crate) fn is_passed_over(self, order: u64) -> bool {
-        match self.waiters.managed.get(job_of(order)) {
+        match self.waiters.managed.get(self.gates.jobs.job_at(order)) {
             Some(head) => self.gates.is_passed_over(&self.current(&head.job)),
             None => self
                 .gates
-                .applicant(job_of(order))
+                .applicant(self.gates.jobs.job_at(order))
                 .is_some_and(|job| self.gates.is_passed_over(&job)),
         }
     }

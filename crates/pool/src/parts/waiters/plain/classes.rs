@@ -24,7 +24,6 @@ use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
-use crate::model::queue_order::{job_of, order_of};
 use crate::model::scope::{Gate, Head};
 use crate::parts::waiters::Scheduler;
 use crate::parts::waiters::plain::WakeSource;
@@ -39,7 +38,7 @@ impl Scheduler<'_> {
         gate: Gate,
     ) -> Option<ClassNumber> {
         let job = self.jobs.get(number)?;
-        let order = order_of(number, job);
+        let order = self.jobs.queue_order(number, job);
         let key = ClassKey {
             interned: self.jobs.interned(job),
             is_requeued: job.put_back,
@@ -102,7 +101,7 @@ impl Scheduler<'_> {
     }
 
     fn set_representative(&mut self, number: ClassNumber, gate: Gate, first: Option<u64>) {
-        let job = |order: u64| self.jobs.get(job_of(order));
+        let job = |order: u64| self.jobs.get(self.jobs.job_at(order));
         let first = first.and_then(|order| Some((order, job(order)?.pool?)));
         let before = self
             .waiters
@@ -210,7 +209,7 @@ impl Scheduler<'_> {
         let Some(job) = self.jobs.get(head.job).required() else {
             return;
         };
-        let order = order_of(head.job, job);
+        let order = self.jobs.queue_order(head.job, job);
         let key = ClassKey {
             interned: self.jobs.interned(job),
             is_requeued: job.put_back,

@@ -3,7 +3,6 @@
 use crate::collections::sorted::SortedSet;
 use crate::collections::violations::{self, Required};
 use crate::model::job::ScopeNumber;
-use crate::model::queue_order::order_of;
 use crate::model::scope::{Gate, Head, Waits};
 use crate::parts::waiters::Scheduler;
 use alloc::vec::Vec;
@@ -42,7 +41,7 @@ impl Scheduler<'_> {
         let Some(job) = self.jobs.get(head.job).required() else {
             return;
         };
-        let order = order_of(head.job, job);
+        let order = self.jobs.queue_order(head.job, job);
         let interned = self.jobs.interned(job);
         let gate = match head.waits {
             Waits::Alone(gate) => {
@@ -90,7 +89,7 @@ impl Scheduler<'_> {
         let Some(job) = self.jobs.get(head.job).required() else {
             return;
         };
-        let order = order_of(head.job, job);
+        let order = self.jobs.queue_order(head.job, job);
         let interned = self.jobs.interned(job);
         let gate = self.leave_class(class, pool, order, &interned);
         let waits = Waits::Alone(gate.unwrap_or(Gate::Due));

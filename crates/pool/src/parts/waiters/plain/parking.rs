@@ -15,7 +15,6 @@
 
 use crate::collections::violations::Required;
 use crate::model::job::{ClassNumber, JobNumber, ScopeNumber, ServerNumber};
-use crate::model::queue_order::job_of;
 use crate::model::scope::{Gate, Waits};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::Scheduler;
@@ -65,7 +64,7 @@ impl Scheduler<'_> {
         let first = match source {
             WakeSource::Due => {
                 let head = self.windows.head(pool);
-                let head = head.filter(|head| head.job == job_of(order));
+                let head = head.filter(|head| head.job == self.jobs.job_at(order));
                 return head.is_some_and(|head| self.view().gate_of(head) == Gate::Due);
             }
             WakeSource::Rate(scope) if !self.view().admits_waiter(scope, (order, pool)) => None,
@@ -146,7 +145,7 @@ impl Scheduler<'_> {
         if pass.parked.is_empty() {
             return;
         }
-        let Some(change) = self.effect_of(job_of(order)).required() else {
+        let Some(change) = self.effect_of(self.jobs.job_at(order)).required() else {
             return;
         };
         let mut want_servers = false;

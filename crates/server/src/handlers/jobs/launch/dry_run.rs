@@ -34,7 +34,7 @@ impl AppState {
         let found = self.replica.read(|pool| {
             let calendar = self.calendar();
             if creates_job(pool, job) {
-                self.check_room(pool, principal, 0)?;
+                self.check_room(pool, principal, adds_job(pool, job).then_some(0))?;
             }
             pool.dry_run(job, at, &calendar)
                 .map(|found| why::of_dry_run(pool, job, &found, at, &calendar))
@@ -74,7 +74,8 @@ impl AppState {
             let job = job?;
             let job = job.submission();
             let is_new = creates_job(rehearsal.pool(), &job);
-            let room = |pool: &Pool| self.check_room(pool, principal, added);
+            let is_added = is_new && adds_job(rehearsal.pool(), &job);
+            let room = |pool: &Pool| self.check_room(pool, principal, is_added.then_some(added));
             let room = if is_new {
                 self.replica.read(room)
             } else {
@@ -83,7 +84,7 @@ impl AppState {
             let found = room.and_then(|()| rehearsal.predict(&job));
             let found = found.map_err(|refusal| in_batch(reject(refusal), place))?;
             let view = why::of_dry_run(rehearsal.pool(), &job, &found, at, &calendar);
-            added += u64::from(is_new && !found.standing.is_final());
+            added += u64::from(is_added && !found.standing.is_final());
             rehearsal.submit(&job);
             earlier.insert(view.id.clone());
             // The dry run's copy of the state has no owners, so redaction reads the real state.
@@ -93,13 +94,18 @@ impl AppState {
         Ok(json(StatusCode::OK, &DryRunResponse::from_iter(results)))
     }
 
-    /// Checks the disks, and the key's `unfinished_max` after `added` earlier jobs of the same batch.
-    fn check_room(&self, pool: &Pool, principal: &Principal, added: u64) -> Result<(), Refusal> {
+    /// Checks the disks, and the key's `unfinished_max` for a job that follows `added` others of its batch.
+    fn check_room(
+        &self,
+        pool: &Pool,
+        principal: &Principal,
+        added: Option<u64>,
+    ) -> Result<(), Refusal> {
         if self.replica.are_disks_full() {
             return Err(Refusal::ClusterFull);
         }
-        let key = principal.restricted_key();
-        key.map_or(Ok(()), |key| pool.check_owner_room(key, added))
+        let key = principal.restricted_key().zip(added);
+        key.map_or(Ok(()), |(key, added)| pool.check_owner_room(key, added))
     }
 
     /// Which job a launch would join depends on its owner (S101).
@@ -115,6 +121,11 @@ impl AppState {
 
 fn creates_job(pool: &Pool, job: &Submission<'_>) -> bool {
     pool.holder_of_id(&job.launch.id).is_none() && pool.duplicate_of(job).is_none()
+}
+
+/// Whether a new job leaves its owner with one more unfinished job (S191).
+fn adds_job(pool: &Pool, job: &Submission<'_>) -> bool {
+    !pool.replaces_waiting_job(job)
 }
 
 /// The oldest format that can express the launch.

@@ -13,32 +13,28 @@ use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
 use crate::state::unexpected;
 use crate::warnings::costs::of_cost_max;
+use crate::warnings::superseded::of_overlap;
 
 impl Runner<'_> {
     /// Proposes an authorized launch, with the attributes of its sender.
     pub(super) fn launch_step(&mut self, job: NewJob, sender: &[Attribute]) -> Step {
-        let has_cost_max = job.has_cost_max();
-        if job.has(&Attribute::Replace) {
-            // It cancels other jobs, which is audited and may end their reservations.
-            self.may_free_quota = true;
-            let command = Command::By {
-                actor: Actor::of(self.origin, self.principal).into_name(),
-                command: Box::new(job.into_command(sender)),
-            };
-            return Step::Propose(
-                command,
-                Pending::Launch {
-                    joiner: None,
-                    has_cost_max,
-                },
-            );
-        }
+        let replaces = job.has(&Attribute::Replace);
         let joiner = || Box::new(Joiner::new(&job.submission()));
         let pending = Pending::Launch {
-            joiner: job.has_dedup_key().then(joiner),
-            has_cost_max,
+            joiner: (job.has_dedup_key() && !replaces).then(joiner),
+            has_cost_max: job.has_cost_max(),
+            replaces,
         };
-        Step::Propose(job.into_command(sender), pending)
+        let mut command = job.into_command(sender);
+        if replaces {
+            // It cancels other jobs, which is audited and may end their reservations.
+            self.may_free_quota = true;
+            command = Command::By {
+                actor: Actor::of(self.origin, self.principal).into_name(),
+                command: Box::new(command),
+            };
+        }
+        Step::Propose(command, pending)
     }
 
     /// The launch's job, with the id that it has for the sender's owner (S111).
@@ -68,6 +64,7 @@ impl Runner<'_> {
         &mut self,
         joiner: Option<&Joiner>,
         has_cost_max: bool,
+        replaces: bool,
         outcome: Outcome,
     ) -> Result<Step, ApiError> {
         match outcome {
@@ -80,6 +77,9 @@ impl Runner<'_> {
                             .replica
                             .read(|pool| of_cost_max(pool, &outcome.job)),
                     );
+                }
+                if replaces {
+                    warnings.extend(self.app.replica.read(|pool| of_overlap(pool, &outcome.job)));
                 }
                 Ok(Step::Done(Reply::Launched(Launched {
                     outcome,
