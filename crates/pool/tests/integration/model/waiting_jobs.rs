@@ -187,7 +187,7 @@ impl Model {
                 | Fact::Deposed(job)
                     if *job == old =>
                 {
-                    *job = new
+                    *job = new;
                 }
                 Fact::Placed(placement) if placement.job == old => placement.job = new,
                 _ => {}
