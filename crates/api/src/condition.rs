@@ -98,7 +98,7 @@ pub struct Reason {
     /// The number of failures or denials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
-    /// The job that lacks a worker.
+    /// The job that lacks a worker, or that has reserved a gate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
     /// That job's targets, if it has any.

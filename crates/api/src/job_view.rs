@@ -275,13 +275,14 @@ pub struct Job {
     /// The key by which later launches join it while it waits (S101).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dedup_key: Option<String>,
-    /// The enclosing permit, whose slots it may use (S142).
+    /// The enclosing permit or job, whose slots it may use (S142).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrows: Option<String>,
     /// The most that an attempt can cost, by unit (S160).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cost_max: BTreeMap<String, u64>,
-    /// If it was aborted to end a deadlock of nested permits, the quota whose slot it needed (S143).
+    /// If it was aborted to end a deadlock of nested permits, the quota whose slot it needed, or else
+    /// the ID of that event or pool (S143).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadlock: Option<String>,
     /// Whether the request's launch joined this job instead of creating one; absent if not (S101).

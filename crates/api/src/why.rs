@@ -101,7 +101,7 @@ pub struct Explanation {
     /// Whether the launch of a dry run would join a waiting job, which this then explains (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
-    /// The pause, event's `max`, rate, backoff, slowdown or lack of a worker that holds a queued job.
+    /// The pause, event's `max`, rate, backoff, slowdown, lack of a worker or earlier job that holds a queued job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Reason>,
 }

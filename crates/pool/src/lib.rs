@@ -102,6 +102,8 @@ pub mod command {
 
 /// The limits of a caller, and why its work waits or is refused.
 pub mod condition {
+    #[doc(hidden)]
+    pub use crate::explain::holdup::Holdup;
     pub use crate::explain::limits::{LimitView, Measure};
     pub use crate::explain::reason::{Cause, Reason};
     pub use crate::model::reached_limit::{Allowance, ReachedLimit};

@@ -111,10 +111,18 @@ pub struct Launch {
     /// that job instead of creating one (S101).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dedup_key: Option<String>,
-    /// The id of the innermost enclosing permit, which is active and has the same owner. This permit
-    /// borrows the slots that the enclosing ones hold, and acquires the others (S142).
+    /// The id of the innermost active permit or job that encloses this permit, which then borrows the
+    /// slots that the enclosing ones hold, and acquires the others (S142). A permit must have the same owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrows: Option<String>,
+    /// The running attempt of the job in `borrows`. A worker's job requires it, and lends only to the
+    /// owner of the job or of the worker (S196). Needs format 7.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "integer::optional::<_, _, 1, { u32::MAX as u64 }>"
+    )]
+    pub borrows_attempt: Option<u32>,
     /// The most that an attempt can cost, by unit. Budgets hold this much until it ends. With 0 here and in
     /// `cost`, the job passes the unit's rates even while they are exceeded (S160, S161).
     #[serde(

@@ -115,10 +115,11 @@ impl Job {
             return Ok(self);
         };
         let cause = match &self.deadlock {
-            Some(quota) => format!(
-                "deadlock: it needs a slot of quota \"{quota}\", whose holders all wait for \
-                 nested permits; release the enclosing permit before retrying, and nest quotas in \
-                 the same order everywhere or raise max"
+            Some(name) => format!(
+                "deadlock: it needs a slot of {}\"{name}\", whose holders all wait for \
+                 nested permits; release the enclosing permit before retrying, and nest limits in \
+                 the same order everywhere or raise max",
+                if name.contains(':') { "" } else { "quota " }
             ),
             None => code.to_string(),
         };

@@ -160,6 +160,12 @@ impl SubmitBuilder {
         self
     }
 
+    /// Names the worker's job, and its running attempt, whose slots this permit may borrow (S196).
+    pub fn borrows_from_job(mut self, job: impl Into<String>, attempt: u32) -> Self {
+        self.launch.borrows_attempt = Some(attempt);
+        self.borrows(job)
+    }
+
     /// While a job of the event with this key is waiting, the launch returns that job, marked as
     /// `deduplicated`, instead of creating one (S101). If that job has another tenant or other
     /// parameters, its `warnings` say so, and they are logged.

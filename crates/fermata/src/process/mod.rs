@@ -1,5 +1,6 @@
 //! The process's runtimes and resource limits, and the lifecycle of a node.
 
+pub(crate) mod enclosing;
 pub(crate) mod node;
 pub(crate) mod notify;
 pub(crate) mod open_files;

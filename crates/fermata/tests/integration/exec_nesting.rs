@@ -1,4 +1,4 @@
-//! `fermata exec` inside `fermata exec` (S142, S143).
+//! `fermata exec` inside `fermata exec` or a worker's job (S142, S143, S196).
 
 use std::process::Command;
 
@@ -46,7 +46,15 @@ fn wait_for_usage(cluster: &Cluster, quota: &str, running: u64, queued: u64) {
 fn nested_commands_borrow_at_any_depth() {
     let cluster = cluster_with(&["a --max 1", "b --max 1"]);
     let [a, b, key] = ["--quota a --skip", "--quota b --skip", "--key k --max 1"];
-    for levels in [&[a, a][..], &[a, a, a], &[a, b, a, b], &[a, key, a]] {
+    cluster.run_line("event set e --max 1").assert_exit(0, "");
+    let event = "--event e --skip";
+    for levels in [
+        &[a, a][..],
+        &[a, a, a],
+        &[a, b, a, b],
+        &[a, key, a, key],
+        &[event, event],
+    ] {
         let job = innermost_permit(&cluster, levels);
         assert!(job["borrows"].is_string(), "{levels:?}: {job}");
     }
@@ -86,6 +94,33 @@ fn rejected_lender_is_skipped() {
     assert_eq!(job["borrows"], Value::Null);
     let job = innermost_permit(&cluster, &["--quota a", &there, "--quota a --skip"]);
     assert!(job["borrows"].is_string(), "{job}");
+    let mut command = nested(&cluster, &[&there, "--quota a"], "true");
+    capture(&mut command).assert_exit(0, "cannot borrow the enclosing job's slots");
+}
+
+#[test]
+fn jobs_that_fill_a_quota_lend_their_slots_to_their_commands() {
+    let cluster = cluster_with(&["vendor --max 2"]);
+    for event in ["a", "b"] {
+        let line = format!("event set {event} --quota vendor");
+        cluster.run_line(&line).assert_exit(0, "");
+    }
+    let script = format!(
+        r#"cd '{}'; touch "$FERMATA_EVENT"; until [ -e a ] && [ -e b ]; do sleep 0.02; done
+        '{}' exec --quota vendor -- sh -c 'echo "call of $FERMATA_TENANT"'"#,
+        cluster.directory.path().display(),
+        env!("CARGO_BIN_EXE_fermata"),
+    );
+    let _worker = cluster.worker("w", &["--max-jobs", "2"], &script);
+    for event in ["a", "b"] {
+        let line = format!("job submit {event} --id {event} --tenant acme");
+        cluster.run_line(&line).assert_exit(0, "");
+    }
+    for id in ["a", "b"] {
+        let job = cluster.wait_for_state(id, "complete");
+        assert_eq!(job["code"], 0, "{job}");
+        assert_eq!(job["description"], "call of acme", "{job}");
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::harness::{Cluster, Node, Process, capture, fermata, wait_for, words};
+use crate::harness::{Cluster, Node, Process, fermata, wait_for, words};
 use crate::quota_controls::ok;
 
 fn cluster() -> Cluster {
@@ -95,23 +95,6 @@ fn short_start_timeout_is_reported() {
         "settings set start_timeout_s=20",
         "a frozen leader",
     );
-}
-
-#[test]
-fn exec_warns_inside_a_job_of_the_same_quota() {
-    let cluster = cluster();
-    for (pool, warns) in [("cap:org", true), ("cap:other", false)] {
-        let outcome = capture(
-            cluster
-                .client()
-                .env("FERMATA_POOL", pool)
-                .args(words("exec --quota org -- true")),
-        );
-        assert_eq!(
-            outcome.assert_exit(0, "").stderr.contains("can deadlock"),
-            warns
-        );
-    }
 }
 
 #[test]

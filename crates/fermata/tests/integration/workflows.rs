@@ -25,7 +25,7 @@ fn steps_run_in_the_enclosing_workflow() {
     let script = r#"set -e
         "$0" job submit --id direct --node fetch --wait end
         "$0" exec --key k --max 1 -- "$0" job submit --id nested --node fetch --wait end
-        "$0" exec --event import --skip -- true || test $? = 75 && exit 3"#;
+        "$0" exec --event import --no-borrow --skip -- true || test $? = 75 && exit 3"#;
     let mut exec = cluster.client();
     exec.args(words("exec --event import -- sh -c"));
     exec.args([script, env!("CARGO_BIN_EXE_fermata")]);

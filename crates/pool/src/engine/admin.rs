@@ -30,6 +30,9 @@ impl Pool {
         } else if old != new {
             self.scheduler().offer_event_slot(event.into());
         }
+        if old != new && self.features().lends_to_any_permit() {
+            self.waiters.deadlock_candidates.add_newest(&self.jobs);
+        }
     }
 
     pub(super) fn delete_event(

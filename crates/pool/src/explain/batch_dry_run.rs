@@ -26,6 +26,7 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Command, Entry, Executor};
 use crate::model::definitions::Algo;
 use crate::model::interned_spec::InternedSpec;
+use crate::model::job::ScopeNumber;
 use crate::model::job::SpecNumber;
 use crate::model::job_spec::JobSpec;
 use crate::model::outcome::{JobStatus, Refusal};
@@ -276,12 +277,21 @@ impl DryRunner<'_> {
     fn touch_holders(self, interned: &InternedSpec, touched: &mut WorkingSet) {
         let managed = self.pool.waiters.managed();
         let event = interned.event.clone().map(Resource::Event);
-        let holders = interned
-            .shared
-            .iter()
-            .chain(&event)
-            .filter_map(|it| managed.holder(it));
+        let servers = interned.shared.iter().filter(|it| it.is_servers());
+        let holders = servers.chain(&event).filter_map(|it| managed.holder(it));
         touched.jobs.extend(holders.map(|holder| holder.job));
+        let (view, now) = (self.pool.waiters_view(), self.pool.now());
+        for key in interned
+            .buckets()
+            .filter_map(|(name, _)| self.pool.windows.number(name))
+        {
+            touched
+                .jobs
+                .extend(managed.rate_holders(key).map(|it| it.rank.job));
+            // A plain head is stored in its pool.
+            let plain = view.plain_waiter_of_other_line(interned, key, now);
+            touched.pools.extend(plain.map(|job| job.pool));
+        }
     }
 
     /// The existing spec that a launch would share, and so would not add to the memory in use.
@@ -338,7 +348,22 @@ impl DryRunner<'_> {
 
     /// Adds the running and queued jobs of the affected pools.
     fn touch_pools(self, touched: &mut WorkingSet) -> Result<(), RehearsalError> {
-        for pool in touched.pools.clone() {
+        let mut done = BTreeSet::new();
+        // A pool's heads can bring in further pools.
+        while done.len() < touched.pools.len() {
+            let new = Vec::from_iter(touched.pools.difference(&done).copied());
+            done.extend(&new);
+            self.touch_each_pool(new, touched)?;
+        }
+        touched.check_size()
+    }
+
+    fn touch_each_pool(
+        self,
+        pools: Vec<ScopeNumber>,
+        touched: &mut WorkingSet,
+    ) -> Result<(), RehearsalError> {
+        for pool in pools {
             let running = || self.pool.jobs.states().running_in(pool).take(ROWS_MAX + 1);
             if self
                 .pool

@@ -346,12 +346,15 @@ impl<'a> Contention<'a> {
         }
         pools.remove(&contender.pool);
         let heads = pools.into_iter().filter_map(|pool| {
-            let (head, _) = self.waiters_view().first_head(pool)?;
-            Some(
-                self.gates
-                    .jobs
-                    .queue_order(head, self.gates.jobs.get(head)?),
-            )
+            let (jobs, (head, _)) = (self.gates.jobs, self.waiters_view().first_head(pool)?);
+            let job = jobs.get(head)?;
+            let has_lanes = self.gates.features().has_lanes();
+            if !has_lanes || jobs.interned(job).bucket_rate(bucket).is_some() {
+                return Some(jobs.queue_order(head, job));
+            }
+            // The pool's first job is in a lane without this key.
+            let mut users = demand.orders.iter().take(SCANNED_JOBS_MAX);
+            users.find(|(_, of)| *of == pool).map(|(order, _)| *order)
         });
         let heads: BTreeSet<u64> = heads.collect();
         let heads = heads.into_iter().take(SHOWN_MAX);

@@ -13,7 +13,7 @@
 //! | `RetryAdvisor` | Denials, `Retry-After` and `RateLimit` | [`retry_after`], [`scarcest_rate`] |
 //! | `Conditions` | All reasons why work is held up or at risk | [`condition`], [`reason`] |
 //! | `LimitReader` | The limits in effect, and possible refunds | [`limits`], [`settlements`] |
-//! | `Stalls` | What holds up the next job | [`stall`] |
+//! | `Stalls` | What holds up the next job | [`stall`], [`holdup`] |
 //! | `Forecaster` | When each gate of a job is open | [`openings`], [`forecast`] |
 //! | `Contention` | Which other jobs compete with a job | [`contention`] |
 //!
@@ -30,6 +30,7 @@ mod edits;
 mod estimate;
 mod forecast;
 mod gate_views;
+pub(crate) mod holdup;
 pub(crate) mod limits;
 mod openings;
 pub mod outlook;

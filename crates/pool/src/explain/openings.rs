@@ -13,7 +13,7 @@ use crate::model::job::ScopeNumber;
 use crate::model::limits::Style;
 use crate::model::pause::Pause;
 use crate::model::queue_order::is_promoted;
-use crate::model::rate::RateOverride;
+use crate::model::rate::{Rate, RateOverride};
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant, Stamp};
 use crate::model::window::Opening;
@@ -100,12 +100,21 @@ impl<'a> Forecaster<'a> {
             .chain(self.gates.tenant_backoff(applicant, at).map(Gate::Rate))
             .chain(of_tenant);
         let gates = gates.chain(shared).chain(server);
-        let opens = |job, gate, starts| self.gate_opens(evaluated, job, gate, starts, at, calendar);
+        let opens = |job: &Applicant, gate, starts| {
+            self.gate_opens(evaluated, job, gate, starts, at, calendar)
+        };
         let holder = self.waiters_view().blocking_hold(applicant, at);
         let hold = holder.map(|(holder, held)| {
             let ends = opens(&holder.job, holder.status.gate(), 0).next_wakeup(at);
             (self.gates.blocked_at(applicant, held), ends)
         });
+        let delayed = || {
+            let key = self.waiters_view().key_of_delayed_waiter(applicant, at)?;
+            let first = self.waiters_view().delayed_waiter(applicant, key, at)?;
+            let ends = opens(&self.gates.applicant(first)?, Gate::Rate(key), 0).next_wakeup(at);
+            Some((self.gates.blocked_at(applicant, Gate::Rate(key)), ends))
+        };
+        let hold = hold.or_else(delayed);
         let gates = Vec::from_iter(gates.map(|gate| {
             (
                 self.gates.blocked_at(applicant, gate),
@@ -131,6 +140,7 @@ impl<'a> Forecaster<'a> {
             || event.is_some()
             || self.gates.fleet.has_dedicated(&applicant.interned)
             || is_promoted(applicant.order)
+            || self.gates.is_inner_work(applicant)
             || (features.has_lanes() && applicant.interned.is_heavy());
         Forecast {
             backoffs: backoffs.collect(),
@@ -207,7 +217,15 @@ impl<'a> Forecaster<'a> {
             Gate::Rate(number) => match self.gates.cost_at(job, number) {
                 Some(cost) => {
                     let claimed = self.claimed_rate_opens(evaluated, number, cost, at, calendar);
-                    claimed.unwrap_or_else(|| self.rate_opens(number, cost, at, calendar))
+                    claimed.unwrap_or_else(|| {
+                        self.rate_opens(
+                            number,
+                            cost,
+                            self.gates.own_rate(&job.interned, number),
+                            at,
+                            calendar,
+                        )
+                    })
                 }
                 None => self.backoff_opens(number, at),
             },
@@ -236,7 +254,7 @@ impl<'a> Forecaster<'a> {
         let later = match self.gates.need_at(job, number).filter(|need| !need.is_free) {
             None => self.backoff_opens(number, at),
             Some(need) => match need.units(RateOverride::default()) {
-                Some(units) => self.rate_opens(number, units, at, calendar),
+                Some(units) => self.rate_opens(number, units, None, at, calendar),
                 None => self.backoff_opens(number, at).not_before(None),
             },
         };
@@ -373,17 +391,22 @@ impl<'a> Forecaster<'a> {
         self,
         number: ScopeNumber,
         cost: u64,
+        own: Option<Rate>,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> OpenIntervals {
         if self.gates.windows.scope(number).is_none() {
             return OpenIntervals::always(Some(at));
         }
-        let first = self.gates.windows.rate_opening(number, cost, at).time(at);
+        let first = self
+            .gates
+            .windows
+            .rate_opening(number, cost, own, at)
+            .time(at);
         let then = self.override_ends(number, at).map(|ends| {
             let window = self.window_without_override(number, ends, calendar);
             let opening = window.map_or(Opening::Open, |window| {
-                window.opening(
+                window.held_to(own).opening(
                     cost,
                     RateOverride::default(),
                     ends,

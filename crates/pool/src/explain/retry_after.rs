@@ -8,9 +8,11 @@ use crate::model::id::{ScopeId, bucket_name};
 use crate::model::interned_spec::pool_name_of;
 use crate::model::named_quota::QuotaUse;
 use crate::model::quota::Take;
+use crate::model::rate::Rate;
 use crate::model::rate::RateOverride;
 use crate::model::time::{Calendar, Instant};
 use crate::parts::gates::Gates;
+use crate::parts::waiters::ManagedHead;
 use crate::parts::waiters::Waiters;
 use crate::query::QueryView;
 
@@ -48,6 +50,7 @@ impl<'a> RetryAdvisor<'a> {
         self,
         name: &str,
         units: u64,
+        own: Option<Rate>,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<Instant> {
@@ -55,7 +58,7 @@ impl<'a> RetryAdvisor<'a> {
         match self.gates.windows.number(name) {
             Some(number) => self
                 .forecaster()
-                .rate_opens(number, units, at, calendar)
+                .rate_opens(number, units, own, at, calendar)
                 .next(at),
             None => self
                 .gates
@@ -78,14 +81,17 @@ impl<'a> RetryAdvisor<'a> {
         let holder = self
             .query
             .waiters_view()
-            .blocking_holder(number, take.cost, at);
-        let held = holder.and_then(|holder| self.gates.cost_at(&holder.job, number));
-        let opens = |cost, from| {
+            .holder_blocking_take(number, take.cost, at);
+        let opens = |cost, own, from| {
             self.forecaster()
-                .rate_opens(number, cost, at, calendar)
+                .rate_opens(number, cost, own, at, calendar)
                 .next(from)
         };
-        opens(take.cost, held.map_or(Some(at), |held| opens(held, at))?)
+        let held = holder.and_then(|ManagedHead { job, .. }| {
+            let own = self.gates.own_rate(&job.interned, number);
+            Some(opens(self.gates.cost_at(job, number)?, own, at))
+        });
+        opens(take.cost, None, held.unwrap_or(Some(at))?)
     }
 
     /// See `Pool::quota_use_opens_at`.

@@ -9,6 +9,7 @@ use crate::explain::reason::{Cause, Reason};
 use crate::explain::retry_after::RetryAdvisor;
 use crate::model::batch::TakeBatch;
 use crate::model::id::QuotaWindow;
+use crate::model::id::ScopeId;
 use crate::model::named_quota::{QuotaUse, pool_of};
 use crate::model::time::{Calendar, Instant};
 use crate::parts::gates::Applicant;
@@ -130,7 +131,9 @@ impl RetryAdvisor<'_> {
             self.rate_resets_at(&rate.window, at, calendar)
         } else {
             let units = (rate.cost + rate.reserve).max(rate.available() + 1);
-            self.rate_allows_at(&rate.window, units, at, calendar)
+            let is_key = matches!(ScopeId::parse(&rate.window), Some(ScopeId::Rate(_)));
+            let own = self.gates.as_own(rate.rate).filter(|_| is_key);
+            self.rate_allows_at(&rate.window, units, own, at, calendar)
         };
         Some(
             time?

@@ -113,7 +113,13 @@ impl<'a> Stalls<'a> {
         }
     }
 
-    fn stall_at(self, name: &str, head: JobNumber, gate: Gate, at: Instant) -> Option<Reason> {
+    pub(super) fn stall_at(
+        self,
+        name: &str,
+        head: JobNumber,
+        gate: Gate,
+        at: Instant,
+    ) -> Option<Reason> {
         let head = self.gates.applicant(head)?;
         let stalled = |stall, scope: &str| Some(Cause::Stalled(stall).of(scope, None));
         let tenant_in = |pool| {

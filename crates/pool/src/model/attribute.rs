@@ -15,7 +15,7 @@ use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
     ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, EVENT_CONTROLS, FAILED_JOBS, INHERITED_PLACES,
-    KEPT_BUDGETS, LEDGER, NAMED_QUOTAS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
+    KEPT_BUDGETS, LEDGER, NAMED_QUOTAS, NESTED_WORK, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
     REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::id::check_key;
@@ -127,6 +127,8 @@ pub enum Attribute {
     WaitingSince(Instant),
     /// A rerun is rejected if a replacement has superseded its job (S192).
     UnlessSuperseded,
+    /// The running attempt of the job in `Borrows` (S196).
+    BorrowsAttempt(u32),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -228,6 +230,7 @@ impl Attribute {
             Self::DelayMax(_) => ("delay_max_s", INHERITED_PLACES, &[Launch]),
             Self::WaitingSince(_) => ("waiting since", INHERITED_PLACES, &[]),
             Self::UnlessSuperseded => ("unless superseded", INHERITED_PLACES, &[Launch]),
+            Self::BorrowsAttempt(_) => ("borrows_attempt", NESTED_WORK, &[Launch]),
         }
     }
 
@@ -242,6 +245,7 @@ impl Attribute {
             Self::Key(_)
                 | Self::DerivedId
                 | Self::NamesHolder
+                | Self::BorrowsAttempt(_)
                 | Self::Costs(_)
                 | Self::Tenant(_)
                 | Self::NoInheritedRates

@@ -19,4 +19,6 @@ pub(crate) enum Change {
     /// An event's pause began or ended, or it gained its first dedicated server or lost its last.
     Event(Arc<str>),
     Server(ServerNumber),
+    /// A server may have become unable to run some jobs.
+    ServerWithdrawn,
 }

@@ -73,7 +73,7 @@ impl InternedSpec {
             }
         }
         let buckets = rules.buckets.iter();
-        let buckets = buckets.map(|bucket| Resource::Bucket(Arc::from(&*bucket.name)));
+        let buckets = buckets.map(|bucket| Resource::bucket(&bucket.name));
         let targets = Arc::from(&*spec.targets);
         let servers = (spec.executor == Executor::Server)
             .then(|| Resource::Servers(Arc::clone(&targets), rules.weight));
@@ -147,10 +147,15 @@ impl InternedSpec {
         names.zip(self.bucket_rates.iter().copied())
     }
 
+    /// The rate of this bucket, if the job uses it.
+    pub(crate) fn bucket_rate(&self, name: &str) -> Option<Rate> {
+        let bucket = self.buckets().find(|(bucket, _)| *bucket == name);
+        bucket.map(|(_, rate)| rate)
+    }
+
     /// The declared rate of a bucket that the job uses, or else of its pool.
     pub(crate) fn rate_at(&self, scope: &str) -> Option<Rate> {
-        let bucket = self.buckets().find(|(name, _)| *name == scope);
-        bucket.map(|(_, rate)| rate).or(self.pool_rate)
+        self.bucket_rate(scope).or(self.pool_rate)
     }
 }
 

@@ -419,7 +419,7 @@ pub enum Note {
         timeout_s: u64,
     },
     /// The nested permit was aborted, because all holders of this quota's slots wait for it (S143). Since
-    /// format 5.
+    /// format 5. From format 7 it may be the ID of an event or pool.
     Deadlock(Box<str>),
     /// An unconfirmed start was returned to these windows (S178). Since format 6.
     Refunded {

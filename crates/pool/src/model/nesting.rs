@@ -17,7 +17,8 @@ pub struct Nesting {
     pub(crate) loans: Vec<Loan>,
 }
 
-/// A slot of a quota, or of one tenant in it.
+/// A slot of a pool, or of one tenant in it. No pool has number 0, which stands for the `max` of the event
+/// that `tenant` names (S196).
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Slot {
     pub(crate) pool: ScopeNumber,
@@ -31,6 +32,19 @@ pub(crate) struct Loan {
     /// The innermost enclosing permit that uses the slot.
     pub(crate) lender: JobNumber,
     pub(crate) is_granted: bool,
+}
+
+impl Slot {
+    pub(crate) fn of_event(event: &Arc<str>) -> Slot {
+        Slot {
+            pool: ScopeNumber(0),
+            tenant: Some(Arc::clone(event)),
+        }
+    }
+
+    pub(crate) fn event(&self) -> Option<&Arc<str>> {
+        self.tenant.as_ref().filter(|_| self.pool == ScopeNumber(0))
+    }
 }
 
 impl Nesting {

@@ -92,6 +92,20 @@ impl Rate {
         self.window_s < Period::Day.nominal_s()
     }
 
+    /// The rate, if a job that declares it for a key is held to its count. A token bucket has one refill rate.
+    pub(crate) fn as_own(self) -> Option<Rate> {
+        (self.style != Style::TokenBucket).then_some(self)
+    }
+
+    /// The settings on which the jobs of a key should agree.
+    pub(crate) fn without_own_count(self) -> Rate {
+        self.as_own().map_or(self, |rate| Rate {
+            count: 0,
+            burst: 0,
+            ..rate
+        })
+    }
+
     /// The rate of a `job` limit, if it has one (S2).
     pub(crate) fn of_pool(job: &JobLimit) -> Option<Rate> {
         let window_s = job.window.filter(|_| job.rate > 0)?;

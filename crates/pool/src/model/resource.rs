@@ -1,7 +1,9 @@
 //! The things that jobs compete for, named independently of any one job.
 
+use crate::collections::digest::hash_of;
 use crate::model::job::ScopeNumber;
 use crate::model::queue::FlowKey;
+use crate::model::rate::Rate;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 
@@ -13,7 +15,7 @@ pub(crate) enum Resource {
     /// The window of a pool, or of a rate that all tenants of a quota share.
     Window(ScopeNumber),
     /// A `rate` bucket or a tenant's rate. It is named, since it may have no scope yet.
-    Bucket(Arc<str>),
+    Bucket(Arc<str>, KeyLine),
     /// The servers of these targets that have this much free capacity.
     Servers(Arc<[Box<str>]>, u32),
     /// Takes need no slot, so they wait here in its place. Only a pause blocks them (S86).
@@ -27,9 +29,40 @@ pub(crate) enum Resource {
     Event(Arc<str>),
     /// Needed by the heads that move with their flow's position (S171). Nobody holds it.
     Flow(FlowKey),
+    /// Marks the heads that running jobs may be waiting for (S195). Nobody holds it.
+    InnerWork,
+}
+
+/// The waiters of a key that are held to the same count (S197).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct KeyLine(u64);
+
+impl KeyLine {
+    /// The line of the jobs that have no count of their own. It sorts first.
+    pub(crate) const COMMON: KeyLine = KeyLine(0);
+    pub(crate) const LAST: KeyLine = KeyLine(u64::MAX);
+
+    pub(crate) fn of(own: Option<Rate>) -> KeyLine {
+        own.map_or(KeyLine::COMMON, |it| {
+            KeyLine(hash_of(&(it.count, it.window_s, it.style)))
+        })
+    }
 }
 
 impl Resource {
+    /// A bucket or a tenant's rate, for the jobs that have no count of their own.
+    pub(crate) fn bucket(name: &str) -> Resource {
+        Resource::Bucket(name.into(), KeyLine::COMMON)
+    }
+
+    /// The resource as `InternedSpec::shared` lists it.
+    pub(crate) fn without_line(self) -> Resource {
+        match self {
+            Resource::Bucket(name, _) => Resource::Bucket(name, KeyLine::COMMON),
+            other => other,
+        }
+    }
+
     /// Whether it stands for a server gate.
     pub(crate) fn is_servers(&self) -> bool {
         matches!(self, Self::Servers(..) | Self::Workers(..))

@@ -75,6 +75,9 @@ impl<'a> Submission<'a> {
         }
         if let Some(lender) = find_attribute!(self.attributes, Borrows) {
             check_id("borrows", lender)?;
+        } else if let Some(attempt) = find_attribute!(self.attributes, BorrowsAttempt) {
+            let allowed = "no value unless the launch has `borrows`";
+            return Err(InvalidField::new("borrows_attempt", attempt, allowed));
         }
         if let Some(costs) = find_attribute!(self.attributes, CostsMax) {
             check_units("cost_max", costs)?;

@@ -43,11 +43,11 @@ impl Pool {
         self.definitions.event_max(event)
     }
 
-    /// The number of an event's starting and active jobs, in all pools.
+    /// The number of an event's starting and active jobs in all pools, without those that borrow its slot.
     #[doc(hidden)]
     #[must_use]
     pub fn event_running(&self, event: &str) -> u32 {
-        self.jobs.running_of_event(event)
+        self.gates().event_slots_used(&event.into())
     }
 
     /// `None` until a job of the event has ended.

@@ -191,7 +191,7 @@ impl Pool {
     /// An inline rate, which has the `declared` settings unless a window is open.
     #[must_use]
     pub fn inline_rate(&self, id: &str, declared: Rate, cost: u64, at: Instant) -> JobRate {
-        self.query_view().inline_rate(id, declared, cost, at)
+        self.query_view().inline_rate(id, declared, None, cost, at)
     }
 
     /// The override of a pool or bucket.
@@ -210,8 +210,12 @@ impl Pool {
 impl QueryView<'_> {
     /// See `Pool::window_usage`.
     pub(crate) fn window_usage(self, name: &str, at: Instant) -> Option<WindowUsage> {
+        self.usage_held_to(name, None, at)
+    }
+
+    fn usage_held_to(self, name: &str, own: Option<Rate>, at: Instant) -> Option<WindowUsage> {
         let at = at.max(self.gates.now());
-        let reading = self.gates.read_named(name, at)?;
+        let reading = self.gates.read_named(name, at)?.held_to(own);
         let (window, r#override) = (reading.meter, reading.r#override);
         let shown = window.summary(r#override, at, reading.history())?;
         Some(WindowUsage {
@@ -239,9 +243,16 @@ impl QueryView<'_> {
     }
 
     /// See `Pool::inline_rate`.
-    fn inline_rate(self, id: &str, declared: Rate, cost: u64, at: Instant) -> JobRate {
+    fn inline_rate(
+        self,
+        id: &str,
+        declared: Rate,
+        own: Option<Rate>,
+        cost: u64,
+        at: Instant,
+    ) -> JobRate {
         let (usage, unused) = (
-            self.window_usage(id, at),
+            self.usage_held_to(id, own, at),
             self.rate_under_override(id, declared),
         );
         JobRate {
@@ -284,9 +295,13 @@ impl QueryView<'_> {
     pub(crate) fn rates_of_job(self, job: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
         let (at, gates, waiters) = (at.max(self.gates.now()), self.gates, self.waiters_view());
         let reserved_by = |scope: Option<_>, cost| {
-            let holder = waiters.blocking_holder(scope?, cost, at);
-            let holder = holder.filter(|holder| holder.rank < waiters.rank_of(job))?;
-            Some(Arc::clone(&self.gates.jobs.get(holder.rank.job)?.id))
+            let holder = waiters.blocking_holder(scope?, cost, gates.is_inner_work(job), at);
+            let holder = holder
+                .map(|it| it.rank)
+                .filter(|it| *it < waiters.rank_of(job));
+            let delayed = || waiters.delayed_waiter(job, scope?, at);
+            let earlier = holder.map(|it| it.job).or_else(delayed)?;
+            Some(Arc::clone(&self.gates.jobs.get(earlier)?.id))
         };
 
         let of_quota = |need: Need<'_>| {
@@ -300,7 +315,13 @@ impl QueryView<'_> {
         };
         let inline = job.inline_rates(pool).map(|(id, rate)| JobRate {
             reserved_by: reserved_by(self.gates.windows.number(id), job.cost_of(id)),
-            ..self.inline_rate(id, rate, job.cost_of(id), at)
+            ..self.inline_rate(
+                id,
+                rate,
+                gates.as_own(rate).filter(|_| id != pool),
+                job.cost_of(id),
+                at,
+            )
         });
         gates.needs_of(job).map(of_quota).chain(inline).collect()
     }

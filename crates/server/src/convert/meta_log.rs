@@ -51,8 +51,8 @@ fn note(pool: &Pool, note: &Note, visibility: &Visibility) -> String {
             "warning: {} is {} here, but quota \"{}\" applies with {}",
             it.what, it.ours, it.job, it.theirs
         ),
-        Note::Deadlock(quota) => format!(
-            "deadlock: every slot of quota {quota:?} is held by a permit that waits for a nested one"
+        Note::Deadlock(name) => format!(
+            "deadlock: every slot of {name:?} is held by a job that waits for a nested permit"
         ),
         Note::QueueTimeout { timeout_s } => {
             format!("not started within the queue timeout of {timeout_s} s")
@@ -194,10 +194,17 @@ fn differs(difference: &Difference, is_visible: bool) -> String {
         theirs,
         job,
     } = difference;
-    let job = if is_visible {
+    let job = if job.is_empty() {
+        "the open window".to_owned()
+    } else if is_visible {
         format!("job {job}")
     } else {
         "another job".to_owned()
     };
+    if fermata_ids::prefix(what) == Some(fermata_ids::RATE) {
+        return format!(
+            "warning: {what} is {ours} here and {theirs} in {job}; a key has one window, so only one of the two applies"
+        );
+    }
     format!("warning: {what} is {ours} here and {theirs} in {job} of the same pool")
 }

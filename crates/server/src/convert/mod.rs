@@ -8,6 +8,7 @@ pub(crate) mod costs;
 pub(crate) mod credits;
 pub(crate) mod event_status;
 pub(crate) mod from_api;
+mod holdups;
 pub(crate) mod keys;
 pub(crate) mod limits;
 pub(crate) mod meta_log;

@@ -17,7 +17,7 @@ use fermata_pool::scope::Pause;
 use super::to_api::time;
 use super::visibility::Visibility;
 use super::window_labels::WindowLabel;
-use super::{event_status, names, pauses};
+use super::{event_status, holdups, names, pauses};
 
 const SERVERS_SEARCHED_MAX: usize = 64;
 
@@ -62,7 +62,7 @@ fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity,
         Cause::TenantMemoryFull => ("tenant_memory", State::AtLimit, Critical, AtLimit),
         Cause::TenantMemory(_) => ("tenant_memory", State::RunningOut, Warning, AtLimit),
         Cause::Insufficient(_) if is_budget => ("rate", State::Waiting, Warning, Throttled),
-        Cause::Reserved(_) => ("reserved", State::Waiting, Info, Throttled),
+        Cause::Reserved(_) => (holdups::CODE, State::Waiting, Info, Throttled),
         _ => ("rate", State::Waiting, Info, Throttled),
     }
 }

@@ -11,6 +11,7 @@ use fermata_api::why::{Explanation, GateDetail};
 use fermata_pool::Pool;
 
 use super::audit::REDACTED;
+use super::holdups;
 use super::visibility::Visibility;
 
 impl Visibility {
@@ -35,8 +36,11 @@ impl Visibility {
         let sees = |id: &String| own.contains(id) || self.sees_job_id(pool, id);
         let redact = |id: &mut String| redact_unless(sees(id), id);
         view.behind.iter_mut().for_each(redact);
-        view.cause
-            .take_if(|cause| cause.job.as_ref().is_some_and(|job| !sees(job)));
+        let hidden = (view.cause).take_if(|cause| cause.job.as_ref().is_some_and(|job| !sees(job)));
+        if let Some(mut cause) = hidden.filter(|cause| cause.code == holdups::CODE) {
+            (cause.job, cause.message) = (None, holdups::HIDDEN.to_owned());
+            view.cause = Some(cause);
+        }
         view.turn.take_if(|turn| !sees(&turn.job));
         for gate in &mut view.gates {
             gate.reserved_by.iter_mut().for_each(redact);

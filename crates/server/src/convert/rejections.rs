@@ -205,7 +205,7 @@ pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut Job) {
     }
 }
 
-/// The quota in which an aborted permit would have waited for ever (S143).
+/// The quota, event or pool in which an aborted permit would have waited for ever (S143).
 pub(crate) fn deadlock<'a>(view: &query::JobView<'a>) -> Option<&'a str> {
     view.job.meta.iter().find_map(|line| match &line.note {
         Note::Deadlock(quota) => Some(&**quota),

@@ -137,6 +137,7 @@ fn take_attributes(request: &mut jobs::Launch) -> Vec<Attribute> {
             .take()
             .map(|id| Attribute::Borrows(id.into())),
     );
+    attributes.extend(request.borrows_attempt.map(Attribute::BorrowsAttempt));
     attributes.extend(request.queue_timeout_s.map(Attribute::QueueTimeout));
     attributes
 }

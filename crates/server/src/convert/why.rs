@@ -20,7 +20,7 @@ use super::status::whole_second;
 use super::to_api::{mode, queue_timeout_s, standing, time};
 use super::visibility::Visibility;
 use super::window_labels::WindowLabel;
-use super::{event_status, pauses, reasons};
+use super::{event_status, holdups, pauses, reasons};
 
 /// What an explanation needs from a job or a launch.
 struct Subject<'a> {
@@ -58,6 +58,9 @@ pub(crate) fn of_job(
     {
         *position += count;
         shown.behind.get_or_insert_with(|| first.to_owned());
+    }
+    if let Some(holdup) = pool.holdup(&view.job.id, at) {
+        holdups::add(pool, &holdup, &mut shown);
     }
     shown
 }

@@ -135,7 +135,13 @@ impl Caller {
             Some(lender) => Some(Attribute::Borrows(lender.into())),
             None => client.one_in(2).then_some(Attribute::QueueTimeout(2)),
         };
-        self.launch(quota, tenant, Vec::from_iter(attribute)).await
+        let attempt = lender
+            .filter(|_| client.has_format(7) && client.one_in(2))
+            .and_then(|lender| client.read(|pool| Some(pool.job(lender)?.job.attempt)));
+        let attributes = attribute
+            .into_iter()
+            .chain(attempt.map(Attribute::BorrowsAttempt));
+        self.launch(quota, tenant, attributes.collect()).await
     }
 
     async fn launch(

@@ -7,7 +7,6 @@
 
 mod command;
 mod limits;
-mod nesting;
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -36,12 +35,12 @@ use crate::config::remote::RemoteArgs;
 use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
 use crate::output::logging::LogArgs;
+use crate::process::enclosing::{ENCLOSING_VARIABLE, Enclosing, rejects_lender};
 use crate::process::open_files::check_available;
 use crate::process::report_file::{REPORT_VARIABLE, ReportFile};
 use crate::process::runtime::block_on;
 use command::{Exit, Running};
 use limits::LimitArgs;
-use nesting::Enclosing;
 
 /// Timeout for reporting the result after the permit was lost.
 const LOST_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -69,10 +68,10 @@ window, and the job's log shows a warning.
 The command inherits stdin, stdout and stderr. fermata itself writes only warnings and errors to
 stderr; use `--log info` for more.
 
-Under another `fermata exec` of a quota, a permit of any quota borrows the slots that the outer ones
-hold, so nested commands run even at a max of 1. Each slot has one borrower at a time, and parallel
-commands also use free slots. Without --tenant, the tenant is that of the nearest outer `exec` of
-the same quota. A --key without a quota neither borrows nor lends.
+Under another `fermata exec` or in a job of `fermata worker`, the permit borrows the slots that the
+outer ones hold, so nested commands run even at a max of 1. Each slot has one borrower at a time,
+and parallel commands also use free slots. Without --tenant, the tenant is that of the nearest outer
+permit or job of the same quota.
 
 Environment of the command:
   FERMATA_PERMIT        the permit's job id, as in `fermata job list` and `fermata job show`
@@ -80,7 +79,7 @@ Environment of the command:
                         integers: 7.9 < 7.10 < 8.0
   FERMATA_TENANT        the permit's tenant
   FERMATA_WORKFLOW      the job of the enclosing `exec --event`, which `job submit --node` uses
-  FERMATA_ENCLOSING     the enclosing permits, for a nested `fermata exec`
+  FERMATA_ENCLOSING     the enclosing permits and job, whose slots nested permits borrow
   FERMATA_REPORT        the file for an actual cost or a throttle; see `fermata report --help`
   FERMATA_API_KEY and fermata's other credential variables are removed.
 
@@ -162,7 +161,7 @@ pub(crate) struct ExecArgs {
     /// Do not wait: run now, or exit with 75
     #[arg(long, conflicts_with_all = ["wait", "queue", "queue_timeout"])]
     skip: bool,
-    /// Do not use the slots of an enclosing `fermata exec`, because its command uses them meanwhile
+    /// Do not use the slots of an enclosing `fermata exec` or job, because its command uses them meanwhile
     #[arg(long)]
     no_borrow: bool,
     /// Action if no node handles the request within --deadline-s: retry for up to --wait, refuse to
@@ -213,7 +212,6 @@ pub(crate) fn run(args: &ExecArgs) -> Result<ExitCode, CommandError> {
         enclosing.stop_lending();
     }
     let launch = args.launch(&enclosing).map_err(CommandError::for_exec)?;
-    nesting::warn_inside_job(launch.quota.as_deref());
     check_executable(&args.command).map_err(|error| CommandError::from(error).for_exec())?;
     let ran = check_available()
         .and_then(|()| args.remote.client().map(with_inherited_trace))
@@ -267,7 +265,7 @@ impl ExecArgs {
             let workflow = job.map(|job| job.id.clone());
             let mut variables = vec![
                 ("FERMATA_TENANT", launch.tenant.as_deref()),
-                (nesting::VARIABLE, nested.as_deref()),
+                (ENCLOSING_VARIABLE, nested.as_deref()),
             ];
             if self.event.is_some() {
                 variables.push((WORKFLOW_VARIABLE, workflow.as_deref()));
@@ -280,7 +278,7 @@ impl ExecArgs {
         }
     }
 
-    /// Borrows from the innermost enclosing permit that the cluster accepts, or else from none.
+    /// Borrows from the innermost enclosing permit or job that the cluster accepts, or else from none.
     async fn acquire(
         &self,
         client: &Client,
@@ -295,11 +293,20 @@ impl ExecArgs {
             given_up.await;
             has_given_up.set(true);
         });
-        for lender in enclosing.lenders() {
-            let permit = request().borrows(lender).permit().options(options);
+        for (lender, attempt) in enclosing.lenders() {
+            let nested = match attempt {
+                Some(attempt) => request().borrows_from_job(lender, attempt),
+                None => request().borrows(lender),
+            };
+            let permit = nested.permit().options(options);
             match permit.acquire_until(&mut given_up).await {
-                Err(error) if nesting::rejects_lender(&error) && !has_given_up.get() => {
-                    info!(lender, "cannot borrow from this permit");
+                Err(error) if rejects_lender(&error) && !has_given_up.get() => {
+                    warn!(
+                        lender,
+                        "cannot borrow the enclosing job's slots, so waiting for the same limit can \
+                         deadlock; the job must run in this cluster, and the API key's owner must own \
+                         it or its worker"
+                    );
                 }
                 result => return result,
             }

@@ -242,7 +242,7 @@ fn summary(total: &RetryProgress, is_preview: bool) -> String {
         (
             total.superseded,
             "job",
-            "skipped, because a later submission replaced the dedup key",
+            "skipped, because a later submission replaced the dedup key; clear with `fermata job dismiss`",
         ),
         (
             total.not_retryable.saturating_sub(total.superseded),

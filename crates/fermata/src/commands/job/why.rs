@@ -166,6 +166,9 @@ fn lacks_worker(why: &Explanation) -> bool {
 
 fn awaited(why: &Explanation) -> &'static str {
     let closed = why.gates.iter().find(|gate| !gate.open);
+    if closed.is_some_and(|gate| gate.reserved_by.is_some()) {
+        return "an earlier job to start";
+    }
     match closed.map(|gate| &gate.what) {
         Some(GateDetail::Slot {
             amount: Some(0), ..
@@ -255,6 +258,11 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
                 None if *max == 0 && r#override.is_none() => "no rate limit".to_owned(),
                 None => format!("{} used", part(unit(gate), 0, *max)),
             };
+            if window.as_ref().is_some_and(|it| it.max != *max)
+                && ids::prefix(id) == Some(ids::RATE)
+            {
+                details.push_str(&format!("; this job's count is {max}"));
+            }
             details.push_str(&quota(gate));
             if let Some(mode) = mode.filter(|_| !gate.open) {
                 details.push_str(&format!("; mode {}", json_name(&mode)));
@@ -282,6 +290,9 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
         }
         _ => ("unknown".to_owned(), String::new()),
     };
+    if let Some(job) = &gate.reserved_by {
+        details.push_str(&format!("; reserved by {job}"));
+    }
     if let Some(pause) = &gate.pause {
         details.push_str(&format!("; {}", pauses::standing(pause)));
     }
@@ -293,7 +304,7 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
     ]
 }
 
-/// The cost, backoff and reservation of a rate gate.
+/// The cost, backoff and pace of a rate gate.
 fn quota(gate: &GateStatus) -> String {
     let parts = [
         gate.cost
@@ -306,9 +317,6 @@ fn quota(gate: &GateStatus) -> String {
         gate.backoff_until.map(|at| format!("; backoff until {at}")),
         gate.paced_until
             .map(|at| format!("; starts are spread evenly, and its turn is at {at}")),
-        gate.reserved_by
-            .as_ref()
-            .map(|job| format!("; reserved by {job}")),
     ];
     parts.into_iter().flatten().collect()
 }

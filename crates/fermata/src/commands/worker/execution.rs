@@ -21,6 +21,7 @@ use super::journal::Journal;
 use super::tail::Tail;
 use crate::config::trace::TRACEPARENT;
 use crate::error::CommandError;
+use crate::process::enclosing::{ENCLOSING_VARIABLE, Enclosing};
 use crate::process::report_file::{REPORT_VARIABLE, ReportFile};
 use crate::text::error_chain;
 
@@ -247,6 +248,7 @@ fn request(server: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
     let start_at = offer.start_at.to_string();
     let start_at_us = offer.start_at_us.to_string();
     let start_index = format!("{}.{}", place.index, place.ordinal);
+    let enclosing = Enclosing::of_job(offer);
     for (name, value) in [
         ("FERMATA_JOB", Some(&*offer.job)),
         ("FERMATA_ATTEMPT", Some(&*attempt)),
@@ -257,6 +259,7 @@ fn request(server: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
         ("FERMATA_START_AT_US", Some(&*start_at_us)),
         ("FERMATA_START_INDEX", Some(&*start_index)),
         (REPORT_VARIABLE, Some(report_file.path())),
+        (ENCLOSING_VARIABLE, enclosing.as_deref()),
         // `None` removes values that the worker inherited from an outer job.
         ("FERMATA_TENANT", offer.tenant.as_deref()),
         (TRACEPARENT, run.traceparent()),

@@ -7,11 +7,13 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, ResolveLimits};
 use crate::model::interned_spec::{InternedSpec, pool_name_of};
-use crate::model::job::{Job, JobNumber, Lease, Note, ScopeNumber, SpecNumber};
+use crate::model::job::{Difference, Job, JobNumber, Lease, Note, ScopeNumber, SpecNumber};
 use crate::model::job_spec::JobSpec;
+use crate::model::mismatch;
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::queue_order::order;
 use crate::model::quota::LaunchOptions;
+use crate::model::rate::Rate;
 use crate::model::rate::saturate;
 use crate::model::submission::Submission;
 use crate::parts::definitions::Definitions;
@@ -139,6 +141,7 @@ impl Pool {
             let arrival = gates.new_applicant(pool, interned, options, own_pool_spec, order);
             let mut arrival = gates.with_costs_max(arrival, submission.attributes);
             arrival.may_wait = timeout_s != Some(0);
+            arrival.is_step = launch.parent.is_some();
             let replaced = self
                 .resolver()
                 .claim_replaced_place(&mut arrival, submission);
@@ -205,11 +208,31 @@ impl Pool {
     ) -> (ScopeNumber, Vec<Note>) {
         let pool = self.windows.ensure_scope(name, &mut self.header);
         self.windows.count_members(pool, 1);
-        let warnings = match self.definitions.quota_at(pool) {
+        let mut warnings = match self.definitions.quota_at(pool) {
             Some(stored) => stored.quota.differences(interned),
             None => self.jobs.mismatches(pool, spec, interned),
         };
+        if self.features().counts_keys_per_job() {
+            let keys = interned.buckets();
+            warnings.extend(keys.filter_map(|(name, rate)| self.key_mismatch(name, rate)));
+        }
         (pool, warnings)
+    }
+
+    /// Warns if another job or the open window has other settings for a key, apart from its count (S197).
+    fn key_mismatch(&self, name: &str, ours: Rate) -> Option<Note> {
+        let of_window = || {
+            let (_, window) = self.windows.named_window(name, self.header.now())?;
+            let differs = window.settings.without_own_count() != ours.without_own_count();
+            (differs && !window.has_only_takes()).then(|| ("".into(), window.settings))
+        };
+        let (job, theirs) = self.jobs.differing_at_key(name, ours).or_else(of_window)?;
+        Some(Note::Differs(Box::new(Difference {
+            what: name.into(),
+            ours: mismatch::rate(Some(ours)),
+            theirs: mismatch::rate(Some(theirs)),
+            job,
+        })))
     }
 
     /// Admits a delayed job. A retry keeps its original queue position (S12, S49).

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 
 use crate::engine::{Pool, ledger};
 use crate::model::format::Features;
+use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::outcome::Outcome;
 
 pub(super) use lane_migration::migrate_lanes;
@@ -15,9 +16,11 @@ pub(super) use lane_migration::migrate_lanes;
 /// Raises the format. Each part that gains a feature is prepared for it.
 pub(super) fn raise_format(pool: &mut Pool, to: u32) -> Outcome {
     let before = pool.features();
-    pool.header.format = pool.header.format.max(to);
-    let after = pool.features();
+    let after = Features::of(pool.header.format.max(to));
     let gains = |feature: fn(Features) -> bool| !feature(before) && feature(after);
+    // Nested permits get lanes of their own, so they leave their queues under the old format.
+    let nested = gains(Features::orders_holds).then(|| dequeue_nested(pool));
+    pool.header.format = pool.header.format.max(to);
     if gains(Features::has_lanes) {
         // The steps below look up the queues of jobs, and none has moved yet.
         lane_migration::begin(pool);
@@ -42,6 +45,29 @@ pub(super) fn raise_format(pool: &mut Pool, to: u32) -> Outcome {
     if gains(Features::has_ledger) && pool.ledger.is_kept(after) {
         ledger::legacy::begin_migration(&mut pool.bookkeeper());
     }
+    if gains(Features::counts_keys_per_job) {
+        pool.scheduler().dissolve_classes();
+    }
+    if let Some(nested) = nested {
+        pool.scheduler().reindex_heads();
+        pool.scheduler().release_kept_gates();
+        pool.scheduler().refresh_plain_heads();
+        for (job, scope) in nested {
+            pool.scopes().enqueue(job, scope);
+        }
+    }
     migrate_lanes(pool);
     Outcome::Done
+}
+
+/// Takes the waiting nested permits out of their queues, and returns each with its pool.
+fn dequeue_nested(pool: &mut Pool) -> Vec<(JobNumber, ScopeNumber)> {
+    let jobs = &pool.jobs;
+    let queued = jobs.all_nested().filter(|job| jobs.is_queued(*job));
+    let mut queued = Vec::from_iter(queued.filter_map(|job| Some((job, jobs.get(job)?.pool?))));
+    queued.reverse();
+    for (job, scope) in &queued {
+        pool.scopes().dequeue(*job, *scope);
+    }
+    queued
 }

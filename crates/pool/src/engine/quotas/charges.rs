@@ -9,6 +9,9 @@ use crate::parts::gates::{Applicant, Need};
 impl JobQuotas<'_> {
     /// Charges the ledger, then the tenant's rates, then the shared ones.
     pub(crate) fn charge_start(&mut self, job: &Applicant) -> Tickets {
+        if job.borrowed.is_some() {
+            self.withdraw_loan_requests(job.number());
+        }
         let mut tickets = Tickets::None;
         if job.quota.is_none() {
             return tickets;
@@ -28,9 +31,6 @@ impl JobQuotas<'_> {
         self.scheduler().quota_charged(job);
         if job.is_take() {
             self.recorder().record_quota_use(job, &units);
-        }
-        if job.borrowed.is_some() {
-            self.withdraw_loan_requests(job.number());
         }
         tickets
     }

@@ -3,9 +3,12 @@
 //! A permit is assumed to wait for the permits inside it. A running one can therefore finish if they all
 //! can, and a queued one if it can get each of its slots. Whatever the search has no budget for can finish.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
 
 use super::JobQuotas;
+use crate::model::id::ScopeId;
 use crate::model::job::{JobNumber, Note};
 use crate::model::nesting::Slot;
 use crate::parts::gates::{Applicant, Gates};
@@ -37,13 +40,22 @@ impl JobQuotas<'_> {
             };
             let slot = search.deadlocked_slot(&job);
             *budget = search.budget;
-            if let Some(level) = slot.and_then(|slot| job.level(slot.pool)) {
-                let note = Note::Deadlock(level.stored.quota.name.clone());
-                self.jobs.log(number, note, self.header.now());
+            if let Some(name) = slot.and_then(|slot| self.name_of(&job, &slot)) {
+                self.jobs
+                    .log(number, Note::Deadlock(name), self.header.now());
                 return Some(number);
             }
         }
         None
+    }
+
+    /// The name of a slot's quota, or else the ID of its event or pool.
+    fn name_of(&self, job: &Applicant, slot: &Slot) -> Option<Box<str>> {
+        Some(match (slot.event(), job.level(slot.pool)) {
+            (Some(event), _) => ScopeId::Event(event).name().into(),
+            (None, Some(level)) => level.stored.quota.name.clone(),
+            (None, None) => self.windows.scope(slot.pool)?.name.clone(),
+        })
     }
 }
 
@@ -92,50 +104,78 @@ impl Search<'_> {
     }
 
     fn unobtainable_slot(&mut self, job: &Applicant, depth: usize) -> Option<Slot> {
-        job.slots_used()
-            .find(|slot| !self.can_obtain(job, slot, depth))
+        let mut slots = self.gates.slots_used(job);
+        slots.find(|slot| !self.can_obtain(job, slot, depth))
     }
 
     fn can_obtain(&mut self, job: &Applicant, slot: &Slot, depth: usize) -> bool {
         let (gates, pool) = (self.gates, slot.pool);
-        let (limit, held) = match &slot.tenant {
-            Some(tenant) => (
+        let (limit, held) = match (slot.event(), &slot.tenant) {
+            (Some(event), _) => (
+                gates
+                    .event_max(job)
+                    .filter(|_| !job.has_borrowed_event_slot())
+                    .map(u64::from),
+                gates.event_slots_used(event).into(),
+            ),
+            (None, Some(tenant)) => (
                 job.tenant_slots(pool).map(|(_, max)| max),
                 gates.slots_of(pool, Some(tenant)),
             ),
-            None => (
+            (None, None) => (
                 gates.slots_in(job, pool, job.priority()),
                 gates.running_in(pool).into(),
             ),
         };
         // A pause ends without the help of any holder.
-        let Some(mut excess) = limit
-            .filter(|it| *it > 0)
-            .and_then(|it| held.checked_sub(it))
-        else {
+        let Some(limit) = limit.filter(|limit| (1..=held).contains(limit)) else {
             return true;
         };
-        let loan_of = |number| gates.jobs.nesting(number)?.loan_of(slot);
-        let borrower =
-            loan_of(job.number()).and_then(|it| gates.jobs.first_borrower(it.lender, slot));
-        if borrower.is_some_and(|(borrower, _)| self.can_finish(borrower, depth)) {
-            return true;
-        }
-        let pools = gates.definitions.subtree(pool);
-        for other in pools.flat_map(|pool| gates.jobs.states().running_in(pool)) {
+        let loan = gates
+            .jobs
+            .nesting(job.number())
+            .and_then(|it| it.loan_of(slot));
+        let borrower = loan.and_then(|it| gates.jobs.first_borrower(it.lender, slot));
+        borrower.is_some_and(|(borrower, _)| self.can_finish(borrower, depth))
+            || match slot.event() {
+                Some(event) => !self.has_stuck_holders(event, limit, depth),
+                None => self.has_finishing_holders(slot, held - limit + 1, depth),
+            }
+    }
+
+    fn is_holder(&self, job: JobNumber, slot: &Slot) -> bool {
+        let jobs = self.gates.jobs;
+        self.gates.uses_slot(job, slot)
+            && jobs
+                .nesting(job)
+                .is_none_or(|it| it.loan_of(slot).is_none())
+            && !jobs.is_format_4_borrower(job)
+    }
+
+    /// Whether this many holders of a pool's slot can finish.
+    fn has_finishing_holders(&mut self, slot: &Slot, mut needed: u64, depth: usize) -> bool {
+        let gates = self.gates;
+        let pools = gates.definitions.subtree(slot.pool);
+        let mut running = pools.flat_map(|pool| gates.jobs.states().running_in(pool));
+        running.any(|other| {
             if !self.spend() {
                 return true;
             }
-            let is_holder = gates.uses_slot(other, slot)
-                && loan_of(other).is_none()
-                && !gates.jobs.is_format_4_borrower(other);
-            if is_holder && self.can_finish(other, depth) {
-                match excess.checked_sub(1) {
-                    Some(less) => excess = less,
-                    None => return true,
-                }
+            needed -= u64::from(self.is_holder(other, slot) && self.can_finish(other, depth));
+            needed == 0
+        })
+    }
+
+    /// Whether this many holders of an event's slot cannot finish. An event's running jobs have no index, but
+    /// only one that encloses a permit can be stuck.
+    fn has_stuck_holders(&mut self, event: &Arc<str>, mut needed: u64, depth: usize) -> bool {
+        let slot = Slot::of_event(event);
+        for other in self.gates.jobs.all_enclosing() {
+            if needed == 0 || !self.spend() {
+                break;
             }
+            needed -= u64::from(self.is_holder(other, &slot) && !self.can_finish(other, depth));
         }
-        false
+        needed == 0
     }
 }

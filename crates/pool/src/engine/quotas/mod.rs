@@ -4,7 +4,7 @@
 //! without touching them. Its rates are ordinary windows, and its ancestors are further gates.
 //!
 //! The core calls [`JobQuotas`] once at each step of a job's life. For a job with only inline limits, those
-//! calls do nothing, except to settle a reported cost.
+//! calls do nothing, except to settle a reported cost and to lend slots.
 //!
 //! | File | Job |
 //! |---|---|

@@ -297,6 +297,7 @@ impl<'a> Resolver<'a> {
         let order = order(resolved.priority, JobNumber(self.gates.header.last.job + 1));
         let job = Applicant {
             may_wait: resolved.timeout_s != Some(0),
+            is_step: launch.parent.is_some(),
             ..self
                 .gates
                 .new_applicant(pool.unwrap_or_default(), interned, options, spec, order)

@@ -1,9 +1,9 @@
-//! Checks the lender that a nested permit names, and what it inherits from it (S115, S142).
+//! Checks the lender that a nested permit names, and what it inherits from it (S115, S142, S196).
 
 use super::{ResolvedLaunch, Resolver, legacy};
 use crate::model::attribute::find_attribute;
 use crate::model::command::Executor;
-use crate::model::job::{JobNumber, State};
+use crate::model::job::{Job, JobNumber, State};
 use crate::model::limits::InvalidField;
 use crate::model::submission::Submission;
 use alloc::format;
@@ -51,26 +51,39 @@ impl<'a> Resolver<'a> {
             return Ok(());
         };
         let is_permit = resolved.interned.spec.executor == Executor::Caller && !resolved.is_late;
-        let pool = self.gates.windows.number(&resolved.pool_name);
-        let quota_pool =
-            pool.filter(|pool| is_permit && self.gates.definitions.quota_at(*pool).is_some());
+        let (gates, features) = (self.gates, self.gates.features());
+        let pool = gates.windows.number(&resolved.pool_name);
+        let quota_pool = pool.filter(|pool| gates.definitions.quota_at(*pool).is_some());
         let owner = self.owner_of_sender(submission.attributes);
-        let lends_single_slots = self.gates.features().lends_single_slots();
-        let can_lend = |number: JobNumber| {
-            self.gates.jobs.get(number).is_some_and(|job| {
-                matches!(job.state, State::Active(_))
-                    && job.lease.is_some()
-                    && job.pool.zip(quota_pool).is_some_and(|(own, pool)| {
-                        lends_single_slots || legacy::can_lend(self.gates, own, pool)
-                    })
-                    && self.gates.jobs.job_owner(number) == owner
-            })
+        let attempt = find_attribute!(submission.attributes, BorrowsAttempt).copied();
+        let can_lend = |number: JobNumber, job: &Job| {
+            let State::Active(running) = &job.state else {
+                return false;
+            };
+            let is_own = gates.jobs.job_owner(number) == owner;
+            // A process that outlives its attempt must not use the slot of the next one.
+            let names_attempt = attempt == Some(job.attempt);
+            if let Some(server) = running.server.and_then(|it| gates.fleet.get(it)) {
+                let runs_on_own_worker = gates.fleet.server_owner(&server.definition.id) == owner;
+                return names_attempt && (is_own || runs_on_own_worker);
+            }
+            let has_lendable_quota = job.pool.zip(quota_pool).is_some_and(|(own, pool)| {
+                features.lends_single_slots() || legacy::can_lend(gates, own, pool)
+            });
+            is_own
+                && job.lease.is_some()
+                && (names_attempt || attempt.is_none())
+                && (has_lendable_quota || features.lends_to_any_permit())
         };
-        if self.gates.jobs.number_of_job(id).is_some_and(can_lend) {
+        let lender = gates.jobs.number_of_job(id).filter(|_| is_permit);
+        if lender.is_some_and(|it| gates.jobs.get(it).is_some_and(|job| can_lend(it, job))) {
             return Ok(());
         }
         // One message for all causes, so that it reveals nothing about another owner's job.
-        let allowed = if lends_single_slots {
+        let allowed = if features.lends_to_any_permit() {
+            "an active permit of the same owner, or an active job with its `borrows_attempt` if the \
+             sender's owner owns the job or its worker, and only for a permit"
+        } else if features.lends_single_slots() {
             "an active permit of the same owner, and only for a permit of a quota"
         } else {
             "an active permit of the same owner, and of the same quota or a related one that is under \

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::explain::condition::Conditions;
+use crate::explain::holdup::{Holdup, holdup};
 use crate::explain::limits::{LimitReader, LimitView};
 use crate::explain::outlook::Stall;
 use crate::explain::reason::Reason;
@@ -30,6 +31,13 @@ impl Pool {
     #[must_use]
     pub fn server_reason(&self, job: &str) -> Option<Reason> {
         Stalls::new(self.query_view()).server_reason(job)
+    }
+
+    /// The earlier job that holds back a queued job, or its queue's head, although its gates are open.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn holdup(&self, job: &str, at: Instant) -> Option<Holdup> {
+        holdup(self.query_view(), job, at)
     }
 
     /// The id of a job at the front of a queue that exceeds a rate, and which others pass (S138).

@@ -34,7 +34,7 @@ impl Pool {
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<Instant> {
-        RetryAdvisor::new(self.query_view()).rate_allows_at(name, units, at, calendar)
+        RetryAdvisor::new(self.query_view()).rate_allows_at(name, units, None, at, calendar)
     }
 
     /// The time at which a take would succeed: `at` or the state's timestamp if it would now, and

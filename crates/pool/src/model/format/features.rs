@@ -8,8 +8,8 @@ use super::{
     USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
-    CLOSED_LEAKS, EVENT_CONTROLS, INHERITED_PLACES, LEDGER_ISOLATION, PACING_MARGIN, PARENT_LIMITS,
-    QUOTA_OPTIONS,
+    CLOSED_LEAKS, COUNTS_PER_JOB, EVENT_CONTROLS, INHERITED_PLACES, LEDGER_ISOLATION, NESTED_WORK,
+    ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -349,6 +349,21 @@ impl Features {
     /// The mode of a `job` limit without a rate applies to its slots (S175).
     pub(crate) fn has_slot_modes(self) -> bool {
         self.format >= LANES
+    }
+
+    /// A head acquires its own limits first, and holds nothing while it cannot start (S193–S195).
+    pub(crate) fn orders_holds(self) -> bool {
+        self.format >= ORDERED_HOLDS
+    }
+
+    /// Any permit borrows the slots of any running job, including its event's (S196).
+    pub(crate) fn lends_to_any_permit(self) -> bool {
+        self.format >= NESTED_WORK
+    }
+
+    /// Each job is held to its own count at a key, and a key's other mismatches warn (S197).
+    pub(crate) fn counts_keys_per_job(self) -> bool {
+        self.format >= COUNTS_PER_JOB
     }
 
     /// Refunds, which every format makes, are logged and counted (S178).

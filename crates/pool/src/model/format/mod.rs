@@ -167,6 +167,16 @@ pub(crate) const INHERITED_PLACES: u32 = 7;
 /// From this format on, lanes count toward the memory budget, and a key leaves no paused pool (S57, S107).
 pub(crate) const CLOSED_LEAKS: u32 = 7;
 
+/// From this format on, a head acquires its own limits first, and holds nothing while it cannot start
+/// (S193–S195).
+const ORDERED_HOLDS: u32 = 7;
+
+/// From this format on, any permit borrows the slots of any running job, including its event's (S196).
+pub(crate) const NESTED_WORK: u32 = 7;
+
+/// From this format on, each job is held to its own count at a key, and other mismatches warn (S197).
+const COUNTS_PER_JOB: u32 = 7;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

@@ -73,6 +73,17 @@ impl Meter {
         }
     }
 
+    /// The window as a job with a count of its own sees it, if that is of the same style and length (S197).
+    pub(crate) fn held_to(mut self, own: Option<Rate>) -> Meter {
+        let Rate {
+            style, window_s, ..
+        } = self.settings;
+        if let Some(own) = own.filter(|it| (it.style, it.window_s) == (style, window_s)) {
+            (self.settings.count, self.settings.burst) = (own.count, own.burst);
+        }
+        self
+    }
+
     /// How long a sliding window retains its history (S33, S89).
     pub(super) fn kept_us(&self, effective: &Rate) -> i64 {
         let own = effective.length_us().max(self.settings.length_us());

@@ -120,6 +120,13 @@ impl Fleet {
         let (capacity, events) = (&mut self.capacity, &self.tables.server_events);
         let is_edit = matches!(change, ServerChange::Define { .. });
         let may_regroup = is_edit || matches!(change, ServerChange::LeaveGroup(_));
+        let is_withdrawn = matches!(
+            change,
+            ServerChange::Disable | ServerChange::Drain | ServerChange::Offline
+        );
+        if may_regroup || is_withdrawn {
+            self.changes.push(Change::ServerWithdrawn);
+        }
         let restarts_expiry = self.tables.servers.change(&number, |server| {
             let was_idle = server.is_idle();
             let old_groups = may_regroup.then(|| server.definition.groups.clone());

@@ -1,5 +1,6 @@
 //! Removes servers. One that no admin configured expires after a day offline without jobs (S77).
 
+use crate::model::change::Change;
 use crate::model::job::ServerNumber;
 use crate::model::retention::SWEPT_PER_ENTRY_MAX;
 use crate::model::server::SERVER_EXPIRY_S;
@@ -66,6 +67,7 @@ impl Fleet {
         self.tables.group_sources.remove(&number);
         self.set_events(number, &[]);
         if let Some(gone) = self.tables.servers.remove(&number) {
+            self.changes.push(Change::ServerWithdrawn);
             header.retire_revision(gone.revision);
             let fleet = &mut self.capacity;
             fleet.undefine(number, &gone.definition.groups);

@@ -41,7 +41,8 @@ pub(crate) struct Applicant {
     pub(crate) plan: Option<usize>,
     /// The quota's ancestors, nearest first.
     pub(crate) ancestors: Vec<Ancestor>,
-
+    /// Whether it was launched from a workflow's node.
+    pub(crate) is_step: bool,
     /// The slots that a nested permit has borrowed.
     pub(crate) borrowed: Option<Arc<[Slot]>>,
     /// Whether it is a charge by a key that may add only so much to shared rates (S118).
@@ -110,6 +111,11 @@ impl Applicant {
     pub(crate) fn acquires_slot(&self, pool: ScopeNumber, tenant: Option<&Arc<str>>) -> bool {
         let mut borrowed = self.borrowed.iter().flat_map(|slots| slots.iter());
         self.needs_slot && !borrowed.any(|it| it.pool == pool && it.tenant.as_ref() == tenant)
+    }
+
+    pub(crate) fn has_borrowed_event_slot(&self) -> bool {
+        let mut borrowed = self.borrowed.iter().flat_map(|slots| slots.iter());
+        borrowed.any(|slot| slot.event().is_some())
     }
 
     /// Whether the job has launch options, such as a cost or tenant, or a quota (S64, S80).
@@ -210,6 +216,7 @@ impl Gates<'_> {
             quota: self.definitions.quota_at(pool).cloned(),
             may_wait: true,
             count: 1,
+            is_step: false,
             borrowed: None,
             is_confined: false,
             skips_short_rates: false,
@@ -273,6 +280,7 @@ impl Gates<'_> {
             number,
             age: self.jobs.age_of(number),
             is_requeued: job.put_back,
+            is_step: job.parent.is_some(),
             may_wait: !attributes.contains(&Attribute::QueueTimeout(0)),
             ..self.new_applicant(
                 pool,

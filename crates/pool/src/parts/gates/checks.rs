@@ -88,10 +88,12 @@ impl<'a> Gates<'a> {
         options: Option<&LaunchOptions>,
         at: Instant,
     ) -> Result<(), Blocked> {
-        for bucket in &interned.rules.buckets {
+        for (bucket, (_, rate)) in interned.rules.buckets.iter().zip(interned.buckets()) {
             let cost = options.map_or(1, |options| options.cost_of(&bucket.name));
             if let Some(number) = self.windows.number(&bucket.name)
-                && !self.windows.is_rate_open(number, cost, at)
+                && !self
+                    .windows
+                    .is_rate_open(number, cost, self.as_own(rate), at)
             {
                 return Err(Blocked {
                     gate: Gate::Rate(number),
@@ -104,7 +106,7 @@ impl<'a> Gates<'a> {
 
     /// Checks the per-tenant slots and rates of the job's quota. They come first, so that a tenant at
     /// its own limit holds no shared gate (S84).
-    fn check_tenant_gates(self, job: &Applicant, at: Instant) -> Result<(), Blocked> {
+    pub(crate) fn check_tenant_gates(self, job: &Applicant, at: Instant) -> Result<(), Blocked> {
         if job.queue.tenant.is_none() {
             return Ok(());
         }
@@ -150,7 +152,8 @@ impl<'a> Gates<'a> {
         };
         match need.scope.filter(|scope| !scope.is_tenant_gate()) {
             Some(scope) => {
-                self.windows.is_rate_open(scope, units, at) && self.paced_until(need, at).is_none()
+                self.windows.is_rate_open(scope, units, None, at)
+                    && self.paced_until(need, at).is_none()
             }
             None => self.read(need, at).is_none_or(|it| it.is_open(units, at)),
         }
@@ -171,10 +174,13 @@ impl<'a> Gates<'a> {
                     .and_then(|need| self.read(&need, at));
                 window.map_or(Opening::Open, |window| window.opening(cost, at))
             }
-            Some(cost) => self.windows.rate_opening(scope, cost, at).not_before(
-                self.paced_need(job, scope, at)
-                    .and_then(|need| self.paced_until(&need, at)),
-            ),
+            Some(cost) => self
+                .windows
+                .rate_opening(scope, cost, self.own_rate(&job.interned, scope), at)
+                .not_before(
+                    self.paced_need(job, scope, at)
+                        .and_then(|need| self.paced_until(&need, at)),
+                ),
             None => Opening::Open.not_before(self.windows.suspended_until(scope, at)),
         };
         opening.not_before(self.slowed_until(scope, job.priority(), at))
@@ -189,7 +195,10 @@ impl<'a> Gates<'a> {
             return self.admits(&need, at);
         }
         match self.cost_at(job, scope) {
-            Some(cost) => self.windows.is_rate_open(scope, cost, at),
+            Some(cost) => {
+                self.windows
+                    .is_rate_open(scope, cost, self.own_rate(&job.interned, scope), at)
+            }
             None => self.windows.suspended_until(scope, at).is_none(),
         }
     }
@@ -203,7 +212,12 @@ impl<'a> Gates<'a> {
             | Gate::ParentSlot(_)
             | Gate::ParentTenantSlot(_)
             | Gate::Event => true,
-            Gate::Rate(scope) => self.windows.is_rate_open(scope, 1, self.header.now()),
+            Gate::Rate(scope) => self.windows.is_rate_open(
+                scope,
+                1,
+                self.own_rate(interned, scope),
+                self.header.now(),
+            ),
             Gate::Server => self.fleet.server_for(interned).is_some(),
         }
     }
@@ -230,11 +244,7 @@ impl<'a> Gates<'a> {
     /// Whether a backoff, a pause, an override of 0 or a vendor's limit closes the gate, which may last for days.
     pub(crate) fn is_stopped(self, job: &Applicant, gate: Gate) -> bool {
         match gate {
-            Gate::Rate(scope) => {
-                self.is_suspended(gate)
-                    || self.windows.override_count_at(scope) == Some(0)
-                    || self.is_used_up_at_vendor(gate)
-            }
+            Gate::Rate(scope) => self.is_rate_stopped(scope),
             Gate::Event => self.event_pause(job, self.now()).is_some(),
             _ => {
                 self.slots_in(
@@ -244,6 +254,21 @@ impl<'a> Gates<'a> {
                 ) == Some(0)
             }
         }
+    }
+
+    /// Whether `is_stopped` holds for the slots or the rate of this scope.
+    pub(crate) fn stops_work(self, scope: ScopeNumber) -> bool {
+        let slots = self
+            .windows
+            .scope(scope)
+            .and_then(|it| it.amount_in_force(0));
+        slots == Some(0) || self.is_rate_stopped(scope)
+    }
+
+    fn is_rate_stopped(self, scope: ScopeNumber) -> bool {
+        self.is_suspended(Gate::Rate(scope))
+            || self.windows.override_count_at(scope) == Some(0)
+            || self.is_used_up_at_vendor(Gate::Rate(scope))
     }
 
     /// Whether the cost cannot fit until an override or the quota changes, so the job must not hold

@@ -5,7 +5,9 @@ use alloc::sync::Arc;
 use super::{Applicant, Gates};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ScopeNumber;
+use crate::model::nesting::Slot;
 use crate::model::pause::Pause;
+use crate::model::rate::saturate;
 use crate::model::time::Instant;
 
 impl<'a> Gates<'a> {
@@ -24,7 +26,16 @@ impl<'a> Gates<'a> {
     /// Whether this many more jobs of the job's event could run.
     pub(crate) fn event_has_slots(self, job: &Applicant, slots: u32) -> bool {
         let limit = job.interned.event.as_ref().zip(self.event_max(job));
-        limit.is_none_or(|(event, max)| self.jobs.running_of_event(event) + slots <= max)
+        limit.is_none_or(|(event, max)| {
+            job.has_borrowed_event_slot() || self.event_slots_used(event) + slots <= max
+        })
+    }
+
+    /// The running jobs of an event, without those that have borrowed its slot.
+    pub(crate) fn event_slots_used(self, event: &Arc<str>) -> u32 {
+        let borrowers = self.jobs.running_borrowers(Slot::of_event(event));
+        let borrowers = saturate(borrowers.map(|(_, jobs)| jobs).sum());
+        self.jobs.running_of_event(event).saturating_sub(borrowers)
     }
 
     pub(crate) fn event_pause(self, job: &Applicant, at: Instant) -> Option<&'a Pause> {

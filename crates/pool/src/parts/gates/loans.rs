@@ -10,16 +10,23 @@ use crate::model::nesting::{Loan, Nesting, Slot};
 /// How many enclosing permits are searched for a slot. Part of the format.
 const DEPTH_MAX: usize = 64;
 
-impl Applicant {
-    /// The slots that it uses while it runs, whether or not they are limited.
-    pub(crate) fn slots_used(&self) -> impl Iterator<Item = Slot> {
-        let tenants = || core::iter::once(None).chain(self.queue.tenant.clone().map(Some));
-        self.pools()
-            .flat_map(move |pool| tenants().map(move |tenant| Slot { pool, tenant }))
-    }
-}
-
 impl Gates<'_> {
+    /// The slots that a job uses while it runs, whether or not they are limited.
+    pub(crate) fn slots_used(self, job: &Applicant) -> impl Iterator<Item = Slot> {
+        let event = job.interned.event.as_ref();
+        let event = event.filter(|_| self.features().lends_to_any_permit());
+        let tenants = || core::iter::once(None).chain(job.queue.tenant.clone().map(Some));
+        let of_pools = job
+            .pools()
+            .flat_map(move |pool| tenants().map(move |tenant| Slot { pool, tenant }));
+        of_pools.chain(event.map(Slot::of_event))
+    }
+
+    /// Whether a running job may be waiting for this one: it is a take, a nested permit or a step (S195).
+    pub(crate) fn is_inner_work(self, job: &Applicant) -> bool {
+        self.features().orders_holds() && (job.is_take() || job.borrowed.is_some() || job.is_step)
+    }
+
     /// Adds a nested permit's loans. Without `nesting`, it is a borrower of format 4 and needs no slot.
     pub(super) fn with_nesting(self, mut job: Applicant, nesting: Option<&Nesting>) -> Applicant {
         job.needs_slot &= nesting.is_some();
@@ -67,7 +74,7 @@ impl Gates<'_> {
 
     /// The loans that a job gets at once, or must wait for.
     pub(crate) fn nesting_of(self, job: &Applicant, enclosing: Option<JobNumber>) -> Nesting {
-        let loans = job.slots_used().filter_map(|slot| {
+        let loans = self.slots_used(job).filter_map(|slot| {
             let lender = self.lender_of(&slot, enclosing)?;
             let is_granted = self.jobs.first_borrower(lender, &slot).is_none();
             Some(Loan {
@@ -90,6 +97,10 @@ impl Gates<'_> {
     }
 
     pub(crate) fn uses_slot(self, job: JobNumber, slot: &Slot) -> bool {
+        if let Some(event) = slot.event() {
+            let row = self.jobs.get(job);
+            return row.is_some_and(|row| self.jobs.interned(row).event.as_ref() == Some(event));
+        }
         let pool = self.jobs.get(job).and_then(|job| job.pool);
         pool.is_some_and(|pool| self.definitions.is_under(pool, slot.pool))
             && (slot.tenant.is_none() || self.jobs.launch_options(job).tenant == slot.tenant)

@@ -7,6 +7,7 @@ use core::ops::Deref;
 
 use super::levels::Level;
 use crate::model::id::{QuotaWindow, is_quota_bucket};
+use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::Mode;
 use crate::model::rate::{Rate, RateOverride};
@@ -236,11 +237,27 @@ impl<'a> Gates<'a> {
     /// The scopes of a job's pool, its quota's other rates and its buckets, in gate order. An unused
     /// bucket has none.
     pub(crate) fn shared_rates_of(self, job: &Applicant) -> impl Iterator<Item = ScopeNumber> {
-        let buckets = job.interned.rules.buckets.iter();
-        let buckets = buckets.filter_map(move |bucket| self.windows.number(&bucket.name));
         job.pools()
             .flat_map(|pool| job.rates_in(pool))
-            .chain(buckets)
+            .chain(self.buckets_of(job))
+    }
+
+    /// The scopes of a job's buckets that are in use.
+    pub(crate) fn buckets_of(self, job: &Applicant) -> impl Iterator<Item = ScopeNumber> {
+        let buckets = job.interned.rules.buckets.iter();
+        buckets.filter_map(move |bucket| self.windows.number(&bucket.name))
+    }
+
+    /// The rate to whose count a job is held at a key for which it declares `rate` (S197).
+    pub(crate) fn as_own(self, rate: Rate) -> Option<Rate> {
+        rate.as_own()
+            .filter(|_| self.features().counts_keys_per_job())
+    }
+
+    /// `as_own` for this scope, if it is one of the job's keys.
+    pub(crate) fn own_rate(self, job: &InternedSpec, scope: ScopeNumber) -> Option<Rate> {
+        let scope = (!job.rules.buckets.is_empty()).then(|| self.windows.scope(scope))??;
+        self.as_own(job.bucket_rate(&scope.name)?)
     }
 
     /// What a job needs from one window, if that is a rate of its quota.

@@ -30,12 +30,14 @@ impl Gates<'_> {
             job.queue.owner = QueueOwner::Borrower(job.pool, job.number());
             return;
         }
-        if matches!(job.queue.owner, QueueOwner::Spec(_)) && job.needs_slot {
+        // Behind other jobs, a nested permit could not pass the holds that they must wait for.
+        let is_nested = job.borrowed.is_some() && self.header.features().orders_holds();
+        if matches!(job.queue.owner, QueueOwner::Spec(_)) && job.needs_slot && !is_nested {
             return;
         }
         job.queue.owner = owner_before_lanes(job);
         if self.uses_lane(&job.queue, job.order) {
-            job.queue.owner = QueueOwner::Lane(job.pool, lane_of(job));
+            job.queue.owner = QueueOwner::Lane(job.pool, lane_of(job, is_nested));
         }
     }
 
@@ -64,11 +66,13 @@ fn owner_before_lanes(job: &Applicant) -> QueueOwner {
     }
 }
 
-fn lane_of(job: &Applicant) -> Lane {
+fn lane_of(job: &Applicant, is_nested: bool) -> Lane {
     let free_units = BTreeSet::from_iter(job.free_units());
     let needs_all = job.needs_slot && free_units.is_empty();
     Lane {
-        class: if needs_all {
+        class: if is_nested {
+            hash_of(&("nested", free_units))
+        } else if needs_all {
             0
         } else {
             hash_of(&(job.needs_slot, free_units))

@@ -22,9 +22,9 @@ impl Applicant {
     ) -> Option<u64> {
         let overridden = overridden.map(u64::from);
         match self.level(pool).map(|level| &level.stored.quota) {
+            // An override of 0 pauses the pool, which stops even work that needs no slot (S86).
+            _ if !self.acquires_slot(pool, None) => overridden.filter(|amount| *amount == 0),
             None => overridden.or(Some(self.interned.rules.amount.into()).filter(|it| *it > 0)),
-            // An override of 0 pauses the quota, which stops even work that needs no slot (S86).
-            Some(_) if !self.acquires_slot(pool, None) => overridden.filter(|amount| *amount == 0),
             Some(quota) => {
                 let max = overridden.or(quota.max)?;
                 Some(max - quota.reserve(max, priority))

@@ -9,6 +9,7 @@ use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Difference, Job, JobNumber, Note, ScopeNumber, SpecNumber, State};
 use crate::model::job_spec::JobSpec;
 use crate::model::quota::LaunchOptions;
+use crate::model::rate::Rate;
 use crate::parts::jobs::Jobs;
 use crate::parts::jobs::index::states::Placement;
 use crate::parts::jobs::params::NewParams;
@@ -123,5 +124,14 @@ impl Jobs {
         };
         let differences = self.members.differences(pool, spec, interned);
         differences.into_iter().map(named).collect()
+    }
+
+    /// The ID and rate of an unfinished job that has this key with other settings than its count (S197).
+    pub(crate) fn differing_at_key(&self, name: &str, rate: Rate) -> Option<(Arc<str>, Rate)> {
+        let other = self.get(self.members.differing_at_key((name, rate))?)?;
+        Some((
+            Arc::clone(&other.id),
+            self.interned(other).bucket_rate(name)?,
+        ))
     }
 }

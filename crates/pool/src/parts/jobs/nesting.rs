@@ -57,6 +57,13 @@ impl Jobs {
         nested.map_while(move |(of, nested)| (*of == job).then_some(*nested))
     }
 
+    /// The jobs that have permits directly inside them.
+    pub(crate) fn all_enclosing(&self) -> impl Iterator<Item = JobNumber> {
+        let first_from = |from| Some(self.nestings.nested.range((from, JobNumber(0))..).next()?.0);
+        let next = move |job: &JobNumber| first_from(JobNumber(job.0 + 1));
+        core::iter::successors(first_from(JobNumber(0)), next)
+    }
+
     /// The permits that have borrowed one of the lender's slots, or wait to.
     pub(crate) fn borrowers_of(&self, lender: JobNumber) -> impl Iterator<Item = JobNumber> {
         let from = (lender, Slot::default(), false, JobNumber(0));

@@ -114,8 +114,9 @@ impl WaitersView<'_> {
                 }
                 found => found?,
             };
-        match self.blocking_hold(job, at) {
-            Some((_, gate)) => Err(self.gates.blocked_at(job, gate)),
+        let held = self.blocking_hold(job, at).map(|(_, gate)| gate);
+        match held.or_else(|| self.key_of_delayed_waiter(job, at).map(Gate::Rate)) {
+            Some(gate) => Err(self.gates.blocked_at(job, gate)),
             None => Ok(server),
         }
     }
@@ -192,8 +193,10 @@ impl WaitersView<'_> {
 
     /// Whether a take from a bucket passes. It never overtakes a job that it could delay.
     pub(crate) fn admits_take(self, scope: ScopeNumber, cost: u64) -> bool {
-        self.waiters.first_rate_waiter(scope).is_none()
-            && self.blocking_holder(scope, cost, self.now()).is_none()
-            && self.gates.windows.is_rate_open(scope, cost, self.now())
+        let now = self.now();
+        // Plain heads wait for a holder that yields, and it may be waiting for the sender of this take.
+        (self.is_yielded(scope) || self.waiters.first_rate_waiter(scope).is_none())
+            && self.holder_blocking_take(scope, cost, now).is_none()
+            && self.gates.windows.is_rate_open(scope, cost, None, now)
     }
 }

@@ -58,7 +58,7 @@ impl Scheduler<'_> {
             return;
         };
         let amount = scope.amount_in_force(self.jobs.interned(job).rules.amount);
-        if amount.is_none_or(|amount| scope.running < amount) {
+        if amount.is_none_or(|amount| self.gates().running_in(pool) < amount) {
             self.set_gate(pool, Gate::Due);
         }
     }
@@ -167,6 +167,7 @@ impl Scheduler<'_> {
             return self.recheck_tenant(*pool, tenant);
         }
         self.recheck_plain_head(scope);
+        self.recheck_stopped_watchers(scope);
         let definitions = self.definitions;
         let subtree = quota
             .into_iter()

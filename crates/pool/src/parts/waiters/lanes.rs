@@ -135,10 +135,7 @@ impl WaitersView<'_> {
     /// Whether no available server could run a head, which then holds none of its other gates. That does
     /// not apply under the exception of xyOps, where waiting for a server would hold up other lanes.
     pub(super) fn has_no_usable_server(self, head: &Applicant) -> bool {
-        head.queue.owner.is_lane()
-            && head.interned.spec.executor == Executor::Server
-            && !head.keeps_worker_order()
-            && !self.gates.fleet.could_run(&head.interned)
+        head.queue.owner.is_lane() && !head.keeps_worker_order() && self.lacks_usable_server(head)
     }
 
     /// Whether this head keeps its tenant's other lanes waiting while it lacks a server.

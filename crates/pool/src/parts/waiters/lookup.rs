@@ -2,6 +2,8 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::iter::successors;
+use core::ops::Bound::{Excluded, Included};
 use core::ops::{Bound, RangeInclusive};
 
 use crate::collections::merge::merge;
@@ -13,6 +15,7 @@ use crate::model::queue::{
     FlowKey, Lane, ManagedQueue, QueueKey, QueueOwner, Reservation, queues_before_lanes,
 };
 use crate::model::queue_order::{first_order, is_promoted, priority_of};
+use crate::model::resource::KeyLine;
 use crate::model::scope::{Gate, Head, Waits};
 use crate::model::time::Instant;
 use crate::parts::jobs::Jobs;
@@ -208,6 +211,22 @@ impl Waiters {
         waiters.next().map(|(_, order, pool)| (*order, *pool))
     }
 
+    /// The same for each line of a key.
+    pub(super) fn first_of_lines(
+        &self,
+        scope: ScopeNumber,
+    ) -> impl Iterator<Item = (u64, ScopeNumber)> {
+        let end = move |line| (scope, line, u64::MAX, ScopeNumber(u64::MAX));
+        let first_from = move |from| {
+            self.key_waiters
+                .range((from, Included(end(KeyLine::LAST))))
+                .next()
+        };
+        let first = first_from(Included((scope, KeyLine::COMMON, 0, ScopeNumber(0))));
+        let firsts = successors(first, move |(_, line, ..)| first_from(Excluded(end(*line))));
+        firsts.map(|(.., order, pool)| (*order, *pool))
+    }
+
     pub(super) fn reservation_of(&self, job: JobNumber) -> Option<Reservation> {
         self.tables.head_gates.get(&job)?.reservation
     }
@@ -301,13 +320,15 @@ impl WaitersView<'_> {
         // Only a managed head can reserve a server against lighter jobs. A waiter class mixes events,
         // so it cannot wait for the gate or the servers of one.
         let needs_holds = || {
-            let spec = gates
-                .jobs
-                .get(self.gates.jobs.job_at(first))
-                .map(|job| job.terms);
-            let spec = spec.and_then(|spec| gates.jobs.interner().get(spec));
+            let job = gates.jobs.get(gates.jobs.job_at(first));
+            let is_step = job.is_some_and(|job| job.parent.is_some());
+            let spec = job.and_then(|job| gates.jobs.interner().get(job.terms));
             spec.is_some_and(|spec| {
+                // Only a managed head can pass a key that another head keeps (S195).
+                let passes_kept_keys =
+                    is_step && !spec.rules.buckets.is_empty() && gates.features().orders_holds();
                 (queue.owner.is_lane() && spec.is_heavy())
+                    || passes_kept_keys
                     || gates.gated_event(spec).is_some()
                     || gates.fleet.has_dedicated(spec)
             })

@@ -20,6 +20,7 @@
 //! | `admission` | Whether an arriving job starts, queues or is aborted |
 //! | `queues` | Adds and removes jobs, and keeps each head up to date |
 //! | `lanes` | Finds a tenant's lanes, and the one case in which a lane waits for another |
+//! | `counts` | Orders the waiters of a key whose jobs have different counts |
 //! | `events`, `promotion` | Finds the queues of an event, and the place of a promoted job |
 //! | `wakeups`, `changes` | What other parts' changes mean for the heads |
 //! | `pass` | Hands out due heads one at a time. The caller starts or aborts them |
@@ -41,6 +42,7 @@
 
 mod admission;
 mod changes;
+mod counts;
 mod deadlock_candidates;
 mod events;
 mod invariants;
@@ -65,6 +67,7 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{FlowKey, Lane, QueueKey, QueueOwner};
+use crate::model::resource::KeyLine;
 use crate::model::share::AccountKey;
 use crate::model::time::Instant;
 use crate::parts::definitions::Definitions;
@@ -126,6 +129,8 @@ pub(crate) struct Waiters {
     classes: WaiterClasses,
     /// Lone plain heads and class representatives that wait for a rate, as (rate, order, pool).
     rate_waiters: SortedSet<(ScopeNumber, u64, ScopeNumber)>,
+    /// Those that wait for a key, by line (S197).
+    key_waiters: SortedSet<(ScopeNumber, KeyLine, u64, ScopeNumber)>,
     /// The same for servers.
     server_waiters: ServerWaiters,
     /// Plain heads to evaluate, as (order, pool, cause). An entry may be out of date.

@@ -68,6 +68,12 @@ impl Scheduler<'_> {
                 if self.is_first_at(source, order, pool)
                     && let Some(job) = self.gates().applicant(self.jobs.job_at(order)).required()
                 {
+                    if self.may_delay_parked(&job, pass) {
+                        // That may change who is first, so the head queues up again.
+                        self.unpark_all(pass, order);
+                        self.waiters.candidates.insert((order, pool, source));
+                        continue;
+                    }
                     self.visit(budget);
                     pass.reached = order + 1;
                     return Some(DueHead {
@@ -81,6 +87,10 @@ impl Scheduler<'_> {
             }
         }
         self.end_pass(pass);
+        if self.header.features().counts_keys_per_job() {
+            // The classes that just moved concern the holders of their keys' other lines.
+            self.recheck_holders();
+        }
         None
     }
 

@@ -1,5 +1,7 @@
 //! Adds jobs to queues, removes them, and keeps each queue's head up to date (S19, S69).
 
+use alloc::vec::Vec;
+
 use crate::collections::violations::Required;
 use crate::model::attribute::find_attribute;
 use crate::model::job::{JobNumber, ScopeNumber};
@@ -159,6 +161,17 @@ impl Scheduler<'_> {
             self.refresh_managed(queue, first, true);
         }
         self.refresh_head_without_tenant(pool);
+    }
+
+    /// Chooses the scheduler of each plain head again, because a new format manages more heads.
+    pub(crate) fn refresh_plain_heads(&mut self) {
+        let plain = self
+            .windows
+            .iter()
+            .filter(|(_, scope)| scope.head.is_some());
+        for pool in Vec::from_iter(plain.map(|(pool, _)| pool)) {
+            self.refresh_head_without_tenant(pool);
+        }
     }
 
     /// Updates the head of the pool's jobs without a tenant, if they are in one queue, and otherwise

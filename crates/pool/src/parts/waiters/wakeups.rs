@@ -2,20 +2,28 @@
 //!
 //! A plain head becomes a *candidate*, and a holder is marked for a *recheck*.
 
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use crate::collections::sorted::SortedSet;
 use crate::model::change::Change;
+use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{ScopeNumber, ServerNumber};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::model::window::Opening;
 use crate::parts::waiters::managed::index::Contended;
+use crate::parts::waiters::managed::spare::Size;
 use crate::parts::waiters::plain::WakeSource;
 use crate::parts::waiters::{Scheduler, Waiters, WaitersView};
 
 impl Scheduler<'_> {
     pub(crate) fn consume(&mut self, change: Change) {
         match change {
-            Change::Rate(scope) => self.refresh_rate(scope),
+            Change::Rate(scope) => {
+                self.refresh_rate(scope);
+                self.recheck_key_watchers(scope);
+            }
             Change::RateClosed(scope) => self.recheck_own_gates(scope),
             Change::BackoffEnded(scope) => {
                 self.waiters.ended_backoffs.insert(scope);
@@ -24,6 +32,7 @@ impl Scheduler<'_> {
             Change::SlotFreed(pool, tenant) => self.offer_slot(pool, tenant.as_ref()),
             Change::EventSlotFreed(event) => self.offer_event_slot(event),
             Change::Event(event) => self.reindex_event(&event),
+            Change::ServerWithdrawn => self.recheck_server_watchers(),
             Change::Server(server) => {
                 let managed = &mut self.waiters.managed;
                 managed
@@ -61,8 +70,7 @@ impl Scheduler<'_> {
     pub(super) fn refresh_rate(&mut self, number: ScopeNumber) {
         if self.header.features().schedules_fairly() {
             let managed = &mut self.waiters.managed;
-            let holder = managed.rate_holder(number).map(|it| it.rank.job);
-            managed.to_recheck.extend(holder);
+            managed.recheck_rate_holders(number);
         }
         self.refresh_opening(number);
     }
@@ -73,30 +81,37 @@ impl Scheduler<'_> {
         if self.windows.scope(number).is_none() {
             return;
         }
-        let waiter = self.waiters.first_rate_waiter(number);
-        let waiter_opening = waiter.map(|waiter| self.view().waiter_opening(number, waiter));
-        if let (Some((order, pool)), Some(Opening::Open)) = (waiter, waiter_opening)
-            && self
-                .view()
-                .hold_bound(number)
-                .is_none_or(|bound| order < bound)
-        {
-            self.waiters
-                .candidates
-                .insert((order, pool, WakeSource::Rate(number)));
-        }
-        let holder = self.waiters.managed.rate_holder(number);
-        let holder = holder.filter(|it| it.status.gate() == Gate::Rate(number));
-        let holder_opening =
-            holder.map(|it| self.gates().opening_for(&it.job, number, self.header.now()));
-        if let (Some(holder), Some(Opening::Open)) = (holder, holder_opening) {
-            let job = holder.rank.job;
-            self.waiters.managed.to_recheck.insert(job);
-        }
-        let openings = [waiter_opening, holder_opening].map(|opening| match opening {
-            Some(Opening::At(at)) => Some(at),
-            _ => None,
+        let (view, now) = (self.view(), self.header.now());
+        let waiter = view.next_rate_waiter(number);
+        let admitted = waiter.and_then(|waiter| view.admit(number, waiter));
+        let holders = || view.waiters.managed.rate_holders(number);
+        // A head that waits behind a kept rate has no timer of its own for passing it.
+        let passes_at = |cost| {
+            holders()
+                .filter_map(|it| view.surplus_at(it, number, cost))
+                .min()
+        };
+        let mut opening = waiter.and_then(|(_, opening)| {
+            let opens_at = opening.time(now).filter(|at| *at > now);
+            opens_at.into_iter().chain(passes_at(1)).min()
         });
+        let mut opened = Vec::new();
+        for holder in holders().filter(|it| it.status.gate() == Gate::Rate(number)) {
+            let next = match view.gates.opening_for(&holder.job, number, now) {
+                Opening::Open if view.is_behind_other_line(holder, number) => {
+                    view.gates.cost_at(&holder.job, number).and_then(passes_at)
+                }
+                Opening::Open => {
+                    opened.push(holder.rank.job);
+                    None
+                }
+                later => later.time(now),
+            };
+            opening = opening.into_iter().chain(next).min();
+        }
+        self.waiters.managed.to_recheck.extend(opened);
+        let candidate = admitted.map(|(order, pool)| (order, pool, WakeSource::Rate(number)));
+        self.waiters.candidates.extend(candidate);
         // A tenant's backoff has no holder whose timer would wake its heads, so it needs its own.
         let resumes_at = self
             .windows
@@ -105,7 +120,7 @@ impl Scheduler<'_> {
             .filter(|_| {
                 self.windows.is_whole_tenant(number) && self.waiters.has_rate_waiters(number)
             });
-        let opening = openings.into_iter().flatten().chain(resumes_at).min();
+        let opening = opening.into_iter().chain(resumes_at).min();
         let scopes = &mut self.waiters.scopes;
         let before = match opening {
             Some(at) => scopes.entry(number).or_default().opening.replace(at),
@@ -160,24 +175,50 @@ impl Waiters {
 
 impl WaitersView<'_> {
     /// When a rate opens for the plain head with this order and pool, apart from any hold.
-    fn waiter_opening(self, scope: ScopeNumber, (order, pool): (u64, ScopeNumber)) -> Opening {
+    pub(super) fn waiter_opening(
+        self,
+        scope: ScopeNumber,
+        (order, pool): (u64, ScopeNumber),
+    ) -> Opening {
         // A backoff stops every job of the pool, including jobs that have no rate (S66).
         let own = (scope == pool).then(|| self.gates.applicant(self.gates.jobs.job_at(order)));
-        match own.flatten() {
-            Some(head) => self.gates.opening_for(&head, scope, self.now()),
-            None => self.gates.windows.rate_opening(scope, 1, self.now()),
+        if let Some(head) = own.flatten() {
+            return self.gates.opening_for(&head, scope, self.now());
         }
+        let own = self
+            .spec_at(order)
+            .and_then(|job| self.gates.own_rate(&job, scope));
+        self.gates.windows.rate_opening(scope, 1, own, self.now())
     }
 
-    /// The order from which plain heads must wait behind the rate's holder, if it blocks any (S64).
-    pub(super) fn hold_bound(self, scope: ScopeNumber) -> Option<u64> {
-        let holder = self.blocking_holder(scope, 1, self.now())?;
-        Some(holder.rank.order_bound())
+    /// The order from which plain heads of this spec must wait behind a holder of the rate, if one blocks any (S64).
+    pub(super) fn hold_bound(self, scope: ScopeNumber, job: &InternedSpec) -> Option<u64> {
+        let (gate, now) = (Gate::Rate(scope), self.now());
+        let holders = self.waiters.managed.rate_holders(scope);
+        let blocking =
+            holders.filter(|it| Some(Size::Units(1)) > self.slack_for(job, it, gate, now));
+        let of_other_line = self.holder_of_other_line(self.line_at(job, scope), scope, now);
+        let first = blocking.map(|it| it.rank).chain(of_other_line).min()?;
+        Some(first.order_bound())
     }
 
-    /// Whether a rate admits the plain head with this order and pool now.
-    pub(super) fn admits_waiter(self, scope: ScopeNumber, waiter: (u64, ScopeNumber)) -> bool {
-        self.waiter_opening(scope, waiter) == Opening::Open
-            && self.hold_bound(scope).is_none_or(|bound| waiter.0 < bound)
+    pub(super) fn spec_at(self, order: u64) -> Option<Arc<InternedSpec>> {
+        let jobs = self.gates.jobs;
+        Some(jobs.interned(jobs.get(jobs.job_at(order))?))
+    }
+
+    /// The order and pool of the plain head that a rate admits now.
+    pub(super) fn admitted_waiter(self, scope: ScopeNumber) -> Option<(u64, ScopeNumber)> {
+        self.admit(scope, self.next_rate_waiter(scope)?)
+    }
+
+    fn admit(
+        self,
+        scope: ScopeNumber,
+        (waiter, opening): ((u64, ScopeNumber), Opening),
+    ) -> Option<(u64, ScopeNumber)> {
+        let bound = || self.hold_bound(scope, &*self.spec_at(waiter.0)?);
+        let is_ahead = || bound().is_none_or(|bound| waiter.0 < bound);
+        (opening == Opening::Open && is_ahead()).then_some(waiter)
     }
 }

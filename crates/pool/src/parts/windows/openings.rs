@@ -30,6 +30,11 @@ impl OpenWindow<'_> {
         self.copy.as_deref().unwrap_or(self.stored)
     }
 
+    pub(crate) fn held_to(mut self, own: Option<Rate>) -> Self {
+        self.meter = self.meter.held_to(own);
+        self
+    }
+
     pub(crate) fn used(&self, at: Instant) -> u64 {
         self.meter.used(self.r#override, at, self.history())
     }
@@ -168,8 +173,14 @@ impl Windows {
 
     /// When the scope's rate next allows a start of this cost. Without a window, only an override,
     /// backoff or pause blocks it, since the cost was checked against the job's own rate (S62). `Never` means not
-    /// while the current override lasts.
-    pub(crate) fn rate_opening(&self, number: ScopeNumber, cost: u64, at: Instant) -> Opening {
+    /// while the current override lasts. `own` is the rate whose count holds the job at a key.
+    pub(crate) fn rate_opening(
+        &self,
+        number: ScopeNumber,
+        cost: u64,
+        own: Option<Rate>,
+        at: Instant,
+    ) -> Opening {
         let Some(scope) = self.scope(number) else {
             return Opening::Open;
         };
@@ -179,18 +190,27 @@ impl Windows {
         }
         let window = self.live_window(number, scope, at);
         let opening = window.map_or(Opening::Open, |it| {
-            it.opening(cost, r#override, at, &self.tables.history)
+            it.held_to(own)
+                .opening(cost, r#override, at, &self.tables.history)
         });
         opening.not_before(self.suspended_until(number, at))
     }
 
     /// Whether `rate_opening` is `Open`, which is cheaper to tell than a later time.
-    pub(crate) fn is_rate_open(&self, number: ScopeNumber, cost: u64, at: Instant) -> bool {
+    pub(crate) fn is_rate_open(
+        &self,
+        number: ScopeNumber,
+        cost: u64,
+        own: Option<Rate>,
+        at: Instant,
+    ) -> bool {
         let Some(scope) = self.scope(number) else {
             return true;
         };
         let r#override = self.rate_override(number, scope);
-        let window = self.live_window(number, scope, at);
+        let window = self
+            .live_window(number, scope, at)
+            .map(|it| it.held_to(own));
         r#override.count.is_none_or(|count| cost.max(1) <= count)
             && self.suspended_until(number, at).is_none()
             && window.is_none_or(|it| it.is_open(cost, r#override, at, &self.tables.history))

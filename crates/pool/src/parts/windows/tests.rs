@@ -38,7 +38,7 @@ fn each_style_says_when_a_cost_fits() {
         (Style::TokenBucket, 6),
     ] {
         let (windows, scope) = charged(style);
-        let opening = |cost| windows.rate_opening(scope, cost, second(0));
+        let opening = |cost| windows.rate_opening(scope, cost, None, second(0));
         assert_eq!(opening(2), Opening::Open);
         assert_eq!(opening(3), Opening::At(second(opens_s)), "{style:?}");
     }
@@ -62,7 +62,7 @@ fn override_keeps_what_was_counted() {
         &header(),
         &Definitions::default(),
     );
-    let openings = [12, 13, 21].map(|cost| windows.rate_opening(scope, cost, second(0)));
+    let openings = [12, 13, 21].map(|cost| windows.rate_opening(scope, cost, None, second(0)));
     assert_eq!(
         openings,
         [Opening::Open, Opening::At(second(60)), Opening::Never]
@@ -75,8 +75,8 @@ fn backoff_closes_an_open_rate_and_is_never_shortened() {
     let (mut windows, scope) = charged(Style::Fixed);
     windows.extend_backoff(scope, second(30), None);
     windows.extend_backoff(scope, second(10), None);
-    assert!(!windows.is_rate_open(scope, 1, second(29)));
-    assert!(windows.is_rate_open(scope, 1, second(30)));
+    assert!(!windows.is_rate_open(scope, 1, None, second(29)));
+    assert!(windows.is_rate_open(scope, 1, None, second(30)));
 }
 
 #[test]

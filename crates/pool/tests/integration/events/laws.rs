@@ -86,8 +86,7 @@ fn assert_exact(cluster: &Cluster, layout: &Layout, jobs: &[String], paused: [bo
             _ => false,
         };
         let is_tenant_open = !paused[1 + tenant] && count(&|id| is_of(id, TENANTS[tenant])) < 2;
-        // An earlier job may keep the last slot, or the event's only one, while it waits for its tenant's.
-        let has_spare_slot = !paused[0] && running.len() + 1 < SLOTS;
+        let has_spare_slot = !paused[0] && running.len() < SLOTS;
         assert!(
             !(is_event_open && is_tenant_open && has_spare_slot),
             "{id} waits beside {running:?}"

@@ -1,7 +1,10 @@
 //! The gate, workers and results of events, pauses, and changes to single jobs (S182–S192).
 
+mod counts;
 mod gates;
+mod holds;
 mod laws;
+mod nesting;
 mod pauses;
 mod progress;
 mod promotion;

@@ -2,7 +2,8 @@
 
 use super::work::{Kind, Work};
 use fermata_pool::Pool;
-use fermata_pool::command::{Command, Entry, Holder, ServerDefinition, Settings};
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Command, Entry, Event, Holder, ServerDefinition, Settings};
 use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::named_quota::Quota;
 use fermata_pool::outcome::{JobStatus, Move, Outcome, Reason, Refusal};
@@ -14,6 +15,8 @@ use std::sync::Arc;
 
 /// The beginning of a UTC week.
 const BEGIN: Instant = Instant::from_ms(2_943 * 604_800_000);
+
+const KEYED_EVENT: &str = "keyed";
 
 /// The SplitMix64 generator, which gives the same numbers everywhere.
 pub(crate) struct Random(pub(crate) u64);
@@ -59,6 +62,8 @@ pub(crate) struct Record {
     pub(crate) server: Option<Arc<str>>,
     pub(crate) aborted: Option<Reason>,
     client: Option<usize>,
+    /// How often it was replaced, if it has a dedup key.
+    revision: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,17 +131,21 @@ impl Driver {
         driver
     }
 
-    pub(crate) fn add_server(&mut self, id: &str, max_jobs: u64) {
+    pub(crate) fn put_server(&mut self, id: &str, max_jobs: u64, enabled: bool) {
         let server = ServerDefinition {
             id: id.into(),
             groups: Vec::new(),
             max_jobs: Some(max_jobs as u32),
-            enabled: true,
+            enabled,
         };
         self.apply(Command::PutServer {
             server,
             if_revision: None,
         });
+    }
+
+    pub(crate) fn add_server(&mut self, id: &str, max_jobs: u64) {
+        self.put_server(id, max_jobs, true);
         self.apply(Command::ServerSeen(Holder {
             server: id.into(),
             incarnation: "1".into(),
@@ -168,7 +177,52 @@ impl Driver {
 
     pub(crate) fn launch(&mut self, work: Work) -> usize {
         self.changes.clear();
-        self.launch_for(None, work)
+        self.launch_for(None, work, None)
+    }
+
+    /// Launches a job that `replace` can replace.
+    pub(crate) fn launch_keyed(&mut self, work: Work) -> usize {
+        self.changes.clear();
+        let event = Box::new(Event {
+            id: KEYED_EVENT.into(),
+            enabled: true,
+            ..Event::default()
+        });
+        let if_revision = None;
+        self.apply(Command::PutEvent { event, if_revision });
+        self.launch_for(None, work, Some(0))
+    }
+
+    /// Replaces a waiting job with an equal one, which takes over its record.
+    pub(crate) fn replace(&mut self, job: usize) {
+        self.changes.clear();
+        *self.jobs[job].revision.as_mut().expect("a dedup key") += 1;
+        self.apply(self.command_of(job));
+    }
+
+    fn id_of(&self, job: usize) -> String {
+        let revision = self.jobs[job].revision;
+        revision.map_or_else(|| job.to_string(), |it| format!("{job}.{it}"))
+    }
+
+    fn command_of(&self, job: usize) -> Command {
+        let record = &self.jobs[job];
+        match record.work.command(&self.id_of(job)) {
+            Command::LaunchWithOptions {
+                mut launch,
+                options,
+                ..
+            } if record.revision.is_some() => {
+                launch.event = Some(KEYED_EVENT.into());
+                let key = Attribute::DedupKey(job.to_string().into());
+                let mut attributes = vec![key, Attribute::Replace];
+                attributes
+                    .extend((!options.costs.is_empty()).then_some(Attribute::Costs(options.costs)));
+                attributes.extend(options.tenant.map(Attribute::Tenant));
+                Command::Launch(launch).with(attributes)
+            }
+            command => command,
+        }
     }
 
     /// Completes a running job ahead of its time.
@@ -199,7 +253,7 @@ impl Driver {
             Action::Launch { client } if self.clients[client].is_stopped => {}
             Action::Launch { client } => {
                 let work = (self.clients[client].next)();
-                self.launch_for(Some(client), work);
+                self.launch_for(Some(client), work, None);
             }
             Action::Finish { job } => self.finish(job),
         }
@@ -258,9 +312,9 @@ impl Driver {
         self.agenda.insert(key, action);
     }
 
-    fn launch_for(&mut self, client: Option<usize>, work: Work) -> usize {
+    fn launch_for(&mut self, client: Option<usize>, work: Work, revision: Option<u64>) -> usize {
         let job = self.jobs.len();
-        let (command, kind) = (work.command(&job.to_string()), work.kind);
+        let kind = work.kind;
         self.jobs.push(Record {
             work,
             launched_at: self.now,
@@ -268,9 +322,10 @@ impl Driver {
             server: None,
             aborted: None,
             client,
+            revision,
         });
         self.changes.push((job, Change::Launched));
-        if !self.apply_all(vec![command]) {
+        if !self.apply_all(vec![self.command_of(job)]) {
             self.note_rejection(job, Reason::RateLimited);
         } else if matches!(kind, Kind::Take | Kind::KeyTake) {
             self.note_start(job, None);
@@ -290,12 +345,12 @@ impl Driver {
             return;
         }
         let started = Command::Started {
-            job: job.to_string().into(),
+            job: self.id_of(job).into(),
             attempt: 1,
             from: None,
         };
         let completed = Command::CompletedWithReport {
-            job: job.to_string().into(),
+            job: self.id_of(job).into(),
             attempt: 1,
             code: 0,
             description: "".into(),
@@ -331,7 +386,11 @@ impl Driver {
     }
 
     fn note(&mut self, change: Move) {
-        let job: usize = change.job.parse().expect("a numeric ID");
+        let number = change.job.split('.').next().and_then(|it| it.parse().ok());
+        let job: usize = number.expect("a numeric ID");
+        if *change.job != self.id_of(job) {
+            return;
+        }
         match change.standing {
             JobStatus::Starting { server, .. } => self.note_start(job, server),
             JobStatus::Complete { .. } if self.jobs[job].work.kind == Kind::Job => {

@@ -2,6 +2,7 @@
 
 use super::driver::{Change, Driver, Record};
 use super::work::{Kind, Window, Work};
+use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::{Quota, QuotaRate};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,14 +16,34 @@ pub(super) struct RateNeed {
     reserve: u64,
     /// Whether a report of tokens settles it.
     counts_tokens: bool,
+    owner: Owner,
+}
+
+/// Whose work a limit concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Owner {
+    Tenant,
+    Key,
+    /// A pool without a quota.
+    Pool,
+    Quota,
+}
+
+/// A concurrency limit, with the number of slots that the job may fill.
+#[derive(Debug)]
+pub(super) struct SlotNeed {
+    id: String,
+    most: u64,
+    owner: Owner,
 }
 
 /// The gates of a job, apart from its server.
 #[derive(Debug, Default)]
 pub(super) struct Needs {
     pub(super) rates: Vec<RateNeed>,
-    /// Each concurrency limit, with the number of slots that the job may fill.
-    pub(super) slots: Vec<(String, u64)>,
+    pub(super) slots: Vec<SlotNeed>,
+    /// The IDs whose pause stops the job.
+    scopes: Vec<String>,
 }
 
 impl Needs {
@@ -32,23 +53,36 @@ impl Needs {
             let is_level = |it: &&Quota| *it == own || own.options.parents.contains(&it.name);
             for quota in quotas.iter().filter(is_level) {
                 let percent = quota.reserve_percent * u64::from(work.priority < 0);
-                needs.add_limits(work, &quota.name, (quota.max, &quota.rates), percent);
+                needs.add_limits(
+                    work,
+                    (Owner::Quota, &quota.name),
+                    (quota.max, &quota.rates),
+                    percent,
+                );
+                needs.scopes.push(format!("cap:{}", quota.name));
                 if let Some(tenant) = &work.tenant {
                     let limits = (quota.per_tenant.max, &*quota.per_tenant.rates);
-                    needs.add_limits(work, &format!("{} of {tenant}", quota.name), limits, 0);
+                    let id = QuotaWindow::whole_tenant(&quota.name, tenant);
+                    needs.add_limits(work, (Owner::Tenant, &id), limits, 0);
+                    needs.scopes.push(id);
                 }
             }
         } else {
             let rates = Vec::from_iter(work.window.map(|it| it.of_unit("tokens")));
             let max = Some(work.slots).filter(|it| *it > 0);
-            needs.add_limits(work, &work.pool, (max, &rates), 0);
+            needs.add_limits(work, (Owner::Pool, &work.pool), (max, &rates), 0);
+            needs.scopes.push(format!("cap:{}", work.pool));
         }
+        needs
+            .scopes
+            .extend(work.keys.iter().map(|key| format!("rate:{}", key.name)));
         needs.rates.extend(work.keys.iter().map(|key| RateNeed {
             id: key.name.clone(),
             window: key.window,
             cost: key.cost,
             reserve: 0,
             counts_tokens: false,
+            owner: Owner::Key,
         }));
         needs
     }
@@ -56,22 +90,24 @@ impl Needs {
     fn add_limits(
         &mut self,
         work: &Work,
-        owner: &str,
+        (owner, name): (Owner, &str),
         (max, rates): (Option<u64>, &[QuotaRate]),
         reserve_percent: u64,
     ) {
         let reserve = |size: u64| (size * reserve_percent).div_ceil(100).min(size - 1);
         if let Some(max) = max.filter(|_| work.kind == Kind::Job) {
-            self.slots.push((owner.into(), max - reserve(max)));
+            let (id, most) = (name.into(), max - reserve(max));
+            self.slots.push(SlotNeed { id, most, owner });
         }
         for rate in rates {
             let (settings, counts_tokens) = (rate.settings(), &*rate.unit == "tokens");
             self.rates.push(RateNeed {
-                id: format!("{owner} {}/{}s", rate.unit, settings.window_s),
+                id: format!("{name} {}/{}s", rate.unit, settings.window_s),
                 window: Window::new(rate.count, settings.window_s.into(), settings.style),
                 cost: if counts_tokens { work.tokens } else { 1 },
                 reserve: reserve(rate.count),
                 counts_tokens,
+                owner,
             });
         }
     }
@@ -154,6 +190,8 @@ pub(super) struct Ledger {
     pub(super) waiting: BTreeSet<usize>,
     /// The pools whose heads may be ranked by turn (S69).
     pools_with_turns: BTreeSet<String>,
+    /// The paused IDs and the absent servers.
+    pub(super) stopped: BTreeSet<String>,
     now: i64,
 }
 
@@ -168,6 +206,7 @@ impl Ledger {
             needs: Vec::new(),
             waiting: BTreeSet::new(),
             pools_with_turns: BTreeSet::new(),
+            stopped: BTreeSet::new(),
             now: 0,
         }
     }
@@ -200,7 +239,7 @@ impl Ledger {
         self.waiting.retain(|job| jobs[*job].aborted.is_none());
     }
 
-    /// Checks "No waste" (S97).
+    /// Checks "No waste" (S97) and law 8.
     ///
     /// Turns are not tracked, so some order that agrees with the known ranks must justify all waits.
     /// Two heads whose gates are open therefore cannot justify each other.
@@ -238,7 +277,7 @@ impl Ledger {
                 now: self.now,
             });
         }
-        for (id, _) in &needs.slots {
+        for SlotNeed { id, .. } in &needs.slots {
             self.running.entry(id.clone()).or_default();
         }
         if work.tenant.is_some() || work.is_governed() {
@@ -255,7 +294,7 @@ impl Ledger {
             let meter = self.meters.get_mut(&need.id).expect("a meter");
             meter.charge(job, need.cost);
         }
-        for (id, _) in &self.needs[job].slots {
+        for SlotNeed { id, .. } in &self.needs[job].slots {
             *self.running.get_mut(id).expect("a count") += 1;
         }
         if let Some(server) = &record.server {
@@ -272,7 +311,7 @@ impl Ledger {
                 meter.settle(job, actual);
             }
         }
-        for (id, _) in &self.needs[job].slots {
+        for SlotNeed { id, .. } in &self.needs[job].slots {
             *self.running.get_mut(id).expect("a count") -= 1;
         }
         if let Some(server) = &record.server {
@@ -304,14 +343,68 @@ impl Ledger {
     fn servers_for(&self, work: &Work) -> impl Iterator<Item = (&str, u64, u64)> {
         self.servers.iter().filter_map(|(id, (capacity, load))| {
             let left = capacity.checked_sub(load + work.weight)?;
-            targets(work, id).then_some((id.as_str(), *capacity, left))
+            (targets(work, id) && !self.stopped.contains(id)).then_some((
+                id.as_str(),
+                *capacity,
+                left,
+            ))
         })
     }
 
+    pub(super) fn is_idle(&self, server: &str) -> bool {
+        self.servers[server].1 == 0
+    }
+
+    fn is_paused(&self, job: usize) -> bool {
+        self.needs[job]
+            .scopes
+            .iter()
+            .any(|id| self.stopped.contains(id))
+    }
+
+    fn has_no_worker(&self, work: &Work) -> bool {
+        let could_run = |(id, (capacity, _)): (&String, &(u64, u64))| {
+            targets(work, id) && work.weight <= *capacity && !self.stopped.contains(id)
+        };
+        work.weight > 0 && !self.servers.iter().any(could_run)
+    }
+
+    /// When the last of a job's rates with one of these owners opens.
+    fn rates_open_at(&self, job: usize, owners: &[Owner]) -> i64 {
+        let rates = self.needs[job]
+            .rates
+            .iter()
+            .filter(|it| owners.contains(&it.owner));
+        rates
+            .map(|it| self.opens_at(it, 0))
+            .fold(self.now, i64::max)
+    }
+
+    /// Law 8: whether a waiting job may hold a gate of this owner. A worker is shared as a quota is.
+    fn may_hold(&self, job: usize, work: &Work, owner: Owner) -> bool {
+        if self.has_no_worker(work) || (self.is_paused(job) && owner != Owner::Tenant) {
+            return false;
+        }
+        let is_full = |it: &SlotNeed| it.owner == Owner::Tenant && self.running[&it.id] >= it.most;
+        // A job waits for the rate that opens last.
+        let waits_for = |own, others: &[Owner]| {
+            self.rates_open_at(job, &[own]) > self.rates_open_at(job, others)
+        };
+        let waits_for_tenant = self.needs[job].slots.iter().any(is_full)
+            || waits_for(Owner::Tenant, &[Owner::Key, Owner::Pool, Owner::Quota]);
+        match owner {
+            Owner::Tenant => true,
+            // These are the job's own keys, and only the jobs that have them too are concerned.
+            Owner::Key | Owner::Pool => !waits_for_tenant,
+            Owner::Quota => !waits_for_tenant && !waits_for(Owner::Key, &[Owner::Quota]),
+        }
+    }
+
     fn is_open(&self, job: usize, work: &Work) -> bool {
-        let Needs { rates, slots } = &self.needs[job];
-        rates.iter().all(|it| self.opens_at(it, 0) == self.now)
-            && slots.iter().all(|(id, most)| self.running[id] < *most)
+        let Needs { rates, slots, .. } = &self.needs[job];
+        !self.is_paused(job)
+            && rates.iter().all(|it| self.opens_at(it, 0) == self.now)
+            && slots.iter().all(|it| self.running[&it.id] < it.most)
             && (work.weight == 0 || self.servers_for(work).next().is_some())
     }
 
@@ -331,29 +424,44 @@ impl Ledger {
     fn delays(&self, job: usize, heads: &[usize], jobs: &[Record]) -> bool {
         let (work, own) = (&jobs[job].work, &self.needs[job]);
         let earlier = || heads.iter().filter(|it| self.may_precede(**it, job, jobs));
-        let takes_last_slot = |(id, most): &(String, u64)| {
-            own.slots.iter().any(|it| it.0 == *id) && self.running[id] + 1 >= *most
+        let may_hold = |head: usize, owner| self.may_hold(head, &jobs[head].work, owner);
+        let takes_last_slot = |head: &usize| {
+            self.needs[*head].slots.iter().any(|need| {
+                let owner = if need.owner == Owner::Pool {
+                    Owner::Quota
+                } else {
+                    need.owner
+                };
+                own.slots.iter().any(|it| it.id == need.id)
+                    && self.running[&need.id] + 1 >= need.most
+                    && may_hold(*head, owner)
+            })
         };
-        let delays_rate = |need: &RateNeed| {
-            let shared = own.rates.iter().find(|it| it.id == need.id);
-            shared.is_some_and(|it| self.opens_at(need, it.cost) > self.opens_at(need, 0))
+        let delays_rate = |head: &usize| {
+            let all = [Owner::Tenant, Owner::Key, Owner::Pool, Owner::Quota];
+            // A running job may be waiting for the take.
+            let yields = work.kind != Kind::Job && self.rates_open_at(*head, &all) == self.now;
+            self.needs[*head].rates.iter().any(|need| {
+                let shared = own.rates.iter().find(|it| it.id == need.id);
+                shared.is_some_and(|it| self.opens_at(need, it.cost) > self.opens_at(need, 0))
+                    && may_hold(*head, need.owner)
+                    && !yields
+            })
         };
-        let earlier_heads = Vec::from_iter(earlier().copied());
-        let takes_place = |place| Self::is_claimed(place, &earlier_heads, jobs);
+        let reservers = Vec::from_iter(earlier().copied().filter(|it| may_hold(*it, Owner::Quota)));
+        let takes_place = |place| Self::is_claimed(place, &reservers, jobs);
         // The exception of xyOps (S170).
-        let lacks_worker = |other: &usize| {
-            let other = &jobs[*other].work;
-            (&other.pool, &other.tenant) == (&work.pool, &work.tenant)
+        let lacks_worker = |head: &usize| {
+            let other = &jobs[*head].work;
+            !self.is_paused(*head)
+                && (&other.pool, &other.tenant) == (&work.pool, &work.tenant)
                 && !work.is_governed()
                 && work.weight.min(other.weight) > 0
                 && self
                     .servers_for(other)
                     .all(|it| Self::is_claimed(it, heads, jobs))
         };
-        earlier().any(lacks_worker)
-            || earlier().map(|it| &self.needs[*it]).any(|needs| {
-                needs.slots.iter().any(takes_last_slot) || needs.rates.iter().any(delays_rate)
-            })
+        earlier().any(|head| lacks_worker(head) || takes_last_slot(head) || delays_rate(head))
             || (work.weight > 0 && self.servers_for(work).all(takes_place))
     }
 

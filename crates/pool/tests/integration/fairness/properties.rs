@@ -7,9 +7,12 @@ use super::driver::{Driver, Random};
 use super::ledger::{Ledger, Needs};
 use super::work::{Kind, SECOND, Work};
 use super::workloads::{PER_S_MAX, RUN_US_MAX, TOKENS, TOKENS_MIN, Workload};
+use fermata_pool::command::{Command, Holder};
 use fermata_pool::format::FORMAT_LATEST;
 
 const STEPS_PER_SNAPSHOT: u64 = 61;
+/// Enough for 200 waiting jobs that each take a whole window.
+const STARVED_AFTER_US: i64 = 200 * PER_S_MAX as i64 * SECOND;
 
 /// Runs a check on each seed.
 pub(super) fn for_each_seed(test: &str, count: u64, check: impl Fn(&mut Random)) {
@@ -57,6 +60,47 @@ impl Run {
         self.driver.step();
         self.ledger.record(&self.driver);
     }
+
+    /// Pauses or resumes an ID, or takes a server away or brings it back.
+    fn toggle(&mut self, id: &str, workload: &Workload) {
+        let stops = self.ledger.stopped.insert(id.into()) || !self.ledger.stopped.remove(id);
+        let server = workload.servers.iter().find(|(server, _)| server == id);
+        self.driver.changes.clear();
+        match server {
+            None if stops => {
+                let (scope, for_s, note) = (id.into(), None, "".into());
+                self.driver.apply(Command::Pause { scope, for_s, note });
+            }
+            None => self.driver.apply(Command::Resume { scope: id.into() }),
+            // The driver's jobs are unconfirmed, so a server that goes offline would requeue them.
+            Some(_) if stops && self.ledger.is_idle(id) => {
+                let (server, incarnation) = (id.into(), "1".into());
+                let holder = Holder {
+                    server,
+                    incarnation,
+                };
+                self.driver.apply(Command::ServerOffline(holder));
+            }
+            Some((_, capacity)) if stops => self.driver.put_server(id, *capacity, false),
+            Some((_, capacity)) => self.driver.add_server(id, *capacity),
+        }
+        self.ledger.record(&self.driver);
+    }
+
+    /// A step, before which an outage may begin or end.
+    fn disturbed_step(&mut self, random: &mut Random, workload: &Workload) {
+        let stopped = Vec::from_iter(self.ledger.stopped.iter().cloned());
+        // Something must be left to end an outage in which nothing is due.
+        let is_stuck = self.driver.next_at() == i64::MAX;
+        self.ledger.advance(self.driver.now);
+        if !stopped.is_empty() && (is_stuck || random.one_in(25)) {
+            self.toggle(&random.pick(&stopped), workload);
+        } else if random.one_in(25) {
+            self.toggle(&random.pick(&workload.stoppable_ids()), workload);
+        } else {
+            self.step();
+        }
+    }
 }
 
 #[test]
@@ -68,6 +112,51 @@ fn no_waste() {
 #[test]
 fn open_lanes_wait_only_for_what_earlier_jobs_hold() {
     check_no_waste("properties::open_lanes", Workload::with_lanes);
+}
+
+/// Law 8, with settlements, pauses and lost workers. Every job that waited through them starts afterwards,
+/// and so does one that is replaced after every step.
+#[test]
+fn jobs_that_cannot_start_hold_nothing_and_start_later() {
+    for_each_seed(
+        "properties::jobs_that_cannot_start_hold_nothing",
+        24,
+        |random| {
+            let priorities = random.pick(&[&[0][..], &[-1, 0], &[-4, -3, -2, -1, 0, 1, 2, 3, 4]]);
+            let workload = Workload::with_lanes(random, priorities);
+            let mut run = Run::new(&workload);
+            for _ in 0..600 {
+                run.disturbed_step(random, &workload);
+                run.ledger.check_no_waste(&run.driver.jobs);
+            }
+            for id in run.ledger.stopped.clone() {
+                run.toggle(&id, &workload);
+            }
+            let top = workload.clients.iter().map(|it| it.work.priority).max();
+            let mut works = workload.clients.iter().map(|it| &it.work);
+            let work = works.find(|it| it.kind == Kind::Job && Some(it.priority) == top);
+            let replaced = work.map(|work| run.driver.launch_keyed(work.clone()));
+            if replaced.is_some() {
+                run.ledger.record(&run.driver);
+            }
+            let mut waiting = run.ledger.waiting.clone();
+            waiting.retain(|job| Some(run.driver.jobs[*job].work.priority) == top);
+            let deadline = run.driver.now + STARVED_AFTER_US;
+            while let Some(job) = waiting.intersection(&run.ledger.waiting).next() {
+                let record = &run.driver.jobs[*job];
+                assert!(
+                    run.driver.now < deadline,
+                    "starves: {job} {record:?}\n{workload:?}"
+                );
+                run.step();
+                if let Some(job) = replaced.filter(|job| run.ledger.waiting.contains(job)) {
+                    run.driver.replace(job);
+                    run.ledger.record(&run.driver);
+                }
+                run.ledger.forget_denied(&run.driver.jobs);
+            }
+        },
+    );
 }
 
 fn check_no_waste(test: &str, workload: fn(&mut Random, &[i8]) -> Workload) {
@@ -91,7 +180,7 @@ fn check_no_waste(test: &str, workload: fn(&mut Random, &[i8]) -> Workload) {
 
 /// The longest wait of a head that ranks first: three waits for each of its gates.
 fn bound_when_first(work: &Work, workload: &Workload) -> i64 {
-    let Needs { rates, slots } = Needs::of(work, &workload.quotas);
+    let Needs { rates, slots, .. } = Needs::of(work, &workload.quotas);
     let for_rates: i64 = rates.iter().map(|it| it.window.length_us()).sum();
     let for_jobs = (slots.len() as i64 + i64::from(work.weight > 0)) * RUN_US_MAX;
     3 * (for_rates + for_jobs)

@@ -4,6 +4,7 @@ use super::driver::{Driver, Pace, Random};
 use super::work::{Kind, MS, STYLES, Window, Work};
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_LATEST;
+use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::Quota;
 use std::collections::BTreeSet;
@@ -127,6 +128,20 @@ impl Workload {
             }
         }
         workload
+    }
+
+    /// The servers, and the IDs of the pools, keys and tenants that can be paused.
+    pub(super) fn stoppable_ids(&self) -> Vec<String> {
+        let mut ids = Vec::from_iter(self.servers.iter().map(|(id, _)| id.clone()));
+        ids.extend(self.keys.iter().map(|(key, _)| format!("rate:{key}")));
+        ids.extend(
+            self.quotas
+                .iter()
+                .map(|quota| format!("cap:{}", quota.name)),
+        );
+        ids.push(format!("cap:{}", self.pools[0].pool));
+        ids.push(QuotaWindow::whole_tenant(&self.quotas[0].name, "a"));
+        ids
     }
 
     /// Leaves only the first quota, with the clients of all.

@@ -215,7 +215,9 @@ impl Model {
             job: number,
             limits,
         });
-        for (what, differing) in self.warnings_for(number) {
+        let of_pool = self.warnings_for(number).into_iter();
+        let of_pool = of_pool.map(|(what, differing)| (what.to_owned(), differing));
+        for (what, differing) in of_pool.chain(self.key_warnings_for(number)) {
             self.push(Fact::Warned {
                 job: number,
                 what,

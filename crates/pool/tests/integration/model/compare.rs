@@ -187,7 +187,9 @@ fn jobs(model: &Model, pool: &Pool) -> Check {
                         .iter()
                         .find(|(what, _)| *what == &*difference.what);
                     let named = |other: &usize| *jobs[*other].request.id == *difference.job;
-                    if !with.is_some_and(|(_, differing)| differing.iter().any(named)) {
+                    let of_window =
+                        |differing: &[usize]| differing.is_empty() && difference.job.is_empty();
+                    if !with.is_some_and(|(_, it)| it.iter().any(named) || of_window(it)) {
                         return Err(format!(
                             "{id} warns of {difference:?}, which does not differ"
                         ));

@@ -120,7 +120,23 @@ impl Model {
     }
 
     fn raise_format(&mut self, command: &Command) -> Response {
+        let (before, had_format_7) = (self.heads(), self.has_format(7));
+        let waits = self.waits().into_iter();
+        let keepers = waits.filter(|(_, wait)| !wait.kept.is_empty() || wait.reservation.is_some());
+        let keepers = Vec::from_iter(keepers.map(|(head, _)| Fact::Due(head.job)));
         self.configure(command);
+        if self.has_format(7) && !had_format_7 {
+            self.facts.extend(keepers);
+        }
+        if self.jobs().iter().any(|job| job.in_queue && job.is_inner) {
+            self.facts.push(Fact::LanesCompete);
+        }
+        let plain = Vec::from_iter(before.iter().filter(|head| !head.is_managed));
+        for head in self.heads().into_iter().filter(|head| head.is_managed) {
+            if plain.iter().any(|it| it.job == head.job) && self.job(head.job).is_inner {
+                self.facts.push(Fact::Due(head.job));
+            }
+        }
         // Ancestors get their clocks on format 5 (S144).
         self.update_accounts(&[], None);
         self.migrate_to_lanes();

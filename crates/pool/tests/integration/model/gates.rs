@@ -229,7 +229,12 @@ impl Model {
                 .into_iter()
                 .find(|it| *it != Gate::Server)
         };
-        Some(blocked_at(job, closed.or_else(held)?))
+        Some(blocked_at(
+            job,
+            closed
+                .or_else(held)
+                .or_else(|| self.key_of_delayed_waiter(job))?,
+        ))
     }
 
     pub(crate) fn waits_for(&self, number: Number) -> Option<Gate> {
@@ -274,10 +279,15 @@ impl Model {
     pub(crate) fn is_candidate(&self, head: &Head, job: &Job<'_>, holds: &[Hold]) -> bool {
         let held = || self.held_among(holds, job);
         match (self.waits_for(head.job), head.is_managed) {
-            (None, true) => held().is_empty(),
+            (None, true) => !self.is_held_back(holds, job),
             (None, false) => true,
             (Some(_), true) => false,
-            (Some(gate), false) => self.is_open(job, &gate) && !held().contains(&gate),
+            (Some(gate), false) => {
+                self.is_open(job, &gate)
+                    && !held().contains(&gate)
+                    && !self.is_behind_at_sliding_key(head, &gate)
+                    && !self.delays_waiter(job, &gate)
+            }
         }
     }
 
@@ -489,10 +499,20 @@ impl Model {
         for scope in self.scopes() {
             instants.extend(self.override_ends(&scope));
         }
+        let mut awaited_by_plain = Vec::new();
         for head in self.heads() {
-            if let Some(Gate::Rate(scope)) = self.waits_for(head.job)
-                && let Opening::At(at) = self.opening_for(&self.job(head.job), &scope)
-            {
+            let Some(Gate::Rate(scope)) = self.waits_for(head.job) else {
+                continue;
+            };
+            let gate = Gate::Rate(scope.clone());
+            if !head.is_managed {
+                // In a sliding window, plain heads go in order (S197).
+                if awaited_by_plain.contains(&gate) && self.slides(&gate) {
+                    continue;
+                }
+                awaited_by_plain.push(gate);
+            }
+            if let Opening::At(at) = self.opening_for(&self.job(head.job), &scope) {
                 instants.push(at);
             }
         }

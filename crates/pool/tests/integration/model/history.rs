@@ -125,7 +125,7 @@ pub(crate) enum Fact {
     },
     Warned {
         job: Number,
-        what: &'static str,
+        what: String,
         differing: Vec<Number>,
     },
     Delayed {
@@ -293,6 +293,8 @@ pub(crate) struct Job<'a> {
     pub(crate) limits: Option<&'a [Limit]>,
     pub(crate) priority: i8,
     pub(crate) promotion: Option<Promotion>,
+    /// Whether it is a take or a step, from format 7 (S195).
+    pub(crate) is_inner: bool,
     /// Whether its event has a `max` or a pause.
     pub(crate) has_event_gate: bool,
     /// Whether a server's filter lists its event.
@@ -327,7 +329,7 @@ pub(crate) struct Job<'a> {
     pub(crate) stop: Option<Reason>,
     pub(crate) evicted: bool,
     renamed: Option<&'a str>,
-    pub(crate) warnings: Vec<(&'static str, &'a [Number])>,
+    pub(crate) warnings: Vec<(&'a str, &'a [Number])>,
     pub(crate) lease: Lease,
 }
 
@@ -372,6 +374,7 @@ impl<'a> Job<'a> {
             limits: None,
             priority: plan.priority,
             promotion: None,
+            is_inner: false,
             has_event_gate: false,
             has_dedicated: false,
             joined: None,
@@ -636,6 +639,7 @@ impl Model {
         }
         for job in &mut jobs {
             controls.mark(job);
+            job.is_inner = format >= 7 && (job.is_take() || job.request.parent.is_some());
             if !quotas.is_empty() {
                 job.govern(&self.facts, &quotas, format >= 5);
             }

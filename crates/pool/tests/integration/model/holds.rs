@@ -9,13 +9,14 @@ use super::history::{Fact, Gate, Job, Model, Number, Wait, override_change};
 use super::job_spec;
 use super::lanes::{awaits_offer, obstructs_nobody};
 use super::named_quotas::{is_tenant_backoff, is_tenant_window, reserve_at};
+use super::obstacles::yields;
 use super::turns::{Head, queue_of};
 use super::windows::Opening;
 
 /// A head and a gate that it waits for or keeps.
 pub(crate) type Hold = (Head, Gate);
 
-fn is_tenant_gate(gate: &Gate) -> bool {
+pub(crate) fn is_tenant_gate(gate: &Gate) -> bool {
     match gate {
         Gate::Rate(scope) => is_tenant_window(scope),
         other => matches!(other, Gate::TenantSlot(_)),
@@ -130,9 +131,29 @@ impl Model {
         self.held_among(&self.holds(), job)
     }
 
+    fn is_yielded(&self, job: &Job<'_>, (head, gate): &Hold) -> bool {
+        job.is_inner && self.waits_for(head.job).is_some_and(|it| yields(gate, &it))
+    }
+
+    /// Whether an earlier head's hold blocks the job.
+    fn blocks(&self, holds: &[Hold], job: &Job<'_>, hold: &Hold) -> bool {
+        let (holder, gate) = (self.job(hold.0.job), &hold.1);
+        !self.is_yielded(job, hold)
+            && (!self.passes(job, &holder, gate)
+                || self.is_same_line(job, &holder, gate)
+                    && self.delays_other_line(holds, job, gate))
+    }
+
+    /// Whether a due head stays due, behind the holder of one of its lines.
+    pub(crate) fn is_held_back(&self, holds: &[Hold], job: &Job<'_>) -> bool {
+        self.holds_ahead(holds, job).into_iter().any(|hold| {
+            self.is_same_line(job, &self.job(hold.0.job), &hold.1) && self.blocks(holds, job, hold)
+        })
+    }
+
     pub(crate) fn held_among(&self, holds: &[Hold], job: &Job<'_>) -> Vec<Gate> {
         let mut ahead = self.holds_ahead(holds, job);
-        ahead.retain(|(head, gate)| !self.passes(job, &self.job(head.job), gate));
+        ahead.retain(|hold| self.blocks(holds, job, hold));
         ahead.sort_by_key(|(head, gate)| {
             (head.rank, gates_of(job).iter().position(|it| it == gate))
         });
@@ -156,7 +177,7 @@ impl Model {
             }
             Gate::TenantSlot(pool) => {
                 let max = holder.level(pool).and_then(|level| level.limits().max);
-                matches!(self.waits_for(holder.number), Some(Gate::Rate(_)))
+                self.waits_for(holder.number).as_ref() != Some(gate)
                     && max.is_none_or(|max| self.slots_of_tenant(holder, pool) + 1 < max)
             }
             Gate::Event => self.event_admits(holder, 2),
@@ -173,13 +194,14 @@ impl Model {
         let (Some((_, settings, _)), Some((needed, _))) = (rate, self.demand(holder, scope)) else {
             return true;
         };
-        let Some(Gate::Rate(awaited)) = self.waits_for(holder.number) else {
-            panic!("{} holds a rate, but waits for none", holder.id());
+        let starts_at = match self.waits_for(holder.number) {
+            Some(Gate::Rate(awaited)) => self.opening_for(holder, &awaited),
+            _ => Opening::Open,
         };
         let unused = || self.unused_window(scope, settings);
         let mut copy = self.window(scope).unwrap_or_else(unused);
         copy.add(cost);
-        copy.opening(needed) <= self.opening_for(holder, &awaited)
+        copy.held_to(self.own_rate(holder, scope)).opening(needed) <= starts_at
     }
 
     /// The holds that a starting job passes.
@@ -211,14 +233,21 @@ impl Model {
             return self.push(Fact::Blocked(number, wait));
         }
         let (job, holds) = (self.job(number), self.holds());
-        if !self.held_among(&holds, &job).is_empty() {
+        if self.is_held_back(&holds, &job) {
             return;
         }
         let first = wait.gate.clone();
         if self.is_fair() {
-            wait.gate = self.awaited(&job, &first);
-            wait.kept = self.kept(&job, &wait.gate, &holds);
-            wait.reservation = self.reservation_for(&job, &wait);
+            let mut next = Some(self.awaited(&job, &first));
+            while let Some(gate) = next {
+                wait.kept = self.kept(&job, &gate, &holds);
+                wait.gate = gate;
+                wait.reservation = self.reservation_for(&job, &wait);
+                next = self.obstacle(&job, &wait).map(|gate| match gate {
+                    Gate::Rate(_) if is_tenant_gate(&gate) => self.awaited(&job, &gate),
+                    other => other,
+                });
+            }
             wait.kept.retain(|gate| *gate != Gate::Server);
         }
         let is_taken = |held: &Gate| {
@@ -229,6 +258,7 @@ impl Model {
         let loses = |(head, held): &&Hold| {
             is_taken(held)
                 && self.shares(&self.job(head.job), held, &job)
+                && self.is_same_line(&self.job(head.job), &job, held)
                 && !self.is_oversized(&job, &wait.gate)
         };
         let mut displaced: Vec<Number> = holds.iter().filter(loses).map(|it| it.0.job).collect();
@@ -290,7 +320,16 @@ impl Model {
     fn kept(&self, job: &Job<'_>, awaited: &Gate, holds: &[Hold]) -> Vec<Gate> {
         let mut kept = self.cleared(job.number);
         let waits_again = kept.contains(awaited) && kept.last() != Some(awaited);
-        let ahead = self.holds_ahead(holds, job);
+        let (ahead, cleared) = (self.holds_ahead(holds, job), kept.clone());
+        let is_held_by_inner = |gate: &Gate| {
+            holds.iter().any(|(head, held)| {
+                let holder = self.job(head.job);
+                held == gate
+                    && holder.is_inner
+                    && self.shares(&holder, held, job)
+                    && self.is_same_line(&holder, job, held)
+            })
+        };
         let tenant_max = |pool: &str| job.level(pool).and_then(|level| level.limits().max);
         kept.retain(|gate| !matches!(gate, Gate::TenantSlot(pool) if tenant_max(pool).is_none()));
         kept.retain(|gate| {
@@ -312,11 +351,17 @@ impl Model {
                 Gate::Event => *gate == Gate::Server && !self.event_is_paused(job),
                 Gate::Server => false,
             };
-            waits_again
-                && is_allowed
+            let may_keep = match self.has_format(7) {
+                true => self.may_keep(job, &cleared, gate, awaited),
+                false => waits_again && is_allowed,
+            };
+            may_keep
+                && !(yields(gate, awaited) && is_held_by_inner(gate))
                 && gate != awaited
                 && gates_of(job).contains(gate)
-                && ahead.iter().all(|(_, held)| held != gate)
+                && ahead.iter().all(|(head, held)| {
+                    held != gate || !self.is_same_line(&self.job(head.job), job, held)
+                })
         });
         kept
     }
@@ -344,15 +389,18 @@ impl Model {
         let backs_off = matches!(&wait.gate, Gate::Rate(scope) if self.is_suspended(scope));
         let is_harmless = obstructs_nobody(job, wait)
             || wait.gate == Gate::Event
-            || wait.gate == Gate::Server && self.has_no_usable_server(job);
+            || wait.gate == Gate::Server && self.has_no_usable_server(job)
+            || wait.gate == Gate::Server && self.has_format(7) && self.lacks_usable_server(job);
         !is_tenant_gate(&wait.gate) && !is_harmless && gates_of(job).iter().any(has_closed)
             || backs_off && (!wait.kept.is_empty() || wait.reservation.is_some())
-            || self.is_paused_below(job, &wait.gate)
+            || self.obstacle(job, wait).is_some()
+            || wait.gate == Gate::Server && self.place_of_older_lanes(job).is_some()
+            || !self.has_format(7) && self.is_paused_below(job, &wait.gate)
             || self.is_fair() && self.reservation_is_stale(job, wait)
     }
 
     fn has_opened(&self, job: &Job<'_>, gate: &Gate) -> bool {
-        !awaits_offer(job, gate) && self.is_open(job, gate)
+        !awaits_offer(job, gate) && self.is_open(job, gate) && !self.is_behind_other_line(job, gate)
     }
 
     /// Makes holders due, in launch order. The end of a reservation may open the server gate for the next one.
@@ -370,8 +418,12 @@ impl Model {
             };
             let (job, gate) = (self.job(head.job), wait.gate.clone());
             let has_opened = self.has_opened(&job, &gate);
+            let obstacle = self.obstacle(&job, wait).filter(|_| !has_opened);
             let clears = self.is_fair()
                 && match gate {
+                    _ if obstacle.is_some() => {
+                        obstacle.is_some_and(|it| self.is_own_limit(&job, &it))
+                    }
                     Gate::TenantSlot(_) => has_opened && self.has_format(6),
                     Gate::Rate(_) if is_tenant_backoff(&gate) => false,
                     Gate::Server => has_opened || self.reservation_is_stale(&job, wait),
@@ -402,6 +454,17 @@ impl Model {
                     instants.push(at);
                 }
                 instants.extend(self.window(&scope).and_then(|it| it.expires_at()));
+                let needed = |job| {
+                    self.demand(&jobs[job], &scope)
+                        .map_or(0, |(units, _)| units)
+                };
+                for (holder, _) in holds.iter().filter(|it| it.1 == Gate::Rate(scope.clone())) {
+                    let both = needed(head.job) + needed(holder.job);
+                    let own = self.own_rate(&jobs[holder.job], &scope);
+                    if let Opening::At(at) = self.opening(&scope, both, own) {
+                        instants.push(at);
+                    }
+                }
             }
         }
         instants.retain(|at| limit.is_none_or(|limit| *at < limit));

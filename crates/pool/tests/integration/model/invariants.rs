@@ -112,7 +112,7 @@ struct StableWindow {
 fn stable_windows(model: &Model) -> Vec<StableWindow> {
     let mut openings: Vec<Option<StableWindow>> = Vec::new();
     let mut overridden: Vec<&str> = Vec::new();
-    let mut now = Instant::EPOCH;
+    let (jobs, mut now) = (model.jobs(), Instant::EPOCH);
     for fact in &model.facts {
         if let Some((scope, _)) = override_change(fact) {
             overridden.push(scope);
@@ -153,6 +153,9 @@ fn stable_windows(model: &Model) -> Vec<StableWindow> {
                     // A job may exceed a window that another job opened (S62).
                     let window = &mut openings[opening - 1];
                     window.take_if(|window| cost > job_spec::capacity(&window.settings));
+                    // So may one with a larger count of its own (S197).
+                    let own = model.own_rate(&jobs[start.job], scope);
+                    window.take_if(|window| own.is_some_and(|it| it.count > window.settings.count));
                     if let Some(window) = window {
                         window.has_refund |= returned.is_some();
                         window.starts.push((now, cost - returned.unwrap_or(0)));

@@ -142,14 +142,15 @@ impl Model {
             && !self.has_options()
         {
             let jobs = self.jobs();
-            if jobs[*number].weight() > 1 || has_several_lanes(&jobs, &jobs[*number]) {
+            let job = &jobs[*number];
+            if job.weight() > 1 || job.is_inner || has_several_lanes(&jobs, job) {
                 self.facts.push(Fact::LanesCompete);
             }
         }
     }
 
     /// Forgets empty flows, and wakes a head whose tenant's second lane has begun or ended (S170).
-    pub(crate) fn follow_lanes(&mut self, before: &BTreeSet<Queue>) {
+    pub(crate) fn follow_lanes(&mut self, before: &BTreeSet<Queue>, heads: &[Head]) {
         let (jobs, after, mut facts) = (self.jobs(), self.lanes(), Vec::new());
         for lane in before.symmetric_difference(&after) {
             if let [other] = other_lanes(&after, lane)[..] {
@@ -157,7 +158,8 @@ impl Model {
                     .iter()
                     .filter(|it| it.in_queue && queue_of(it) == *other);
                 let head = waiting.min_by_key(|job| job.order());
-                let head = head.filter(|head| head.keeps_worker_order());
+                let was_managed = |job| heads.iter().any(|it| it.job == job && it.is_managed);
+                let head = head.filter(|it| it.keeps_worker_order() && was_managed(it.number));
                 let awaits_server =
                     |head: &&Job<'_>| self.waits_for(head.number) == Some(Gate::Server);
                 if let Some(head) = head.filter(awaits_server) {
@@ -254,11 +256,7 @@ impl Model {
     }
 
     pub(crate) fn has_no_usable_server(&self, job: &Job<'_>) -> bool {
-        let mut sizes = self.targeted(job).into_iter().map(|(it, _)| it.max_jobs);
-        lane_of(job).is_some()
-            && job.plan.executor == Executor::Server
-            && !job.keeps_worker_order()
-            && sizes.all(|max| max.is_some_and(|max| u64::from(max) < job.weight()))
+        lane_of(job).is_some() && !job.keeps_worker_order() && self.lacks_usable_server(job)
     }
 
     /// Whether a job without a server would be aborted instead of waiting (S174).
@@ -444,6 +442,38 @@ impl Model {
 
     /// Moves a head that is about to be evaluated to its flow's position, if it must (S171).
     pub(crate) fn defer_to_flow(&mut self, head: Head) -> bool {
+        if self.give_way(head) {
+            return true;
+        }
+        let job = self.job(head.job);
+        let fact = (self.place_of_older_lanes(&job))
+            .map(|it| Fact::TurnJoined(queue_of(&job), flow_of(&job).3, it));
+        let has_moved = fact.is_some();
+        self.facts.extend(fact);
+        has_moved
+    }
+
+    /// The last place among the older heads of its tenant, if a head that lacks a server ranks before that (S170).
+    pub(crate) fn place_of_older_lanes(&self, job: &Job<'_>) -> Option<Place> {
+        let workers = self
+            .workers_of(job)
+            .filter(|_| self.has_format(7) && !self.has_server(job))?;
+        let (jobs, own) = (self.jobs(), self.rank(job));
+        let is_older = |head: &Head| {
+            let other = &jobs[head.job];
+            head.rank.0 == own.0
+                && other.age() < job.age()
+                && self.workers_of(other).as_ref() == Some(&workers)
+        };
+        let places = self
+            .heads()
+            .into_iter()
+            .filter(is_older)
+            .map(|it| it.rank.1);
+        places.max().filter(|last| *last > own.1 && last.1 > 0)
+    }
+
+    fn give_way(&mut self, head: Head) -> bool {
         let job = self.job(head.job);
         let (flow, queue) = (flow_of(&job), queue_of(&job));
         let state = self.flow(&flow).filter(|it| it.concerns(&job));

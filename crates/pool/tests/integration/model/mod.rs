@@ -5,7 +5,7 @@
 //! second pool is periodically restored from a snapshot and must stay byte-identical.
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
-//! [`turns`], [`lanes`], [`holds`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
+//! [`turns`], [`lanes`], [`holds`], [`obstacles`], [`counts`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
 //! [`families`], [`sharing`], [`overrides`], [`events`], [`waiting_jobs`], [`apply`], [`retention`], [`commands`]
 //! and [`definitions`]. [`event_scenarios`], [`scenarios`], [`contention`], [`quota_scenarios`],
 //! [`named_quota_scenarios`], [`family_scenarios`], [`override_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
@@ -24,6 +24,7 @@ mod apply;
 mod commands;
 mod compare;
 mod contention;
+mod counts;
 mod coverage;
 mod definitions;
 mod event_scenarios;
@@ -40,6 +41,7 @@ mod job_spec;
 mod lanes;
 mod named_quota_scenarios;
 mod named_quotas;
+mod obstacles;
 mod override_scenarios;
 mod overrides;
 mod predictions;
@@ -106,21 +108,23 @@ enum Upgrade {
     AtOnce,
     /// In the second half, when the state holds rows of this format.
     Midway(u32),
-    /// At once to the format before the newest, and to the newest in the second half.
-    InTwoSteps,
+    /// At once to this format, and to the newest in the second half.
+    InTwoSteps(u32),
 }
 
-const UPGRADES: [Upgrade; 5] = [
+const UPGRADES: [Upgrade; 6] = [
     Upgrade::Never,
     Upgrade::AtOnce,
     Upgrade::Midway(2),
-    Upgrade::InTwoSteps,
+    Upgrade::InTwoSteps(5),
     Upgrade::AtOnce,
+    Upgrade::InTwoSteps(6),
 ];
-const FAMILY_UPGRADES: [Upgrade; 4] = [
+const FAMILY_UPGRADES: [Upgrade; 5] = [
     Upgrade::AtOnce,
     Upgrade::Midway(4),
-    Upgrade::InTwoSteps,
+    Upgrade::InTwoSteps(5),
+    Upgrade::InTwoSteps(6),
     Upgrade::Never,
 ];
 
@@ -131,7 +135,7 @@ impl Upgrade {
             Upgrade::Never => (None, None),
             Upgrade::AtOnce => (Some(FORMAT_LATEST), None),
             Upgrade::Midway(from) => (None, Some(from)),
-            Upgrade::InTwoSteps => (Some(FORMAT_LATEST - 1), Some(FORMAT_LATEST - 1)),
+            Upgrade::InTwoSteps(first) => (Some(first), Some(first)),
         };
         for command in commands.iter_mut() {
             if let (Command::RaiseFormat { to: to @ 2.. }, Some(newer)) = (command, at_once) {
@@ -229,7 +233,8 @@ fn run_scenarios(
             .insert(0, Command::RaiseFormat { to: format });
         let upgrade = match test {
             "fixed_seed_upgrades" => Upgrade::Midway(3),
-            "random_events" if passed.get() % 4 == 3 => Upgrade::InTwoSteps,
+            "random_events" if passed.get() % 4 == 3 => Upgrade::InTwoSteps(5),
+            "random_events" if passed.get() % 4 == 1 => Upgrade::InTwoSteps(6),
             "random_events" => Upgrade::AtOnce,
             "random_families" => FAMILY_UPGRADES[passed.get() % FAMILY_UPGRADES.len()],
             _ => UPGRADES[passed.get() % UPGRADES.len()],
@@ -241,6 +246,12 @@ fn run_scenarios(
             check_interval,
             &mut coverage.borrow_mut(),
         )
+        .inspect_err(|why| {
+            // Shrinking can take minutes.
+            if !was_shrinking {
+                eprintln!("before shrinking: {why}");
+            }
+        })
         .map_err(TestCaseError::fail)?;
         is_shrinking.set(was_shrinking);
         passed.set(passed.get() + usize::from(!was_shrinking));

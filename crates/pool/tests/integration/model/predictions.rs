@@ -35,7 +35,7 @@ impl Model {
     /// When a rate next allows a start, if only time passes.
     fn next_start(&self, scope: &str, calendar: Calendar<'_>) -> Option<Instant> {
         let r#override = self.overrides_of(scope).rate;
-        let opening = |model: &Model| model.opening(scope, 1);
+        let opening = |model: &Model| model.opening(scope, 1, None);
         let ends = r#override.and_then(|it| it.values.expires_at);
         match opening(self) {
             Opening::Open => return Some(self.now()),

@@ -2,10 +2,11 @@
 
 use super::commands::Response;
 use super::coverage::Case;
-use super::history::{Fact, Gate, Model, Number, Scope};
+use super::history::{Fact, Gate, Job, Model, Number, Scope};
 use super::holds::Hold;
 use super::job_spec;
 use super::named_quotas::tenant_backoff_id;
+use super::obstacles::yields;
 use super::windows::Opening;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::Command;
@@ -110,16 +111,34 @@ impl Model {
         }
         let scope: Scope = format!("rate:{}", take.limit.key).into();
         let gate = Gate::Rate(scope.clone());
+        let is_yielded = self.has_format(7)
+            && (self.waits().iter())
+                .any(|(_, it)| it.kept.contains(&gate) && yields(&gate, &it.gate));
         let is_awaited = self.heads().iter().any(|head| {
             self.waits_for(head.job).as_ref() == Some(&gate)
                 && !self.is_oversized(&self.job(head.job), &gate)
                 && !(head.is_managed && self.is_fair())
         });
-        let delays = |(head, held): &Hold| {
-            *held == gate && !self.leaves_enough(&self.job(head.job), &scope, take.cost)
+        let is_ignored = |holder: &Job<'_>| {
+            let rates = job_spec::rates(holder);
+            let (_, rate, _) = rates.iter().find(|it| it.0 == scope).expect("a held key");
+            let window = self
+                .window(&scope)
+                .unwrap_or_else(|| self.unused_window(&scope, *rate));
+            let window = window.held_to(self.own_rate(holder, &scope));
+            let fits = job_spec::cost(holder, &scope) + take.cost <= window.max();
+            self.has_format(7)
+                && self
+                    .waits_for(holder.number)
+                    .is_some_and(|it| yields(&gate, &it))
+                && (window.window_s() > 60 || !fits)
         };
-        if is_awaited
-            || self.opening(&scope, take.cost) != Opening::Open
+        let delays = |(head, held): &Hold| {
+            let holder = self.job(head.job);
+            *held == gate && !is_ignored(&holder) && !self.leaves_enough(&holder, &scope, take.cost)
+        };
+        if self.opening(&scope, take.cost, None) != Opening::Open
+            || !is_yielded && is_awaited
             || self.holds().iter().any(delays)
         {
             return Response::Refused("rate_limited");

@@ -77,6 +77,10 @@ fn is_managed(jobs: &[Job<'_>], job: &Job<'_>) -> bool {
         || job.has_event_gate
         || job.has_dedicated
         || job.promotion.is_some()
+        || job.is_inner
+            && job_spec::rates(job)
+                .iter()
+                .any(|it| it.0.starts_with("rate:"))
         || tenants_wait_in(jobs, &job_spec::pool_of(job))
         || lane_of(job).is_some() && (is_heavy || has_several_lanes(jobs, job))
 }
@@ -139,7 +143,7 @@ impl Model {
         let (before, queued) = (self.heads(), self.queued_pools());
         let lanes = self.lanes();
         self.push_waking(fact);
-        self.follow_lanes(&lanes);
+        self.follow_lanes(&lanes, &before);
         let still_queued = self.queued_pools();
         let size = |pools: &[Scope], pool: &Scope| pools.iter().filter(|it| *it == pool).count();
         self.drop_lost_turns(|pool| size(&queued, pool) != size(&still_queued, pool));

@@ -177,6 +177,10 @@ impl Model {
         let fits_differently = self.waits_for(old).is_some_and(|gate| {
             self.is_oversized(&self.job(old), &gate) != self.is_oversized(&self.job(new), &gate)
         });
+        let changes_line = self.holds().iter().any(|(head, gate)| {
+            head.job == old && !self.is_same_line(&self.job(old), &self.job(new), gate)
+        });
+        let fits_differently = fits_differently || changes_line;
         // What happened to the old job since it was queued has now happened to the new one.
         for fact in self.facts.iter_mut().rev() {
             match fact {

@@ -345,6 +345,15 @@ impl Window {
         }
     }
 
+    /// The window as a job with a count of its own sees it (S197).
+    pub(crate) fn held_to(mut self, own: Option<Rate>) -> Window {
+        let shape = |it: &Rate| (it.style, it.window_s);
+        if let Some(own) = own.filter(|own| shape(own) == shape(&self.settings)) {
+            self.settings.count = own.count;
+        }
+        self
+    }
+
     /// When a start of this cost is allowed (S29, S62).
     pub(crate) fn opening(&self, cost: u64) -> Opening {
         let needed = cost.min(self.max());
@@ -570,11 +579,11 @@ impl Model {
     }
 
     /// When the scope's rate next admits a start of this cost.
-    pub(crate) fn opening(&self, scope: &str, cost: u64) -> Opening {
+    pub(crate) fn opening(&self, scope: &str, cost: u64, own: Option<Rate>) -> Opening {
         if self.override_count(scope).is_some_and(|count| count < cost) {
             return Opening::Never;
         }
-        let opening = self.window(scope).map(|window| window.opening(cost));
+        let opening = self.window(scope).map(|it| it.held_to(own).opening(cost));
         opening.unwrap_or(Opening::Open).max(self.resumption(scope))
     }
 
@@ -590,7 +599,7 @@ impl Model {
     pub(crate) fn opening_for(&self, job: &Job<'_>, scope: &str) -> Opening {
         match self.demand(job, scope) {
             Some((needed, Some(capacity))) if capacity < needed.max(1) => Opening::Never,
-            Some((needed, _)) => self.opening(scope, needed),
+            Some((needed, _)) => self.opening(scope, needed, self.own_rate(job, scope)),
             None => self.resumption(scope),
         }
     }

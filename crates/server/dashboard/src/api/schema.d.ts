@@ -2803,7 +2803,7 @@ export interface components {
              * @description The number of the current or last attempt; 0 before the first start.
              */
             attempt: number;
-            /** @description The enclosing permit, whose slots it may use (S142). */
+            /** @description The enclosing permit or job, whose slots it may use (S142). */
             borrows?: string | null;
             /** @description Whether the active job has been asked to stop (S48, S50). */
             cancel?: boolean;
@@ -2823,7 +2823,10 @@ export interface components {
             cost_max?: {
                 [key: string]: number;
             };
-            /** @description If it was aborted to end a deadlock of nested permits, the quota whose slot it needed (S143). */
+            /**
+             * @description If it was aborted to end a deadlock of nested permits, the quota whose slot it needed, or else
+             *     the ID of that event or pool (S143).
+             */
             deadlock?: string | null;
             /** @description The key by which later launches join it while it waits (S101). */
             dedup_key?: string | null;
@@ -3019,10 +3022,16 @@ export interface components {
          */
         LaunchRequest: {
             /**
-             * @description The id of the innermost enclosing permit, which is active and has the same owner. This permit
-             *     borrows the slots that the enclosing ones hold, and acquires the others (S142).
+             * @description The id of the innermost active permit or job that encloses this permit, which then borrows the
+             *     slots that the enclosing ones hold, and acquires the others (S142). A permit must have the same owner.
              */
             borrows?: string | null;
+            /**
+             * Format: int32
+             * @description The running attempt of the job in `borrows`. A worker's job requires it, and lends only to the
+             *     owner of the job or of the worker (S196). Needs format 7.
+             */
+            borrows_attempt?: number | null;
             /**
              * @description Confirms each start at once, so that the caller sends no `started` (S87). Only for a job that
              *     its caller executes.
@@ -4255,7 +4264,7 @@ export interface components {
              * @description The number of failures or denials.
              */
             count?: number | null;
-            /** @description The job that lacks a worker. */
+            /** @description The job that lacks a worker, or that has reserved a gate. */
             job?: string | null;
             /** @description The name of the limit. */
             limit?: string | null;

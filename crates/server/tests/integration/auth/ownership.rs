@@ -121,3 +121,42 @@ async fn a_job_launched_without_a_key_belongs_to_the_keys_that_cover_it() {
     report(&node, 403, &bound).await;
     report(&node, 200, &unbound).await;
 }
+
+#[tokio::test]
+async fn a_job_lends_to_its_owner_and_to_that_of_its_worker() {
+    let node = secured().await;
+    let worker = node
+        .create_key("w", json!({"role": "worker", "owner": "ops"}))
+        .await;
+    let submitter = |id, owner| node.create_key(id, json!({"role": "submitter", "owner": owner}));
+    let (own, ops, other) = (
+        submitter("ci", "ci").await,
+        submitter("scripts", "ops").await,
+        submitter("other", "other").await,
+    );
+    let poll = json!({"incarnation": 1, "wait_ms": 0});
+    node.expect(200, &worker, "PUT /v1/servers/s", json!({}))
+        .await;
+    node.expect(200, &worker, "POST /v1/servers/s/poll", poll)
+        .await;
+    node.expect(201, &own, "POST /v1/jobs", json!({"id": "j"}))
+        .await;
+    node.expect(
+        200,
+        &worker,
+        "POST /v1/jobs/j/started",
+        json!({"attempt": 1}),
+    )
+    .await;
+    for (status, key, attempt) in [
+        (201, &own, Some(1)),
+        (201, &ops, Some(1)),
+        (400, &other, Some(1)),
+        (400, &own, Some(2)),
+        (400, &own, None),
+    ] {
+        let body = json!({"executor": "caller", "borrows": "j", "borrows_attempt": attempt});
+        let response = node.expect(status, key, "POST /v1/jobs", body).await;
+        assert_eq!(response["field"] == "borrows", status != 201, "{response}");
+    }
+}

@@ -3,6 +3,7 @@
 //! The distinct concurrency, rate and queue settings of a pool are sorted, so checking the first
 //! and last value finds any mismatch.
 
+use crate::collections::digest::hash_of;
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
@@ -26,6 +27,22 @@ pub(crate) struct Members {
     amounts: SortedSet<(ScopeNumber, u32, SpecNumber)>,
     rates: SortedSet<(ScopeNumber, Option<Rate>, SpecNumber)>,
     queues: SortedSet<(ScopeNumber, u32, SpecNumber)>,
+    /// By the hashes of a key and of the settings on which its jobs should agree (S197).
+    keys: SortedSet<(u64, u64, ScopeNumber, SpecNumber)>,
+}
+
+fn key_settings((name, rate): (&str, Rate)) -> (u64, u64) {
+    let Rate {
+        count,
+        window_s,
+        style,
+        align,
+        burst,
+    } = rate.without_own_count();
+    (
+        hash_of(name),
+        hash_of(&(count, window_s, style, align, burst)),
+    )
 }
 
 const SPEC_MIN: SpecNumber = SpecNumber(0);
@@ -83,6 +100,9 @@ impl Members {
             self.rates.insert((pool, rate, spec_number));
             self.queues
                 .extend(queue.map(|queue| (pool, queue, spec_number)));
+            for (key, settings) in spec.buckets().map(key_settings) {
+                self.keys.insert((key, settings, pool, spec_number));
+            }
         }
     }
 
@@ -105,7 +125,21 @@ impl Members {
             if let Some(queue) = queue {
                 self.queues.remove(&(pool, queue, spec_number));
             }
+            for (key, settings) in spec.buckets().map(key_settings) {
+                self.keys.remove(&(key, settings, pool, spec_number));
+            }
         }
+    }
+
+    /// A job that has this key with other settings than its count.
+    pub(crate) fn differing_at_key(&self, bucket: (&str, Rate)) -> Option<JobNumber> {
+        let (key, ours) = key_settings(bucket);
+        let all =
+            (key, 0, ScopeNumber(0), SPEC_MIN)..=(key, u64::MAX, ScopeNumber(u64::MAX), SPEC_MAX);
+        let mut ends = self.keys.range(all);
+        let mut ends = [ends.next(), ends.next_back()].into_iter().flatten();
+        let (.., pool, spec) = ends.find(|(_, theirs, ..)| *theirs != ours)?;
+        self.any(*pool, *spec)
     }
 
     /// Whether any job in the pool has a different rate.

@@ -2,11 +2,12 @@
 //!
 //! The *slack* of a hold is the largest request that leaves the holder enough. Its *spare* capacity
 //! is what can pass now: the slack, or less if the gate has less left. The index caches the spare
-//! capacity to find the heads that fit. Time lowers the slack and refills windows, so a head is
+//! capacity to find the heads that fit. Time changes the slack and refills windows, so a head is
 //! checked again before it is evaluated, and a timer fires when the next larger request will fit.
 //! No decision depends on the cache.
 
 use crate::model::job::ScopeNumber;
+use crate::model::resource::Resource;
 use crate::model::scope::Gate;
 use crate::model::time::{Instant, Stamp};
 use crate::model::window::Opening;
@@ -14,7 +15,8 @@ use crate::model::window::meter::{Charge, Meter};
 use crate::parts::gates::{Applicant, Gates};
 use crate::parts::waiters::WaitersView;
 use crate::parts::waiters::managed::index::ManagedHead;
-use crate::parts::waiters::managed::spare::{Hold, Size};
+use crate::parts::waiters::managed::keeping::is_long;
+use crate::parts::waiters::managed::spare::Size;
 
 impl<'a> WaitersView<'a> {
     /// The first-ranked hold of an earlier head that the job does not pass. A held server gate needs
@@ -30,46 +32,138 @@ impl<'a> WaitersView<'a> {
         }
         let mut rank = None;
         let needs = self.resources_of(job).into_iter();
-        let blocking = needs.filter_map(|(resource, size)| {
-            let hold = managed.lines.hold(&resource)?;
-            let holder = managed.get(hold.holder.job)?;
+        let holds = needs.flat_map(|(resource, size)| {
+            self.holds_on(&resource)
+                .map(move |(holder, gate)| (holder, job.gate_for(gate, &resource), gate, size))
+        });
+        let blocking = holds.filter_map(|(holder, own_gate, gate, size)| {
             // A job that goes to the front of its queue ends the holds of that queue's head.
             let is_displaced = holder.job.queue == job.queue
                 && (job.order < holder.job.order || self.is_passed_over(holder.job.order));
-            let blocks = hold.gate != Gate::Server
+            let blocks = gate != Gate::Server
                 && !is_displaced
+                && !(holder.yields_at(gate) && self.gates.is_inner_work(job))
                 && holder.rank < *rank.get_or_insert_with(|| self.rank_of(job))
-                && !self.passes_hold(hold, size, at);
-            blocks.then_some((holder, job.gate_for(hold.gate, &resource)))
+                && Some(size) > self.slack_for(&job.interned, holder, gate, at);
+            blocks.then_some((holder, own_gate))
         });
         blocking.min_by_key(|(holder, _)| holder.rank)
     }
 
-    fn passes_hold(self, hold: &Hold, size: Size, at: Instant) -> bool {
-        let holder = self.waiters.managed.get(hold.holder.job);
-        holder.is_none_or(|holder| Some(size) <= self.slack(holder, hold.gate, at))
+    /// The holders of a resource, with the gate as each sees it. Those of a key's other lines count too.
+    fn holds_on(
+        self,
+        resource: &Resource,
+    ) -> impl Iterator<Item = (&'a ManagedHead, Gate)> + use<'a> {
+        let managed = &self.waiters.managed;
+        let (key, hold) = match resource {
+            Resource::Bucket(name, _) => (self.gates.windows.number(name), None),
+            _ => (None, managed.lines.hold(resource)),
+        };
+        let of_key = key.into_iter().flat_map(|key| {
+            managed
+                .rate_holders(key)
+                .map(move |it| (it, Gate::Rate(key)))
+        });
+        of_key.chain(hold.and_then(|hold| Some((managed.get(hold.holder.job)?, hold.gate))))
     }
 
-    /// The head that holds a rate, unless a later job of this cost passes it.
+    /// The first holder of a rate that a later job of this cost does not pass.
     pub(crate) fn blocking_holder(
+        self,
+        scope: ScopeNumber,
+        cost: u64,
+        is_inner_work: bool,
+        at: Instant,
+    ) -> Option<&'a ManagedHead> {
+        self.first_blocking_holder(scope, cost, |_| is_inner_work, at)
+    }
+
+    /// `blocking_holder` for a take from a bucket. It ignores a kept key unless it only has to wait for the next
+    /// short window, because a stream of takes could otherwise starve the holder.
+    pub(crate) fn holder_blocking_take(
         self,
         scope: ScopeNumber,
         cost: u64,
         at: Instant,
     ) -> Option<&'a ManagedHead> {
-        let holder = self.waiters.managed.rate_holder(scope)?;
-        (Some(Size::Units(cost)) > self.slack(holder, Gate::Rate(scope), at)).then_some(holder)
+        let windows = self.gates.windows;
+        let fits_soon = |holder: &ManagedHead| {
+            let own = self.gates.own_rate(&holder.job.interned, scope);
+            let open = windows
+                .read(scope, at)
+                .map(|it| it.meter.held_to(own).settings);
+            let rate =
+                open.or_else(|| holder.job.interned.bucket_rate(&windows.scope(scope)?.name))?;
+            let rate = rate.under(windows.rate_override_at(scope));
+            let needed = self.gates.cost_at(&holder.job, scope)?.saturating_add(cost);
+            Some(!is_long(rate) && needed <= rate.capacity())
+        };
+        let may_ignore = |holder: &ManagedHead| {
+            self.gates.features().orders_holds() && fits_soon(holder) != Some(true)
+        };
+        self.first_blocking_holder(scope, cost, may_ignore, at)
+    }
+
+    fn first_blocking_holder(
+        self,
+        scope: ScopeNumber,
+        cost: u64,
+        is_inner_work: impl Fn(&ManagedHead) -> bool,
+        at: Instant,
+    ) -> Option<&'a ManagedHead> {
+        let gate = Gate::Rate(scope);
+        let blocking = self.waiters.managed.rate_holders(scope).filter(|holder| {
+            !(holder.yields_at(gate) && is_inner_work(holder))
+                && Some(Size::Units(cost)) > self.slack(holder, gate, at)
+        });
+        blocking.min_by_key(|holder| holder.rank)
+    }
+
+    /// When a rate will have this many units beyond those of its holder, if that keeps it while it waits for
+    /// running jobs. `None` unless that is a later time.
+    pub(in crate::parts::waiters) fn surplus_at(
+        self,
+        holder: &ManagedHead,
+        scope: ScopeNumber,
+        units: u64,
+    ) -> Option<Instant> {
+        let job = Some(&holder.job).filter(|_| !holder.awaits_rate())?;
+        let needed = self.gates.cost_at(job, scope)?.saturating_add(units);
+        let paced = self.gates.paced_need(job, scope, self.now());
+        let paced = paced.and_then(|mut need| {
+            need.cost = need.cost.saturating_add(units);
+            self.gates.paced_until(&need, self.now())
+        });
+        let own = self.gates.own_rate(&job.interned, scope);
+        let opening = self
+            .gates
+            .windows
+            .rate_opening(scope, needed, own, self.now());
+        match opening.not_before(paced) {
+            Opening::At(at) => Some(at),
+            Opening::Open | Opening::Never => None,
+        }
     }
 
     /// The largest request that can pass a held gate without delaying the holder.
-    pub(super) fn slack(self, holder: &ManagedHead, gate: Gate, at: Instant) -> Option<Size> {
+    pub(in crate::parts::waiters) fn slack(
+        self,
+        holder: &ManagedHead,
+        gate: Gate,
+        at: Instant,
+    ) -> Option<Size> {
         if !self.gates.header.features().schedules_fairly() {
             return None;
         }
         let job = &holder.job;
         match (gate, holder.status.gate()) {
-            (Gate::Rate(scope), Gate::Rate(awaited)) => {
-                let starts_at = self.gates.opening_for(job, awaited, at).time(at);
+            (Gate::Rate(scope), awaited) => {
+                let starts_at = match awaited {
+                    Gate::Rate(awaited) => self.gates.opening_for(job, awaited, at).time(at),
+                    // A running job may end at any time.
+                    _ => Some(at),
+                };
                 let units = starts_at.map_or(Some(0), |to| {
                     let paced = self.gates.paced_need(job, scope, at).and_then(|need| {
                         Some(self.gates.pace_credit(&need, to)?.saturating_sub(need.cost))
@@ -94,7 +188,7 @@ impl<'a> WaitersView<'a> {
                 let has_two = self.gates.event_has_slots(job, 2);
                 Some(if has_two { Size::ANY } else { Size::Nothing })
             }
-            (Gate::TenantSlot | Gate::ParentTenantSlot(_), Gate::Rate(_)) => {
+            (Gate::TenantSlot | Gate::ParentTenantSlot(_), awaited) if awaited != gate => {
                 let (tenant, pool) = (job.queue.tenant.as_ref(), gate.tenant_slots_of(job.pool)?);
                 let running = self.gates.slots_of(pool, tenant);
                 let has_two = job.tenant_max_at(gate).is_none_or(|max| running + 1 < max);
@@ -132,6 +226,7 @@ impl<'a> WaitersView<'a> {
             let stamp = definitions.stamp_for(&scope.name, r#override, stamp);
             Some(Meter::open(0, &first, r#override, &stamp))
         })?;
+        let window = window.held_to(self.gates.own_rate(&job.interned, number));
         window.slack(needed, r#override, (at, starts_at), windows.history())
     }
 
@@ -161,11 +256,16 @@ impl<'a> WaitersView<'a> {
         {
             return None;
         }
-        if !self.gates.windows.is_rate_open(number, 0, now) {
+        let own = self.gates.own_rate(&job.interned, number);
+        if !self.gates.windows.is_rate_open(number, 0, own, now) {
             return Some(Size::Nothing);
         }
         let r#override = self.gates.windows.rate_override_at(number);
-        let window = self.gates.windows.read(number, now);
+        let window = self
+            .gates
+            .windows
+            .read(number, now)
+            .map(|it| it.held_to(own));
         let used = window.as_ref().map_or(0, |it| it.used(now));
         let capacity = match (self.gates.need_at(job, number), window) {
             (Some(need), _) => need.rate.settings().under(r#override).capacity(),
@@ -205,6 +305,7 @@ impl<'a> WaitersView<'a> {
         let opening = self.gates.windows.rate_opening(
             scope,
             cost + self.gates.reserve_at(job, scope, priority),
+            self.gates.own_rate(&job.interned, scope),
             now,
         );
         match opening.not_before(paced.max(slowed)) {

@@ -32,6 +32,23 @@ const SIBLINGS_MAX: usize = 16;
 impl Scheduler<'_> {
     /// Call this before evaluating a due head. Returns whether it has moved back instead.
     pub(in crate::parts::waiters) fn defer_to_flow(&mut self, number: JobNumber) -> bool {
+        self.give_way(number) || self.fall_in_by_age(number)
+    }
+
+    fn fall_in_by_age(&mut self, number: JobNumber) -> bool {
+        let found =
+            self.waiters.managed.get(number).and_then(|head| {
+                Some((self.view().position_of_older_lanes(head)?, head.job.clone()))
+            });
+        let Some((tagged, job)) = found else {
+            return false;
+        };
+        let clock = job.pool;
+        self.move_head(&job, FlowPosition { tagged, clock }, false);
+        true
+    }
+
+    fn give_way(&mut self, number: JobNumber) -> bool {
         if self.waiters.tables.flows.len() == 0 {
             return false;
         }
@@ -282,6 +299,29 @@ impl<'a> WaitersView<'a> {
         });
         let is_successor = former.is_some_and(|former| former < job.order);
         (!is_successor).then(|| managed.lines.rank(younger.rank).position())
+    }
+
+    /// The last position among the older heads of its tenant, if a head that lacks a server ranks before that.
+    /// It would otherwise hold up earlier jobs, and not only later ones (S170).
+    pub(super) fn position_of_older_lanes(self, head: &ManagedHead) -> Option<Tagged> {
+        let (job, lines) = (&head.job, &self.waiters.managed.lines);
+        if !self.gates.features().orders_holds()
+            || self.workers_of(job).is_none()
+            || self.has_server(job)
+        {
+            return None;
+        }
+        let older = || self.siblings(job, job.age.number());
+        let positions = older().filter(|it| self.workers_of(&it.job).is_some());
+        let positions = positions.map(|it| lines.rank(it.rank).position());
+        // The flow's last turn stands for the heads that are not examined.
+        let flow = older()
+            .nth(SIBLINGS_MAX - 1)
+            .and_then(|_| self.waiters.tables.flows.get(&job.flow()));
+        let last = positions
+            .chain(flow.map(|it| job.rank_in_turn(it.turn).position()))
+            .max()?;
+        (last > lines.rank(head.rank).position() && last.place.turn().is_some()).then_some(last)
     }
 
     /// The later position that a head must move to, if any.

@@ -9,10 +9,11 @@ use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
 use crate::model::queue::{ManagedQueue, QueueKey};
 use crate::model::queue_order::priority_of;
+use crate::model::resource::Resource;
 use crate::model::scope::Gate;
-
 use crate::parts::gates::{Applicant, Level};
 use crate::parts::waiters::managed::index::ManagedHead;
+use crate::parts::waiters::managed::spare::Size;
 use crate::parts::waiters::{Scheduler, WaitersView};
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
@@ -98,10 +99,22 @@ impl Scheduler<'_> {
         let kept = stored.into_iter().flat_map(|it| &it.kept);
         let kept = kept.filter_map(|gate| Some((*gate, self.view().resource_at(&job, *gate)?)));
         let (kept, reservation) = (kept.collect(), stored.and_then(|it| it.reservation));
-        let (needs, status) = (
+        let (mut needs, status) = (
             self.view().resources_of(&job),
             self.view().status_at(&job, queue.gate),
         );
+        if self.gates().is_inner_work(&job) {
+            needs.push((Resource::InnerWork, Size::Nothing));
+        }
+        if self.header.features().orders_holds() {
+            // This head may be older than the one that holds up its tenant's lanes, and now rank after it.
+            let workers = needs
+                .iter()
+                .find(|(it, _)| matches!(it, Resource::Workers(..)));
+            let managed = &mut self.waiters.managed;
+            let holder = workers.and_then(|(it, _)| managed.holder(it));
+            managed.to_recheck.extend(holder.map(|it| it.job));
+        }
         let position = self.waiters.followed_position(&job);
         let head = ManagedHead {
             targets: Arc::clone(self.fleet.targets_of(&job.interned)),
@@ -110,10 +123,12 @@ impl Scheduler<'_> {
             clock,
             status,
             kept,
+            reach: None,
             next_fit: None,
         };
         self.waiters.managed.insert(head, needs, position);
         reservation.inspect(|it| self.index_reservation(rank, it.server));
+        self.watch_holder(queue.head);
     }
 
     /// Ends a head's holds and takes it out of the index.
@@ -144,6 +159,15 @@ impl Scheduler<'_> {
             self.waiters.managed.to_recheck.insert(queue.head);
             if let Gate::Rate(scope) = queue.gate {
                 self.refresh_rate(scope);
+            }
+        }
+    }
+
+    /// Ends the holds of the heads that keep gates, because a new format keeps them in another order.
+    pub(crate) fn release_kept_gates(&mut self) {
+        for queue in self.waiters.managed_queues() {
+            if self.waiters.keeps_gates(queue.head) {
+                self.make_due(queue.head);
             }
         }
     }

@@ -4,7 +4,7 @@ use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
 use crate::model::scope::Gate;
 use crate::parts::gates::Applicant;
-use crate::parts::waiters::Scheduler;
+use crate::parts::waiters::{ManagedHead, Scheduler};
 
 impl Scheduler<'_> {
     /// Makes the rows of `old` those of `new`. No hold ends on the way, so no other head is woken.
@@ -25,8 +25,14 @@ impl Scheduler<'_> {
         }
         let head = self.waiters.managed.get(old);
         let has_same_needs = head.is_none_or(|head| head.job.has_needs_of(new));
-        // A rate that is too small for one of the two jobs is held only by the other.
-        if head.is_some_and(|it| it.status != self.view().status_at(new, it.status.gate())) {
+        // A rate that is too small for one of the two jobs is held only by the other, and a job with
+        // another count waits in another line.
+        let holds_others = |head: &ManagedHead| {
+            let (view, mut holds) = (self.view(), head.holds());
+            head.status != view.status_at(new, head.status.gate())
+                || holds.any(|(gate, held)| view.resource_at(new, gate).as_ref() != Some(held))
+        };
+        if head.is_some_and(holds_others) {
             self.make_due(old);
         }
         self.waiters.managed.remove(old);

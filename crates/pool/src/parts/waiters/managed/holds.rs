@@ -5,7 +5,7 @@
 //!
 //! A head normally holds that one gate, so it leaves nothing idle. It *clears* the gate when that
 //! opens for it. Being sent back to a gate that it cleared earlier is what starvation looks like, so
-//! the head then also holds, or *keeps*, others that it has cleared.
+//! the head then also holds, or *keeps*, others that it has cleared (see `keeping`).
 
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -20,6 +20,8 @@ use crate::model::time::Instant;
 use crate::model::window::Opening;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::index::{ManagedHead, Status};
+use crate::parts::waiters::managed::keeping::Stage;
+use crate::parts::waiters::managed::obstacles::Holding;
 use crate::parts::waiters::{Scheduler, WaitersView};
 
 /// Maximum number of cleared gates that a head remembers. Only edits can give it that many.
@@ -37,7 +39,7 @@ impl Scheduler<'_> {
         if self.is_held_back(rank) {
             return;
         }
-        let gate = self.gate_to_await(applicant, first);
+        let (gate, to_keep) = self.choose_holds(applicant, rank, first);
         let status = self.view().status_at(applicant, gate);
         let Status::Holds(_, awaited) = &status else {
             return self.set_status(job, status, Vec::new());
@@ -46,14 +48,14 @@ impl Scheduler<'_> {
         let mut needs_server =
             gate == Gate::Server && self.view().reserves_while_waiting(applicant);
         let mut kept = Vec::new();
-        for resource in self.resources_to_keep(applicant, rank, gate) {
+        for resource in to_keep {
             if !resource.is_servers() {
                 self.take_over_hold(&resource);
             }
             match &resource {
                 Resource::Slots(pool) => kept.push((applicant.slot_gate(*pool), resource)),
                 Resource::Window(scope) => kept.push((Gate::Rate(*scope), resource)),
-                Resource::Bucket(name) => kept.push((
+                Resource::Bucket(name, _) => kept.push((
                     Gate::Rate(self.windows.ensure_scope(name, self.header)),
                     resource,
                 )),
@@ -62,7 +64,7 @@ impl Scheduler<'_> {
                     kept.push((applicant.tenant_slot_gate(*pool), resource));
                 }
                 Resource::Event(_) => kept.push((Gate::Event, resource)),
-                Resource::Takes(_) | Resource::Flow(_) => {}
+                Resource::Takes(_) | Resource::Flow(_) | Resource::InnerWork => {}
             }
         }
         if !kept.is_empty() {
@@ -72,6 +74,30 @@ impl Scheduler<'_> {
         self.set_status(job, status, kept);
         if needs_server {
             self.reserve_server(applicant, rank);
+        }
+        self.watch_holder(job);
+    }
+
+    /// The gate that a head waits for, and the resources that it keeps meanwhile.
+    fn choose_holds(&mut self, job: &Applicant, rank: Rank, first: Gate) -> (Gate, Vec<Resource>) {
+        let mut awaited = self.gate_to_await(job, first);
+        // Each obstacle leaves the head fewer holds, so this takes at most three rounds.
+        loop {
+            let view = self.view();
+            let kept = view.resources_to_keep(job, rank, awaited);
+            let obstacle = self.header.features().orders_holds().then(|| {
+                let reserves = awaited == Gate::Server
+                    && view.reserves_while_waiting(job)
+                    && view.server_to_reserve(job, rank).is_some();
+                let stages = kept.iter().map(|resource| view.stage_of(job, resource));
+                let kept = stages.chain(reserves.then_some(Stage::Server)).collect();
+                view.obstacle(&Holding { job, awaited, kept })
+            });
+            awaited = match obstacle.flatten() {
+                None => return (awaited, kept),
+                Some(gate @ Gate::Rate(_)) => self.tenant_rate_to_await(job).unwrap_or(gate),
+                Some(gate) => gate,
+            };
         }
     }
 
@@ -90,21 +116,8 @@ impl Scheduler<'_> {
         if !matches!(first, Gate::Rate(_)) || !self.header.features().schedules_fairly() {
             return first;
         }
-        let now = self.header.now();
-        if let Some(scope) = self.gates().tenant_backoff(job, now) {
-            return Gate::Rate(scope);
-        }
-        let is_skipped = |gate| self.gates().mode_at(job, gate) == Some(Mode::Skip);
-        let of_tenant = self.gates().tenant_needs_of(job).map(|need| {
-            let opening = match need.scope {
-                Some(scope) => self.gates().opening_for(job, scope, now),
-                None if need.exceeds_unused_rate() => Opening::Never,
-                None => Opening::Open,
-            };
-            (opening, is_skipped(Gate::Rate(job.pool)), need.id())
-        });
-        if let Some(window) = last_to_open(of_tenant).map(|it| it.into_owned()) {
-            return Gate::Rate(self.windows.ensure_scope(&window, self.header));
+        if let Some(gate) = self.tenant_rate_to_await(job) {
+            return gate;
         }
         // A child that its own rate blocks must not hold its parent's.
         let of_level = |scope: &_| job.depth_of(Gate::Rate(*scope)) == job.depth_of(first);
@@ -115,48 +128,31 @@ impl Scheduler<'_> {
             .map(|scope| {
                 let gate = Gate::Rate(scope);
                 (
-                    self.gates().opening_for(job, scope, now),
-                    is_skipped(gate),
+                    self.gates().opening_for(job, scope, self.header.now()),
+                    self.gates().mode_at(job, gate) == Some(Mode::Skip),
                     gate,
                 )
             });
         last_to_open(others).unwrap_or(first)
     }
 
-    /// The resources that a head holds against starvation when `gate` blocks it a second time. They
-    /// are those that it has already waited for: all of them if `gate` is a rate, and only a server,
-    /// its event or other slots if it is a slot (S93).
-    fn resources_to_keep(&self, job: &Applicant, rank: Rank, gate: Gate) -> Vec<Resource> {
-        let stored = self.waiters.tables.head_gates.get(&rank.job);
-        let Some((HeadGates { cleared, .. }, awaited)) = stored.zip(self.view().gate_id(gate))
-        else {
-            return Vec::new();
-        };
-        let is_blocked_again = cleared.contains(&awaited) && cleared.last() != Some(&awaited);
-        if !is_blocked_again || self.gates().is_stopped(job, gate) {
-            return Vec::new();
+    /// The backoff of the job's tenant, or else its closed rate that opens last.
+    fn tenant_rate_to_await(&mut self, job: &Applicant) -> Option<Gate> {
+        let now = self.header.now();
+        if let Some(scope) = self.gates().tenant_backoff(job, now) {
+            return Some(Gate::Rate(scope));
         }
-        // A tenant with a `max` of 0 is paused, and its head would keep the server idle for good.
-        let awaits_own_slot = job.tenant_max_at(gate) > Some(0) || gate == Gate::Event;
-        let may_keep = |id: GateId| {
-            let is_in_order = match (gate.slots_of(job.pool), &id) {
-                (None, GateId::Server) if awaits_own_slot => true,
-                (None, _) => matches!(gate, Gate::Rate(_)) && id != awaited,
-                // All heads acquire the slots of several quotas in the same order.
-                (Some(pool), GateId::Slot) => job.pool < pool,
-                (Some(pool), GateId::ParentSlot(kept)) => *kept < pool,
-                (Some(_), _) => matches!(id, GateId::Server | GateId::Event),
+        let is_skipped = || self.gates().mode_at(job, Gate::Rate(job.pool)) == Some(Mode::Skip);
+        let rates = self.gates().tenant_needs_of(job).map(|need| {
+            let opening = match need.scope {
+                Some(scope) => self.gates().opening_for(job, scope, now),
+                None if need.exceeds_unused_rate() => Opening::Never,
+                None => Opening::Open,
             };
-            is_in_order && cleared.contains(&id)
-        };
-        let is_free = |resource: &Resource| {
-            let holder = self.waiters.managed.lines.holder(resource);
-            resource.is_servers() || holder.is_none_or(|it| it > rank)
-        };
-        let resources = self.view().resources_of(job).into_iter().map(|(it, _)| it);
-        let resources =
-            resources.filter(|it| self.view().resource_id(job, it).is_some_and(may_keep));
-        resources.filter(is_free).collect()
+            (opening, is_skipped(), need.id())
+        });
+        let window = last_to_open(rates)?.into_owned();
+        Some(Gate::Rate(self.windows.ensure_scope(&window, self.header)))
     }
 
     fn reserve_server(&mut self, job: &Applicant, rank: Rank) {
@@ -239,6 +235,12 @@ impl Scheduler<'_> {
                 self.clear_gate(job, gate);
                 self.wake_managed(job, gate);
                 self.share_opened_gate(job, gate);
+            } else if let Some(obstacle) = self.view().obstacle_of(head) {
+                // A busy limit of its own would otherwise end these holds again and again.
+                if !self.view().is_outage(&head.job, obstacle) {
+                    self.clear_gate(job, gate);
+                }
+                self.make_due(job);
             } else if self.view().must_release(head) {
                 // Otherwise a closed rate would end each reservation before the server has drained.
                 if gate == Gate::Server && self.view().must_reserve_again(head) {
@@ -283,6 +285,7 @@ impl WaitersView<'_> {
             Status::Holds(Gate::Event, _) => self.gates.is_event_open(&head.job, self.now()),
             Status::Holds(Gate::Rate(scope), _) => {
                 self.gates.is_open_for(&head.job, scope, self.now())
+                    && !self.is_behind_other_line(head, scope)
             }
             // Heads that await an offer are woken one at a time, by `server_offers`.
             Status::Holds(Gate::Server, _) => !head.awaits_offer() && self.has_server(&head.job),
@@ -291,7 +294,8 @@ impl WaitersView<'_> {
     }
 
     /// Whether a holder must let go although its gate is still closed: it keeps other gates idle
-    /// during a backoff, its tenant is at a limit, or it must pick a server again (S84, S93, S94).
+    /// during a backoff, its tenant is at a limit, it must pick a server again, or it would hold up earlier jobs
+    /// (S84, S93, S94, S170).
     fn must_release(self, head: &ManagedHead) -> bool {
         let Status::Holds(gate, _) = head.status else {
             return false;
@@ -299,8 +303,9 @@ impl WaitersView<'_> {
         let is_paused = || self.gates.is_suspended(gate) || self.gates.is_used_up_at_vendor(gate);
         self.waiters.keeps_gates(head.rank.job) && is_paused()
             || self.is_at_own_limit(head)
-            || self.is_stopped_below(&head.job, gate)
+            || !self.gates.features().orders_holds() && self.is_stopped_below(&head.job, gate)
             || self.must_reserve_again(head)
+            || gate == Gate::Server && self.position_of_older_lanes(head).is_some()
     }
 
     /// Whether a job waits for an ancestor's rate while a nearer quota is paused.
@@ -335,7 +340,11 @@ impl WaitersView<'_> {
         };
         // Letting go would help no other job, and a tenant may have thousands of such heads.
         let stops_nobody = head.obstructs_nobody() && !self.waiters.keeps_gates(job.number());
-        let would_return_at_once = || gate == Gate::Server && self.has_no_usable_server(job);
+        let would_return_at_once = || {
+            let orders_holds = self.gates.features().orders_holds();
+            gate == Gate::Server
+                && (self.has_no_usable_server(job) || orders_holds && self.lacks_usable_server(job))
+        };
         if awaits_own_gate || stops_nobody || would_return_at_once() {
             return false;
         }

@@ -15,7 +15,9 @@ use crate::model::scope::Gate;
 use crate::model::server::{Server, job_targets};
 use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
+use crate::parts::waiters::managed::keeping::Stage;
 use crate::parts::waiters::managed::lines::Lines;
+use crate::parts::waiters::managed::obstacles::Watchers;
 use crate::parts::waiters::managed::server_offers::ServerOffers;
 use crate::parts::waiters::managed::spare::{Hold, Size, Spare};
 
@@ -42,11 +44,38 @@ pub(crate) struct ManagedHead {
     pub(crate) status: Status,
     /// The slots and rates that it holds besides the awaited gate (S93).
     pub(crate) kept: Vec<(Gate, Resource)>,
+    /// The last stage at which its holds can obstruct other work, if any (S194).
+    pub(super) reach: Option<Stage>,
     /// When time alone may let a later head pass one of its holds (S92).
     pub(crate) next_fit: Option<Instant>,
 }
 
+/// Whether a job that keeps a resource while it waits for `awaited` lets inner work pass there (S195).
+pub(super) fn yields_to_inner_work(
+    job: &Applicant,
+    kept: &Resource,
+    (gate, awaited): (Gate, &Resource),
+) -> bool {
+    let is_tenant_rate = |it: &Resource| matches!(it, Resource::Bucket(name, _) if job.interned.bucket_rate(name).is_none());
+    match kept {
+        Resource::TenantSlots(..) => true,
+        Resource::Bucket(..) | Resource::Window(_) => {
+            !matches!(gate, Gate::Rate(_)) || (is_tenant_rate(kept) && !is_tenant_rate(awaited))
+        }
+        _ => false,
+    }
+}
+
 impl ManagedHead {
+    /// Whether it keeps this gate, and lets inner work pass there.
+    pub(crate) fn yields_at(&self, gate: Gate) -> bool {
+        let Status::Holds(awaited, resource) = &self.status else {
+            return false;
+        };
+        let kept = self.kept.iter().find(|(at, _)| *at == gate);
+        kept.is_some_and(|(_, kept)| yields_to_inner_work(&self.job, kept, (*awaited, resource)))
+    }
+
     /// The awaited gate and the kept ones.
     pub(crate) fn holds(&self) -> impl Iterator<Item = (Gate, &Resource)> {
         let awaited = match &self.status {
@@ -55,6 +84,10 @@ impl ManagedHead {
         };
         let kept = self.kept.iter().map(|(gate, resource)| (*gate, resource));
         awaited.into_iter().chain(kept)
+    }
+
+    pub(super) fn awaits_rate(&self) -> bool {
+        matches!(self.status.gate(), Gate::Rate(_))
     }
 
     /// Whether it waits for any free place on a server, which `server_offers` hands out.
@@ -67,8 +100,8 @@ impl ManagedHead {
     /// Whether a lane's head holds only a gate that is closed for every job while it is closed for this one.
     pub(super) fn obstructs_nobody(&self) -> bool {
         let job = &self.job;
-        let needs_one_unit = matches!(&self.status, Status::Holds(_, held @ Resource::Bucket(name))
-            if job.interned.shared.contains(held) && job.cost_of(name) == 1);
+        let needs_one_unit = matches!(&self.status, Status::Holds(_, Resource::Bucket(name, _))
+            if job.interned.bucket_rate(name).is_some() && job.cost_of(name) == 1);
         job.queue.owner.is_lane() && self.kept.is_empty() && (needs_one_unit || self.awaits_offer())
     }
 
@@ -110,7 +143,8 @@ pub(crate) struct ManagedHeads {
     by_age: SortedSet<LaneHeadKey>,
     /// Those with a tenant that hold what other tenants could use.
     obstructing: SortedSet<LaneHeadKey>,
-    rate_holders: SortedMap<ScopeNumber, JobNumber>,
+    /// A key has one for each line.
+    rate_holders: SortedSet<(ScopeNumber, JobNumber)>,
     pub(in crate::parts::waiters) offers: ServerOffers,
     /// The other holders of the server gate: by target, then weight.
     server_holders: SortedMap<Box<str>, SortedSet<(u32, JobNumber)>>,
@@ -118,6 +152,7 @@ pub(crate) struct ManagedHeads {
     reservers: SortedMap<ServerNumber, Rank>,
     reservations: SortedSet<(Rank, ServerNumber)>,
     next_fits: SortedSet<(Instant, JobNumber)>,
+    pub(super) watchers: Watchers,
     pub(in crate::parts::waiters) lines: Lines,
     /// Holders whose wait may have ended. Empty between commands.
     pub(in crate::parts::waiters) to_recheck: SortedSet<JobNumber>,
@@ -136,8 +171,8 @@ pub(crate) struct Contended {
 impl Contended {
     pub(crate) fn insert(&mut self, resource: Resource) {
         self.servers |= resource.is_servers();
-        if matches!(resource, Resource::Bucket(_) | Resource::Window(_)) {
-            self.rates.insert(resource);
+        if matches!(resource, Resource::Bucket(..) | Resource::Window(_)) {
+            self.rates.insert(resource.without_line());
         }
     }
 
@@ -156,13 +191,22 @@ impl Status {
     }
 }
 
+fn jobs_at(
+    index: &SortedSet<(ScopeNumber, JobNumber)>,
+    scope: ScopeNumber,
+) -> impl Iterator<Item = JobNumber> {
+    let all = (scope, JobNumber(0))..=(scope, JobNumber(u64::MAX));
+    let found = (!index.is_empty()).then(|| index.range(all));
+    found.into_iter().flatten().map(|(_, job)| *job)
+}
+
 impl ManagedHeads {
     /// The head that holds a resource.
     pub(crate) fn holder(&self, resource: &Resource) -> Option<Rank> {
         self.lines.holder(resource)
     }
 
-    /// Whether any head needs a resource.
+    /// Whether any head needs a resource, in any line.
     pub(crate) fn needs(&self, resource: &Resource) -> bool {
         self.lines.is_needed(resource)
     }
@@ -217,6 +261,7 @@ impl ManagedHeads {
         self.set_next_fit(job, None);
         let mut head = self.heads.remove(&job)?;
         self.leave(&head);
+        head.reach = None;
         let status = core::mem::replace(&mut head.status, status);
         let kept = core::mem::replace(&mut head.kept, kept);
         self.enter(&head);
@@ -246,10 +291,11 @@ impl ManagedHeads {
                     holder,
                     gate,
                     spare,
+                    yields: head.yields_at(gate),
                 }),
             );
             if let Gate::Rate(scope) = gate {
-                self.rate_holders.insert(scope, holder.job);
+                self.rate_holders.insert((scope, holder.job));
             }
         }
         self.index_server_holder(head, true);
@@ -268,10 +314,18 @@ impl ManagedHeads {
         for (gate, resource) in head.holds() {
             self.lines.set_hold(resource, None);
             if let Gate::Rate(scope) = gate {
-                self.rate_holders.remove(&scope);
+                self.rate_holders.remove(&(scope, head.rank.job));
             }
         }
         self.index_server_holder(head, false);
+        self.watchers.update(head, false);
+    }
+
+    pub(super) fn watch(&mut self, job: JobNumber, reach: Stage) {
+        if let Some(head) = self.heads.get_mut(&job) {
+            head.reach = Some(reach);
+            self.watchers.update(head, true);
+        }
     }
 
     fn index_server_holder(&mut self, head: &ManagedHead, waits: bool) {
@@ -384,17 +438,22 @@ impl ManagedHeads {
         (lower.and_then(place), higher.and_then(place))
     }
 
-    /// The head that waits for a rate and is not oversized, or keeps it.
-    pub(crate) fn rate_holder(&self, scope: ScopeNumber) -> Option<&ManagedHead> {
-        self.get(*self.rate_holders.get(&scope)?)
+    /// The heads that wait for a rate and are not oversized, or keep it.
+    pub(crate) fn rate_holders(&self, scope: ScopeNumber) -> impl Iterator<Item = &ManagedHead> {
+        jobs_at(&self.rate_holders, scope).filter_map(|job| self.get(job))
     }
 
-    /// The holder of a rate, and the heads that wait for it without holding it.
+    pub(in crate::parts::waiters) fn recheck_rate_holders(&mut self, scope: ScopeNumber) {
+        self.to_recheck.extend(jobs_at(&self.rate_holders, scope));
+    }
+
+    pub(in crate::parts::waiters) fn mark_rate_holders_stale(&mut self, scope: ScopeNumber) {
+        self.lines.stale.extend(jobs_at(&self.rate_holders, scope));
+    }
+
+    /// The holders of a rate, and the heads that wait for it without holding it.
     pub(crate) fn rate_waiters(&self, scope: ScopeNumber) -> impl Iterator<Item = JobNumber> {
-        let all = (scope, JobNumber(0))..=(scope, JobNumber(u64::MAX));
-        let aside = self.aside.range(all).map(|(_, job)| *job);
-        let holder = self.rate_holders.get(&scope).copied();
-        holder.into_iter().chain(aside)
+        jobs_at(&self.rate_holders, scope).chain(jobs_at(&self.aside, scope))
     }
 
     /// Schedules a recheck of the holders that fit on a server, or could reserve it (S94).
@@ -460,7 +519,8 @@ impl ManagedHeads {
 
     /// Whether a head waits for a quota's shared rate, or did until this entry.
     pub(crate) fn is_awaited(&self, scope: ScopeNumber) -> bool {
-        self.rate_holders.get(&scope).is_some() || self.contended.contains(&Resource::Window(scope))
+        self.rate_holders(scope).next().is_some()
+            || self.contended.contains(&Resource::Window(scope))
     }
 
     /// Up to `heads_max` heads of a tenant at one priority, by rank.

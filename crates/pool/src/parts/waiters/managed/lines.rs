@@ -22,7 +22,7 @@ use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
 use crate::model::queue::{FlowKey, Rank, Tagged};
-use crate::model::resource::Resource;
+use crate::model::resource::{KeyLine, Resource};
 use crate::parts::waiters::managed::spare::{Hold, Size, Spare};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -79,6 +79,8 @@ struct Line {
     by_size: SortedSet<(Size, Rank)>,
     /// The first heads of the searched groups that need the resource.
     searched: SortedSet<Rank>,
+    /// Those of `groups` whose heads are inner work.
+    inner: SortedSet<Rank>,
     /// The line's entry in [`Lines::unblocked`].
     listed: Option<Rank>,
 }
@@ -194,7 +196,12 @@ impl Lines {
     }
 
     pub(super) fn is_needed(&self, resource: &Resource) -> bool {
-        self.demand.get(resource).is_some()
+        let Resource::Bucket(name, _) = resource else {
+            return self.demand.get(resource).is_some();
+        };
+        let [first, last] =
+            [KeyLine::COMMON, KeyLine::LAST].map(|it| Resource::Bucket(Arc::clone(name), it));
+        self.demand.range(first..=last).next().is_some()
     }
 
     pub(super) fn has_holders(&self) -> bool {
@@ -221,7 +228,8 @@ impl Lines {
         let spare = hold.and_then(|hold| hold.spare.normal);
         let by_size = line.by_size.iter();
         let fitting = by_size.map_while(|(size, first)| (Some(*size) <= spare).then_some(first));
-        for first in Vec::from_iter(fitting.chain(line.searched.iter()).copied()) {
+        let inner = (line.inner.iter()).take_while(|_| hold.is_some_and(|hold| hold.yields));
+        for first in Vec::from_iter(fitting.chain(inner).chain(line.searched.iter()).copied()) {
             if let Some(signature) = self.heads.get(&first.job).and_then(|it| it.group.clone()) {
                 self.change_group(&signature, |group| group.state = GroupState::Ready);
             }
@@ -237,10 +245,11 @@ impl Lines {
 
     /// The holds of earlier heads on what this head needs, with its size at each.
     pub(super) fn holds_ahead(&self, head: Rank) -> impl Iterator<Item = (&Resource, Size, &Hold)> {
-        let needs = self.heads.get(&head.job).map(|it| &it.needs);
-        needs.into_iter().flatten().filter_map(move |(it, size)| {
-            Some((it, *size, self.hold(it).filter(|hold| hold.holder < head)?))
-        })
+        let needs = self.heads.get(&head.job).map_or(&[][..], |it| &it.needs);
+        let is_inner = || needs.iter().any(|(it, _)| *it == Resource::InnerWork);
+        let applies = move |hold: &&Hold| hold.holder < head && !(hold.yields && is_inner());
+        (needs.iter())
+            .filter_map(move |(it, size)| Some((it, *size, self.hold(it).filter(applies)?)))
     }
 
     /// The first hold that the head does not pass.
@@ -259,7 +268,8 @@ impl Lines {
 
     fn is_common(&self, resource: &Resource) -> bool {
         let demand = self.demand.get(resource);
-        matches!(resource, Resource::Flow(_)) || demand.is_some_and(|it| it.heads > FEW_HEADS)
+        matches!(resource, Resource::Flow(_) | Resource::InnerWork)
+            || demand.is_some_and(|it| it.heads > FEW_HEADS)
     }
 
     pub(super) fn remove_due(&mut self, head: Rank) {
@@ -316,7 +326,8 @@ impl Lines {
         let Group {
             heads, position, ..
         } = self.groups.get(signature)?;
-        let holds: Vec<Option<&Hold>> = signature.iter().map(|it| self.hold(it)).collect();
+        let applies = |hold: &&Hold| !(hold.yields && signature.contains(&Resource::InnerWork));
+        let holds = Vec::from_iter(signature.iter().map(|it| self.hold(it).filter(applies)));
         let fits = |head, at: usize, size| {
             holds[at].is_none_or(|hold| hold.admits(moved_to(*position, head), size))
         };
@@ -375,6 +386,9 @@ impl Lines {
             GroupState::InLine(at) => self.change_line(&signature[at], |line| {
                 line.groups.toggle(first, is_listed);
                 line.by_size.toggle((least, first), is_listed);
+                if signature.contains(&Resource::InnerWork) {
+                    line.inner.toggle(first, is_listed);
+                }
             }),
             GroupState::Searched(found) => {
                 found.inspect(|it| self.unblocked.toggle(*it, is_listed));
@@ -451,6 +465,7 @@ mod tests {
             holder,
             gate,
             spare,
+            yields: false,
         })
     }
 

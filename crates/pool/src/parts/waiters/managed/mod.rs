@@ -16,12 +16,13 @@
 //!    (`backfill`). When A is next but fewer than 4,000 tokens are left, A holds the window. B's jobs still
 //!    start, because the window resets before A can start. In a token bucket they would wait, since each
 //!    would take tokens that A needs.
-//! 3. **A head that alternates between gates keeps those that it has waited for** (`holds`,
+//! 3. **A head that alternates between gates keeps those that it has waited for** (`keeping`,
 //!    `reservations`). Suppose that A's job also needs a busy slot. It waits for the tokens, then for the
 //!    slot, and finds the tokens gone. It now keeps the slot while it waits for them, and so starts.
 //!
-//! Gates are kept only in the order server, slot, rates. Rates return with time alone, so no head waits
-//! for a running job while it keeps a rate that this job may need.
+//! Gates are kept in one order, which begins with the limits of the head's own tenant and keys. A head that
+//! keeps a rate while it waits for running jobs lets the work of such jobs pass. One that cannot start anyway
+//! lets go of everything (`obstacles`).
 //!
 //! Tags, passing and keeping began with format 3 (`schedules_fairly`). Before it, a hold stops every later job.
 //!
@@ -38,13 +39,15 @@ mod heads;
 mod heirs;
 pub(super) mod holds;
 pub(super) mod index;
+mod keeping;
 mod lines;
+mod obstacles;
 pub(super) mod oversized;
 mod reservations;
 mod resources;
 mod server_offers;
 mod shares;
 mod sharing;
-mod spare;
+pub(super) mod spare;
 mod spare_cache;
 mod turns;

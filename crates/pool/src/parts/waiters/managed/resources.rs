@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use crate::model::command::Executor;
 use crate::model::queue::GateId;
-use crate::model::resource::Resource;
+use crate::model::resource::{KeyLine, Resource};
 use crate::model::scope::Gate;
 use crate::parts::gates::{Applicant, Need};
 use crate::parts::waiters::WaitersView;
@@ -28,18 +28,25 @@ impl WaitersView<'_> {
     pub(in crate::parts::waiters) fn resources_of(self, job: &Applicant) -> Vec<(Resource, Size)> {
         let cost = |window: &str| Size::Units(job.cost_of(window));
         let of_tenant = self.gates.tenant_needs_of(job);
-        let mut needs = Vec::from_iter(
-            of_tenant.map(|need| (Resource::Bucket((*need.id()).into()), size_of(&need))),
-        );
+        let mut needs =
+            Vec::from_iter(of_tenant.map(|need| (Resource::bucket(&need.id()), size_of(&need))));
         let amount = job.quota.as_ref().map_or(job.interned.rules.amount, |_| 0);
         // A nested permit ignores holds on slots, because the holder may be waiting for the permit
         // that encloses this one.
-        let slot_size = match job.borrowed {
+        let event_size = match job.borrowed {
             Some(_) => Size::Nothing,
             None => Size::of_amount(amount),
         };
-        if let Some(event) = self.gates.gated_event(&job.interned) {
-            needs.push((Resource::Event(Arc::clone(event)), slot_size));
+        // Under a `job` limit, only the size tells whether a slot is free. No head keeps such slots.
+        let slot_size = match job.quota {
+            Some(_) => event_size,
+            None => Size::of_amount(amount),
+        };
+        let needs_event = |event: &&Arc<str>| {
+            !job.has_borrowed_event_slot() || self.gates.windows.paused_event(event).is_some()
+        };
+        if let Some(event) = self.gates.gated_event(&job.interned).filter(needs_event) {
+            needs.push((Resource::Event(Arc::clone(event)), event_size));
         }
         for pool in job.pools() {
             // Unless related quotas or nested permits share a tenant's slots, only one queue needs
@@ -72,7 +79,7 @@ impl WaitersView<'_> {
             }
         }
         needs.extend(job.interned.shared.iter().filter_map(|it| match it {
-            Resource::Bucket(name) => Some((it.clone(), cost(name))),
+            Resource::Bucket(name, _) => Some((self.bucket_of(job, Arc::clone(name)), cost(name))),
             _ => None,
         }));
         needs.extend(self.servers_of(job).map(|it| (it, Size::Nothing)));
@@ -112,9 +119,16 @@ impl WaitersView<'_> {
         {
             return Some(Resource::Window(scope));
         }
-        Some(Resource::Bucket(
-            (*self.gates.windows.scope(scope)?.name).into(),
-        ))
+        Some(self.bucket_of(job, (*self.gates.windows.scope(scope)?.name).into()))
+    }
+
+    /// A bucket or a tenant's rate, in the job's line.
+    fn bucket_of(self, job: &Applicant, name: Arc<str>) -> Resource {
+        let own = job
+            .interned
+            .bucket_rate(&name)
+            .and_then(|rate| self.gates.as_own(rate));
+        Resource::Bucket(name, KeyLine::of(own))
     }
 
     pub(in crate::parts::waiters) fn status_at(self, job: &Applicant, gate: Gate) -> Status {
@@ -148,10 +162,10 @@ impl WaitersView<'_> {
             Resource::Slots(pool) => self.gate_id(job.slot_gate(*pool)),
             Resource::Servers(..) | Resource::Workers(..) => Some(GateId::Server),
             Resource::Window(scope) => self.gate_id(Gate::Rate(*scope)),
-            Resource::Bucket(name) => Some(GateId::Rate((**name).into())),
+            Resource::Bucket(name, _) => Some(GateId::Rate((**name).into())),
             Resource::TenantSlots(pool, _) => self.gate_id(job.tenant_slot_gate(*pool)),
             Resource::Event(_) => Some(GateId::Event),
-            Resource::Takes(_) | Resource::Flow(_) => None,
+            Resource::Takes(_) | Resource::Flow(_) | Resource::InnerWork => None,
         }
     }
 }

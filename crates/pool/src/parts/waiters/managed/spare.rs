@@ -39,6 +39,8 @@ pub(crate) struct Hold {
     pub(crate) gate: Gate,
     /// A cache that may be too high, but never too low for a waiting head.
     pub(crate) spare: Spare,
+    /// Whether inner work ignores it (S195).
+    pub(crate) yields: bool,
 }
 
 impl Hold {

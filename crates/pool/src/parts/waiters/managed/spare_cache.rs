@@ -2,9 +2,10 @@
 
 use crate::model::job::JobNumber;
 use crate::model::queue::Rank;
+use crate::model::resource::Resource;
 use crate::model::scope::Gate;
 use crate::parts::waiters::Scheduler;
-use crate::parts::waiters::managed::spare::Spare;
+use crate::parts::waiters::managed::spare::{Size, Spare};
 use alloc::vec::Vec;
 
 /// Stands for all negative priorities, which leave the same reserve (S85).
@@ -38,6 +39,9 @@ impl Scheduler<'_> {
     pub(in crate::parts::waiters) fn update_stale_spares(&mut self) {
         while let Some(holder) = self.waiters.managed.lines.stale.pop_first() {
             self.update_spares(holder);
+            for other in self.holders_of_other_lines(holder) {
+                self.update_spares(other);
+            }
             // If the holder now starts later, the other rates that it holds have more room for
             // backfilling.
             let kept = self.waiters.managed.get(holder).map(|it| it.kept.clone());
@@ -49,6 +53,20 @@ impl Scheduler<'_> {
         }
     }
 
+    /// The other holders of the keys that a head keeps, whose spare capacity depends on its own.
+    fn holders_of_other_lines(&self, job: JobNumber) -> Vec<JobNumber> {
+        let managed = &self.waiters.managed;
+        let kept = managed.get(job).into_iter().flat_map(|head| &head.kept);
+        let keys = kept.filter_map(|hold| match hold {
+            (Gate::Rate(key), Resource::Bucket(..)) => Some(*key),
+            _ => None,
+        });
+        let holders = keys
+            .flat_map(|key| managed.rate_holders(key))
+            .map(|it| it.rank.job);
+        holders.filter(|other| *other != job).collect()
+    }
+
     /// Computes the spare capacity of a head's holds, and when one may next let another head
     /// through.
     fn update_spares(&mut self, job: JobNumber) {
@@ -58,7 +76,7 @@ impl Scheduler<'_> {
         };
         let (mut spares, mut times) = (Vec::new(), Vec::new());
         for (gate, resource) in head.holds() {
-            let slack = self.view().slack(head, gate, self.header.now());
+            let slack = self.view().line_slack(head, gate, self.header.now());
             let spare = |priority| {
                 slack.and_then(|_| slack.min(self.view().room(&head.job, gate, priority)))
             };
@@ -70,10 +88,20 @@ impl Scheduler<'_> {
                         .managed
                         .lines
                         .next_size(resource, priority < 0, spare);
-                    let next = next.filter(|size| Some(*size) <= slack);
-                    times.extend(
-                        next.and_then(|it| self.view().fits_at(&head.job, scope, it, priority)),
-                    );
+                    // While the holder waits for running jobs, the slack grows as the rate refills.
+                    let holders = || self.waiters.managed.rate_holders(scope);
+                    let next = next.filter(|size| {
+                        Some(*size) <= slack || holders().any(|it| !it.awaits_rate())
+                    });
+                    times.extend(next.and_then(|size| {
+                        let surplus_at = match size {
+                            Size::Units(units) => holders()
+                                .filter_map(|it| self.view().surplus_at(it, scope, units))
+                                .max(),
+                            Size::Nothing => None,
+                        };
+                        surplus_at.max(self.view().fits_at(&head.job, scope, size, priority))
+                    }));
                 }
                 // The next window may have other settings, and so more slack.
                 let expiry = self

@@ -83,7 +83,10 @@ impl Scheduler<'_> {
                     .is_none_or(|it| {
                         let blocking = match it.gate {
                             Gate::Server => head.interned.shared.last().cloned(),
-                            gate => self.view().resource_at(head, gate),
+                            gate => self
+                                .view()
+                                .resource_at(head, gate)
+                                .map(Resource::without_line),
                         };
                         blocking.is_some_and(|need| is_contended(head, &need))
                     })

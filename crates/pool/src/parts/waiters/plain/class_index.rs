@@ -8,6 +8,7 @@ use crate::model::command::Executor;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{ClassNumber, ScopeNumber};
 use crate::model::limits::Mode;
+use crate::model::resource::KeyLine;
 use crate::model::scope::Gate;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -19,14 +20,23 @@ use core::cmp::Ordering;
 pub(crate) struct ClassKey {
     pub(crate) interned: Arc<InternedSpec>,
     pub(crate) is_requeued: bool,
+    pub(crate) has_own_counts: bool,
 }
 
 impl ClassKey {
-    /// Each bucket, and whether it aborts the job when exhausted.
-    fn buckets(&self) -> impl Iterator<Item = (&str, bool)> {
+    /// Each bucket, whether it aborts the job when exhausted, and the job's line there.
+    fn buckets(&self) -> impl Iterator<Item = (&str, bool, KeyLine)> {
         let skips = |mode| mode == Mode::Skip && !self.is_requeued;
-        let buckets = self.interned.rules.buckets.iter();
-        buckets.map(move |bucket| (&*bucket.name, skips(bucket.mode)))
+        let buckets = self
+            .interned
+            .rules
+            .buckets
+            .iter()
+            .zip(self.interned.buckets());
+        buckets.map(move |(bucket, (name, rate))| {
+            let own = rate.as_own().filter(|_| self.has_own_counts);
+            (name, skips(bucket.mode), KeyLine::of(own))
+        })
     }
 
     /// The weight and targets, or `None` if the caller executes the job.

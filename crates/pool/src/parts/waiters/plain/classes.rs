@@ -1,6 +1,6 @@
 //! Maintains waiter classes, which let the scheduler move many heads at once (S20).
 //!
-//! Shared gates depend only on a job's buckets and their order, whether `skip` applies, its targets
+//! Shared gates depend only on a job's buckets, their order and counts, whether `skip` applies, its targets
 //! and its weight. Heads that agree on these form a class. If 100,000 heads wait for a bucket and a
 //! scarce server, the scheduler evaluates only the first of each class.
 //!
@@ -24,6 +24,7 @@ use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
+use crate::model::resource::KeyLine;
 use crate::model::scope::{Gate, Head};
 use crate::parts::waiters::Scheduler;
 use crate::parts::waiters::plain::WakeSource;
@@ -42,6 +43,7 @@ impl Scheduler<'_> {
         let key = ClassKey {
             interned: self.jobs.interned(job),
             is_requeued: job.put_back,
+            has_own_counts: self.header.features().counts_keys_per_job(),
         };
         let class = match self.waiters.classes.numbers.get(&key) {
             Some(class) => *class,
@@ -154,10 +156,17 @@ impl Scheduler<'_> {
                     .remove(&(order, pool, WakeSource::Due));
             }
             Gate::Rate(scope) => {
-                if waits {
-                    self.waiters.rate_waiters.insert((scope, order, pool));
-                } else {
-                    self.waiters.rate_waiters.remove(&(scope, order, pool));
+                self.waiters
+                    .rate_waiters
+                    .toggle((scope, order, pool), waits);
+                // On every format, so that a rise leaves this index valid.
+                let key = self.windows.scope(scope).filter(|_| scope != pool);
+                if let Some(rate) = key.and_then(|key| interned.bucket_rate(&key.name)) {
+                    let waiter = (scope, KeyLine::of(rate.as_own()), order, pool);
+                    self.waiters.key_waiters.toggle(waiter, waits);
+                    if self.header.features().counts_keys_per_job() {
+                        self.waiters.managed.mark_rate_holders_stale(scope);
+                    }
                 }
                 self.refresh_opening(scope);
             }
@@ -213,6 +222,7 @@ impl Scheduler<'_> {
         let key = ClassKey {
             interned: self.jobs.interned(job),
             is_requeued: job.put_back,
+            has_own_counts: self.header.features().counts_keys_per_job(),
         };
         self.index_class_member(class, key, pool, order);
     }

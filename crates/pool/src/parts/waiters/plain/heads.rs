@@ -80,7 +80,7 @@ impl Scheduler<'_> {
     }
 
     /// Removes a head from its class and leaves it waiting at the same gate.
-    fn detach_head(&mut self, pool: ScopeNumber) {
+    pub(in crate::parts::waiters) fn detach_head(&mut self, pool: ScopeNumber) {
         let head = self.windows.head(pool);
         let Some(head) = head.required() else { return };
         let Waits::InKind(class) = head.waits else {

@@ -14,6 +14,7 @@
 //! server too full for the class, for as long as another server fits.
 
 use crate::collections::violations::Required;
+use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{ClassNumber, JobNumber, ScopeNumber, ServerNumber};
 use crate::model::scope::{Gate, Waits};
 use crate::parts::gates::Applicant;
@@ -49,6 +50,7 @@ pub(crate) struct Pass {
 /// The effect of a start on the shared gates.
 struct StartEffect {
     exhausted_bucket: bool,
+    interned: Arc<InternedSpec>,
     /// The remaining capacity of the chosen server.
     room: u32,
 }
@@ -67,8 +69,7 @@ impl Scheduler<'_> {
                 let head = head.filter(|head| head.job == self.jobs.job_at(order));
                 return head.is_some_and(|head| self.view().gate_of(head) == Gate::Due);
             }
-            WakeSource::Rate(scope) if !self.view().admits_waiter(scope, (order, pool)) => None,
-            WakeSource::Rate(scope) => self.waiters.first_rate_waiter(scope),
+            WakeSource::Rate(scope) => self.view().admitted_waiter(scope),
             WakeSource::Server(number) => self.waiters.server_waiters.best_fit(self.fleet, number),
         };
         first == Some((order, pool))
@@ -117,22 +118,38 @@ impl Scheduler<'_> {
             self.set_gate(pool, blocked);
             return;
         };
-        let open = self.view().gate_of(head);
+        let (open, now) = (self.view().gate_of(head), self.header.now());
         self.unregister_class(class, open);
         pass.parked.push(ParkedClass {
             class,
             open,
             blocked,
-            is_held: self.view().blocking_hold(job, self.header.now()).is_some(),
-            open_until: self.open_until(open),
+            is_held: self.view().blocking_hold(job, now).is_some()
+                || self.view().key_of_delayed_waiter(job, now).is_some(),
+            open_until: self.open_until(open, &job.interned),
         });
     }
 
-    fn open_until(&self, gate: Gate) -> Option<u64> {
+    fn open_until(&self, gate: Gate, job: &InternedSpec) -> Option<u64> {
         match gate {
-            Gate::Rate(scope) => self.view().hold_bound(scope),
+            Gate::Rate(scope) => self.view().hold_bound(scope, job),
             _ => None,
         }
+    }
+
+    /// Whether the job must see a parked class waiting at a key, so that it does not delay that class (S197).
+    pub(in crate::parts::waiters) fn may_delay_parked(&self, job: &Applicant, pass: &Pass) -> bool {
+        let gates = self.gates();
+        pass.parked.iter().any(|parked| {
+            let (Gate::Rate(key), Some(class)) =
+                (parked.blocked, self.waiters.classes.get(parked.class))
+            else {
+                return false;
+            };
+            gates.own_rate(&job.interned, key) != gates.own_rate(&class.key.interned, key)
+                && gates.buckets_of(job).any(|own| own == key)
+                && self.view().slides(key, self.header.now())
+        })
     }
 
     /// Unparks the classes affected by the start of the job at `order`.
@@ -170,10 +187,11 @@ impl Scheduler<'_> {
             .as_slice()
             .iter()
             .filter(|ticket| Some(ticket.scope) != job.pool);
-        let blocked = |scope| !self.windows.is_rate_open(scope, 1, self.header.now());
+        let blocked = |scope| !self.windows.is_rate_open(scope, 1, None, self.header.now());
         let room = |number| Some(self.fleet.capacity().room(number, self.fleet.get(number)?));
         Some(StartEffect {
             exhausted_bucket: buckets.into_iter().any(|ticket| blocked(ticket.scope)),
+            interned: self.jobs.interned(job),
             room: attempt.server.and_then(room).unwrap_or(u32::MAX),
         })
     }
@@ -187,14 +205,24 @@ impl Scheduler<'_> {
         budget: &mut usize,
     ) -> bool {
         // The start may have used up the units that a rate's holder could leave to others (S92).
-        let is_held = parked.is_held || self.open_until(parked.open) != parked.open_until;
+        let is_held =
+            |job| parked.is_held || self.open_until(parked.open, job) != parked.open_until;
         let class = self.waiters.classes.get(parked.class);
-        let Some(class) = class.filter(|_| !is_held) else {
+        let Some(class) = class.filter(|class| !is_held(&class.key.interned)) else {
             return false;
         };
         let interned = Arc::clone(&class.key.interned);
         let fits = parked.open != Gate::Server || interned.rules.weight <= change.room;
-        if fits && !change.exhausted_bucket {
+        let exhausted_own_count = || {
+            interned.buckets().any(|(name, rate)| {
+                let own = self.gates().as_own(rate);
+                let key = own
+                    .and(change.interned.bucket_rate(name))
+                    .and_then(|_| self.windows.number(name));
+                key.is_some_and(|key| !self.windows.is_rate_open(key, 1, own, self.header.now()))
+            })
+        };
+        if fits && !change.exhausted_bucket && !exhausted_own_count() {
             return true;
         }
         self.visit(budget);

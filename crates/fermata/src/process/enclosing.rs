@@ -1,0 +1,96 @@
+//! Tells a command which permits and job it runs under, so that its permits borrow their slots (S142, S196).
+//!
+//! `fermata exec` and `fermata worker` each pass the whole list. `FERMATA_PERMIT` is not enough: the
+//! innermost permit may be of another cluster or owner, and says nothing of tenants further out.
+
+use fermata_api::jobs::Job;
+use fermata_api::problem::ErrorCode;
+use fermata_api::servers::JobOffer;
+use fermata_client::AcquireError;
+use fermata_ids as ids;
+use serde::{Deserialize, Serialize};
+
+pub(crate) const ENCLOSING_VARIABLE: &str = "FERMATA_ENCLOSING";
+
+/// Older formats do not count borrowers, so parallel commands would exceed the limit.
+const QUOTAS_LEND_FORMAT: u32 = 5;
+const ALL_LEND_FORMAT: u32 = 7;
+
+/// The enclosing permits and job, innermost first.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Enclosing(Vec<Level>);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Level {
+    /// Empty if it has none, because earlier releases require the field.
+    quota: String,
+    tenant: Option<String>,
+    /// Its id, if it may lend.
+    lender: Option<String>,
+    /// The running attempt of a worker's job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    attempt: Option<u32>,
+}
+
+impl Enclosing {
+    pub(crate) fn from_environment() -> Self {
+        let text = std::env::var(ENCLOSING_VARIABLE).unwrap_or_default();
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    /// Keeps only the tenants. The outer slots are in use, so no command further in borrows them.
+    pub(crate) fn stop_lending(&mut self) {
+        for level in &mut self.0 {
+            level.lender = None;
+        }
+    }
+
+    /// The tenant of the innermost level of this quota.
+    pub(crate) fn tenant(&self, quota: &str) -> Option<String> {
+        let level = self.0.iter().find(|level| level.quota == quota)?;
+        level.tenant.clone()
+    }
+
+    /// The id of each lender, with its attempt if it is a worker's job.
+    pub(crate) fn lenders(&self) -> impl Iterator<Item = (&str, Option<u32>)> {
+        let levels = self.0.iter();
+        levels.filter_map(|level| Some((level.lender.as_deref()?, level.attempt)))
+    }
+
+    /// The value of the variable for a command that runs under `permit`.
+    pub(crate) fn with(&self, permit: Option<&Job>, format: Option<u32>) -> Option<String> {
+        let permit = permit.filter(|job| job.quota.is_some() || format >= Some(ALL_LEND_FORMAT));
+        let own = permit.map(|job| Level {
+            quota: job.quota.clone().unwrap_or_default(),
+            tenant: job.tenant.clone(),
+            lender: (format >= Some(QUOTAS_LEND_FORMAT)).then(|| job.id.clone()),
+            attempt: None,
+        });
+        let levels = Vec::from_iter(own.iter().chain(&self.0));
+        if levels.is_empty() {
+            return None;
+        }
+        serde_json::to_string(&levels).ok()
+    }
+
+    /// The value of the variable for a worker's job. Whatever encloses the worker does not wait for the job.
+    pub(crate) fn of_job(offer: &JobOffer) -> Option<String> {
+        let quota = ids::split(&offer.pool).filter(|(prefix, _)| *prefix == ids::CAPACITY);
+        let level = Level {
+            quota: quota.map_or("", |(_, name)| name).to_owned(),
+            tenant: offer.tenant.clone(),
+            lender: Some(offer.job.clone()),
+            attempt: Some(offer.attempt),
+        };
+        serde_json::to_string(&[level]).ok()
+    }
+}
+
+/// Whether the cluster rejects the lender, or is too old to lend.
+pub(crate) fn rejects_lender(error: &AcquireError) -> bool {
+    let AcquireError::Refused(problem) = error else {
+        return false;
+    };
+    problem.field.as_deref() == Some("borrows")
+        || [ErrorCode::UnknownField, ErrorCode::MembershipConflict].contains(&problem.code)
+}
