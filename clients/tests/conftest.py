@@ -1,3 +1,4 @@
+import os
 import signal
 from collections.abc import Iterator
 from contextlib import closing
@@ -23,6 +24,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure() -> None:
+    # The tests may themselves run under `fermata exec` or a worker.
+    os.environ.pop("FERMATA_ENCLOSING", None)
     # A background job ignores SIGINT, and the drivers would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     # Unwind on SIGTERM too, so that no node is left behind.

@@ -183,7 +183,7 @@ def test_pytest_isolates_tests_and_keeps_imported_quotas(project, options):
         app.sync()
 
     def test_child_without_the_fixture():
-        assert not {"FERMATA_API_KEY", "FERMATA_CA_CERT"} & set(os.environ)
+        assert not {"FERMATA_API_KEY", "FERMATA_CA_CERT", "FERMATA_ENCLOSING"} & set(os.environ)
         code = "from fermata_client import Fermata; assert Fermata().quota('mail').try_take()"
         subprocess.run([sys.executable, "-c", code], check=True)
 
@@ -195,6 +195,7 @@ def test_pytest_isolates_tests_and_keeps_imported_quotas(project, options):
         Fermata(os.environ["OWN_URL"], ca_cert=__import__("certifi").where()).quota("q").get()
     """
     project.env["FERMATA_CA_CERT"] = "missing.pem"
+    project.env["FERMATA_ENCLOSING"] = '[{"quota": "crm", "lender": "outer"}]'
     project.write({"app.py": APP, "conftest.py": "import app", "test_app.py": tests})
     project.write({"late.py": "import app\nquota = app.client.define_quota('late', rate='1/1h')"})
     assert "7 passed" in project.run(project.pytest(*options))

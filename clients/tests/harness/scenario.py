@@ -37,8 +37,19 @@ class Case:
 
     def driver(self, env: dict[str, str] | None = None, **options: Any) -> Driver:
         """Starts a driver whose key has only the role `submitter`."""
-        variables = {**self.cluster.env("submitter"), **(env or {})}
-        driver = Driver(self._command, {k: v for k, v in variables.items() if v}, options)
+        return self._start(self._command, env or {}, options)
+
+    def driver_under_exec(self, *flags: str) -> Driver:
+        command = [self.cluster.binary, "exec", *flags, "--", *self.child_command()]
+        return self._start(command, {}, {})
+
+    def child_command(self, role: str = "submitter") -> list[str]:
+        """A driver's command line for `exec` or a worker, which remove the key's variable."""
+        return ["env", f"FERMATA_API_KEY={self.cluster.keys[role]}", *self._command]
+
+    def _start(self, command: list[str], env: dict[str, str], options: dict[str, Any]) -> Driver:
+        variables = {**self.cluster.env("submitter"), **env}
+        driver = Driver(command, {k: v for k, v in variables.items() if v}, options)
         self.drivers.append(driver)
         self.cleanup.callback(driver.kill)
         return driver

@@ -1,20 +1,28 @@
 // Lets a nested permit use the slot of an enclosing `run()`, which would otherwise wait for it while
 // holding the slot that it needs. From format 5, a permit names the innermost enclosing one, and the
 // cluster does the rest. An older cluster does not count borrowers, so there this module does.
+//
+// The `fermata exec` permits and `fermata worker` job that the process runs under enclose every
+// `run()`.
 import { AsyncLocalStorage } from "node:async_hooks";
 import { follow } from "./abort";
+import type { Level } from "./enclosing";
 import { ApiError } from "./errors";
 import type { Grant } from "./protocol";
 import type { Session } from "./session";
 
-/** Waits for a permit. `borrows` is the lender's job. */
-type Request = (signal: AbortSignal | undefined, borrows?: string) => Promise<Grant>;
+/** Waits for a permit, which borrows from `lender`. */
+type Request = (signal: AbortSignal | undefined, lender?: Lender) => Promise<Grant>;
 
 /** The lenders of the enclosing callbacks, innermost first. */
 const enclosing = new AsyncLocalStorage<Lender[]>();
 
 /** The first format that lends each slot to one borrower at a time. */
 const COUNTED_FORMAT = 5;
+
+const TOO_OLD = "the cluster is too old";
+const REFUSED = "it has ended, or belongs to another owner or cluster";
+const CONSEQUENCE = "a permit that needs its slot will wait for it";
 
 /** Ends the wait for an own slot. No caller sees it. */
 const OFFERED = new Error("a lender's slot is free");
@@ -26,6 +34,8 @@ const OFFERED = new Error("a lender's slot is free");
 export class Lender {
   /** Whether this process must keep a second borrower out. If not, `isLent` stays false. */
   readonly isExclusive: boolean;
+  /** Set for a worker's job. */
+  readonly attempt: number | undefined;
   isLent = false;
   /** The nested permits that wait for this slot or their own, oldest first. */
   readonly waiters = new Set<() => void>();
@@ -47,10 +57,10 @@ export class Lender {
     this.isExclusive = clusterFormat < COUNTED_FORMAT;
   }
 
-  /** The tenant of the innermost running callback of this quota, even if its permit cannot lend. */
+  /** The tenant of the innermost running callback or level of this quota, even if it cannot lend. */
   static enclosingTenant(session: Session, quota: string): string | undefined {
-    const lenders = enclosing.getStore();
-    return lenders?.find((lender) => lender.#isRunning && lender.covers(session, quota))?.tenant;
+    const matches = (lender: Lender) => lender.#isRunning && lender.covers(session, quota);
+    return (enclosing.getStore()?.find(matches) ?? processLenders(session).find(matches))?.tenant;
   }
 
   get isFree(): boolean {
@@ -97,6 +107,48 @@ export class Lender {
     const [next] = this.waiters;
     next?.();
   }
+
+  /** Returns its name for the warning. That has no ID, or each `run()` would log its own warning. */
+  noteRefusal(): string {
+    return `the enclosing permit of quota "${this.quota}"`;
+  }
+}
+
+/** A permit or job that the whole process runs under. Only the cluster knows if it still runs. */
+class ProcessLender extends Lender {
+  override readonly attempt: number | undefined;
+
+  constructor(session: Session, { quota, tenant, lender, attempt }: Level) {
+    const job = lender ?? "";
+    super(
+      session,
+      quota,
+      tenant || undefined,
+      job,
+      () => job !== "",
+      true,
+      undefined,
+      COUNTED_FORMAT,
+    );
+    this.attempt = attempt ?? undefined;
+  }
+
+  override noteRefusal(): string {
+    this.close();
+    return `job ${this.job}, which this process runs under`;
+  }
+}
+
+const lendersOfLevels = new WeakMap<readonly Level[], Lender[]>();
+
+/** Each client has its own, because the cluster may refuse one client and lend to another. */
+function processLenders(session: Session): Lender[] {
+  const { levels } = session;
+  if (levels.length === 0) return [];
+  const lenders =
+    lendersOfLevels.get(levels) ?? levels.map((level) => new ProcessLender(session, level));
+  lendersOfLevels.set(levels, lenders);
+  return lenders;
 }
 
 /**
@@ -108,16 +160,20 @@ export class Borrower {
   #lender: Lender | undefined;
 
   private constructor(
+    private readonly session: Session,
     private readonly quota: string,
     private lenders: Lender[],
   ) {}
 
-  /** Returns undefined unless an enclosing `run()` uses the same cluster. */
+  /** Returns undefined unless a `run()` of the same cluster, or a level that may lend, encloses it. */
   static find(session: Session, quota: string): Borrower | undefined {
-    const lenders = enclosing.getStore()?.filter((lender) => session.sharesCluster(lender.session));
-    if (!lenders?.length) return undefined;
+    const lenders = [
+      ...(enclosing.getStore() ?? []).filter((lender) => session.sharesCluster(lender.session)),
+      ...processLenders(session).filter((lender) => lender.mayLend),
+    ];
+    if (lenders.length === 0) return undefined;
     const optedOut = lenders.findIndex((lender) => !lender.mayBorrow);
-    return new Borrower(quota, optedOut < 0 ? lenders : lenders.slice(0, optedOut + 1));
+    return new Borrower(session, quota, optedOut < 0 ? lenders : lenders.slice(0, optedOut + 1));
   }
 
   get lender(): Lender | undefined {
@@ -133,7 +189,7 @@ export class Borrower {
     if (!requeue) this.#borrow();
     const first = requeue ?? launch;
     try {
-      if (this.#lender) return await first(signal, this.#lender.holderFor(this.quota).job);
+      if (this.#lender) return await first(signal, this.#lender.holderFor(this.quota));
       return await this.#raceOwnSlot(signal, first, launch);
     } catch (error) {
       const lender = this.#lender;
@@ -141,6 +197,10 @@ export class Borrower {
       if (isUnsupported(error)) lender?.close();
       this.giveBack();
       if (!lender || !(isUnsupported(error) || isBadLender(error))) throw error;
+      const cause = isUnsupported(error) ? TOO_OLD : REFUSED;
+      this.session.warnRarely(
+        `cannot borrow from ${lender.noteRefusal()}: ${cause}; ${CONSEQUENCE}`,
+      );
       this.lenders = this.lenders.filter((it) => it !== lender);
       return this.acquire(signal, launch);
     }
@@ -184,13 +244,15 @@ export class Borrower {
       unfollow();
     }
     // The abort has withdrawn the first job at no cost, so the rates are charged once.
-    return launch(signal, this.#lender?.holderFor(this.quota).job);
+    return launch(signal, this.#lender?.holderFor(this.quota));
   }
 }
 
 const isBadLender = (error: unknown) =>
-  error instanceof ApiError && error.status === 400 && error.field === "borrows";
+  error instanceof ApiError &&
+  error.status === 400 &&
+  ["borrows", "borrows_attempt"].includes(error.field ?? "");
 
-/** The node does not know `borrows`, or the cluster's format is older than 4. */
+/** The node does not know a field, or the cluster's format is too old for the loan. */
 const isUnsupported = (error: unknown) =>
   error instanceof ApiError && ["unknown_field", "membership_conflict"].includes(error.code);

@@ -38,10 +38,16 @@ const sharedReport = deduplicator<Report>();
 /** Waits with a new job, or with the throttled one that `report` is about. */
 const request =
   ({ session, lease, demand }: Origin, report?: Report) =>
-  (signal: AbortSignal | undefined, borrows?: string) =>
+  (signal: AbortSignal | undefined, lender?: Lender) =>
     session.call(
       "acquire",
-      [lease, borrows ? { ...demand, borrows } : sharedDemand(demand), report],
+      [
+        lease,
+        lender
+          ? { ...demand, borrows: lender.job, borrowsAttempt: lender.attempt }
+          : sharedDemand(demand),
+        report,
+      ],
       signal,
     );
 

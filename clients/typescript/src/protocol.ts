@@ -125,8 +125,10 @@ export interface PermitDemand extends Demand {
   leaseS: number;
   /** A preset's estimate, which replaces `cost` and is fitted to the quota. */
   estimate?: PresetCost;
-  /** The enclosing permit, whose slots it may use. */
+  /** The enclosing permit or job, whose slots it may use. */
   borrows?: string;
+  /** The running attempt, if that is a worker's job. */
+  borrowsAttempt?: number;
 }
 
 /** A slot of shared memory with a time, which a blocked thread can read. */

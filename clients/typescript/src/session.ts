@@ -2,6 +2,7 @@ import { launch, takeNow } from "./bulk";
 import { type FermataOptions, readConnection } from "./config";
 import { Declared } from "./declared";
 import type { QuotaDefinition } from "./definition";
+import { type Level, parseLevels } from "./enclosing";
 import { FermataError, Unavailable } from "./errors";
 import { warnOfTypes } from "./option-types";
 import type { ApiRequest, Connection, Demand, Operations, Report } from "./protocol";
@@ -21,6 +22,7 @@ export class Session {
   );
   // Private, so that logging a client does not print its key.
   readonly #ownSettings: string;
+  readonly #levels: Level[];
   readonly #isRoutable: boolean;
   #routed: { route: Route; settings: string } | undefined;
   readonly #failsOpen: boolean;
@@ -37,7 +39,16 @@ export class Session {
     this.#ownSettings = route
       ? this.#settingsFor(route)
       : JSON.stringify(readConnection(options, env));
+    this.#levels = route ? [] : parseLevels(env.FERMATA_ENCLOSING);
     this.warnOfTypes(options);
+  }
+
+  /**
+   * What the process runs under, innermost first. A test node knows none of it.
+   * @internal
+   */
+  get levels(): readonly Level[] {
+    return this.#levels.length > 0 && this.#route ? [] : this.#levels;
   }
 
   /** The test node that this client uses instead of its own cluster. */

@@ -17,7 +17,7 @@ declare const NODE_SCRIPT: string;
 
 const INSTALL_HINT = "see docs/reference/install.md in the fermata repository";
 /** Child processes must not bring the developer's settings to the test node. */
-const HIDDEN = ["URL", "API_KEY", "API_KEY_FILE", "CA_CERT", "DEADLINE_S"].map(
+const HIDDEN = ["URL", "API_KEY", "API_KEY_FILE", "CA_CERT", "DEADLINE_S", "ENCLOSING"].map(
   (name) => `FERMATA_${name}`,
 );
 const CONFIGURES_NODE = /^FERMATA_|^OTEL_|_PROXY$|^NOTIFY_SOCKET$/i;

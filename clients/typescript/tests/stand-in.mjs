@@ -4,6 +4,9 @@ import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
+// The tests may themselves run under `fermata exec` or a worker.
+delete process.env.FERMATA_ENCLOSING;
+
 /** Repeats `check` until it returns something. */
 export async function eventually(check) {
   for (const deadline = performance.now() + 20_000; performance.now() < deadline; await sleep(10)) {

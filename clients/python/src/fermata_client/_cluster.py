@@ -12,6 +12,7 @@ from . import _green, _testing
 from ._call import Call, Json
 from ._config import Config, Portable
 from ._errors import FermataError, QueueFull, QuotaTimeout, Unavailable
+from ._lending import process_lenders
 from ._line import Line
 from ._long_waits import LongWaits
 from ._renewals import NewLeases, Renewals
@@ -52,6 +53,7 @@ class Cluster:
         self.sender = Sender(self.config)
         self.long_waits = LongWaits(self.sender.send, self.config)
         self.take_lists = TakeLists(self.sender)
+        self.process_lenders = process_lenders(self.config)
         self.renewals = Renewals()
         self.new_leases = NewLeases()
         self.releases: set[Callable[[], object]] = set()
@@ -127,6 +129,7 @@ class Cluster:
         self.sender, self._finalizer = Sender(self.config), None
         self.long_waits = LongWaits(self.sender.send, self.config)
         self.take_lists = TakeLists(self.sender)
+        self.process_lenders = process_lenders(self.config)
         self.definitions.clear()
         self.compared.clear()
         self._warnings.clear()

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from ._enclosing import parse_levels
 from ._rates import parse_duration
 
 FilePath = str | os.PathLike[str]
@@ -94,6 +95,7 @@ class Config:
             raise ValueError(f"unavailable_timeout: expected more than 0 seconds, got {unavailable_timeout}")
         self.unavailable_timeout = unavailable_timeout
         self.fail_open = fail_open
+        self.enclosing = parse_levels(variable("ENCLOSING"))
 
     def quota_key(self, quota: str) -> QuotaKey:
         return QuotaKey(frozenset(self.urls), quota)

@@ -19,6 +19,7 @@ class DirectLease(Lease):
             return False
         if is_nested():
             return False
+        self._as_borrower.borrow_from_process()
         call = self._launch = self._launch_call(_costs.checked(self.options.cost), may_queue=True)
         cluster.releases.add(self._close)
         if not (exchange := cluster.sender.send_directly(call)):

@@ -47,7 +47,8 @@ class Lease:
         """A preset's `estimate` replaces the cost of the options, and is fitted to the quota."""
         self.cluster = cluster
         self.options = options.in_context()
-        if self.options.tenant is None and (tenant := enclosing_tenant(self._quota_key())) is not None:
+        outer = cluster.process_lenders
+        if self.options.tenant is None and (tenant := enclosing_tenant(self._quota_key(), outer)) is not None:
             self.options = replace(self.options, tenant=tenant)
         self.deadline = options.deadline()
         self.id = ""
@@ -64,7 +65,7 @@ class Lease:
         self._estimate = estimate
         self._reservation = Reservation(cluster, options.quota, estimate) if estimate else None
         self._early_timeout: EarlyTimeout | None = None
-        self._as_borrower = Borrower(options.borrow)
+        self._as_borrower = Borrower(options.borrow, outer)
         self._as_lender: Lender | None = None
         self._pid = os.getpid()
         self._loss: str | None = None
@@ -99,7 +100,8 @@ class Lease:
             return self.fencing_token is not None and self.loss() is None
 
         source, cluster_format = self._as_borrower.lender, self.cluster.sender.cluster_format
-        self._as_lender = Lender(self._quota_key(), self.id, is_held, self.options, source, cluster_format)
+        key, tenant, may_borrow = self._quota_key(), self.options.tenant, self.options.borrow
+        self._as_lender = Lender(key, self.id, is_held, tenant, may_borrow, source, cluster_format)
         return self._as_lender
 
     def _quota_key(self) -> QuotaKey:
@@ -218,7 +220,7 @@ class Lease:
             if self._is_accepted:
                 await self._abandon_launch()
             self._launch = None
-            self._as_borrower.skip_lender()
+            self._as_borrower.skip_lender(error, self.cluster.warn_once)
             return False
         return True
 
@@ -255,10 +257,9 @@ class Lease:
         options, left = self.options, self.deadline - now()
         queue_timeout = max(0, math.ceil(left)) if left < math.inf else None
         self.id, self._is_accepted, self._throttled_attempt = loop().new_id(), False, None
-        lender = self._as_borrower.lender
         body = present(
             # First, because nodes recognize the borrowers of release 0.4.0 by their order of fields.
-            borrows=lender.holder_for(self._quota_key()).job if lender else None,
+            **self._as_borrower.launch_fields(self._quota_key()),
             id=self.id,
             quota=options.quota,
             cost=cost or None,

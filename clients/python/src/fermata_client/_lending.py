@@ -3,22 +3,29 @@
 From format 5, a permit names the innermost enclosing one, and the cluster does the rest. An older cluster
 does not count borrowers, so there this module allows one at a time. Callers' threads keep track of the
 enclosing blocks. Slots are lent and returned only on the background loop.
+
+The `fermata exec` permits and `fermata worker` job that the process runs under enclose all of its blocks.
 """
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextvars import Context, ContextVar
 from typing import Any
 
 from . import _green
-from ._config import QuotaKey
+from ._config import Config, QuotaKey
+from ._enclosing import Level
 from ._errors import ApiError
-from ._options import Options
 from ._runtime import spawn
 
 # The first format that lends each slot to one borrower at a time.
 COUNTED_FORMAT = 5
+
+_UNSUPPORTED_CODES = ("unknown_field", "membership_conflict")
+_TOO_OLD = "the cluster is too old"
+_REFUSED = "it has ended, or belongs to another owner or cluster"
+_CONSEQUENCE = "a permit that needs its slot will wait for it"
 
 # The lenders of the enclosing blocks, innermost first.
 _enclosing: ContextVar[tuple["Lender", ...]] = ContextVar("fermata_lenders", default=())
@@ -32,14 +39,16 @@ class Lender:
         key: QuotaKey,
         job: str,
         is_held: Callable[[], bool],
-        options: Options,
+        tenant: str | None,
+        may_borrow: bool,
         source: "Lender | None",
         cluster_format: int,
     ) -> None:
         self.key = key
         self.job = job
-        self.tenant = options.tenant
-        self.may_borrow = options.borrow
+        self.attempt: int | None = None
+        self.tenant = tenant
+        self.may_borrow = may_borrow
         self.is_in_block = True
         self.is_exclusive = cluster_format < COUNTED_FORMAT
         """Whether this process must keep a second borrower out. If not, `is_lent` stays false."""
@@ -85,21 +94,54 @@ class Lender:
             release, self._release = self._release, None
             release()
 
+    def note_refusal(self) -> str:
+        """Returns its name for the warning. That has no ID, or each block would log a warning of its own."""
+        return f"the enclosing permit of quota {self.key.name!r}"
+
+
+class ProcessLender(Lender):
+    """A permit or job that the whole process runs under. Only the cluster knows whether it still runs."""
+
+    def __init__(self, key: QuotaKey, level: Level) -> None:
+        job = level.lender or ""
+        super().__init__(key, job, lambda: bool(job), level.tenant, True, None, COUNTED_FORMAT)
+        self.attempt = level.attempt
+
+    def note_refusal(self) -> str:
+        self._is_held = None
+        return f"job {self.job}, which this process runs under"
+
+
+def process_lenders(config: Config) -> list[Lender]:
+    """Each client has its own, because the cluster may refuse one client and lend to another."""
+    return [ProcessLender(config.quota_key(level.quota), level) for level in config.enclosing]
+
 
 class Borrower:
     """A permit that may use the slot of an enclosing one."""
 
-    def __init__(self, may_borrow: bool) -> None:
+    def __init__(self, may_borrow: bool, outer: Sequence[Lender]) -> None:
         self.lender: Lender | None = None
+        self._outer = outer
         self._may_borrow = may_borrow
         self._rejected: list[Lender] = []
         self._own_wait: asyncio.Task[None] | None = None
+
+    def launch_fields(self, key: QuotaKey) -> dict[str, Any]:
+        holder = self.lender.holder_for(key) if self.lender else None
+        return {"borrows": holder.job, "borrows_attempt": holder.attempt} if holder else {}
+
+    def borrow_from_process(self) -> None:
+        """For a permit outside every block. This changes no lender, so any thread may call it."""
+        if self._may_borrow:
+            self.lender = next(filter(Lender.may_lend, self._outer), None)
 
     async def borrow_or(self, key: QuotaKey, wait: Callable[[], Coroutine[Any, Any, None]]) -> bool:
         """Borrows a slot and returns true, unless `wait` first gets the permit one of its own."""
         if self.lender:
             return True
-        lenders = [it for it in _lenders(key) if it not in self._rejected] if self._may_borrow else []
+        enclosing = _lenders(key, self._outer) if self._may_borrow else ()
+        lenders = [it for it in enclosing if it not in self._rejected]
         if not lenders:
             await wait()
         elif free := next(filter(Lender.is_free, lenders), None):
@@ -133,10 +175,12 @@ class Borrower:
     def _take(self, lender: Lender) -> None:
         self.lender, lender.is_lent = lender, lender.is_exclusive
 
-    def skip_lender(self) -> None:
+    def skip_lender(self, error: ApiError, warn_once: Callable[[str], None]) -> None:
         """Returns the slot of a lender that the cluster has rejected, so that the next one out is tried."""
         if self.lender:
             self._rejected.append(self.lender)
+            cause = _TOO_OLD if error.code in _UNSUPPORTED_CODES else _REFUSED
+            warn_once(f"cannot borrow from {self.lender.note_refusal()}: {cause}; {_CONSEQUENCE}")
         self._give_back()
 
     def end(self) -> None:
@@ -165,17 +209,17 @@ def is_nested() -> bool:
     return any(lender.is_in_block for lender in _enclosing.get())
 
 
-def enclosing_tenant(key: QuotaKey) -> str | None:
-    """The tenant of the innermost open block of this quota, even if its permit cannot lend."""
-    for lender in _enclosing.get():
+def enclosing_tenant(key: QuotaKey, outer: Sequence[Lender]) -> str | None:
+    """The tenant of the innermost open block or outer level of this quota, even if that cannot lend."""
+    for lender in (*_enclosing.get(), *outer):
         if lender.is_in_block and lender.key.matches(key):
             return lender.tenant
     return None
 
 
-def _lenders(key: QuotaKey) -> Iterator[Lender]:
+def _lenders(key: QuotaKey, outer: Sequence[Lender]) -> Iterator[Lender]:
     """The enclosing permits of the same cluster that may lend, innermost first."""
-    for lender in _enclosing.get():
+    for lender in (*_enclosing.get(), *outer):
         if lender.key.urls & key.urls:
             if lender.may_lend():
                 yield lender
@@ -186,7 +230,7 @@ def _lenders(key: QuotaKey) -> Iterator[Lender]:
 
 def is_refusal(error: ApiError) -> bool:
     """Whether the cluster rejects the lender, or is too old to lend."""
-    return error.field == "borrows" or error.code in ("unknown_field", "membership_conflict")
+    return error.field in ("borrows", "borrows_attempt") or error.code in _UNSUPPORTED_CODES
 
 
 class GeneratorScope:

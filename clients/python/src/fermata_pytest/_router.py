@@ -13,7 +13,14 @@ from ._node import Node, StartError, find_binary
 from ._scan import Scan
 
 # Child processes must not bring the developer's settings to the test node.
-HIDDEN = ("FERMATA_URL", "FERMATA_API_KEY", "FERMATA_API_KEY_FILE", "FERMATA_CA_CERT", "FERMATA_DEADLINE_S")
+HIDDEN = (
+    "FERMATA_URL",
+    "FERMATA_API_KEY",
+    "FERMATA_API_KEY_FILE",
+    "FERMATA_CA_CERT",
+    "FERMATA_DEADLINE_S",
+    "FERMATA_ENCLOSING",
+)
 # While there is no node, child processes must not fall back to the default port.
 NO_NODE_URL = "http://127.0.0.1:0"
 

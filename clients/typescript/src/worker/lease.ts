@@ -311,7 +311,7 @@ export class Lease {
   }
 
   #prepare(mayQueue: boolean, { cost, costMax, warnings }: FittedCost = this.#demand): Launch {
-    const { quota, tenant, priority, deadline, leaseS, borrows } = this.#demand;
+    const { quota, tenant, priority, deadline, leaseS, borrows, borrowsAttempt } = this.#demand;
     const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - now()) / 1000)) : 0;
     const expiresAt = now() + timeoutS * 1000;
     const isExplained = timeoutS > 0 && expiresAt < deadline + ROUNDING_MS_MAX;
@@ -323,6 +323,7 @@ export class Lease {
       cost,
       cost_max: costMax,
       borrows,
+      borrows_attempt: borrowsAttempt,
       lease_s: leaseS,
       queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
     });
