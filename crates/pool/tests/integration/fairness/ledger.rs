@@ -441,11 +441,16 @@ impl Ledger {
             let all = [Owner::Tenant, Owner::Key, Owner::Pool, Owner::Quota];
             // A running job may be waiting for the take.
             let yields = work.kind != Kind::Job && self.rates_open_at(*head, &all) == self.now;
+            // These windows are short, so a take from a key can wait for the next one instead.
+            let fits_beside = |own: Option<&RateNeed>, need: &RateNeed| {
+                work.kind == Kind::KeyTake
+                    && own.is_some_and(|it| it.cost + need.cost <= need.window.count)
+            };
             self.needs[*head].rates.iter().any(|need| {
                 let shared = own.rates.iter().find(|it| it.id == need.id);
                 shared.is_some_and(|it| self.opens_at(need, it.cost) > self.opens_at(need, 0))
                     && may_hold(*head, need.owner)
-                    && !yields
+                    && (!yields || fits_beside(shared, need))
             })
         };
         let reservers = Vec::from_iter(earlier().copied().filter(|it| may_hold(*it, Owner::Quota)));

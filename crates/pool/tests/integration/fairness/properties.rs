@@ -5,7 +5,7 @@
 
 use super::driver::{Driver, Random};
 use super::ledger::{Ledger, Needs};
-use super::work::{Kind, SECOND, Work};
+use super::work::{Key, Kind, SECOND, Work};
 use super::workloads::{PER_S_MAX, RUN_US_MAX, TOKENS, TOKENS_MIN, Workload};
 use fermata_pool::command::{Command, Holder};
 use fermata_pool::format::FORMAT_LATEST;
@@ -134,7 +134,8 @@ fn jobs_that_cannot_start_hold_nothing_and_start_later() {
             }
             let top = workload.clients.iter().map(|it| it.work.priority).max();
             let mut works = workload.clients.iter().map(|it| &it.work);
-            let work = works.find(|it| it.kind == Kind::Job && Some(it.priority) == top);
+            let work =
+                works.find(|it| it.kind == Kind::Job && it.weight > 0 && Some(it.priority) == top);
             let replaced = work.map(|work| run.driver.launch_keyed(work.clone()));
             if replaced.is_some() {
                 run.ledger.record(&run.driver);
@@ -220,6 +221,15 @@ fn no_starvation() {
             let mut work = workload.job(random, top + i8::from(probe % 3 != 2), 2);
             if work.priority == top || work.tenant.is_none() {
                 work = work.tenant(&format!("probe{probe}"));
+            }
+            // A take that cannot fit beside the job passes it, since a running job may need that take (S195).
+            let takes = workload
+                .clients
+                .iter()
+                .filter(|it| it.work.kind == Kind::KeyTake);
+            for Key { name, cost, window } in takes.map(|it| &it.work.keys[0]) {
+                work.keys
+                    .retain(|key| key.name != *name || key.cost + cost <= window.count);
             }
             let most_us = bound(&work, &workload);
             let (job, deadline) = (run.driver.launch(work), run.driver.now + most_us);
