@@ -196,7 +196,10 @@ impl Model {
         };
         let starts_at = match self.waits_for(holder.number) {
             Some(Gate::Rate(awaited)) => self.opening_for(holder, &awaited),
-            _ => Opening::Open,
+            _ => match self.opening_for(holder, scope) {
+                Opening::Never => Opening::Open,
+                opening => opening,
+            },
         };
         let unused = || self.unused_window(scope, settings);
         let mut copy = self.window(scope).unwrap_or_else(unused);

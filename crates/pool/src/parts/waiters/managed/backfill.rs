@@ -161,8 +161,8 @@ impl<'a> WaitersView<'a> {
             (Gate::Rate(scope), awaited) => {
                 let starts_at = match awaited {
                     Gate::Rate(awaited) => self.gates.opening_for(job, awaited, at).time(at),
-                    // A running job may end at any time.
-                    _ => Some(at),
+                    // A running job may end at any time, but others may have used the kept rate meanwhile.
+                    _ => (self.gates.opening_for(job, scope, at).time(at)).or(Some(at)),
                 };
                 let units = starts_at.map_or(Some(0), |to| {
                     let paced = self.gates.paced_need(job, scope, at).and_then(|need| {

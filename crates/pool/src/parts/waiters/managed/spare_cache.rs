@@ -95,10 +95,10 @@ impl Scheduler<'_> {
                     });
                     times.extend(next.and_then(|size| {
                         let surplus_at = match size {
-                            Size::Units(units) => holders()
+                            Size::Units(units) if Some(size) > slack => holders()
                                 .filter_map(|it| self.view().surplus_at(it, scope, units))
                                 .max(),
-                            Size::Nothing => None,
+                            _ => None,
                         };
                         surplus_at.max(self.view().fits_at(&head.job, scope, size, priority))
                     }));
