@@ -6,6 +6,7 @@ use crate::many_tenants::rows::Random;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::UNIT_DEFAULT;
+use fermata_pool::scope::Gate;
 
 const SEEDS: u64 = 8;
 const EVENTS: [&str; 3] = ["a", "b", "c"];
@@ -87,9 +88,16 @@ fn assert_exact(cluster: &Cluster, layout: &Layout, jobs: &[String], paused: [bo
         };
         let is_tenant_open = !paused[1 + tenant] && count(&|id| is_of(id, TENANTS[tenant])) < 2;
         let has_spare_slot = !paused[0] && running.len() < SLOTS;
+        // An earlier job that waits for a shared slot may keep its tenant's, which concerns no other tenant.
+        let holdup = cluster.pool.holdup(id, cluster.now);
+        let is_behind_own_tenant = holdup.as_ref().is_some_and(|it| {
+            matches!(it.gate, Gate::TenantSlot | Gate::ParentTenantSlot(_))
+                && it.holder.starts_with('a')
+                && is_of(&it.holder, TENANTS[tenant])
+        });
         assert!(
-            !(is_event_open && is_tenant_open && has_spare_slot),
-            "{id} waits beside {running:?}"
+            !(is_event_open && is_tenant_open && has_spare_slot) || is_behind_own_tenant,
+            "{id} waits beside {running:?}: {holdup:?}"
         );
     }
 }
