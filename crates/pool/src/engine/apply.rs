@@ -123,8 +123,11 @@ impl Pool {
             context.spec = None;
             let result = self.execute(command, context);
             self.finish_command(result, command.items(), &mut outcomes, context);
+            // Checking after each command of a large batch would outlast a test cluster's election timeout.
             #[cfg(debug_assertions)]
-            self.assert_invariants_if_small(context);
+            if commands.len() <= 256 {
+                self.assert_invariants_if_small(context);
+            }
         }
         outcomes
     }
