@@ -380,7 +380,14 @@ async fn no_route_reveals_or_changes_anything_of_another_team() {
             .iter()
             .filter(|(_, status)| matches!(status, 200..300 | 409 | 429));
         let ids: BTreeSet<&str> = handled.map(|(id, _)| id.as_str()).collect();
-        join_all(senders().map(|sender| operation.send_others(sender, &ids))).await;
+        if path == "/v1/watches/{id}" {
+            // A key has one watch of each name, so concurrent requests would get each other's reports.
+            for sender in senders() {
+                operation.send_others(sender, &ids).await;
+            }
+        } else {
+            join_all(senders().map(|sender| operation.send_others(sender, &ids))).await;
+        }
         assert!(
             !ids.is_empty() || path == "/assets/{id}",
             "{method} {path} never got past validation: {statuses:?}"
