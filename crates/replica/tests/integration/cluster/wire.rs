@@ -6,7 +6,9 @@ use fermata_replica::format::wire::{
     Answer, FRAME_HEADER_BYTES, HEAD_BYTES_MAX, Header, Hello, Purpose, Request, SnapshotOutline,
     frame,
 };
+use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::fmt::Debug;
 
 const TAIL_BYTES_MAX: u32 = 100;
 
@@ -108,6 +110,31 @@ fn version_1_variant_indexes_are_frozen() {
         hex(held),
         "010c00000000000000f670287512000000fa0f000000000000"
     );
+}
+
+/// The fields are private, so tuples with the released layout stand in for the messages.
+#[test]
+fn health_queries_are_frozen() {
+    assert_eq!(decode::<Request>(&18_u32), "Vitals");
+    assert_eq!(decode::<Request>(&19_u32), "Hazards");
+    let (cluster_time, unreachable) = (Some((3_i64, 4_u64, true)), vec![7_u64]);
+    let vitals = (1_i64, 2_i64, cluster_time, "d", 5_i64, 6_i64, unreachable);
+    assert_eq!(
+        decode::<Answer>(&(27_u32, vitals)),
+        "Vitals(Vitals { uptime_us: 1, wall_us: 2, cluster_time: Some(ClusterTime { us: 3, changes: 4, \
+         is_confirmed: true }), data_dir: \"d\", sync_us: 5, disk_wait_us: 6, unreachable: [7] })"
+    );
+    let hazards = (Some((1_u64, -2_i64, true)), Some((3_i64, 4_i64)));
+    assert_eq!(
+        decode::<Answer>(&(28_u32, hazards)),
+        "Hazards(Hazards { disk: Some(DiskReport { available_bytes: 1, headroom_bytes: -2, \
+         is_almost_full: true }), downtime: Some((3, 4)) })"
+    );
+}
+
+fn decode<T: DeserializeOwned + Debug>(layout: &impl Serialize) -> String {
+    let sent = frame(layout, &[], 0).expect("within the size limit");
+    format!("{:?}", read::<T>(&sent).expect("a valid frame").0)
 }
 
 #[test]
