@@ -26,8 +26,7 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Command, Entry, Executor};
 use crate::model::definitions::Algo;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::ScopeNumber;
-use crate::model::job::SpecNumber;
+use crate::model::job::{ScopeNumber, SpecNumber};
 use crate::model::job_spec::JobSpec;
 use crate::model::outcome::{JobStatus, Refusal};
 use crate::model::quota_controls::QuotaReset;
@@ -289,7 +288,7 @@ impl DryRunner<'_> {
                 .jobs
                 .extend(managed.rate_holders(key).map(|it| it.rank.job));
             // A plain head is stored in its pool.
-            let plain = view.plain_waiter_of_other_line(interned, key, now);
+            let plain = view.plain_waiter_of_other_count(interned, key, now);
             touched.pools.extend(plain.map(|job| job.pool));
         }
     }

@@ -140,7 +140,7 @@ impl<'a> Forecaster<'a> {
             || event.is_some()
             || self.gates.fleet.has_dedicated(&applicant.interned)
             || is_promoted(applicant.order)
-            || self.gates.is_inner_work(applicant)
+            || self.gates.is_nested_work(applicant)
             || (features.has_lanes() && applicant.interned.is_heavy());
         Forecast {
             backoffs: backoffs.collect(),
@@ -406,7 +406,7 @@ impl<'a> Forecaster<'a> {
         let then = self.override_ends(number, at).map(|ends| {
             let window = self.window_without_override(number, ends, calendar);
             let opening = window.map_or(Opening::Open, |window| {
-                window.held_to(own).opening(
+                window.with_job_count(own).opening(
                     cost,
                     RateOverride::default(),
                     ends,

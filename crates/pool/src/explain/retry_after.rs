@@ -8,12 +8,10 @@ use crate::model::id::{ScopeId, bucket_name};
 use crate::model::interned_spec::pool_name_of;
 use crate::model::named_quota::QuotaUse;
 use crate::model::quota::Take;
-use crate::model::rate::Rate;
-use crate::model::rate::RateOverride;
+use crate::model::rate::{Rate, RateOverride};
 use crate::model::time::{Calendar, Instant};
 use crate::parts::gates::Gates;
-use crate::parts::waiters::ManagedHead;
-use crate::parts::waiters::Waiters;
+use crate::parts::waiters::{ManagedHead, Waiters};
 use crate::query::QueryView;
 
 /// Says which rate denies a request, and when to try again.

@@ -5,8 +5,7 @@ use crate::model::command::{Executor, Parent};
 use crate::model::format::Features;
 use crate::model::id::ScopeId;
 use crate::model::job::Job;
-use crate::model::job_spec::{JobSpec, Rules};
-use crate::model::job_spec::{Source, SourcedLimit};
+use crate::model::job_spec::{Bucket, JobSpec, Rules, Source, SourcedLimit};
 use crate::model::limits::{Limit, LimitKind, Mode};
 use crate::model::memory::spec_bytes;
 use crate::model::rate::{Rate, saturate};
@@ -143,8 +142,13 @@ impl InternedSpec {
 
     /// The name and rate of each bucket, in the job's order.
     pub(crate) fn buckets(&self) -> impl Iterator<Item = (&str, Rate)> {
-        let names = self.rules.buckets.iter().map(|bucket| &*bucket.name);
-        names.zip(self.bucket_rates.iter().copied())
+        (self.bucket_rules()).map(|(bucket, rate)| (&*bucket.name, rate))
+    }
+
+    /// The same with each bucket's whole rule.
+    pub(crate) fn bucket_rules(&self) -> impl Iterator<Item = (&Bucket, Rate)> {
+        let rates = self.bucket_rates.iter().copied();
+        self.rules.buckets.iter().zip(rates)
     }
 
     /// The rate of this bucket, if the job uses it.

@@ -1,7 +1,7 @@
 //! The things that jobs compete for, named independently of any one job.
 
-use crate::collections::digest::hash_of;
 use crate::model::job::ScopeNumber;
+use crate::model::limits::Style;
 use crate::model::queue::FlowKey;
 use crate::model::rate::Rate;
 use alloc::boxed::Box;
@@ -15,7 +15,7 @@ pub(crate) enum Resource {
     /// The window of a pool, or of a rate that all tenants of a quota share.
     Window(ScopeNumber),
     /// A `rate` bucket or a tenant's rate. It is named, since it may have no scope yet.
-    Bucket(Arc<str>, KeyLine),
+    Bucket(Arc<str>, CountClass),
     /// The servers of these targets that have this much free capacity.
     Servers(Arc<[Box<str>]>, u32),
     /// Takes need no slot, so they wait here in its place. Only a pause blocks them (S86).
@@ -30,21 +30,35 @@ pub(crate) enum Resource {
     /// Needed by the heads that move with their flow's position (S171). Nobody holds it.
     Flow(FlowKey),
     /// Marks the heads that running jobs may be waiting for (S195). Nobody holds it.
-    InnerWork,
+    NestedWork,
 }
 
 /// The waiters of a key that are held to the same count (S197).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct KeyLine(u64);
+pub(crate) struct CountClass {
+    count: u64,
+    window_s: u32,
+    is_sliding: bool,
+}
 
-impl KeyLine {
-    /// The line of the jobs that have no count of their own. It sorts first.
-    pub(crate) const COMMON: KeyLine = KeyLine(0);
-    pub(crate) const LAST: KeyLine = KeyLine(u64::MAX);
+impl CountClass {
+    /// The jobs that have no count of their own. It sorts first.
+    pub(crate) const COMMON: CountClass = CountClass {
+        count: 0,
+        window_s: 0,
+        is_sliding: false,
+    };
+    pub(crate) const LAST: CountClass = CountClass {
+        count: u64::MAX,
+        window_s: u32::MAX,
+        is_sliding: true,
+    };
 
-    pub(crate) fn of(own: Option<Rate>) -> KeyLine {
-        own.map_or(KeyLine::COMMON, |it| {
-            KeyLine(hash_of(&(it.count, it.window_s, it.style)))
+    pub(crate) fn of(own: Option<Rate>) -> CountClass {
+        own.map_or(CountClass::COMMON, |rate| CountClass {
+            count: rate.count,
+            window_s: rate.window_s,
+            is_sliding: rate.style == Style::Sliding,
         })
     }
 }
@@ -52,13 +66,13 @@ impl KeyLine {
 impl Resource {
     /// A bucket or a tenant's rate, for the jobs that have no count of their own.
     pub(crate) fn bucket(name: &str) -> Resource {
-        Resource::Bucket(name.into(), KeyLine::COMMON)
+        Resource::Bucket(name.into(), CountClass::COMMON)
     }
 
     /// The resource as `InternedSpec::shared` lists it.
-    pub(crate) fn without_line(self) -> Resource {
+    pub(crate) fn without_count_class(self) -> Resource {
         match self {
-            Resource::Bucket(name, _) => Resource::Bucket(name, KeyLine::COMMON),
+            Resource::Bucket(name, _) => Resource::Bucket(name, CountClass::COMMON),
             other => other,
         }
     }

@@ -210,12 +210,17 @@ impl Pool {
 impl QueryView<'_> {
     /// See `Pool::window_usage`.
     pub(crate) fn window_usage(self, name: &str, at: Instant) -> Option<WindowUsage> {
-        self.usage_held_to(name, None, at)
+        self.usage_with_job_count(name, None, at)
     }
 
-    fn usage_held_to(self, name: &str, own: Option<Rate>, at: Instant) -> Option<WindowUsage> {
+    fn usage_with_job_count(
+        self,
+        name: &str,
+        own: Option<Rate>,
+        at: Instant,
+    ) -> Option<WindowUsage> {
         let at = at.max(self.gates.now());
-        let reading = self.gates.read_named(name, at)?.held_to(own);
+        let reading = self.gates.read_named(name, at)?.with_job_count(own);
         let (window, r#override) = (reading.meter, reading.r#override);
         let shown = window.summary(r#override, at, reading.history())?;
         Some(WindowUsage {
@@ -252,7 +257,7 @@ impl QueryView<'_> {
         at: Instant,
     ) -> JobRate {
         let (usage, unused) = (
-            self.usage_held_to(id, own, at),
+            self.usage_with_job_count(id, own, at),
             self.rate_under_override(id, declared),
         );
         JobRate {
@@ -295,7 +300,7 @@ impl QueryView<'_> {
     pub(crate) fn rates_of_job(self, job: &Applicant, pool: &str, at: Instant) -> Vec<JobRate> {
         let (at, gates, waiters) = (at.max(self.gates.now()), self.gates, self.waiters_view());
         let reserved_by = |scope: Option<_>, cost| {
-            let holder = waiters.blocking_holder(scope?, cost, gates.is_inner_work(job), at);
+            let holder = waiters.blocking_holder(scope?, cost, gates.is_nested_work(job), at);
             let holder = holder
                 .map(|it| it.rank)
                 .filter(|it| *it < waiters.rank_of(job));

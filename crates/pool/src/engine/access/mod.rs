@@ -1,8 +1,8 @@
 //! Decides what an API key may do.
 
 mod authorization;
-mod departures;
 pub(super) mod derived_ids;
+mod inherited_limits;
 mod ownership;
 mod restrictions;
 mod servers;

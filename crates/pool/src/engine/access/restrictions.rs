@@ -153,7 +153,7 @@ impl Authorizer<'_> {
             }
         }
         if may_leave {
-            self.authorize_departure(key, submission, &definition)
+            self.authorize_own_limits(key, submission, &definition)
         } else {
             Ok(())
         }

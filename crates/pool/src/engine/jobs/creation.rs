@@ -7,13 +7,12 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, ResolveLimits};
 use crate::model::interned_spec::{InternedSpec, pool_name_of};
-use crate::model::job::{Difference, Job, JobNumber, Lease, Note, ScopeNumber, SpecNumber};
+use crate::model::job::{Job, JobNumber, Lease, Note, ScopeNumber, SpecNumber};
 use crate::model::job_spec::JobSpec;
-use crate::model::mismatch;
+use crate::model::limits::Limit;
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::queue_order::order;
 use crate::model::quota::LaunchOptions;
-use crate::model::rate::Rate;
 use crate::model::rate::saturate;
 use crate::model::submission::Submission;
 use crate::parts::definitions::Definitions;
@@ -112,7 +111,7 @@ impl Pool {
         let pool = job
             .unresolved
             .is_none()
-            .then(|| self.assign_pool(&mut job, &interned));
+            .then(|| self.assign_pool(&mut job, &interned, &launch.limits));
         // Only a job with options can be in a queue other than its pool's.
         let has_options = borrows || !submission.options.is_default();
         let options = options.or_else(|| has_options.then(|| Arc::new(submission.options.clone())));
@@ -192,9 +191,15 @@ impl Pool {
         })
     }
 
-    /// Puts a job that is about to be inserted in its pool.
-    pub(crate) fn assign_pool(&mut self, job: &mut Job, interned: &InternedSpec) -> ScopeNumber {
-        let (pool, warnings) = self.join_pool(&pool_name_of(job, interned), job.terms, interned);
+    /// Puts a job that is about to be inserted in its pool. `own` are the limits of its launch.
+    pub(crate) fn assign_pool(
+        &mut self,
+        job: &mut Job,
+        interned: &InternedSpec,
+        own: &[Limit],
+    ) -> ScopeNumber {
+        let (pool, warnings) =
+            self.join_pool(&pool_name_of(job, interned), job.terms, interned, own);
         job.assign_pool(pool, self.now(), warnings);
         pool
     }
@@ -205,6 +210,7 @@ impl Pool {
         name: &str,
         spec: SpecNumber,
         interned: &InternedSpec,
+        own: &[Limit],
     ) -> (ScopeNumber, Vec<Note>) {
         let pool = self.windows.ensure_scope(name, &mut self.header);
         self.windows.count_members(pool, 1);
@@ -212,27 +218,8 @@ impl Pool {
             Some(stored) => stored.quota.differences(interned),
             None => self.jobs.mismatches(pool, spec, interned),
         };
-        if self.features().counts_keys_per_job() {
-            let keys = interned.buckets();
-            warnings.extend(keys.filter_map(|(name, rate)| self.key_mismatch(name, rate)));
-        }
+        warnings.extend(self.resolver().key_warnings(interned, own));
         (pool, warnings)
-    }
-
-    /// Warns if another job or the open window has other settings for a key, apart from its count (S197).
-    fn key_mismatch(&self, name: &str, ours: Rate) -> Option<Note> {
-        let of_window = || {
-            let (_, window) = self.windows.named_window(name, self.header.now())?;
-            let differs = window.settings.without_own_count() != ours.without_own_count();
-            (differs && !window.has_only_takes()).then(|| ("".into(), window.settings))
-        };
-        let (job, theirs) = self.jobs.differing_at_key(name, ours).or_else(of_window)?;
-        Some(Note::Differs(Box::new(Difference {
-            what: name.into(),
-            ours: mismatch::rate(Some(ours)),
-            theirs: mismatch::rate(Some(theirs)),
-            job,
-        })))
     }
 
     /// Admits a delayed job. A retry keeps its original queue position (S12, S49).
@@ -248,10 +235,11 @@ impl Pool {
         if let Some(spec) = self.late_spec(number, job) {
             let interned = self.jobs.interner().describe(spec);
             let name = pool_name_of(job, &interned);
+            let own = job.unresolved.as_ref().map(|it| it.launch.clone());
             let spec = self
                 .jobs
                 .intern(Cow::Borrowed(&interned.spec), &mut self.header);
-            let joined = self.join_pool(&name, spec, &interned);
+            let joined = self.join_pool(&name, spec, &interned, &own.unwrap_or_default());
             self.jobs.assign_spec(number, spec, joined, self.now());
             if !self.fits_its_limits(number) {
                 self.end(number, Err(Reason::RateLimited), "".into(), context);
@@ -287,6 +275,7 @@ impl Pool {
             &unresolved.node,
             &self.header,
         );
+        self.resolver().bound_key_counts(&mut spec.limits);
         Some(spec)
     }
 }

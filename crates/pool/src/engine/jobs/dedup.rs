@@ -140,7 +140,7 @@ impl Pool {
             .add_attribute(old, Attribute::ReplacedBy(new.clone()));
         self.jobs
             .log(old, Note::Replaced(Arc::clone(&new.id)), self.now());
-        if self.jobs.has_heir(old) {
+        if self.jobs.is_place_taken(old) {
             self.cancel_replaced(old, None, context);
         } else if self.jobs.is_waiting(old) {
             self.end(old, Err(Reason::Cancelled), "".into(), context);

@@ -19,7 +19,10 @@ pub(super) fn raise_format(pool: &mut Pool, to: u32) -> Outcome {
     let after = Features::of(pool.header.format.max(to));
     let gains = |feature: fn(Features) -> bool| !feature(before) && feature(after);
     // Nested permits get lanes of their own, so they leave their queues under the old format.
-    let nested = gains(Features::orders_holds).then(|| dequeue_nested(pool));
+    let mut nested = Vec::new();
+    if gains(Features::orders_holds) {
+        nested = dequeue_nested(pool);
+    }
     pool.header.format = pool.header.format.max(to);
     if gains(Features::has_lanes) {
         // The steps below look up the queues of jobs, and none has moved yet.
@@ -48,7 +51,7 @@ pub(super) fn raise_format(pool: &mut Pool, to: u32) -> Outcome {
     if gains(Features::counts_keys_per_job) {
         pool.scheduler().dissolve_classes();
     }
-    if let Some(nested) = nested {
+    if gains(Features::orders_holds) {
         pool.scheduler().reindex_heads();
         pool.scheduler().release_kept_gates();
         pool.scheduler().refresh_plain_heads();

@@ -372,13 +372,14 @@ impl<'a> Resolver<'a> {
         let first_start = definition.is_first_start();
         let Definition { event, node, .. } = definition;
         let node_limits = node.map_or(&[][..], |node| &node.limits);
-        let limits = self.gates.definitions.resolve_for(
+        let mut limits = self.gates.definitions.resolve_for(
             options,
             &launch.limits,
             *event,
             node_limits,
             self.gates.header,
         );
+        self.bound_key_counts(&mut limits);
         if !first_start {
             check_resolved(&limits, self.gates.features())?;
         }

@@ -1,6 +1,7 @@
 //! Works out what a launch would create, without changing the state. `apply` and dry runs share it.
 
 mod duplicates;
+mod key_counts;
 mod launches;
 mod legacy;
 mod lenders;

@@ -155,7 +155,7 @@ impl Pool {
 
         if waits {
             job.lease = find_attribute!(attributes, Lease).map(|lease_s| self.new_lease(*lease_s));
-            self.assign_pool(&mut job, &applicant.interned);
+            self.assign_pool(&mut job, &applicant.interned, &[]);
         } else {
             // Joining the pool and leaving it again would give the same row, at twice the cost.
             job.log(self.now(), Note::Ended);

@@ -74,7 +74,7 @@ impl Meter {
     }
 
     /// The window as a job with a count of its own sees it, if that is of the same style and length (S197).
-    pub(crate) fn held_to(mut self, own: Option<Rate>) -> Meter {
+    pub(crate) fn with_job_count(mut self, own: Option<Rate>) -> Meter {
         let Rate {
             style, window_s, ..
         } = self.settings;

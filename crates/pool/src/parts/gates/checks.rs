@@ -88,7 +88,7 @@ impl<'a> Gates<'a> {
         options: Option<&LaunchOptions>,
         at: Instant,
     ) -> Result<(), Blocked> {
-        for (bucket, (_, rate)) in interned.rules.buckets.iter().zip(interned.buckets()) {
+        for (bucket, rate) in interned.bucket_rules() {
             let cost = options.map_or(1, |options| options.cost_of(&bucket.name));
             if let Some(number) = self.windows.number(&bucket.name)
                 && !self

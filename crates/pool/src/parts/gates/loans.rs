@@ -23,7 +23,7 @@ impl Gates<'_> {
     }
 
     /// Whether a running job may be waiting for this one: it is a take, a nested permit or a step (S195).
-    pub(crate) fn is_inner_work(self, job: &Applicant) -> bool {
+    pub(crate) fn is_nested_work(self, job: &Applicant) -> bool {
         self.features().orders_holds() && (job.is_take() || job.borrowed.is_some() || job.is_step)
     }
 

@@ -10,6 +10,7 @@ use crate::model::job::{Difference, Job, JobNumber, Note, ScopeNumber, SpecNumbe
 use crate::model::job_spec::JobSpec;
 use crate::model::quota::LaunchOptions;
 use crate::model::rate::Rate;
+use crate::model::resource::CountClass;
 use crate::parts::jobs::Jobs;
 use crate::parts::jobs::index::states::Placement;
 use crate::parts::jobs::params::NewParams;
@@ -18,6 +19,10 @@ use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+/// How many different counts launches can give one key. A start there takes time for each pair of counts that wait.
+/// Part of the format.
+const COUNTS_PER_KEY_MAX: usize = 16;
 
 pub(crate) struct NewJob<'a> {
     pub(crate) job: Job,
@@ -128,7 +133,27 @@ impl Jobs {
 
     /// The ID and rate of an unfinished job that has this key with other settings than its count (S197).
     pub(crate) fn differing_at_key(&self, name: &str, rate: Rate) -> Option<(Arc<str>, Rate)> {
-        let other = self.get(self.members.differing_at_key((name, rate))?)?;
+        self.id_and_rate(self.members.differing_at_key((name, rate))?, name)
+    }
+
+    /// The ID and rate of the job whose settings replace these, if they would give the key too many counts. That
+    /// has the next smaller count, or else the smallest (S197).
+    pub(crate) fn substitute_at_key(&self, name: &str, rate: Rate) -> Option<(Arc<str>, Rate)> {
+        let ours = CountClass::of(Some(rate.as_own()?));
+        let mut counts = self.members.counts_at_key(name);
+        let (mut nearest, mut seen) = (counts.next()?, 1);
+        for next in counts {
+            seen += 1;
+            if next.0 <= ours {
+                nearest = next;
+            }
+        }
+        let is_one_too_many = seen >= COUNTS_PER_KEY_MAX && nearest.0 != ours;
+        is_one_too_many.then(|| self.id_and_rate(nearest.1, name))?
+    }
+
+    fn id_and_rate(&self, number: JobNumber, name: &str) -> Option<(Arc<str>, Rate)> {
+        let other = self.get(number)?;
         Some((
             Arc::clone(&other.id),
             self.interned(other).bucket_rate(name)?,

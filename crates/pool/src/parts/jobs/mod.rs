@@ -89,7 +89,7 @@ pub(crate) struct Jobs {
     /// The jobs that a replacement concerns, by the hash of the same and their tenant.
     tenant_dedup_keys: SortedSet<(u64, dedup_keys::Version, JobNumber)>,
     /// The unfinished job that has inherited each ticket.
-    heirs: SortedMap<JobNumber, JobNumber>,
+    ticket_holders: SortedMap<JobNumber, JobNumber>,
     /// The number of starting and active jobs of each event that has any.
     running_by_event: SortedMap<Arc<str>, u32>,
     sizes: Sizes,
@@ -110,7 +110,7 @@ impl Jobs {
         }
         self.nestings = self.derive_nestings();
         let tickets = self.tables.tickets.iter();
-        self.heirs
+        self.ticket_holders
             .extend(tickets.map(|(job, ticket)| (*ticket, *job)));
     }
 
@@ -173,12 +173,12 @@ impl Jobs {
         if !states.matches(&self.states) {
             return Err("the index of states does not match the jobs".into());
         }
-        let heirs = self
-            .heirs
+        let holders = self
+            .ticket_holders
             .iter()
             .filter(|(ticket, job)| self.ticket(**job) == **ticket);
-        if heirs.count() != self.tables.tickets.len() {
-            return Err("the heirs do not match the inherited tickets".into());
+        if holders.count() != self.tables.tickets.len() {
+            return Err("the holders do not match the inherited tickets".into());
         }
         self.check_running_by_event()?;
         self.check_nestings()?;

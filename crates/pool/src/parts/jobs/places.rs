@@ -22,8 +22,8 @@ impl Jobs {
 
     /// The job that has this ticket now.
     pub(crate) fn ticket_holder(&self, ticket: JobNumber) -> JobNumber {
-        let heir = (!self.heirs.is_empty()).then(|| self.heirs.get(&ticket));
-        heir.flatten().copied().unwrap_or(ticket)
+        let holder = (!self.ticket_holders.is_empty()).then(|| self.ticket_holders.get(&ticket));
+        holder.flatten().copied().unwrap_or(ticket)
     }
 
     /// The job that has this sort key.
@@ -55,12 +55,12 @@ impl Jobs {
     pub(crate) fn inherit_place(&mut self, old: JobNumber, new: JobNumber) {
         let ticket = self.ticket(old);
         self.tables.tickets.insert(new, ticket);
-        self.heirs.insert(ticket, new);
+        self.ticket_holders.insert(ticket, new);
         self.set_promotion(new, self.promotion(old));
     }
 
     /// Whether another job has inherited this one's place.
-    pub(crate) fn has_heir(&self, number: JobNumber) -> bool {
+    pub(crate) fn is_place_taken(&self, number: JobNumber) -> bool {
         self.ticket_holder(self.ticket(number)) != number
     }
 
@@ -68,8 +68,8 @@ impl Jobs {
     pub(super) fn forget_place(&mut self, number: JobNumber) {
         self.set_promotion(number, None);
         if let Some(ticket) = self.inherited_ticket(number) {
-            if !self.has_heir(number) {
-                self.heirs.remove(&ticket);
+            if !self.is_place_taken(number) {
+                self.ticket_holders.remove(&ticket);
             }
             self.tables.tickets.remove(&number);
         }

@@ -1,7 +1,7 @@
 //! Orders the waiters of a key whose jobs have different counts (S197).
 //!
-//! The key may be closed for one count and open for another, so each count has its own line, with its own
-//! holder or first plain waiter. A job passes the earlier jobs of other lines only if that cannot delay them.
+//! The key may be closed for one count and open for another, so each *count class* has its own
+//! holder or first plain waiter. A job passes the earlier jobs of other classes only if that cannot delay them.
 
 use alloc::vec::Vec;
 
@@ -9,7 +9,7 @@ use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::limits::Style;
 use crate::model::queue::Rank;
-use crate::model::resource::KeyLine;
+use crate::model::resource::CountClass;
 use crate::model::scope::{Gate, Waits};
 use crate::model::time::Instant;
 use crate::model::window::Opening;
@@ -19,12 +19,12 @@ use crate::parts::waiters::managed::spare::Size;
 use crate::parts::waiters::{Scheduler, WaitersView};
 
 impl WaitersView<'_> {
-    pub(super) fn line_at(self, job: &InternedSpec, scope: ScopeNumber) -> KeyLine {
-        KeyLine::of(self.gates.own_rate(job, scope))
+    pub(super) fn count_class_at(self, job: &InternedSpec, scope: ScopeNumber) -> CountClass {
+        CountClass::of(self.gates.own_rate(job, scope))
     }
 
     /// Whether a start at this key delays every job that waits there.
-    pub(super) fn slides(self, scope: ScopeNumber, at: Instant) -> bool {
+    pub(super) fn is_sliding(self, scope: ScopeNumber, at: Instant) -> bool {
         let window = || self.gates.windows.read(scope, at);
         self.gates.features().counts_keys_per_job()
             && window().is_some_and(|it| it.meter.settings.style == Style::Sliding)
@@ -39,35 +39,37 @@ impl WaitersView<'_> {
         let opening = self.waiter_opening(scope, first);
         let may_be_passed = opening != Opening::Open
             && self.gates.features().counts_keys_per_job()
-            && !self.slides(scope, self.now());
+            && !self.is_sliding(scope, self.now());
         let passing = may_be_passed.then(|| {
-            let others = self.waiters.first_of_lines(scope).filter(|it| *it != first);
+            let others = self
+                .waiters
+                .first_of_each_count(scope)
+                .filter(|it| *it != first);
             let is_open = |it: &_| self.waiter_opening(scope, *it) == Opening::Open;
             others.filter(is_open).min()
         });
         Some((passing.flatten()).map_or((first, opening), |it| (it, Opening::Open)))
     }
 
-    /// The first holder of another line that waits for a sliding window. Backfilling would protect only that
+    /// The first holder with another count that waits for a sliding window. Backfilling would protect only that
     /// head, and not those behind it.
-    pub(super) fn holder_of_other_line(
+    pub(super) fn holder_of_other_count(
         self,
-        line: KeyLine,
+        class: CountClass,
         scope: ScopeNumber,
         at: Instant,
     ) -> Option<Rank> {
-        let holders = self.waiters.managed.rate_holders(scope);
-        let others = holders.filter(|it| {
-            it.status.gate() == Gate::Rate(scope) && self.line_at(&it.job.interned, scope) != line
+        let first = self.waiters.managed.first_rate_holder(scope, |it| {
+            it.status.gate() == Gate::Rate(scope)
+                && self.count_class_at(&it.job.interned, scope) != class
         });
-        others
+        first
             .map(|it| it.rank)
-            .min()
-            .filter(|_| self.slides(scope, at))
+            .filter(|_| self.is_sliding(scope, at))
     }
 
-    /// The first plain head that waits for a sliding window, unless it is in the job's line.
-    pub(crate) fn plain_waiter_of_other_line(
+    /// The first plain head that waits for a sliding window, unless it has the job's count.
+    pub(crate) fn plain_waiter_of_other_count(
         self,
         job: &InternedSpec,
         scope: ScopeNumber,
@@ -75,57 +77,58 @@ impl WaitersView<'_> {
     ) -> Option<Applicant> {
         let (order, _) = self.waiters.first_rate_waiter(scope)?;
         let first = self.spec_at(order)?;
-        let differs = self.line_at(&first, scope) != self.line_at(job, scope);
-        (differs && self.slides(scope, at))
+        let differs = self.count_class_at(&first, scope) != self.count_class_at(job, scope);
+        (differs && self.is_sliding(scope, at))
             .then(|| self.gates.applicant(self.gates.jobs.job_at(order)))?
     }
 
-    fn waiter_of_other_line(
+    fn waiter_of_other_count(
         self,
         job: &Applicant,
         scope: ScopeNumber,
         at: Instant,
     ) -> Option<Rank> {
-        let plain = self.plain_waiter_of_other_line(&job.interned, scope, at);
-        let holder = self.holder_of_other_line(self.line_at(&job.interned, scope), scope, at);
+        let plain = self.plain_waiter_of_other_count(&job.interned, scope, at);
+        let holder =
+            self.holder_of_other_count(self.count_class_at(&job.interned, scope), scope, at);
         let plain = plain.map(|first| self.rank_of(&first));
         plain.into_iter().chain(holder).min()
     }
 
-    /// The earlier head of another line that the job's start would delay at this key.
+    /// The earlier head with another count that the job's start would delay at this key.
     pub(crate) fn delayed_waiter(
         self,
         job: &Applicant,
         scope: ScopeNumber,
         at: Instant,
     ) -> Option<JobNumber> {
-        let first = self.waiter_of_other_line(job, scope, at)?;
+        let first = self.waiter_of_other_count(job, scope, at)?;
         // That head then waits for the holder, which may be waiting for this job.
-        let is_yielded = self.gates.is_inner_work(job) && self.is_yielded(scope);
+        let is_yielded = self.gates.is_nested_work(job) && self.is_yielded(scope);
         let is_free = self.gates.cost_at(job, scope) == Some(0);
         (first < self.rank_of(job) && !is_yielded && !is_free).then_some(first.job)
     }
 
-    /// Whether a head keeps this rate and lets inner work pass there.
+    /// Whether a head keeps this rate and lets nested work pass there.
     pub(super) fn is_yielded(self, scope: ScopeNumber) -> bool {
         let mut holders = self.waiters.managed.rate_holders(scope);
         self.gates.features().orders_holds() && holders.any(|it| it.yields_at(Gate::Rate(scope)))
     }
 
-    /// The first key at which the job would delay an earlier head of another line.
+    /// The first key at which the job would delay an earlier head with another count.
     pub(crate) fn key_of_delayed_waiter(self, job: &Applicant, at: Instant) -> Option<ScopeNumber> {
         let mut keys = self.gates.buckets_of(job);
         keys.find(|key| self.delayed_waiter(job, *key, at).is_some())
     }
 
-    /// Whether an earlier job of another line keeps a holder from the rate that it waits for.
-    pub(super) fn is_behind_other_line(self, head: &ManagedHead, scope: ScopeNumber) -> bool {
+    /// Whether an earlier job with another count keeps a holder from the rate that it waits for.
+    pub(super) fn is_behind_other_count(self, head: &ManagedHead, scope: ScopeNumber) -> bool {
         let (job, now) = (&head.job, self.now());
         let is_key = self.gates.features().counts_keys_per_job()
             && self.gates.buckets_of(job).any(|key| key == scope);
         let behind_holder = || {
             let cost = self.gates.cost_at(job, scope).unwrap_or(1);
-            let holder = self.blocking_holder(scope, cost, self.gates.is_inner_work(job), now);
+            let holder = self.blocking_holder(scope, cost, self.gates.is_nested_work(job), now);
             holder.is_some_and(|holder| holder.rank < head.rank)
         };
         is_key && (behind_holder() || self.delayed_waiter(job, scope, now).is_some())
@@ -141,22 +144,28 @@ impl WaitersView<'_> {
     ) -> Option<Size> {
         match gate {
             Gate::Rate(key)
-                if self.line_at(job, key) == self.line_at(&holder.job.interned, key) =>
+                if self.count_class_at(job, key)
+                    == self.count_class_at(&holder.job.interned, key) =>
             {
-                self.line_slack(holder, gate, at)
+                self.same_count_slack(holder, gate, at)
             }
             _ => self.slack(holder, gate, at),
         }
     }
 
-    /// The largest request that passes a hold in its line. It must delay no other line either, because it
+    /// The largest request that passes a holder with the same count. It must delay no other count either, because it
     /// would then have to wait in the holder's place.
-    pub(super) fn line_slack(self, holder: &ManagedHead, gate: Gate, at: Instant) -> Option<Size> {
+    pub(super) fn same_count_slack(
+        self,
+        holder: &ManagedHead,
+        gate: Gate,
+        at: Instant,
+    ) -> Option<Size> {
         let Gate::Rate(scope) = gate else {
             return self.slack(holder, gate, at);
         };
         let holders = self.waiters.managed.rate_holders(scope);
-        let waiter = self.waiter_of_other_line(&holder.job, scope, at);
+        let waiter = self.waiter_of_other_count(&holder.job, scope, at);
         let slacks = holders.map(|holder| self.slack(holder, gate, at));
         slacks.chain(waiter.map(|_| Some(Size::Units(0)))).min()?
     }

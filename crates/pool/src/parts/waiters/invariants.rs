@@ -191,10 +191,10 @@ impl WaitersView<'_> {
             {
                 return Err(format!("the head of {key:?} must not hold its gates"));
             }
-            // The end of a vendor's stop can reveal an obstacle, and no timer runs for that.
+            // The end of a vendor's stop can reveal a hard blocker, and no timer runs for that.
             let is_slowed = |pool| self.gates.windows.slowdown(pool).is_some();
             if let Some(gate) = self
-                .obstacle_of(head)
+                .hard_blocker_of(head)
                 .filter(|_| !head.job.pools().any(is_slowed))
             {
                 return Err(format!("the head of {key:?} must wait for {gate:?}"));

@@ -15,7 +15,7 @@ use crate::model::queue::{
     FlowKey, Lane, ManagedQueue, QueueKey, QueueOwner, Reservation, queues_before_lanes,
 };
 use crate::model::queue_order::{first_order, is_promoted, priority_of};
-use crate::model::resource::KeyLine;
+use crate::model::resource::CountClass;
 use crate::model::scope::{Gate, Head, Waits};
 use crate::model::time::Instant;
 use crate::parts::jobs::Jobs;
@@ -211,19 +211,21 @@ impl Waiters {
         waiters.next().map(|(_, order, pool)| (*order, *pool))
     }
 
-    /// The same for each line of a key.
-    pub(super) fn first_of_lines(
+    /// The same for each count class of a key.
+    pub(super) fn first_of_each_count(
         &self,
         scope: ScopeNumber,
     ) -> impl Iterator<Item = (u64, ScopeNumber)> {
-        let end = move |line| (scope, line, u64::MAX, ScopeNumber(u64::MAX));
+        let end = move |class| (scope, class, u64::MAX, ScopeNumber(u64::MAX));
         let first_from = move |from| {
             self.key_waiters
-                .range((from, Included(end(KeyLine::LAST))))
+                .range((from, Included(end(CountClass::LAST))))
                 .next()
         };
-        let first = first_from(Included((scope, KeyLine::COMMON, 0, ScopeNumber(0))));
-        let firsts = successors(first, move |(_, line, ..)| first_from(Excluded(end(*line))));
+        let first = first_from(Included((scope, CountClass::COMMON, 0, ScopeNumber(0))));
+        let firsts = successors(first, move |(_, class, ..)| {
+            first_from(Excluded(end(*class)))
+        });
         firsts.map(|(.., order, pool)| (*order, *pool))
     }
 

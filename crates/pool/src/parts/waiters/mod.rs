@@ -67,7 +67,7 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::queue::{FlowKey, Lane, QueueKey, QueueOwner};
-use crate::model::resource::KeyLine;
+use crate::model::resource::CountClass;
 use crate::model::share::AccountKey;
 use crate::model::time::Instant;
 use crate::parts::definitions::Definitions;
@@ -129,8 +129,8 @@ pub(crate) struct Waiters {
     classes: WaiterClasses,
     /// Lone plain heads and class representatives that wait for a rate, as (rate, order, pool).
     rate_waiters: SortedSet<(ScopeNumber, u64, ScopeNumber)>,
-    /// Those that wait for a key, by line (S197).
-    key_waiters: SortedSet<(ScopeNumber, KeyLine, u64, ScopeNumber)>,
+    /// Those that wait for a key, by count (S197).
+    key_waiters: SortedSet<(ScopeNumber, CountClass, u64, ScopeNumber)>,
     /// The same for servers.
     server_waiters: ServerWaiters,
     /// Plain heads to evaluate, as (order, pool, cause). An entry may be out of date.

@@ -88,7 +88,7 @@ impl Scheduler<'_> {
         }
         self.end_pass(pass);
         if self.header.features().counts_keys_per_job() {
-            // The classes that just moved concern the holders of their keys' other lines.
+            // The classes that just moved concern the holders with other counts at their keys.
             self.recheck_holders();
         }
         None

@@ -59,7 +59,7 @@ impl Scheduler<'_> {
     pub(crate) fn swap_queued(&mut self, old: JobNumber, new: &Applicant) {
         self.index_queued(old, new.pool, false).required();
         if let Some((queue, first)) = self.index_queued(new.number(), new.pool, true).required() {
-            self.pass_rows_on(old, new);
+            self.transfer_head(old, new);
             self.refresh_heads(new.pool, &queue, first);
         }
     }

@@ -98,7 +98,7 @@ impl Scheduler<'_> {
         let mut opened = Vec::new();
         for holder in holders().filter(|it| it.status.gate() == Gate::Rate(number)) {
             let next = match view.gates.opening_for(&holder.job, number, now) {
-                Opening::Open if view.is_behind_other_line(holder, number) => {
+                Opening::Open if view.is_behind_other_count(holder, number) => {
                     view.gates.cost_at(&holder.job, number).and_then(passes_at)
                 }
                 Opening::Open => {
@@ -194,11 +194,15 @@ impl WaitersView<'_> {
     /// The order from which plain heads of this spec must wait behind a holder of the rate, if one blocks any (S64).
     pub(super) fn hold_bound(self, scope: ScopeNumber, job: &InternedSpec) -> Option<u64> {
         let (gate, now) = (Gate::Rate(scope), self.now());
-        let holders = self.waiters.managed.rate_holders(scope);
-        let blocking =
-            holders.filter(|it| Some(Size::Units(1)) > self.slack_for(job, it, gate, now));
-        let of_other_line = self.holder_of_other_line(self.line_at(job, scope), scope, now);
-        let first = blocking.map(|it| it.rank).chain(of_other_line).min()?;
+        let blocks = |it: &_| Some(Size::Units(1)) > self.slack_for(job, it, gate, now);
+        let blocking = self.waiters.managed.first_rate_holder(scope, blocks);
+        let of_other_count =
+            self.holder_of_other_count(self.count_class_at(job, scope), scope, now);
+        let first = blocking
+            .iter()
+            .map(|it| it.rank)
+            .chain(of_other_count)
+            .min()?;
         Some(first.order_bound())
     }
 

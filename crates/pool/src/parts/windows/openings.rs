@@ -30,8 +30,8 @@ impl OpenWindow<'_> {
         self.copy.as_deref().unwrap_or(self.stored)
     }
 
-    pub(crate) fn held_to(mut self, own: Option<Rate>) -> Self {
-        self.meter = self.meter.held_to(own);
+    pub(crate) fn with_job_count(mut self, own: Option<Rate>) -> Self {
+        self.meter = self.meter.with_job_count(own);
         self
     }
 
@@ -190,7 +190,7 @@ impl Windows {
         }
         let window = self.live_window(number, scope, at);
         let opening = window.map_or(Opening::Open, |it| {
-            it.held_to(own)
+            it.with_job_count(own)
                 .opening(cost, r#override, at, &self.tables.history)
         });
         opening.not_before(self.suspended_until(number, at))
@@ -210,7 +210,7 @@ impl Windows {
         let r#override = self.rate_override(number, scope);
         let window = self
             .live_window(number, scope, at)
-            .map(|it| it.held_to(own));
+            .map(|it| it.with_job_count(own));
         r#override.count.is_none_or(|count| cost.max(1) <= count)
             && self.suspended_until(number, at).is_none()
             && window.is_none_or(|it| it.is_open(cost, r#override, at, &self.tables.history))

@@ -172,3 +172,32 @@ fn other_mismatches_follow_the_window_and_warn() {
         assert_eq!(warnings(&cluster, "late"), [warning.trim_end_matches("s0")]);
     }
 }
+
+#[test]
+fn key_has_at_most_16_counts() {
+    let mut cluster = Cluster::new(LATEST);
+    let mut launch = |id: &str, count| {
+        cluster.apply(job(id, weekly(count, Style::Fixed), true));
+        (
+            cluster.starts.iter().any(|it| it == id),
+            warnings(&cluster, id),
+        )
+    };
+    for n in 0..16 {
+        assert_eq!(launch(&format!("j{n}"), 16 + 10 * n), (true, Vec::new()));
+    }
+    let replaced = |ours, theirs, job| {
+        vec![format!(
+            "rate:k: {ours} per 604800 s, fixed, utc / {theirs} per 604800 s, fixed, utc / {job}"
+        )]
+    };
+    assert_eq!(launch("full", 25), (false, replaced(25, 16, "j0")));
+    assert_eq!(launch("small", 2), (false, replaced(2, 16, "j0")));
+    assert_eq!(launch("large", 999), (true, replaced(999, 166, "j15")));
+    assert_eq!(launch("known", 26), (true, Vec::new()));
+
+    cluster.finish_ok("j5");
+    cluster.apply(job("new", weekly(25, Style::Fixed), true));
+    assert_eq!(cluster.starts.last().unwrap(), "new");
+    assert!(warnings(&cluster, "new").is_empty());
+}

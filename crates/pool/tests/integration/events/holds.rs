@@ -169,7 +169,7 @@ fn upgrade_frees_the_slot_that_format_6_keeps() {
 }
 
 #[test]
-fn kept_budget_stops_later_jobs_but_not_inner_work() {
+fn kept_budget_stops_later_jobs_but_not_nested_work() {
     for budget in [Budget::Tenant, Budget::Key] {
         let mut cluster = after_low_settlement(LATEST, budget, Shared::Event);
         cluster.apply_all(vec![

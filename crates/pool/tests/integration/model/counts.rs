@@ -4,10 +4,10 @@ use fermata_pool::limits::Style;
 use fermata_pool::quota::Rate;
 
 use super::gates::gates_of;
+use super::hard_blockers::yields;
 use super::history::{Gate, Job, Model, Number, Scope};
 use super::holds::Hold;
 use super::job_spec;
-use super::obstacles::yields;
 use super::turns::Head;
 
 impl Model {
@@ -19,19 +19,19 @@ impl Model {
         (rate.style != Style::TokenBucket).then_some(rate)
     }
 
-    /// Whether two jobs wait for a gate in one line.
+    /// Whether two jobs wait for a gate in one count class.
     pub(crate) fn is_same_line(&self, job: &Job<'_>, other: &Job<'_>, gate: &Gate) -> bool {
         let Gate::Rate(scope) = gate else {
             return true;
         };
-        let line = |job| {
+        let class = |job| {
             let own = self.own_rate(job, scope);
             own.map(|it| (it.count, it.window_s, it.style))
         };
-        line(job) == line(other)
+        class(job) == class(other)
     }
 
-    pub(crate) fn slides(&self, gate: &Gate) -> bool {
+    pub(crate) fn is_sliding(&self, gate: &Gate) -> bool {
         matches!(gate, Gate::Rate(scope) if scope.starts_with("rate:")
             && self.has_format(7)
             && self.window(scope).is_some_and(|it| it.settings.style == Style::Sliding))
@@ -39,7 +39,7 @@ impl Model {
 
     /// The first plain head that waits for this gate, if it is a key with a sliding window.
     fn first_at_sliding_key(&self, gate: &Gate) -> Option<Head> {
-        let jobs = self.slides(gate).then(|| self.jobs())?;
+        let jobs = self.is_sliding(gate).then(|| self.jobs())?;
         let waits = |it: &Head| {
             !it.is_managed
                 && self
@@ -82,9 +82,9 @@ impl Model {
         keys.filter_map(warning).collect()
     }
 
-    fn waiter_of_other_line(&self, job: &Job<'_>, gate: &Gate) -> Option<Head> {
+    fn waiter_of_other_count(&self, job: &Job<'_>, gate: &Gate) -> Option<Head> {
         let is_charged = matches!(gate, Gate::Rate(scope) if job_spec::cost(job, scope) > 0);
-        if !self.slides(gate) || !is_charged {
+        if !self.is_sliding(gate) || !is_charged {
             return None;
         }
         let awaits =
@@ -96,13 +96,13 @@ impl Model {
             .min()
     }
 
-    /// Whether a start of the job would delay an earlier head of another line at this gate.
+    /// Whether a start of the job would delay an earlier head with another count at this gate.
     pub(crate) fn delays_waiter(&self, job: &Job<'_>, gate: &Gate) -> bool {
         let is_yielded = || {
             let mut waits = self.waits().into_iter();
             job.is_inner && waits.any(|(_, it)| it.kept.contains(gate) && yields(gate, &it.gate))
         };
-        let first = self.waiter_of_other_line(job, gate);
+        let first = self.waiter_of_other_count(job, gate);
         first.is_some_and(|first| first.rank < self.rank(job)) && !is_yielded()
     }
 
@@ -112,15 +112,15 @@ impl Model {
             .find(|it| self.delays_waiter(job, it))
     }
 
-    /// Whether an earlier job of another line keeps this one from an open key.
-    pub(crate) fn is_behind_other_line(&self, job: &Job<'_>, gate: &Gate) -> bool {
+    /// Whether an earlier job with another count keeps this one from an open key.
+    pub(crate) fn is_behind_other_count(&self, job: &Job<'_>, gate: &Gate) -> bool {
         matches!(gate, Gate::Rate(scope) if scope.starts_with("rate:"))
             && self.has_format(7)
             && (self.held_against(job).contains(gate) || self.delays_waiter(job, gate))
     }
 
-    /// Whether a job that passes the holder of its own line would delay another line.
-    pub(crate) fn delays_other_line(&self, holds: &[Hold], job: &Job<'_>, gate: &Gate) -> bool {
+    /// Whether a job that passes the holder of its own count would delay another count.
+    pub(crate) fn delays_other_count(&self, holds: &[Hold], job: &Job<'_>, gate: &Gate) -> bool {
         let Gate::Rate(scope) = gate else {
             return false;
         };
@@ -130,6 +130,6 @@ impl Model {
                 && !self.is_same_line(job, &holder, gate)
                 && !self.leaves_enough(&holder, scope, job_spec::cost(job, scope))
         };
-        holds.iter().any(delays) || self.waiter_of_other_line(job, gate).is_some()
+        holds.iter().any(delays) || self.waiter_of_other_count(job, gate).is_some()
     }
 }

@@ -507,7 +507,7 @@ impl Model {
             let gate = Gate::Rate(scope.clone());
             if !head.is_managed {
                 // In a sliding window, plain heads go in order (S197).
-                if awaited_by_plain.contains(&gate) && self.slides(&gate) {
+                if awaited_by_plain.contains(&gate) && self.is_sliding(&gate) {
                     continue;
                 }
                 awaited_by_plain.push(gate);

@@ -5,11 +5,11 @@ use fermata_pool::time::{Boundaries, Instant};
 
 use super::coverage::Case;
 use super::gates::{blocked_at, gates_of, wakes};
+use super::hard_blockers::yields;
 use super::history::{Fact, Gate, Job, Model, Number, Wait, override_change};
 use super::job_spec;
 use super::lanes::{awaits_offer, obstructs_nobody};
 use super::named_quotas::{is_tenant_backoff, is_tenant_window, reserve_at};
-use super::obstacles::yields;
 use super::turns::{Head, queue_of};
 use super::windows::Opening;
 
@@ -141,7 +141,7 @@ impl Model {
         !self.is_yielded(job, hold)
             && (!self.passes(job, &holder, gate)
                 || self.is_same_line(job, &holder, gate)
-                    && self.delays_other_line(holds, job, gate))
+                    && self.delays_other_count(holds, job, gate))
     }
 
     /// Whether a due head stays due, behind the holder of one of its lines.
@@ -204,7 +204,9 @@ impl Model {
         let unused = || self.unused_window(scope, settings);
         let mut copy = self.window(scope).unwrap_or_else(unused);
         copy.add(cost);
-        copy.held_to(self.own_rate(holder, scope)).opening(needed) <= starts_at
+        copy.with_job_count(self.own_rate(holder, scope))
+            .opening(needed)
+            <= starts_at
     }
 
     /// The holds that a starting job passes.
@@ -246,7 +248,7 @@ impl Model {
                 wait.kept = self.kept(&job, &gate, &holds);
                 wait.gate = gate;
                 wait.reservation = self.reservation_for(&job, &wait);
-                next = self.obstacle(&job, &wait).map(|gate| match gate {
+                next = self.hard_blocker(&job, &wait).map(|gate| match gate {
                     Gate::Rate(_) if is_tenant_gate(&gate) => self.awaited(&job, &gate),
                     other => other,
                 });
@@ -396,14 +398,16 @@ impl Model {
             || wait.gate == Gate::Server && self.has_format(7) && self.lacks_usable_server(job);
         !is_tenant_gate(&wait.gate) && !is_harmless && gates_of(job).iter().any(has_closed)
             || backs_off && (!wait.kept.is_empty() || wait.reservation.is_some())
-            || self.obstacle(job, wait).is_some()
+            || self.hard_blocker(job, wait).is_some()
             || wait.gate == Gate::Server && self.place_of_older_lanes(job).is_some()
             || !self.has_format(7) && self.is_paused_below(job, &wait.gate)
             || self.is_fair() && self.reservation_is_stale(job, wait)
     }
 
     fn has_opened(&self, job: &Job<'_>, gate: &Gate) -> bool {
-        !awaits_offer(job, gate) && self.is_open(job, gate) && !self.is_behind_other_line(job, gate)
+        !awaits_offer(job, gate)
+            && self.is_open(job, gate)
+            && !self.is_behind_other_count(job, gate)
     }
 
     /// Makes holders due, in launch order. The end of a reservation may open the server gate for the next one.
@@ -421,11 +425,11 @@ impl Model {
             };
             let (job, gate) = (self.job(head.job), wait.gate.clone());
             let has_opened = self.has_opened(&job, &gate);
-            let obstacle = self.obstacle(&job, wait).filter(|_| !has_opened);
+            let blocker = self.hard_blocker(&job, wait).filter(|_| !has_opened);
             let clears = self.is_fair()
                 && match gate {
-                    _ if obstacle.is_some() => {
-                        obstacle.is_some_and(|it| self.is_own_limit(&job, &it))
+                    _ if blocker.is_some() => {
+                        blocker.is_some_and(|it| self.is_own_limit(&job, &it))
                     }
                     Gate::TenantSlot(_) => has_opened && self.has_format(6),
                     Gate::Rate(_) if is_tenant_backoff(&gate) => false,

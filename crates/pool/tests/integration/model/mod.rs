@@ -5,7 +5,7 @@
 //! second pool is periodically restored from a snapshot and must stay byte-identical.
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
-//! [`turns`], [`lanes`], [`holds`], [`obstacles`], [`counts`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
+//! [`turns`], [`lanes`], [`holds`], [`hard_blockers`], [`counts`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
 //! [`families`], [`sharing`], [`overrides`], [`events`], [`waiting_jobs`], [`apply`], [`retention`], [`commands`]
 //! and [`definitions`]. [`event_scenarios`], [`scenarios`], [`contention`], [`quota_scenarios`],
 //! [`named_quota_scenarios`], [`family_scenarios`], [`override_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
@@ -34,6 +34,7 @@ mod fair_scenarios;
 mod families;
 mod family_scenarios;
 mod gates;
+mod hard_blockers;
 mod history;
 mod holds;
 mod invariants;
@@ -41,7 +42,6 @@ mod job_spec;
 mod lanes;
 mod named_quota_scenarios;
 mod named_quotas;
-mod obstacles;
 mod override_scenarios;
 mod overrides;
 mod predictions;

@@ -2,11 +2,11 @@
 
 use super::commands::Response;
 use super::coverage::Case;
+use super::hard_blockers::yields;
 use super::history::{Fact, Gate, Job, Model, Number, Scope};
 use super::holds::Hold;
 use super::job_spec;
 use super::named_quotas::tenant_backoff_id;
-use super::obstacles::yields;
 use super::windows::Opening;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::Command;
@@ -125,7 +125,7 @@ impl Model {
             let window = self
                 .window(&scope)
                 .unwrap_or_else(|| self.unused_window(&scope, *rate));
-            let window = window.held_to(self.own_rate(holder, &scope));
+            let window = window.with_job_count(self.own_rate(holder, &scope));
             let fits = job_spec::cost(holder, &scope) + take.cost <= window.max();
             self.has_format(7)
                 && self

@@ -346,7 +346,7 @@ impl Window {
     }
 
     /// The window as a job with a count of its own sees it (S197).
-    pub(crate) fn held_to(mut self, own: Option<Rate>) -> Window {
+    pub(crate) fn with_job_count(mut self, own: Option<Rate>) -> Window {
         let shape = |it: &Rate| (it.style, it.window_s);
         if let Some(own) = own.filter(|own| shape(own) == shape(&self.settings)) {
             self.settings.count = own.count;
@@ -583,7 +583,9 @@ impl Model {
         if self.override_count(scope).is_some_and(|count| count < cost) {
             return Opening::Never;
         }
-        let opening = self.window(scope).map(|it| it.held_to(own).opening(cost));
+        let opening = self
+            .window(scope)
+            .map(|it| it.with_job_count(own).opening(cost));
         opening.unwrap_or(Opening::Open).max(self.resumption(scope))
     }
 

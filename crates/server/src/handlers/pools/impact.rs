@@ -49,12 +49,8 @@ pub(crate) async fn get(
     }
     let at = replica.now();
     impact.warnings = replica.read(|pool| warnings(pool, &id, &impact, &proposed, at));
-    if proposed
-        .amount
-        .or(proposed.count)
-        .or(proposed.window_s)
-        .is_some()
-    {
+    let is_override = [proposed.amount, proposed.count, proposed.window_s] != [None; 3];
+    if is_override {
         let missed = missed_steps(replica, &id).await;
         impact.warnings.extend(missed.map(|it| it.message));
     }

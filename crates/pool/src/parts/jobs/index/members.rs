@@ -12,8 +12,11 @@ use crate::model::job::{Difference, JobNumber, ScopeNumber, SpecNumber};
 use crate::model::limits::{Align, Style};
 use crate::model::mismatch;
 use crate::model::rate::Rate;
+use crate::model::resource::CountClass;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::iter::successors;
+use core::ops::Bound::{Excluded, Included};
 
 /// The settings that all jobs in a pool should share.
 fn pool_settings(spec: &InternedSpec) -> (u32, Option<Rate>, Option<u32>) {
@@ -29,6 +32,8 @@ pub(crate) struct Members {
     queues: SortedSet<(ScopeNumber, u32, SpecNumber)>,
     /// By the hashes of a key and of the settings on which its jobs should agree (S197).
     keys: SortedSet<(u64, u64, ScopeNumber, SpecNumber)>,
+    /// By the hash of a key, and their count there.
+    counts: SortedSet<(u64, CountClass, ScopeNumber, SpecNumber)>,
 }
 
 fn key_settings((name, rate): (&str, Rate)) -> (u64, u64) {
@@ -100,9 +105,7 @@ impl Members {
             self.rates.insert((pool, rate, spec_number));
             self.queues
                 .extend(queue.map(|queue| (pool, queue, spec_number)));
-            for (key, settings) in spec.buckets().map(key_settings) {
-                self.keys.insert((key, settings, pool, spec_number));
-            }
+            self.index_keys(pool, spec_number, spec, true);
         }
     }
 
@@ -125,10 +128,40 @@ impl Members {
             if let Some(queue) = queue {
                 self.queues.remove(&(pool, queue, spec_number));
             }
-            for (key, settings) in spec.buckets().map(key_settings) {
-                self.keys.remove(&(key, settings, pool, spec_number));
+            self.index_keys(pool, spec_number, spec, false);
+        }
+    }
+
+    fn index_keys(
+        &mut self,
+        pool: ScopeNumber,
+        number: SpecNumber,
+        spec: &InternedSpec,
+        is_listed: bool,
+    ) {
+        for (name, rate) in spec.buckets() {
+            let (key, settings) = key_settings((name, rate));
+            self.keys.toggle((key, settings, pool, number), is_listed);
+            let class = CountClass::of(rate.as_own());
+            if class != CountClass::COMMON {
+                self.counts.toggle((key, class, pool, number), is_listed);
             }
         }
+    }
+
+    /// One job for each count that jobs have at this key, in ascending order.
+    pub(crate) fn counts_at_key(
+        &self,
+        name: &str,
+    ) -> impl Iterator<Item = (CountClass, JobNumber)> {
+        let key = hash_of(name);
+        let end = move |class| (key, class, ScopeNumber(u64::MAX), SPEC_MAX);
+        let first_after = move |class| {
+            let later = (Excluded(end(class)), Included(end(CountClass::LAST)));
+            self.counts.range(later).next()
+        };
+        let firsts = successors(first_after(CountClass::COMMON), move |it| first_after(it.1));
+        firsts.filter_map(|(_, class, pool, spec)| Some((*class, self.any(*pool, *spec)?)))
     }
 
     /// A job that has this key with other settings than its count.

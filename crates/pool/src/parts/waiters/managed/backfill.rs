@@ -42,7 +42,7 @@ impl<'a> WaitersView<'a> {
                 && (job.order < holder.job.order || self.is_passed_over(holder.job.order));
             let blocks = gate != Gate::Server
                 && !is_displaced
-                && !(holder.yields_at(gate) && self.gates.is_inner_work(job))
+                && !(holder.yields_at(gate) && self.gates.is_nested_work(job))
                 && holder.rank < *rank.get_or_insert_with(|| self.rank_of(job))
                 && Some(size) > self.slack_for(&job.interned, holder, gate, at);
             blocks.then_some((holder, own_gate))
@@ -50,7 +50,7 @@ impl<'a> WaitersView<'a> {
         blocking.min_by_key(|(holder, _)| holder.rank)
     }
 
-    /// The holders of a resource, with the gate as each sees it. Those of a key's other lines count too.
+    /// The holders of a resource, with the gate as each sees it. At a key, every count class has one.
     fn holds_on(
         self,
         resource: &Resource,
@@ -73,10 +73,14 @@ impl<'a> WaitersView<'a> {
         self,
         scope: ScopeNumber,
         cost: u64,
-        is_inner_work: bool,
+        is_nested_work: bool,
         at: Instant,
     ) -> Option<&'a ManagedHead> {
-        self.first_blocking_holder(scope, cost, |_| is_inner_work, at)
+        let gate = Gate::Rate(scope);
+        self.waiters.managed.first_rate_holder(scope, |holder| {
+            !(is_nested_work && holder.yields_at(gate))
+                && Some(Size::Units(cost)) > self.slack(holder, gate, at)
+        })
     }
 
     /// `blocking_holder` for a take from a bucket. It ignores a kept key unless it only has to wait for the next
@@ -87,37 +91,34 @@ impl<'a> WaitersView<'a> {
         cost: u64,
         at: Instant,
     ) -> Option<&'a ManagedHead> {
-        let windows = self.gates.windows;
-        let fits_soon = |holder: &ManagedHead| {
-            let own = self.gates.own_rate(&holder.job.interned, scope);
-            let open = windows
-                .read(scope, at)
-                .map(|it| it.meter.held_to(own).settings);
-            let rate =
-                open.or_else(|| holder.job.interned.bucket_rate(&windows.scope(scope)?.name))?;
-            let rate = rate.under(windows.rate_override_at(scope));
-            let needed = self.gates.cost_at(&holder.job, scope)?.saturating_add(cost);
-            Some(!is_long(rate) && needed <= rate.capacity())
-        };
-        let may_ignore = |holder: &ManagedHead| {
-            self.gates.features().orders_holds() && fits_soon(holder) != Some(true)
-        };
-        self.first_blocking_holder(scope, cost, may_ignore, at)
+        let gate = Gate::Rate(scope);
+        self.waiters.managed.first_rate_holder(scope, |holder| {
+            let is_ignored = self.gates.features().orders_holds()
+                && holder.yields_at(gate)
+                && self.short_window_fits_both(&holder.job, scope, cost, at) != Some(true);
+            !is_ignored && Some(Size::Units(cost)) > self.slack(holder, gate, at)
+        })
     }
 
-    fn first_blocking_holder(
+    /// Whether the rate is short, and has the capacity for this cost beside the job's.
+    fn short_window_fits_both(
         self,
+        job: &Applicant,
         scope: ScopeNumber,
         cost: u64,
-        is_inner_work: impl Fn(&ManagedHead) -> bool,
         at: Instant,
-    ) -> Option<&'a ManagedHead> {
-        let gate = Gate::Rate(scope);
-        let blocking = self.waiters.managed.rate_holders(scope).filter(|holder| {
-            !(holder.yields_at(gate) && is_inner_work(holder))
-                && Some(Size::Units(cost)) > self.slack(holder, gate, at)
-        });
-        blocking.min_by_key(|holder| holder.rank)
+    ) -> Option<bool> {
+        let (windows, own) = (
+            self.gates.windows,
+            self.gates.own_rate(&job.interned, scope),
+        );
+        let rate = match windows.read(scope, at) {
+            Some(open) => open.meter.with_job_count(own).settings,
+            None => job.interned.bucket_rate(&windows.scope(scope)?.name)?,
+        };
+        let rate = rate.under(windows.rate_override_at(scope));
+        let needed = self.gates.cost_at(job, scope)?.saturating_add(cost);
+        Some(!is_long(rate) && needed <= rate.capacity())
     }
 
     /// When a rate will have this many units beyond those of its holder, if that keeps it while it waits for
@@ -135,12 +136,20 @@ impl<'a> WaitersView<'a> {
             need.cost = need.cost.saturating_add(units);
             self.gates.paced_until(&need, self.now())
         });
+        self.later_opening(job, scope, needed, paced)
+    }
+
+    /// When the job's window has this many units, but not before `earliest`. `None` unless that is a later time.
+    fn later_opening(
+        self,
+        job: &Applicant,
+        scope: ScopeNumber,
+        units: u64,
+        earliest: Option<Instant>,
+    ) -> Option<Instant> {
         let own = self.gates.own_rate(&job.interned, scope);
-        let opening = self
-            .gates
-            .windows
-            .rate_opening(scope, needed, own, self.now());
-        match opening.not_before(paced) {
+        let opening = (self.gates.windows).rate_opening(scope, units, own, self.now());
+        match opening.not_before(earliest) {
             Opening::At(at) => Some(at),
             Opening::Open | Opening::Never => None,
         }
@@ -226,7 +235,7 @@ impl<'a> WaitersView<'a> {
             let stamp = definitions.stamp_for(&scope.name, r#override, stamp);
             Some(Meter::open(0, &first, r#override, &stamp))
         })?;
-        let window = window.held_to(self.gates.own_rate(&job.interned, number));
+        let window = window.with_job_count(self.gates.own_rate(&job.interned, number));
         window.slack(needed, r#override, (at, starts_at), windows.history())
     }
 
@@ -265,7 +274,7 @@ impl<'a> WaitersView<'a> {
             .gates
             .windows
             .read(number, now)
-            .map(|it| it.held_to(own));
+            .map(|it| it.with_job_count(own));
         let used = window.as_ref().map_or(0, |it| it.used(now));
         let capacity = match (self.gates.need_at(job, number), window) {
             (Some(need), _) => need.rate.settings().under(r#override).capacity(),
@@ -302,15 +311,7 @@ impl<'a> WaitersView<'a> {
             need.cost = cost;
             self.gates.paced_until(&need.at_priority(priority), now)
         });
-        let opening = self.gates.windows.rate_opening(
-            scope,
-            cost + self.gates.reserve_at(job, scope, priority),
-            self.gates.own_rate(&job.interned, scope),
-            now,
-        );
-        match opening.not_before(paced.max(slowed)) {
-            Opening::At(at) => Some(at),
-            Opening::Open | Opening::Never => None,
-        }
+        let units = cost + self.gates.reserve_at(job, scope, priority);
+        self.later_opening(job, scope, units, paced.max(slowed))
     }
 }

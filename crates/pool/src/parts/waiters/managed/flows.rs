@@ -32,10 +32,10 @@ const SIBLINGS_MAX: usize = 16;
 impl Scheduler<'_> {
     /// Call this before evaluating a due head. Returns whether it has moved back instead.
     pub(in crate::parts::waiters) fn defer_to_flow(&mut self, number: JobNumber) -> bool {
-        self.give_way(number) || self.fall_in_by_age(number)
+        self.give_way(number) || self.move_behind_older_lanes(number)
     }
 
-    fn fall_in_by_age(&mut self, number: JobNumber) -> bool {
+    fn move_behind_older_lanes(&mut self, number: JobNumber) -> bool {
         let found =
             self.waiters.managed.get(number).and_then(|head| {
                 Some((self.view().position_of_older_lanes(head)?, head.job.clone()))

@@ -103,8 +103,8 @@ impl Scheduler<'_> {
             self.view().resources_of(&job),
             self.view().status_at(&job, queue.gate),
         );
-        if self.gates().is_inner_work(&job) {
-            needs.push((Resource::InnerWork, Size::Nothing));
+        if self.gates().is_nested_work(&job) {
+            needs.push((Resource::NestedWork, Size::Nothing));
         }
         if self.header.features().orders_holds() {
             // This head may be older than the one that holds up its tenant's lanes, and now rank after it.
@@ -123,7 +123,7 @@ impl Scheduler<'_> {
             clock,
             status,
             kept,
-            reach: None,
+            last_stage: None,
             next_fit: None,
         };
         self.waiters.managed.insert(head, needs, position);

@@ -19,9 +19,9 @@ use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::model::window::Opening;
 use crate::parts::gates::Applicant;
+use crate::parts::waiters::managed::hard_blockers::Holding;
 use crate::parts::waiters::managed::index::{ManagedHead, Status};
 use crate::parts::waiters::managed::keeping::Stage;
-use crate::parts::waiters::managed::obstacles::Holding;
 use crate::parts::waiters::{Scheduler, WaitersView};
 
 /// Maximum number of cleared gates that a head remembers. Only edits can give it that many.
@@ -64,7 +64,7 @@ impl Scheduler<'_> {
                     kept.push((applicant.tenant_slot_gate(*pool), resource));
                 }
                 Resource::Event(_) => kept.push((Gate::Event, resource)),
-                Resource::Takes(_) | Resource::Flow(_) | Resource::InnerWork => {}
+                Resource::Takes(_) | Resource::Flow(_) | Resource::NestedWork => {}
             }
         }
         if !kept.is_empty() {
@@ -81,19 +81,19 @@ impl Scheduler<'_> {
     /// The gate that a head waits for, and the resources that it keeps meanwhile.
     fn choose_holds(&mut self, job: &Applicant, rank: Rank, first: Gate) -> (Gate, Vec<Resource>) {
         let mut awaited = self.gate_to_await(job, first);
-        // Each obstacle leaves the head fewer holds, so this takes at most three rounds.
+        // Each hard blocker leaves the head fewer holds, so this takes at most three rounds.
         loop {
             let view = self.view();
             let kept = view.resources_to_keep(job, rank, awaited);
-            let obstacle = self.header.features().orders_holds().then(|| {
+            let blocker = self.header.features().orders_holds().then(|| {
                 let reserves = awaited == Gate::Server
                     && view.reserves_while_waiting(job)
                     && view.server_to_reserve(job, rank).is_some();
                 let stages = kept.iter().map(|resource| view.stage_of(job, resource));
                 let kept = stages.chain(reserves.then_some(Stage::Server)).collect();
-                view.obstacle(&Holding { job, awaited, kept })
+                view.hard_blocker(&Holding { job, awaited, kept })
             });
-            awaited = match obstacle.flatten() {
+            awaited = match blocker.flatten() {
                 None => return (awaited, kept),
                 Some(gate @ Gate::Rate(_)) => self.tenant_rate_to_await(job).unwrap_or(gate),
                 Some(gate) => gate,
@@ -235,9 +235,9 @@ impl Scheduler<'_> {
                 self.clear_gate(job, gate);
                 self.wake_managed(job, gate);
                 self.share_opened_gate(job, gate);
-            } else if let Some(obstacle) = self.view().obstacle_of(head) {
+            } else if let Some(blocker) = self.view().hard_blocker_of(head) {
                 // A busy limit of its own would otherwise end these holds again and again.
-                if !self.view().is_outage(&head.job, obstacle) {
+                if !self.view().is_outage(&head.job, blocker) {
                     self.clear_gate(job, gate);
                 }
                 self.make_due(job);
@@ -285,7 +285,7 @@ impl WaitersView<'_> {
             Status::Holds(Gate::Event, _) => self.gates.is_event_open(&head.job, self.now()),
             Status::Holds(Gate::Rate(scope), _) => {
                 self.gates.is_open_for(&head.job, scope, self.now())
-                    && !self.is_behind_other_line(head, scope)
+                    && !self.is_behind_other_count(head, scope)
             }
             // Heads that await an offer are woken one at a time, by `server_offers`.
             Status::Holds(Gate::Server, _) => !head.awaits_offer() && self.has_server(&head.job),

@@ -15,9 +15,9 @@ use crate::model::scope::Gate;
 use crate::model::server::{Server, job_targets};
 use crate::model::time::Instant;
 use crate::parts::gates::Applicant;
+use crate::parts::waiters::managed::hard_blockers::Watchers;
 use crate::parts::waiters::managed::keeping::Stage;
 use crate::parts::waiters::managed::lines::Lines;
-use crate::parts::waiters::managed::obstacles::Watchers;
 use crate::parts::waiters::managed::server_offers::ServerOffers;
 use crate::parts::waiters::managed::spare::{Hold, Size, Spare};
 
@@ -45,18 +45,21 @@ pub(crate) struct ManagedHead {
     /// The slots and rates that it holds besides the awaited gate (S93).
     pub(crate) kept: Vec<(Gate, Resource)>,
     /// The last stage at which its holds can obstruct other work, if any (S194).
-    pub(super) reach: Option<Stage>,
+    pub(super) last_stage: Option<Stage>,
     /// When time alone may let a later head pass one of its holds (S92).
     pub(crate) next_fit: Option<Instant>,
 }
 
-/// Whether a job that keeps a resource while it waits for `awaited` lets inner work pass there (S195).
-pub(super) fn yields_to_inner_work(
+/// Whether a job that keeps a resource while it waits for `awaited` lets nested work pass there (S195).
+pub(super) fn yields_to_nested_work(
     job: &Applicant,
     kept: &Resource,
     (gate, awaited): (Gate, &Resource),
 ) -> bool {
-    let is_tenant_rate = |it: &Resource| matches!(it, Resource::Bucket(name, _) if job.interned.bucket_rate(name).is_none());
+    let is_tenant_rate = |resource: &Resource| match resource {
+        Resource::Bucket(name, _) => job.interned.bucket_rate(name).is_none(),
+        _ => false,
+    };
     match kept {
         Resource::TenantSlots(..) => true,
         Resource::Bucket(..) | Resource::Window(_) => {
@@ -67,13 +70,13 @@ pub(super) fn yields_to_inner_work(
 }
 
 impl ManagedHead {
-    /// Whether it keeps this gate, and lets inner work pass there.
+    /// Whether it keeps this gate, and lets nested work pass there.
     pub(crate) fn yields_at(&self, gate: Gate) -> bool {
         let Status::Holds(awaited, resource) = &self.status else {
             return false;
         };
         let kept = self.kept.iter().find(|(at, _)| *at == gate);
-        kept.is_some_and(|(_, kept)| yields_to_inner_work(&self.job, kept, (*awaited, resource)))
+        kept.is_some_and(|(_, kept)| yields_to_nested_work(&self.job, kept, (*awaited, resource)))
     }
 
     /// The awaited gate and the kept ones.
@@ -143,7 +146,7 @@ pub(crate) struct ManagedHeads {
     by_age: SortedSet<LaneHeadKey>,
     /// Those with a tenant that hold what other tenants could use.
     obstructing: SortedSet<LaneHeadKey>,
-    /// A key has one for each line.
+    /// A key has one for each count class.
     rate_holders: SortedSet<(ScopeNumber, JobNumber)>,
     pub(in crate::parts::waiters) offers: ServerOffers,
     /// The other holders of the server gate: by target, then weight.
@@ -172,7 +175,7 @@ impl Contended {
     pub(crate) fn insert(&mut self, resource: Resource) {
         self.servers |= resource.is_servers();
         if matches!(resource, Resource::Bucket(..) | Resource::Window(_)) {
-            self.rates.insert(resource.without_line());
+            self.rates.insert(resource.without_count_class());
         }
     }
 
@@ -206,7 +209,7 @@ impl ManagedHeads {
         self.lines.holder(resource)
     }
 
-    /// Whether any head needs a resource, in any line.
+    /// Whether any head needs a resource, with any count.
     pub(crate) fn needs(&self, resource: &Resource) -> bool {
         self.lines.is_needed(resource)
     }
@@ -261,7 +264,7 @@ impl ManagedHeads {
         self.set_next_fit(job, None);
         let mut head = self.heads.remove(&job)?;
         self.leave(&head);
-        head.reach = None;
+        head.last_stage = None;
         let status = core::mem::replace(&mut head.status, status);
         let kept = core::mem::replace(&mut head.kept, kept);
         self.enter(&head);
@@ -321,9 +324,9 @@ impl ManagedHeads {
         self.watchers.update(head, false);
     }
 
-    pub(super) fn watch(&mut self, job: JobNumber, reach: Stage) {
+    pub(super) fn watch(&mut self, job: JobNumber, last_stage: Stage) {
         if let Some(head) = self.heads.get_mut(&job) {
-            head.reach = Some(reach);
+            head.last_stage = Some(last_stage);
             self.watchers.update(head, true);
         }
     }
@@ -441,6 +444,16 @@ impl ManagedHeads {
     /// The heads that wait for a rate and are not oversized, or keep it.
     pub(crate) fn rate_holders(&self, scope: ScopeNumber) -> impl Iterator<Item = &ManagedHead> {
         jobs_at(&self.rate_holders, scope).filter_map(|job| self.get(job))
+    }
+
+    /// The first-ranked one among those that `selects`.
+    pub(in crate::parts::waiters) fn first_rate_holder(
+        &self,
+        scope: ScopeNumber,
+        selects: impl Fn(&ManagedHead) -> bool,
+    ) -> Option<&ManagedHead> {
+        let selected = self.rate_holders(scope).filter(|holder| selects(holder));
+        selected.min_by_key(|holder| holder.rank)
     }
 
     pub(in crate::parts::waiters) fn recheck_rate_holders(&mut self, scope: ScopeNumber) {

@@ -13,7 +13,7 @@ use crate::model::resource::Resource;
 use crate::model::scope::Gate;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::WaitersView;
-use crate::parts::waiters::managed::index::yields_to_inner_work;
+use crate::parts::waiters::managed::index::yields_to_nested_work;
 
 /// The longest window for which a head may leave a slot or a server idle. Part of the format.
 const SHORT_WINDOW_S_MAX: u32 = 60;
@@ -75,7 +75,7 @@ impl WaitersView<'_> {
             Resource::Servers(..) | Resource::Workers(..) => Stage::Server,
             Resource::Slots(pool) | Resource::Takes(pool) => Stage::Slot(*pool),
             // Nobody holds or awaits the last two.
-            Resource::Event(_) | Resource::Flow(_) | Resource::InnerWork => Stage::Event,
+            Resource::Event(_) | Resource::Flow(_) | Resource::NestedWork => Stage::Event,
         }
     }
 
@@ -116,8 +116,8 @@ impl WaitersView<'_> {
             let holder = managed.holder(resource).and_then(|it| managed.get(it.job));
             resource.is_servers()
                 || holder.is_none_or(|holder| {
-                    let would_yield = self.gates.is_inner_work(&holder.job)
-                        && yields_to_inner_work(job, resource, (gate, &awaited));
+                    let would_yield = self.gates.is_nested_work(&holder.job)
+                        && yields_to_nested_work(job, resource, (gate, &awaited));
                     holder.rank > rank && !would_yield
                 })
         };

@@ -22,7 +22,7 @@ use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
 use crate::model::job::JobNumber;
 use crate::model::queue::{FlowKey, Rank, Tagged};
-use crate::model::resource::{KeyLine, Resource};
+use crate::model::resource::{CountClass, Resource};
 use crate::parts::waiters::managed::spare::{Hold, Size, Spare};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -79,8 +79,8 @@ struct Line {
     by_size: SortedSet<(Size, Rank)>,
     /// The first heads of the searched groups that need the resource.
     searched: SortedSet<Rank>,
-    /// Those of `groups` whose heads are inner work.
-    inner: SortedSet<Rank>,
+    /// Those of `groups` whose heads are nested work.
+    nested: SortedSet<Rank>,
     /// The line's entry in [`Lines::unblocked`].
     listed: Option<Rank>,
 }
@@ -200,7 +200,7 @@ impl Lines {
             return self.demand.get(resource).is_some();
         };
         let [first, last] =
-            [KeyLine::COMMON, KeyLine::LAST].map(|it| Resource::Bucket(Arc::clone(name), it));
+            [CountClass::COMMON, CountClass::LAST].map(|it| Resource::Bucket(Arc::clone(name), it));
         self.demand.range(first..=last).next().is_some()
     }
 
@@ -228,8 +228,8 @@ impl Lines {
         let spare = hold.and_then(|hold| hold.spare.normal);
         let by_size = line.by_size.iter();
         let fitting = by_size.map_while(|(size, first)| (Some(*size) <= spare).then_some(first));
-        let inner = (line.inner.iter()).take_while(|_| hold.is_some_and(|hold| hold.yields));
-        for first in Vec::from_iter(fitting.chain(inner).chain(line.searched.iter()).copied()) {
+        let nested = (line.nested.iter()).take_while(|_| hold.is_some_and(|hold| hold.yields));
+        for first in Vec::from_iter(fitting.chain(nested).chain(line.searched.iter()).copied()) {
             if let Some(signature) = self.heads.get(&first.job).and_then(|it| it.group.clone()) {
                 self.change_group(&signature, |group| group.state = GroupState::Ready);
             }
@@ -246,8 +246,8 @@ impl Lines {
     /// The holds of earlier heads on what this head needs, with its size at each.
     pub(super) fn holds_ahead(&self, head: Rank) -> impl Iterator<Item = (&Resource, Size, &Hold)> {
         let needs = self.heads.get(&head.job).map_or(&[][..], |it| &it.needs);
-        let is_inner = || needs.iter().any(|(it, _)| *it == Resource::InnerWork);
-        let applies = move |hold: &&Hold| hold.holder < head && !(hold.yields && is_inner());
+        let is_nested = || needs.iter().any(|(it, _)| *it == Resource::NestedWork);
+        let applies = move |hold: &&Hold| hold.holder < head && !(hold.yields && is_nested());
         (needs.iter())
             .filter_map(move |(it, size)| Some((it, *size, self.hold(it).filter(applies)?)))
     }
@@ -268,7 +268,7 @@ impl Lines {
 
     fn is_common(&self, resource: &Resource) -> bool {
         let demand = self.demand.get(resource);
-        matches!(resource, Resource::Flow(_) | Resource::InnerWork)
+        matches!(resource, Resource::Flow(_) | Resource::NestedWork)
             || demand.is_some_and(|it| it.heads > FEW_HEADS)
     }
 
@@ -326,7 +326,7 @@ impl Lines {
         let Group {
             heads, position, ..
         } = self.groups.get(signature)?;
-        let applies = |hold: &&Hold| !(hold.yields && signature.contains(&Resource::InnerWork));
+        let applies = |hold: &&Hold| !(hold.yields && signature.contains(&Resource::NestedWork));
         let holds = Vec::from_iter(signature.iter().map(|it| self.hold(it).filter(applies)));
         let fits = |head, at: usize, size| {
             holds[at].is_none_or(|hold| hold.admits(moved_to(*position, head), size))
@@ -386,8 +386,8 @@ impl Lines {
             GroupState::InLine(at) => self.change_line(&signature[at], |line| {
                 line.groups.toggle(first, is_listed);
                 line.by_size.toggle((least, first), is_listed);
-                if signature.contains(&Resource::InnerWork) {
-                    line.inner.toggle(first, is_listed);
+                if signature.contains(&Resource::NestedWork) {
+                    line.nested.toggle(first, is_listed);
                 }
             }),
             GroupState::Searched(found) => {

@@ -22,27 +22,27 @@
 //!
 //! Gates are kept in one order, which begins with the limits of the head's own tenant and keys. A head that
 //! keeps a rate while it waits for running jobs lets the work of such jobs pass. One that cannot start anyway
-//! lets go of everything (`obstacles`).
+//! lets go of everything (`hard_blockers`).
 //!
 //! Tags, passing and keeping began with format 3 (`schedules_fairly`). Before it, a hold stops every later job.
 //!
 //! A tenant has a head in each of its lanes. `flows` keeps them in launch order, and within one tenant's share.
 //!
-//! `heads` stores the heads, `heirs` replaces one, `index` finds them, `lines` skips those that are held back, and `dormant`
+//! `heads` stores the heads, `replacement` replaces one, `index` finds them, `lines` skips those that are held back, and `dormant`
 //! keeps most of a large backlog out of the index during an edit.
 
 mod accounts;
 mod backfill;
 pub(super) mod dormant;
 mod flows;
+mod hard_blockers;
 mod heads;
-mod heirs;
 pub(super) mod holds;
 pub(super) mod index;
 mod keeping;
 mod lines;
-mod obstacles;
 pub(super) mod oversized;
+mod replacement;
 mod reservations;
 mod resources;
 mod server_offers;

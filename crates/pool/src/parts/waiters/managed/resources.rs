@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use crate::model::command::Executor;
 use crate::model::queue::GateId;
-use crate::model::resource::{KeyLine, Resource};
+use crate::model::resource::{CountClass, Resource};
 use crate::model::scope::Gate;
 use crate::parts::gates::{Applicant, Need};
 use crate::parts::waiters::WaitersView;
@@ -122,13 +122,13 @@ impl WaitersView<'_> {
         Some(self.bucket_of(job, (*self.gates.windows.scope(scope)?.name).into()))
     }
 
-    /// A bucket or a tenant's rate, in the job's line.
+    /// A bucket or a tenant's rate, with the job's count.
     fn bucket_of(self, job: &Applicant, name: Arc<str>) -> Resource {
         let own = job
             .interned
             .bucket_rate(&name)
             .and_then(|rate| self.gates.as_own(rate));
-        Resource::Bucket(name, KeyLine::of(own))
+        Resource::Bucket(name, CountClass::of(own))
     }
 
     pub(in crate::parts::waiters) fn status_at(self, job: &Applicant, gate: Gate) -> Status {
@@ -165,7 +165,7 @@ impl WaitersView<'_> {
             Resource::Bucket(name, _) => Some(GateId::Rate((**name).into())),
             Resource::TenantSlots(pool, _) => self.gate_id(job.tenant_slot_gate(*pool)),
             Resource::Event(_) => Some(GateId::Event),
-            Resource::Takes(_) | Resource::Flow(_) | Resource::InnerWork => None,
+            Resource::Takes(_) | Resource::Flow(_) | Resource::NestedWork => None,
         }
     }
 }

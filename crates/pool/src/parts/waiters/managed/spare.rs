@@ -39,7 +39,7 @@ pub(crate) struct Hold {
     pub(crate) gate: Gate,
     /// A cache that may be too high, but never too low for a waiting head.
     pub(crate) spare: Spare,
-    /// Whether inner work ignores it (S195).
+    /// Whether nested work ignores it (S195).
     pub(crate) yields: bool,
 }
 

@@ -39,7 +39,7 @@ impl Scheduler<'_> {
     pub(in crate::parts::waiters) fn update_stale_spares(&mut self) {
         while let Some(holder) = self.waiters.managed.lines.stale.pop_first() {
             self.update_spares(holder);
-            for other in self.holders_of_other_lines(holder) {
+            for other in self.holders_of_other_counts(holder) {
                 self.update_spares(other);
             }
             // If the holder now starts later, the other rates that it holds have more room for
@@ -54,7 +54,7 @@ impl Scheduler<'_> {
     }
 
     /// The other holders of the keys that a head keeps, whose spare capacity depends on its own.
-    fn holders_of_other_lines(&self, job: JobNumber) -> Vec<JobNumber> {
+    fn holders_of_other_counts(&self, job: JobNumber) -> Vec<JobNumber> {
         let managed = &self.waiters.managed;
         let kept = managed.get(job).into_iter().flat_map(|head| &head.kept);
         let keys = kept.filter_map(|hold| match hold {
@@ -76,7 +76,7 @@ impl Scheduler<'_> {
         };
         let (mut spares, mut times) = (Vec::new(), Vec::new());
         for (gate, resource) in head.holds() {
-            let slack = self.view().line_slack(head, gate, self.header.now());
+            let slack = self.view().same_count_slack(head, gate, self.header.now());
             let spare = |priority| {
                 slack.and_then(|_| slack.min(self.view().room(&head.job, gate, priority)))
             };

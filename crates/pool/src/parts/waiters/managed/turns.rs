@@ -86,7 +86,7 @@ impl Scheduler<'_> {
                             gate => self
                                 .view()
                                 .resource_at(head, gate)
-                                .map(Resource::without_line),
+                                .map(Resource::without_count_class),
                         };
                         blocking.is_some_and(|need| is_contended(head, &need))
                     })

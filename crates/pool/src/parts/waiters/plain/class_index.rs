@@ -8,7 +8,7 @@ use crate::model::command::Executor;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{ClassNumber, ScopeNumber};
 use crate::model::limits::Mode;
-use crate::model::resource::KeyLine;
+use crate::model::resource::CountClass;
 use crate::model::scope::Gate;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -24,18 +24,12 @@ pub(crate) struct ClassKey {
 }
 
 impl ClassKey {
-    /// Each bucket, whether it aborts the job when exhausted, and the job's line there.
-    fn buckets(&self) -> impl Iterator<Item = (&str, bool, KeyLine)> {
+    /// Each bucket, whether it aborts the job when exhausted, and the job's count there.
+    fn buckets(&self) -> impl Iterator<Item = (&str, bool, CountClass)> {
         let skips = |mode| mode == Mode::Skip && !self.is_requeued;
-        let buckets = self
-            .interned
-            .rules
-            .buckets
-            .iter()
-            .zip(self.interned.buckets());
-        buckets.map(move |(bucket, (name, rate))| {
+        self.interned.bucket_rules().map(move |(bucket, rate)| {
             let own = rate.as_own().filter(|_| self.has_own_counts);
-            (name, skips(bucket.mode), KeyLine::of(own))
+            (&*bucket.name, skips(bucket.mode), CountClass::of(own))
         })
     }
 

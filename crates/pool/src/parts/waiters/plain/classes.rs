@@ -23,14 +23,22 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::SortedSet;
 use crate::collections::violations::Required;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{ClassNumber, JobNumber, ScopeNumber};
-use crate::model::resource::KeyLine;
+use crate::model::job::{ClassNumber, Job, JobNumber, ScopeNumber};
+use crate::model::resource::CountClass;
 use crate::model::scope::{Gate, Head};
 use crate::parts::waiters::Scheduler;
 use crate::parts::waiters::plain::WakeSource;
 use crate::parts::waiters::plain::class_index::{ClassKey, WaiterClass};
 
 impl Scheduler<'_> {
+    fn class_key(&self, job: &Job) -> ClassKey {
+        ClassKey {
+            interned: self.jobs.interned(job),
+            is_requeued: job.put_back,
+            has_own_counts: self.header.features().counts_keys_per_job(),
+        }
+    }
+
     /// Adds a head to its class, at the shared gate that just blocked it.
     pub(super) fn join_class(
         &mut self,
@@ -40,11 +48,7 @@ impl Scheduler<'_> {
     ) -> Option<ClassNumber> {
         let job = self.jobs.get(number)?;
         let order = self.jobs.queue_order(number, job);
-        let key = ClassKey {
-            interned: self.jobs.interned(job),
-            is_requeued: job.put_back,
-            has_own_counts: self.header.features().counts_keys_per_job(),
-        };
+        let key = self.class_key(job);
         let class = match self.waiters.classes.numbers.get(&key) {
             Some(class) => *class,
             None => {
@@ -162,7 +166,7 @@ impl Scheduler<'_> {
                 // On every format, so that a rise leaves this index valid.
                 let key = self.windows.scope(scope).filter(|_| scope != pool);
                 if let Some(rate) = key.and_then(|key| interned.bucket_rate(&key.name)) {
-                    let waiter = (scope, KeyLine::of(rate.as_own()), order, pool);
+                    let waiter = (scope, CountClass::of(rate.as_own()), order, pool);
                     self.waiters.key_waiters.toggle(waiter, waits);
                     if self.header.features().counts_keys_per_job() {
                         self.waiters.managed.mark_rate_holders_stale(scope);
@@ -219,11 +223,7 @@ impl Scheduler<'_> {
             return;
         };
         let order = self.jobs.queue_order(head.job, job);
-        let key = ClassKey {
-            interned: self.jobs.interned(job),
-            is_requeued: job.put_back,
-            has_own_counts: self.header.features().counts_keys_per_job(),
-        };
+        let key = self.class_key(job);
         self.index_class_member(class, key, pool, order);
     }
 

@@ -139,16 +139,16 @@ impl Scheduler<'_> {
 
     /// Whether the job must see a parked class waiting at a key, so that it does not delay that class (S197).
     pub(in crate::parts::waiters) fn may_delay_parked(&self, job: &Applicant, pass: &Pass) -> bool {
-        let gates = self.gates();
+        let view = self.view();
         pass.parked.iter().any(|parked| {
             let (Gate::Rate(key), Some(class)) =
                 (parked.blocked, self.waiters.classes.get(parked.class))
             else {
                 return false;
             };
-            gates.own_rate(&job.interned, key) != gates.own_rate(&class.key.interned, key)
-                && gates.buckets_of(job).any(|own| own == key)
-                && self.view().slides(key, self.header.now())
+            view.count_class_at(&job.interned, key) != view.count_class_at(&class.key.interned, key)
+                && view.gates.buckets_of(job).any(|own| own == key)
+                && view.is_sliding(key, self.header.now())
         })
     }
 

@@ -8,7 +8,7 @@ use crate::parts::waiters::{ManagedHead, Scheduler};
 
 impl Scheduler<'_> {
     /// Makes the rows of `old` those of `new`. No hold ends on the way, so no other head is woken.
-    pub(in crate::parts::waiters) fn pass_rows_on(&mut self, old: JobNumber, new: &Applicant) {
+    pub(in crate::parts::waiters) fn transfer_head(&mut self, old: JobNumber, new: &Applicant) {
         let (waiters, number) = (&mut *self.waiters, new.number());
         if let Some(account) = waiters.tables.head_accounts.remove(&old) {
             waiters.account_pins.remove(&(account.clone(), old));
@@ -26,7 +26,7 @@ impl Scheduler<'_> {
         let head = self.waiters.managed.get(old);
         let has_same_needs = head.is_none_or(|head| head.job.has_needs_of(new));
         // A rate that is too small for one of the two jobs is held only by the other, and a job with
-        // another count waits in another line.
+        // another count is in another count class.
         let holds_others = |head: &ManagedHead| {
             let (view, mut holds) = (self.view(), head.holds());
             head.status != view.status_at(new, head.status.gate())

@@ -1,4 +1,4 @@
-//! The model's order of acquisition, obstacles and inner work (S193–S195).
+//! The model's order of acquisition, hard blockers and nested work (S193–S195).
 
 use fermata_pool::command::Executor;
 use fermata_pool::limits::Mode;
@@ -28,7 +28,7 @@ fn is_key(gate: &Gate) -> bool {
     matches!(gate, Gate::Rate(scope) if scope.starts_with("rate:"))
 }
 
-/// Whether a head lets inner work pass a gate that it keeps.
+/// Whether a head lets nested work pass a gate that it keeps.
 pub(crate) fn yields(kept: &Gate, awaited: &Gate) -> bool {
     let is_rate = |gate: &Gate| matches!(gate, Gate::Rate(_));
     match kept {
@@ -106,7 +106,7 @@ impl Model {
     }
 
     /// The gate that a head must wait for instead. `wait.kept` may include the server gate.
-    pub(crate) fn obstacle(&self, job: &Job<'_>, wait: &Wait) -> Option<Gate> {
+    pub(crate) fn hard_blocker(&self, job: &Job<'_>, wait: &Wait) -> Option<Gate> {
         if !self.has_format(7) {
             return None;
         }
@@ -163,8 +163,8 @@ impl Model {
             .cloned()
     }
 
-    /// Whether a head that lets go for this obstacle has cleared the gate that it waited for.
-    pub(crate) fn is_own_limit(&self, job: &Job<'_>, obstacle: &Gate) -> bool {
-        *obstacle != Gate::Server && !self.is_stopped(job, obstacle)
+    /// Whether a head that lets go for this hard blocker has cleared the gate that it waited for.
+    pub(crate) fn is_own_limit(&self, job: &Job<'_>, blocker: &Gate) -> bool {
+        *blocker != Gate::Server && !self.is_stopped(job, blocker)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Most holds obstruct nobody: a full pool or an empty window is closed for every job. The others are a kept
 //! gate, a reserved server, and a rate that has units left but too few for its holder. A head with such a hold
-//! waits for an *obstacle* instead, as soon as it has one: a pause, an absent server, or a limit of its own.
+//! waits for a *hard blocker* instead, as soon as it has one: a pause, an absent server, or a limit of its own.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -69,16 +69,16 @@ impl WaitersView<'_> {
     }
 
     /// The gate that a head must wait for instead, if any.
-    pub(super) fn obstacle(self, holding: &Holding<'_>) -> Option<Gate> {
+    pub(super) fn hard_blocker(self, holding: &Holding<'_>) -> Option<Gate> {
         let (gates, job, awaited) = (self.gates, holding.job, holding.awaited);
         let own = self.obstructed_stage(job, awaited);
         let own = own.filter(|_| awaited == Gate::Server || !gates.is_stopped(job, awaited));
-        let reach = holding.kept.iter().copied().chain(own).max()?;
+        let last_stage = holding.kept.iter().copied().chain(own).max()?;
         if (awaited != Gate::Server || !holding.kept.is_empty()) && self.lacks_usable_server(job) {
             return Some(Gate::Server);
         }
         // These holds concern only its own tenant, and a backoff must not visit every tenant.
-        if reach == Stage::TenantRate {
+        if last_stage == Stage::TenantRate {
             return None;
         }
         // A rate that opens in time for the awaited one is not what the head waits for.
@@ -102,7 +102,7 @@ impl WaitersView<'_> {
         };
         (of_tenant.map(|blocked| blocked.gate))
             .or_else(|| self.first_stopped_gate(job))
-            .or_else(|| reach.is_beyond_keys(job).then(late_key)?)
+            .or_else(|| last_stage.is_beyond_keys(job).then(late_key)?)
     }
 
     fn opens_at(self, job: &Applicant, scope: ScopeNumber) -> Instant {
@@ -110,7 +110,7 @@ impl WaitersView<'_> {
         opening.time(self.now()).unwrap_or(Instant::FOREVER)
     }
 
-    /// A closed gate in `skip` mode is no obstacle, because the job does not wait for it.
+    /// A closed gate in `skip` mode is no hard blocker, because the job does not wait for it.
     fn would_wait_at(self, job: &Applicant, gate: Gate) -> bool {
         !self.gates.skips_head(job, self.gates.blocked_at(job, gate))
     }
@@ -135,32 +135,32 @@ impl WaitersView<'_> {
         })
     }
 
-    /// The obstacle of a holder, which must then let go.
-    pub(in crate::parts::waiters) fn obstacle_of(self, head: &ManagedHead) -> Option<Gate> {
-        head.reach?;
-        self.obstacle(&self.holding_of(head))
+    /// The hard blocker of a holder, which must then let go.
+    pub(in crate::parts::waiters) fn hard_blocker_of(self, head: &ManagedHead) -> Option<Gate> {
+        head.last_stage?;
+        self.hard_blocker(&self.holding_of(head))
     }
 
     /// Whether time alone does not tell when this gate opens, or the job has no server.
-    pub(super) fn is_outage(self, job: &Applicant, obstacle: Gate) -> bool {
-        obstacle == Gate::Server || self.gates.is_stopped(job, obstacle)
+    pub(super) fn is_outage(self, job: &Applicant, blocker: Gate) -> bool {
+        blocker == Gate::Server || self.gates.is_stopped(job, blocker)
     }
 }
 
 impl Scheduler<'_> {
-    /// Indexes a holder by what could become its obstacle. Call this once it has all its holds.
+    /// Indexes a holder by what could become its hard blocker. Call this once it has all its holds.
     pub(super) fn watch_holder(&mut self, job: JobNumber) {
         let head = self.waiters.managed.get(job);
         let head = head.filter(|head| matches!(head.status, Status::Holds(..)));
-        let reach = head
+        let last_stage = head
             .filter(|_| self.header.features().orders_holds())
             .and_then(|head| {
                 let Holding { job, awaited, kept } = self.view().holding_of(head);
                 let own = self.view().obstructed_stage(job, awaited);
                 kept.into_iter().chain(own).max()
             });
-        if let Some(reach) = reach {
-            self.waiters.managed.watch(job, reach);
+        if let Some(last_stage) = last_stage {
+            self.waiters.managed.watch(job, last_stage);
         }
     }
 
@@ -213,7 +213,7 @@ impl Scheduler<'_> {
     }
 }
 
-/// The holders that obstruct others, by the gates whose changes can give them an obstacle. Those of their
+/// The holders that obstruct others, by the gates whose changes can give them a hard blocker. Those of their
 /// tenant and event have other indexes.
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
@@ -228,17 +228,19 @@ type KeyWatchers = SortedMap<Option<Rate>, SortedSet<(u64, JobNumber)>>;
 impl Watchers {
     pub(super) fn update(&mut self, head: &ManagedHead, is_added: bool) {
         let (job, number) = (&head.job, head.rank.job);
-        let Some(reach) = head.reach else { return };
+        let Some(last_stage) = head.last_stage else {
+            return;
+        };
         if job.interned.spec.executor == Executor::Server {
             let servers = Resource::Servers(Arc::clone(&head.targets), job.interned.rules.weight);
             toggle_in(&mut self.by_servers, &servers, number, is_added);
         }
-        if reach == Stage::TenantRate {
+        if last_stage == Stage::TenantRate {
             return;
         }
         self.by_pool.toggle((job.pool, number), is_added);
         for (name, rate) in job.interned.buckets() {
-            let cost = job.cost_of(name) * u64::from(reach.is_beyond_keys(job));
+            let cost = job.cost_of(name) * u64::from(last_stage.is_beyond_keys(job));
             let of_key = self.by_key.entry(name.into()).or_default();
             toggle_in(of_key, &rate.as_own(), (cost, number), is_added);
             if of_key.is_empty() {

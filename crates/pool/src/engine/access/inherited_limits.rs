@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 
 impl Authorizer<'_> {
     /// Checks a launch whose own limits may take it out of the pool or buckets that it inherits.
-    pub(super) fn authorize_departure(
+    pub(super) fn authorize_own_limits(
         self,
         key: &ApiKey,
         submission: &Submission<'_>,
@@ -78,9 +78,9 @@ impl Authorizer<'_> {
             ));
         }
         if pool != home {
-            let kept = self.scopes_above(&pool, tenant);
+            let kept = self.limiting_scopes(&pool, tenant);
             let mut left = self
-                .scopes_above(&home, tenant)
+                .limiting_scopes(&home, tenant)
                 .into_iter()
                 .filter(|id| !kept.contains(id));
             match left.find_map(|id| Some((self.intervention_at(&id)?, id))) {
@@ -107,7 +107,7 @@ impl Authorizer<'_> {
     }
 
     /// The ID of a pool, and those of the quotas, rates and tenants that limit this tenant's jobs there.
-    fn scopes_above(self, pool: &str, tenant: Option<&Arc<str>>) -> Vec<String> {
+    fn limiting_scopes(self, pool: &str, tenant: Option<&Arc<str>>) -> Vec<String> {
         let (definitions, mut ids) = (self.gates.definitions, Vec::from([pool.into()]));
         let number = self.gates.windows.number(pool);
         let number = number.filter(|_| self.gates.features().guards_inherited_scopes());
