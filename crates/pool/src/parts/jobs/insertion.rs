@@ -136,20 +136,21 @@ impl Jobs {
         self.id_and_rate(self.members.differing_at_key((name, rate))?, name)
     }
 
-    /// The ID and rate of the job whose settings replace these, if they would give the key too many counts. That
-    /// has the next smaller count, or else the smallest (S197).
+    /// If `rate` would add one count too many to the key, returns the ID and rate of a job whose settings replace
+    /// it: the job with the next smaller count, or else with the smallest (S197).
     pub(crate) fn substitute_at_key(&self, name: &str, rate: Rate) -> Option<(Arc<str>, Rate)> {
         let ours = CountClass::of(Some(rate.as_own()?));
-        let mut counts = self.members.counts_at_key(name);
-        let (mut nearest, mut seen) = (counts.next()?, 1);
-        for next in counts {
+        let (mut nearest, mut seen) = (None, 0);
+        for (count, job) in self.members.counts_at_key(name) {
+            if count == ours {
+                return None;
+            }
             seen += 1;
-            if next.0 <= ours {
-                nearest = next;
+            if count < ours || nearest.is_none() {
+                nearest = Some(job);
             }
         }
-        let is_one_too_many = seen >= COUNTS_PER_KEY_MAX && nearest.0 != ours;
-        is_one_too_many.then(|| self.id_and_rate(nearest.1, name))?
+        self.id_and_rate(nearest.filter(|_| seen >= COUNTS_PER_KEY_MAX)?, name)
     }
 
     fn id_and_rate(&self, number: JobNumber, name: &str) -> Option<(Arc<str>, Rate)> {

@@ -20,7 +20,7 @@ impl Model {
     }
 
     /// Whether two jobs wait for a gate in one count class.
-    pub(crate) fn is_same_line(&self, job: &Job<'_>, other: &Job<'_>, gate: &Gate) -> bool {
+    pub(crate) fn has_same_count_class(&self, job: &Job<'_>, other: &Job<'_>, gate: &Gate) -> bool {
         let Gate::Rate(scope) = gate else {
             return true;
         };
@@ -92,7 +92,7 @@ impl Model {
         let holders = self.holds().into_iter().filter(awaits).map(|it| it.0);
         let waiters = holders.chain(self.first_at_sliding_key(gate));
         waiters
-            .filter(|it| !self.is_same_line(job, &self.job(it.job), gate))
+            .filter(|it| !self.has_same_count_class(job, &self.job(it.job), gate))
             .min()
     }
 
@@ -100,7 +100,8 @@ impl Model {
     pub(crate) fn delays_waiter(&self, job: &Job<'_>, gate: &Gate) -> bool {
         let is_yielded = || {
             let mut waits = self.waits().into_iter();
-            job.is_inner && waits.any(|(_, it)| it.kept.contains(gate) && yields(gate, &it.gate))
+            job.is_nested_work
+                && waits.any(|(_, it)| it.kept.contains(gate) && yields(gate, &it.gate))
         };
         let first = self.waiter_of_other_count(job, gate);
         first.is_some_and(|first| first.rank < self.rank(job)) && !is_yielded()
@@ -127,7 +128,7 @@ impl Model {
         let delays = |(head, held): &Hold| {
             let holder = self.job(head.job);
             held == gate
-                && !self.is_same_line(job, &holder, gate)
+                && !self.has_same_count_class(job, &holder, gate)
                 && !self.leaves_enough(&holder, scope, job_spec::cost(job, scope))
         };
         holds.iter().any(delays) || self.waiter_of_other_count(job, gate).is_some()

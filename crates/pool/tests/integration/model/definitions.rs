@@ -128,12 +128,16 @@ impl Model {
         if self.has_format(7) && !had_format_7 {
             self.facts.extend(keepers);
         }
-        if self.jobs().iter().any(|job| job.in_queue && job.is_inner) {
+        if self
+            .jobs()
+            .iter()
+            .any(|job| job.in_queue && job.is_nested_work)
+        {
             self.facts.push(Fact::LanesCompete);
         }
         let plain = Vec::from_iter(before.iter().filter(|head| !head.is_managed));
         for head in self.heads().into_iter().filter(|head| head.is_managed) {
-            if plain.iter().any(|it| it.job == head.job) && self.job(head.job).is_inner {
+            if plain.iter().any(|it| it.job == head.job) && self.job(head.job).is_nested_work {
                 self.facts.push(Fact::Due(head.job));
             }
         }

@@ -294,7 +294,7 @@ pub(crate) struct Job<'a> {
     pub(crate) priority: i8,
     pub(crate) promotion: Option<Promotion>,
     /// Whether it is a take or a step, from format 7 (S195).
-    pub(crate) is_inner: bool,
+    pub(crate) is_nested_work: bool,
     /// Whether its event has a `max` or a pause.
     pub(crate) has_event_gate: bool,
     /// Whether a server's filter lists its event.
@@ -374,7 +374,7 @@ impl<'a> Job<'a> {
             limits: None,
             priority: plan.priority,
             promotion: None,
-            is_inner: false,
+            is_nested_work: false,
             has_event_gate: false,
             has_dedicated: false,
             joined: None,
@@ -639,7 +639,7 @@ impl Model {
         }
         for job in &mut jobs {
             controls.mark(job);
-            job.is_inner = format >= 7 && (job.is_take() || job.request.parent.is_some());
+            job.is_nested_work = format >= 7 && (job.is_take() || job.request.parent.is_some());
             if !quotas.is_empty() {
                 job.govern(&self.facts, &quotas, format >= 5);
             }

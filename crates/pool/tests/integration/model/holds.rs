@@ -132,7 +132,7 @@ impl Model {
     }
 
     fn is_yielded(&self, job: &Job<'_>, (head, gate): &Hold) -> bool {
-        job.is_inner && self.waits_for(head.job).is_some_and(|it| yields(gate, &it))
+        job.is_nested_work && self.waits_for(head.job).is_some_and(|it| yields(gate, &it))
     }
 
     /// Whether an earlier head's hold blocks the job.
@@ -140,14 +140,15 @@ impl Model {
         let (holder, gate) = (self.job(hold.0.job), &hold.1);
         !self.is_yielded(job, hold)
             && (!self.passes(job, &holder, gate)
-                || self.is_same_line(job, &holder, gate)
+                || self.has_same_count_class(job, &holder, gate)
                     && self.delays_other_count(holds, job, gate))
     }
 
     /// Whether a due head stays due, behind the holder of one of its lines.
     pub(crate) fn is_held_back(&self, holds: &[Hold], job: &Job<'_>) -> bool {
         self.holds_ahead(holds, job).into_iter().any(|hold| {
-            self.is_same_line(job, &self.job(hold.0.job), &hold.1) && self.blocks(holds, job, hold)
+            self.has_same_count_class(job, &self.job(hold.0.job), &hold.1)
+                && self.blocks(holds, job, hold)
         })
     }
 
@@ -263,7 +264,7 @@ impl Model {
         let loses = |(head, held): &&Hold| {
             is_taken(held)
                 && self.shares(&self.job(head.job), held, &job)
-                && self.is_same_line(&self.job(head.job), &job, held)
+                && self.has_same_count_class(&self.job(head.job), &job, held)
                 && !self.is_oversized(&job, &wait.gate)
         };
         let mut displaced: Vec<Number> = holds.iter().filter(loses).map(|it| it.0.job).collect();
@@ -330,9 +331,9 @@ impl Model {
             holds.iter().any(|(head, held)| {
                 let holder = self.job(head.job);
                 held == gate
-                    && holder.is_inner
+                    && holder.is_nested_work
                     && self.shares(&holder, held, job)
-                    && self.is_same_line(&holder, job, held)
+                    && self.has_same_count_class(&holder, job, held)
             })
         };
         let tenant_max = |pool: &str| job.level(pool).and_then(|level| level.limits().max);
@@ -365,7 +366,7 @@ impl Model {
                 && gate != awaited
                 && gates_of(job).contains(gate)
                 && ahead.iter().all(|(head, held)| {
-                    held != gate || !self.is_same_line(&self.job(head.job), job, held)
+                    held != gate || !self.has_same_count_class(&self.job(head.job), job, held)
                 })
         });
         kept

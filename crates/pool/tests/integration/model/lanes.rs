@@ -143,7 +143,7 @@ impl Model {
         {
             let jobs = self.jobs();
             let job = &jobs[*number];
-            if job.weight() > 1 || job.is_inner || has_several_lanes(&jobs, job) {
+            if job.weight() > 1 || job.is_nested_work || has_several_lanes(&jobs, job) {
                 self.facts.push(Fact::LanesCompete);
             }
         }

@@ -77,7 +77,7 @@ fn is_managed(jobs: &[Job<'_>], job: &Job<'_>) -> bool {
         || job.has_event_gate
         || job.has_dedicated
         || job.promotion.is_some()
-        || job.is_inner
+        || job.is_nested_work
             && job_spec::rates(job)
                 .iter()
                 .any(|it| it.0.starts_with("rate:"))

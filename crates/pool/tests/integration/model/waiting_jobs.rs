@@ -178,7 +178,7 @@ impl Model {
             self.is_oversized(&self.job(old), &gate) != self.is_oversized(&self.job(new), &gate)
         });
         let changes_line = self.holds().iter().any(|(head, gate)| {
-            head.job == old && !self.is_same_line(&self.job(old), &self.job(new), gate)
+            head.job == old && !self.has_same_count_class(&self.job(old), &self.job(new), gate)
         });
         let fits_differently = fits_differently || changes_line;
         // What happened to the old job since it was queued has now happened to the new one.

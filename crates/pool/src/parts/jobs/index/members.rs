@@ -32,7 +32,7 @@ pub(crate) struct Members {
     queues: SortedSet<(ScopeNumber, u32, SpecNumber)>,
     /// By the hashes of a key and of the settings on which its jobs should agree (S197).
     keys: SortedSet<(u64, u64, ScopeNumber, SpecNumber)>,
-    /// By the hash of a key, and their count there.
+    /// Sorted by the hash of a key, and then by the count that the spec has at that key.
     counts: SortedSet<(u64, CountClass, ScopeNumber, SpecNumber)>,
 }
 

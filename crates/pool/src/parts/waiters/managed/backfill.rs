@@ -77,9 +77,8 @@ impl<'a> WaitersView<'a> {
         at: Instant,
     ) -> Option<&'a ManagedHead> {
         let gate = Gate::Rate(scope);
-        self.waiters.managed.first_rate_holder(scope, |holder| {
-            !(is_nested_work && holder.yields_at(gate))
-                && Some(Size::Units(cost)) > self.slack(holder, gate, at)
+        self.first_holder_without_slack(scope, cost, at, |holder| {
+            is_nested_work && holder.yields_at(gate)
         })
     }
 
@@ -92,11 +91,24 @@ impl<'a> WaitersView<'a> {
         at: Instant,
     ) -> Option<&'a ManagedHead> {
         let gate = Gate::Rate(scope);
-        self.waiters.managed.first_rate_holder(scope, |holder| {
-            let is_ignored = self.gates.features().orders_holds()
+        self.first_holder_without_slack(scope, cost, at, |holder| {
+            self.gates.features().orders_holds()
                 && holder.yields_at(gate)
-                && self.short_window_fits_both(&holder.job, scope, cost, at) != Some(true);
-            !is_ignored && Some(Size::Units(cost)) > self.slack(holder, gate, at)
+                && self.short_window_fits_both(&holder.job, scope, cost, at) != Some(true)
+        })
+    }
+
+    /// The first holder of a rate that cannot spare `cost`, apart from those that the caller ignores.
+    fn first_holder_without_slack(
+        self,
+        scope: ScopeNumber,
+        cost: u64,
+        at: Instant,
+        is_ignored: impl Fn(&ManagedHead) -> bool,
+    ) -> Option<&'a ManagedHead> {
+        self.waiters.managed.first_rate_holder(scope, |holder| {
+            !is_ignored(holder)
+                && Some(Size::Units(cost)) > self.slack(holder, Gate::Rate(scope), at)
         })
     }
 

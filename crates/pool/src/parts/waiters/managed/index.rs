@@ -446,7 +446,7 @@ impl ManagedHeads {
         jobs_at(&self.rate_holders, scope).filter_map(|job| self.get(job))
     }
 
-    /// The first-ranked one among those that `selects`.
+    /// The first-ranked holder of a rate for which `selects` returns true.
     pub(in crate::parts::waiters) fn first_rate_holder(
         &self,
         scope: ScopeNumber,
